@@ -11,8 +11,8 @@ use std::sync::Arc;
 /// Invariant: indexes are consecutive, and terms and times never decrease.
 #[derive(Clone)]
 pub struct Entries {
-    // Not a shared slice: making one would copy every entry.
-    shared: Arc<Vec<Entry>>,
+    // Not a shared slice: making one would copy every entry. Heartbeats and commits carry none, and allocate nothing.
+    shared: Option<Arc<Vec<Entry>>>,
     range: Range<usize>,
 }
 
@@ -20,7 +20,7 @@ impl Entries {
     /// No entries.
     #[must_use]
     pub fn empty() -> Self {
-        Self { shared: Arc::default(), range: 0..0 }
+        Self { shared: None, range: 0..0 }
     }
 
     /// A run of entries, or `None` if they are not contiguous or not ordered.
@@ -34,14 +34,14 @@ impl Entries {
         let starts_well = entries.first().is_none_or(|e| e.id.index > Index(0));
         (ordered && starts_well).then(|| {
             let range = 0..entries.len();
-            Self { shared: Arc::new(entries), range }
+            Self { shared: (!entries.is_empty()).then(|| Arc::new(entries)), range }
         })
     }
 
     /// The entries as a slice.
     #[must_use]
     pub fn as_slice(&self) -> &[Entry] {
-        &self.shared[self.range.clone()]
+        self.shared.as_ref().map_or(&[], |shared| &shared[self.range.clone()])
     }
 
     /// Number of entries.
@@ -77,14 +77,14 @@ impl Entries {
             }
             _ => 0,
         };
-        Self { shared: Arc::clone(&self.shared), range: self.range.start + skip..self.range.end }
+        Self { shared: self.shared.clone(), range: self.range.start + skip..self.range.end }
     }
 
     /// The first `count` entries (all if there are fewer).
     #[must_use]
     pub fn take(&self, count: usize) -> Self {
         let end = self.range.start + count.min(self.len());
-        Self { shared: Arc::clone(&self.shared), range: self.range.start..end }
+        Self { shared: self.shared.clone(), range: self.range.start..end }
     }
 
     /// The longest prefix of weight at most `max_bytes`, but always at least one entry if any.

@@ -5,6 +5,9 @@
 use crate::types::{Index, MemberId, Membership};
 use std::fmt;
 
+/// Voters that are counted without an allocation: a leader does it several times in each step.
+const ON_STACK: usize = 7;
+
 /// Where a vote stands.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
@@ -39,7 +42,12 @@ fn halves(membership: &Membership) -> impl Iterator<Item = &[MemberId]> {
 pub fn reached(membership: &Membership, value: impl Fn(MemberId) -> u64) -> u64 {
     halves(membership)
         .map(|members| {
-            let mut values: Vec<u64> = members.iter().map(|m| value(*m)).collect();
+            let (mut few, mut many) = ([0; ON_STACK], Vec::new());
+            let values = few.get_mut(..members.len()).unwrap_or_else(|| {
+                many.resize(members.len(), 0);
+                &mut many
+            });
+            values.iter_mut().zip(members).for_each(|(slot, m)| *slot = value(*m));
             values.sort_unstable_by(|a, b| b.cmp(a));
             // With n members, the majority-th largest value is held by a majority.
             values.get(majority(members.len()) - 1).copied().unwrap_or(0)

@@ -4,6 +4,9 @@ use crate::entries::Entries;
 use crate::types::{Entry, Index};
 use std::collections::VecDeque;
 
+/// Runs at the end that are looked at before all are searched.
+const NEWEST: usize = 4;
+
 /// A suffix of the log in memory, kept as the runs it was appended in, so that a whole run is
 /// shared with persists and sends without copying, and released as a whole (no small entry keeps
 /// a large batch alive once its run is dropped).
@@ -34,12 +37,20 @@ impl Tail {
 
     /// Weight of the entries `from..=to` that are held.
     pub(crate) fn weight_of(&self, from: Index, to: Index) -> usize {
-        let at = self.runs.partition_point(|r| r.last().is_some_and(|last| last.index < from));
-        let runs = self.runs.iter().skip(at);
-        runs.map(|run| until(&run.starting_at(from), to))
-            .take_while(|part| !part.is_empty())
-            .map(|part| part.weight())
-            .sum()
+        let at = self.run_of(from);
+        let entries = self.runs.range(at..).flat_map(Entries::iter);
+        let entries = entries.skip_while(|entry| entry.id.index < from);
+        entries.take_while(|entry| entry.id.index <= to).map(Entry::weight).sum()
+    }
+
+    /// Position of the first run that reaches `index`. Nearly every question is about the newest ones, and a
+    /// search through thousands misses the processor's cache at each step.
+    fn run_of(&self, index: Index) -> usize {
+        let is_before = |run: &Entries| run.last().is_some_and(|last| last.index < index);
+        match self.runs.iter().rev().take(NEWEST).position(is_before) {
+            Some(behind) => self.runs.len() - behind,
+            None => self.runs.partition_point(is_before),
+        }
     }
 
     /// All entries held.
@@ -95,7 +106,7 @@ impl Tail {
     /// The entries `from..=to` that are held, stopping after `max_bytes` of weight but returning
     /// at least one if any. They start at `from`, or at the first entry held if that is later.
     pub(crate) fn slice(&self, from: Index, to: Index, max_bytes: usize) -> Entries {
-        let at = self.runs.partition_point(|r| r.last().is_some_and(|last| last.index < from));
+        let at = self.run_of(from);
         let mut picked: Vec<Entry> = Vec::new();
         let mut left = max_bytes;
         for (n, run) in self.runs.iter().enumerate().skip(at) {
