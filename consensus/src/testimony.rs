@@ -5,9 +5,13 @@
 //!
 //! What may never fall is the durable term, and within one term the vote, and what was acknowledged to that term's
 //! leader. The end of the log may: another leader replaces what it finds there.
+//!
+//! A leader promises, too: it has voted for itself, and it counts its own log towards each commit. So it
+//! acknowledges its entries to its followers, who would else know nothing of its disk.
 
+use crate::handshake::Hello;
 use crate::message::Message;
-use crate::types::{HardState, LogId, MemberId, Term};
+use crate::types::{HardState, LogId, MemberId, Recovered, Term};
 use std::collections::BTreeMap;
 
 /// How the reason begins why a member is held that has forgotten something. Its log is whole, so nothing of it is
@@ -64,6 +68,36 @@ impl Testimony {
     }
 }
 
+/// What the directory said of its member when it was opened.
+#[derive(Copy, Clone, Debug, Default)]
+pub struct Past {
+    /// Number of this start.
+    pub boot: u64,
+    hard: HardState,
+    last: LogId,
+}
+
+impl Past {
+    /// By what recovery proved.
+    #[must_use]
+    pub const fn of(recovered: &Recovered) -> Self {
+        Self { boot: recovered.boot, hard: recovered.hard, last: recovered.last }
+    }
+
+    /// Why this member is to be held, if it has forgotten anything. What others remember of earlier starts is
+    /// compared with what the directory held at the beginning of this one. What they remember of this one, or of
+    /// one that this directory knows nothing of, may include what was said since: it cannot go beyond what is there
+    /// `now`.
+    #[must_use]
+    pub fn forgotten(&self, told: &[Testimony], now: (HardState, LogId)) -> Option<String> {
+        let what = told.iter().find_map(|told| match told.boot < self.boot {
+            true => told.forgotten(&self.hard, self.last),
+            false => told.forgotten(&now.0, now.1),
+        })?;
+        Some(format!("{FORGOTTEN}: {what}"))
+    }
+}
+
 /// The memory of one member. Bounded by those whom it is told to keep.
 #[derive(Clone, Debug, Default)]
 pub struct Witness(BTreeMap<MemberId, Testimony>);
@@ -81,12 +115,23 @@ impl Witness {
         self.learn(&Testimony { of, boot, term, ..Testimony::default() });
     }
 
+    /// A member presented itself by a hello whose term is durable. Entries of that very term are replaced only in
+    /// a later one, so they count as acknowledged.
+    pub fn met(&mut self, hello: &Hello) {
+        let Hello { member: of, boot, term, durable, .. } = *hello;
+        let acked = if durable.term == term { durable } else { LogId::default() };
+        self.learn(&Testimony { of, boot, term, voted_for: MemberId(0), acked });
+    }
+
     /// A message came to `me` from the start `boot` of a member, or from an earlier one. Votes and
     /// acknowledgements leave a member only when they are durable.
     pub fn heard(&mut self, me: MemberId, (of, boot): (MemberId, u64), message: &Message) {
         let told = match *message {
             Message::VoteReply { pre: false, granted: true, asked, .. } => {
                 Testimony { of, boot, term: asked, voted_for: me, acked: LogId::default() }
+            }
+            Message::Vote { pre: false, term, .. } | Message::Append { term, .. } => {
+                Testimony { of, boot, term, voted_for: of, acked: LogId::default() }
             }
             Message::AppendReply { term, result: Ok(acked), .. } => {
                 Testimony { of, boot, term, voted_for: MemberId(0), acked }
@@ -166,5 +211,37 @@ mod tests {
             let text = told.forgotten(&hard, last).expect("it has forgotten something");
             assert!(text.contains(what), "{text}");
         }
+    }
+
+    #[test]
+    fn a_candidate_has_voted_for_itself_and_one_that_only_asks_has_not() {
+        let asks =
+            |pre| Message::Vote { term: Term(5), pre, last: LogId::new(4, 9), transfer: false };
+        let mut witness = Witness::default();
+        witness.heard(ME, (OF, 3), &asks(true));
+        assert_eq!(witness.all().next(), None);
+        witness.heard(ME, (OF, 3), &asks(false));
+        let told = witness.all().next().expect("it is remembered");
+        assert_eq!(told.forgotten(&hard(5, Some(OF)), LogId::new(4, 9)), None);
+        assert!(told.forgotten(&hard(4, None), LogId::new(4, 9)).is_some());
+    }
+
+    #[test]
+    fn what_was_said_since_the_start_is_compared_with_what_is_there_now() {
+        let hard = |term| HardState { term: Term(term), voted_for: None };
+        let past = Past { boot: 3, hard: hard(5), last: LogId::new(5, 9) };
+        let told = |boot, term| {
+            [Testimony { of: MemberId(1), boot, term: Term(term), ..Testimony::default() }]
+        };
+        let at_start = (hard(5), LogId::new(5, 9));
+        let later = (hard(7), LogId::new(7, 12));
+        let forgotten = |boot, term, now| past.forgotten(&told(boot, term), now).is_some();
+        assert!(forgotten(2, 6, later), "nothing of this start is in it");
+        assert!(
+            forgotten(3, 6, at_start) && forgotten(4, 6, at_start),
+            "a copy of a start that went on"
+        );
+        assert!(!forgotten(3, 7, later) && !forgotten(4, 7, later), "it said so itself");
+        assert!(forgotten(4, 8, later));
     }
 }

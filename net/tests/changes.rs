@@ -375,6 +375,43 @@ fn a_directory_from_an_older_copy_is_recognised_and_one_that_was_moved_is_not_he
     assert!(writer.end(cluster.port + 2) > 0);
 }
 
+/// It has voted for nobody else and acknowledged no append since, and has counted itself for each commit.
+#[test]
+fn a_leader_that_is_put_back_within_its_own_term_is_recognised() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut cluster = Cluster::of_one(dir.path());
+    cluster.grow_to_three();
+    cluster.cluster(0, &["transfer", "n1"]);
+    let (data, backup) = (dir.path().join("n1"), dir.path().join("backup"));
+    let mut leader = cluster.nodes[0].take().expect("it was started");
+    // All stand still, so that the copy is of one moment and nobody is elected meanwhile.
+    let all: Vec<_> = [&leader]
+        .into_iter()
+        .chain(cluster.nodes.iter().flatten())
+        .map(|node| node.pid())
+        .collect();
+    all.iter().for_each(|pid| kill(*pid, Signal::STOP));
+    copy(&data, &backup);
+    all.iter().for_each(|pid| kill(*pid, Signal::CONT));
+    for _ in 0..10 {
+        eventually("a write", || {
+            (http(cluster.port, "PUT", "/v1/kv/k", b"v").0 / 100 == 2).then_some(())
+        });
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    kill(leader.pid(), Signal::KILL);
+    leader.ended();
+    std::fs::remove_dir_all(&data).expect("removed");
+    copy(&backup, &data);
+    cluster.start(0, &[]);
+    eventually("it is held", || {
+        let (status, why) =
+            listens(cluster.port).then(|| http(cluster.port, "GET", "/readyz", b""))?;
+        assert_ne!(status, 200, "it takes part with less than it had");
+        why.contains("others remember more").then_some(())
+    });
+}
+
 /// It was the only voter then, and would lead at once.
 #[test]
 fn a_founder_from_before_the_cluster_grew_does_not_lead_a_cluster_of_its_own() {

@@ -81,6 +81,12 @@ pub enum Fault {
     Wiped,
     /// A member learned that it is none any more, and stopped.
     Removed,
+    /// The directory of a member was replaced by an older copy.
+    RolledBack,
+    /// An older copy of a directory was started beside its member.
+    CopyStarted,
+    /// The files of a member went to another disk.
+    Moved,
 }
 
 impl Fault {
@@ -126,12 +132,15 @@ impl Fault {
             Self::Changed => "changed",
             Self::Wiped => "wiped",
             Self::Removed => "removed",
+            Self::RolledBack => "rolled_back",
+            Self::CopyStarted => "copy_started",
+            Self::Moved => "moved",
         }
     }
 }
 
 /// Every fault, in the order of reports.
-pub const ALL: [Fault; 38] = [
+pub const ALL: [Fault; 41] = [
     Fault::Crash,
     Fault::Kill,
     Fault::EffectBoundary,
@@ -170,6 +179,9 @@ pub const ALL: [Fault; 38] = [
     Fault::Changed,
     Fault::Wiped,
     Fault::Removed,
+    Fault::RolledBack,
+    Fault::CopyStarted,
+    Fault::Moved,
 ];
 
 /// How often each fault was injected.

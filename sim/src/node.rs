@@ -350,20 +350,28 @@ pub fn open(
     seed: u64,
     now: Micros,
 ) -> Result<(MemberId, Boot), Refusal> {
-    let options = HomeOptions {
-        name: node.name.clone(),
-        fresh_member: fresh,
-        log: LogOptions { segment_bytes: setup.segment_bytes },
-    };
-    let disk = node.disk.clone();
-    let directory =
-        Directory::open_group(disk, node.group, &options, StoreOptions::small, node.partitions)?;
+    let directory = directory(node, &node.disk, setup, fresh)?;
     let member = directory.identity().member;
     if directory.is_formed() {
         return Ok((member, Boot::Up(Box::new(run(node, directory, setup, seed, now)?))));
     }
     let forming = Forming::new(&node.name, member, initial);
     Ok((member, Boot::Forming(Box::new((directory, forming)))))
+}
+
+/// The data directory of a machine on this disk, looked at and locked.
+pub(crate) fn directory(
+    node: &Node,
+    disk: &MemDisk,
+    setup: &Setup,
+    fresh: MemberId,
+) -> Result<Directory<MemDisk>, Refusal> {
+    let options = HomeOptions {
+        name: node.name.clone(),
+        fresh_member: fresh,
+        log: LogOptions { segment_bytes: setup.segment_bytes },
+    };
+    Directory::open_group(disk.clone(), node.group, &options, StoreOptions::small, node.partitions)
 }
 
 /// Starts the replica of a member that belongs to a cluster.

@@ -14,6 +14,7 @@ mod forward;
 mod io;
 mod lease;
 mod log_lane;
+mod own_ack;
 mod ready;
 mod receive;
 mod repair;
@@ -41,6 +42,7 @@ use forward::SeenCalls;
 pub use io::{Call, ReplicaEffect, ReplicaInput};
 pub use lease::PROMISE_MAX;
 use log_lane::LogLane;
+use own_ack::OwnAck;
 use ready::Ready;
 use receive::{Install, Receiving};
 use repair::Serving;
@@ -168,6 +170,7 @@ pub struct Replica<L: LogStore, M: StateMachine> {
     seen: SeenCalls,
     ready: Ready,
     comparing: Comparing,
+    own_ack: OwnAck,
     /// Requests for entries that other members have lost.
     serving: Serving,
     /// Why this member is held: it answers those requests and does nothing else.
@@ -242,6 +245,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             seen: SeenCalls::default(),
             ready,
             comparing: Comparing::new(applied),
+            own_ack: OwnAck::default(),
             serving: Serving::default(),
             held,
             stopped: false,
@@ -453,6 +457,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             self.pump_answers();
             self.check_ready();
             self.pump_comparing();
+            self.pump_own_ack();
             self.tell_low();
             if self.stopped || self.inputs.is_empty() {
                 break;

@@ -14,9 +14,9 @@ use super::{Input, NodeError};
 use crate::config::Config;
 use crate::peer::{PeerEvent, Peers};
 use holdfast_consensus::fault::Refusal;
-use holdfast_consensus::testimony::{FORGOTTEN, Testimony};
+use holdfast_consensus::testimony::Past;
 use holdfast_consensus::traits::LogStore;
-use holdfast_consensus::{HardState, LogId, MemberId, Recovered};
+use holdfast_consensus::{LogId, MemberId};
 use holdfast_fsm::startup::Directory;
 use holdfast_log::RealDisk;
 use std::collections::BTreeSet;
@@ -28,34 +28,11 @@ const MOVED: Duration = Duration::from_secs(3);
 /// be older than the others.
 const ALONE: Duration = Duration::from_secs(1);
 
-/// What the directory said of this member when it was opened.
-#[derive(Copy, Clone, Debug)]
-pub(super) struct Past {
-    /// Number of this start.
-    pub(super) boot: u64,
-    hard: HardState,
-    last: LogId,
-}
-
-impl Past {
-    pub(super) fn of(recovered: &Recovered) -> Self {
-        Self { boot: recovered.boot, hard: recovered.hard, last: recovered.last }
-    }
-
-    /// What this member has forgotten, if anything. What others remember of earlier starts is compared with what
-    /// the directory held at the beginning of this one. What they remember of this one, or of one that this
-    /// directory knows nothing of, may include what was said since: it cannot go beyond what is there `now`.
-    pub(super) fn forgotten(&self, told: &[Testimony], now: (HardState, LogId)) -> Option<String> {
-        let what = told.iter().find_map(|told| match told.boot < self.boot {
-            true => told.forgotten(&self.hard, self.last),
-            false => told.forgotten(&now.0, now.1),
-        })?;
-        Some(format!(
-            "{FORGOTTEN}: {what}. The directory was put back from an older copy, or its disk has lost what it had \
-             synced. Stop this node, remove its directory, and put the whole one back as it was last. If that is \
-             not to be had, start it with an empty data_dir and run `holdfast cluster replace` with its name"
-        ))
-    }
+/// Why a member is held that has forgotten something, with what to do about it.
+pub(super) fn with_remedy(why: String) -> String {
+    why + ". The directory was put back from an older copy, or its disk has lost what it had synced. Stop this \
+           node, remove its directory, and put the whole one back as it was last. If that is not to be had, start \
+           it with an empty data_dir and run `holdfast cluster replace` with its name"
 }
 
 /// Hears the other voters. Returns false if the node was asked to stop meanwhile.
@@ -105,34 +82,11 @@ pub(super) fn serve_probation(
             | None => {}
         }
     }
-    if let Some(why) = past.forgotten(&peers.told(), (past.hard, past.last)) {
+    if let Some(why) =
+        past.forgotten(&peers.told(), (recovered.hard, recovered.last)).map(with_remedy)
+    {
         tracing::error!("{why}");
         directory.hold(&why)?;
     }
     Ok(true)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use holdfast_consensus::Term;
-
-    #[test]
-    fn what_was_said_since_the_start_is_compared_with_what_is_there_now() {
-        let hard = |term| HardState { term: Term(term), voted_for: None };
-        let past = Past { boot: 3, hard: hard(5), last: LogId::new(5, 9) };
-        let told = |boot, term| {
-            [Testimony { of: MemberId(1), boot, term: Term(term), ..Testimony::default() }]
-        };
-        let at_start = (hard(5), LogId::new(5, 9));
-        let later = (hard(7), LogId::new(7, 12));
-        let forgotten = |boot, term, now| past.forgotten(&told(boot, term), now).is_some();
-        assert!(forgotten(2, 6, later), "nothing of this start is in it");
-        assert!(
-            forgotten(3, 6, at_start) && forgotten(4, 6, at_start),
-            "a copy of a start that went on"
-        );
-        assert!(!forgotten(3, 7, later) && !forgotten(4, 7, later), "it said so itself");
-        assert!(forgotten(4, 8, later));
-    }
 }

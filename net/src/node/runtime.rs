@@ -3,7 +3,7 @@
 use super::inbox::Inbox;
 use super::lanes::Lanes;
 use super::milestones::{Came, Milestones};
-use super::probation::Past;
+use super::probation::with_remedy;
 use super::reply::{Outbox, Reply};
 use super::state::{Phase, State};
 use super::{Input, Node, RealLog, RealStore, members, observe, reach};
@@ -18,6 +18,7 @@ use holdfast_consensus::fault::{Refusal, StopReason};
 use holdfast_consensus::job::{Call, ReplicaEffect, ReplicaInput};
 use holdfast_consensus::message::{Message, Outcome};
 use holdfast_consensus::replica::Replica;
+use holdfast_consensus::testimony::Past;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{Index, MemberId, Membership, Micros, Ticket};
 use std::collections::BTreeMap;
@@ -212,7 +213,8 @@ impl Runtime {
         if status.held.is_some() {
             return;
         }
-        if let Some(why) = self.past.1.forgotten(&told, (status.hard, status.last)) {
+        if let Some(why) = self.past.1.forgotten(&told, (status.hard, status.last)).map(with_remedy)
+        {
             self.stopped.get_or_insert(StopReason::NeedsOperator(why.clone()));
             self.forgotten.get_or_insert(why);
         }

@@ -153,7 +153,7 @@ impl Shared {
         let mut witness = self.witness();
         // The first release says a term that need not be durable.
         if peer.protocol > PROTOCOL_VERSION {
-            witness.presented(peer.member, peer.boot, peer.term);
+            witness.met(peer);
         }
         for told in said.testimonies.iter().filter(|told| told.of != me.member) {
             // Whoever is no member has nothing to come back to.

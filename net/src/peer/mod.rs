@@ -367,7 +367,8 @@ impl Peers {
 
     /// Remembers what a message says of its sender.
     pub fn witness(&self, me: MemberId, from: MemberId, message: &Message) {
-        if matches!(message, Message::VoteReply { .. } | Message::AppendReply { .. }) {
+        // Calls and their answers are most of what comes, and promise nothing.
+        if !message.is_call() && !matches!(message, Message::ForwardReply { .. }) {
             let met = self.shared.acquaintances.read().unwrap_or_else(PoisonError::into_inner);
             // Whoever sends has presented this start before.
             let Some(boot) = met.boot(from) else { return };

@@ -86,3 +86,47 @@ pub(super) fn damage_after_growth(driver: &mut ScenarioDriver) -> Verdict {
     driver.until_current(0)?;
     driver.finish(2 * SECOND)
 }
+
+/// The first two commit what the third never sees. Then one of the two is put back to before that, within the same
+/// term: with the third it would be a majority that knows nothing of it.
+fn rolled_back(driver: &mut ScenarioDriver, victim: usize) -> Verdict {
+    driver.open()?;
+    driver.lead(0)?;
+    write(driver, 0, 3)?;
+    driver.until_current(2)?;
+    driver.world.back_up(victim);
+    driver.world.isolate(2);
+    write(driver, 0, 10)?;
+    driver.world.run_for(200 * MILLI)?;
+    driver.world.roll_back(victim)?;
+    driver.tell_of(victim, "starts on its backup, and is held");
+    let witness = 1 - victim;
+    driver.power_cut(witness);
+    driver.world.rejoin(2);
+    driver.world.run_for(3 * SECOND)?;
+    driver.world.start(witness)?;
+    driver.world.wipe(victim);
+    become_members(driver, &[witness, 2], false)?;
+    become_members(driver, &[0, 1, 2], false)?;
+    driver.finish(2 * SECOND)
+}
+
+pub(super) fn leader_from_backup(driver: &mut ScenarioDriver) -> Verdict {
+    rolled_back(driver, 0)
+}
+
+pub(super) fn follower_from_backup(driver: &mut ScenarioDriver) -> Verdict {
+    rolled_back(driver, 1)
+}
+
+pub(super) fn moved(driver: &mut ScenarioDriver) -> Verdict {
+    driver.open()?;
+    for node in 0..3 {
+        driver.lead(node)?;
+        write(driver, node, 5)?;
+        driver.world.move_directory(node);
+        driver.world.start(node)?;
+        driver.world.run_until_serving()?;
+    }
+    driver.finish(SECOND)
+}

@@ -415,6 +415,24 @@ pub const ALL: &[Scenario] = &[
         program: members::grow_and_shrink,
     },
     Scenario {
+        name: "leader-from-backup",
+        summary: "the directory of the leader is put back from a copy of its own term",
+        loss: false,
+        program: members::leader_from_backup,
+    },
+    Scenario {
+        name: "follower-from-backup",
+        summary: "the directory of a follower is put back from a copy that lacks what it acknowledged",
+        loss: false,
+        program: members::follower_from_backup,
+    },
+    Scenario {
+        name: "moved",
+        summary: "the files of each member go to another disk, and nobody is held",
+        loss: false,
+        program: members::moved,
+    },
+    Scenario {
         name: "damage-after-growth",
         summary: "the founder of a cluster has lost the entries that gave it other members",
         loss: false,

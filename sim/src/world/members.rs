@@ -62,6 +62,7 @@ impl World {
         }
         self.faults.count(Fault::Wiped);
         self.note(Some(node), || What::fault("wiped", "the disk is replaced by an empty one"));
+        self.memories[node] = Default::default();
         let n = &mut self.nodes[node];
         n.disk = n.disk.with_files(BTreeMap::new());
         self.lost.insert(n.member, std::mem::take(&mut n.ground).gone());

@@ -9,6 +9,7 @@ mod broker;
 mod clients;
 pub mod clocks;
 mod connect;
+mod copies;
 mod effects;
 mod finish;
 mod focus;
@@ -165,6 +166,8 @@ pub struct World {
     members: BTreeMap<MemberId, usize>,
     /// What is known of members whose disk was wiped.
     lost: BTreeMap<MemberId, Ground>,
+    /// By node.
+    memories: Vec<copies::Memory>,
     wanted: Option<wishes::Goal>,
     /// Changes that somebody waits for: the entry that began each, and what was asked for.
     changes: BTreeMap<Ticket, (LogId, Membership)>,
@@ -224,6 +227,7 @@ impl World {
             nodes,
             members: BTreeMap::new(),
             lost: BTreeMap::new(),
+            memories: std::iter::repeat_with(Default::default).take(setup.nodes).collect(),
             wanted: None,
             changes: BTreeMap::new(),
             network,

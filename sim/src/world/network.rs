@@ -218,6 +218,7 @@ impl World {
         }
         self.hash.fold(from.0);
         self.note_arrived(to, from, copy, &message);
+        self.witness(to, from, &message);
         self.step(to, ReplicaInput::Message { from, message: *message })
     }
 
@@ -250,6 +251,7 @@ fn kind(message: &Message) -> &'static str {
         Message::TimeoutNow { .. } => "timeout-now",
         Message::Append { entries, .. } if entries.is_empty() => "heartbeat",
         Message::Append { .. } => "append",
+        Message::AppendReply { round: 0, .. } => "own-ack",
         Message::AppendReply { .. } => "append-reply",
         Message::SnapshotOffer { .. } => "snapshot-offer",
         Message::SnapshotChunk { .. } => "snapshot-chunk",

@@ -4,7 +4,7 @@
 //! a fuse, after any operation of the disk inside a job or a start; pauses of a whole process or of
 //! one lane; what `focus` aims. The fuse is at zero before the replica and its stores are dropped,
 //! so that no tidy shutdown hides a crash. Never injected here: a disk that is replaced or
-//! rolled back (those members are for later rules), or damaged below its syncs (see `rot`). A
+//! rolled back (see `members` and `copies`), or damaged below its syncs (see `rot`). A
 //! cluster must survive it: Raft assumes that what was synced stays and nothing else.
 
 use super::trace_events::relief;
@@ -178,6 +178,7 @@ impl World {
         let recovered = process.log.recovered();
         let applied = process.machine.applied();
         self.expects_damage(node, &recovered)?;
+        self.memories[node].starts(&recovered);
         let n = &mut self.nodes[node];
         n.shadow = Shadow::of(&recovered);
         n.ground.proved(&recovered);

@@ -67,6 +67,7 @@ impl Script {
 
     /// The node is as if it had never run, but for its disk, its clock and the count of its lives.
     fn begin_again(&mut self, node: usize) {
+        self.world.memories[node] = Default::default();
         let n = &mut self.world.nodes[node];
         let fresh = Node::new(n.name.clone(), n.clock);
         let old = std::mem::replace(n, fresh);

@@ -533,6 +533,7 @@ impl Script {
         if part != Part::Store {
             n.promises = Promises::default();
             n.ground = Ground::default();
+            self.world.memories.fill_with(Default::default);
         }
         self.world.note(Some(node), || {
             let what = if image.0.is_empty() { "is wiped" } else { "is replaced from a backup" };

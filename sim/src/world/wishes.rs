@@ -4,7 +4,8 @@
 //! for the next step on the way to it. So a change goes on under the next leader, and a wish may be
 //! overtaken by another one halfway.
 //!
-//! Injected beside: lost disks (see `members`). Never injected: a member that was removed and comes back
+//! Injected beside: lost disks and old copies (see `members`, `copies`).
+//! Never injected: a member that was removed and comes back
 //! under its old id; its machine gets an empty disk first.
 
 use super::script::Script;
@@ -56,7 +57,7 @@ impl World {
         }
         self.queue.push(slot * SLOT, Event::Wish { slot: slot + 1 });
         self.choices.enter_at(Stream::Change, Actor::World, slot);
-        let verdict = self.wish_and_ask();
+        let verdict = self.wish_and_ask().and_then(|()| self.handle_directories());
         self.choices.leave();
         verdict
     }
