@@ -48,7 +48,7 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
 ];
 /// Packages with a workspace of their own: their sources keep the rules, their manifests cannot
 /// inherit anything.
-const APART: [&str; 2] = ["book/compare", "log/adapters"];
+const APART: [&str; 3] = ["book/compare", "log/adapters", "sim/mixed"];
 /// Lint groups that nobody may switch off, not even with a reason.
 const GROUPS: [&str; 9] = [
     "warnings",
