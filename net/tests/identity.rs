@@ -131,6 +131,39 @@ fn an_emptied_directory_is_told_who_it_was_and_works_again_once_it_is_put_back()
     dev.stop();
 }
 
+/// Nothing is written between the copy and its start, so that nobody remembers more than it holds.
+#[test]
+fn a_copy_that_is_started_beside_its_member_is_refused() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dev = Dev::start(dir.path(), 3, &[]);
+    eventually("all are well", || all_healthy(&dev));
+    let (pid, copy) = (member(&dev, "n3")["pid"].clone(), dir.path().join("copy"));
+    eventually("a copy during which no file went", || {
+        let mut cp = Command::new("cp");
+        cp.arg("-aT").arg(dir.path().join("n3")).arg(&copy).status().ok()?.success().then_some(())
+    });
+    let port = common::free_ports(2);
+    let (n1, n2, n3) = (dev.peer_port(0), dev.peer_port(1), port + 1);
+    let members = format!("n1=127.0.0.1:{n1},n2=127.0.0.1:{n2},n3=127.0.0.1:{n3}");
+    let mut command = binary();
+    command.args(["serve", "--name", "n3", "--initial-members", &members]);
+    command.args(["--http-addr", &format!("127.0.0.1:{port}"), "--data-dir"]).arg(&copy);
+    let mut twin = Process::start(command);
+    twin.wait_for_line("it is told why", |line| line.contains("n3 runs already"));
+    dev.json(&["kv", "put", "color", "green", "--json"]);
+    eventually("the members go on", || all_healthy(&dev));
+    assert_eq!(member(&dev, "n3")["pid"], pid);
+    eventually("its probe says why", || {
+        let (status, why) = http(port, "GET", "/readyz", b"");
+        (status == 503 && why.contains("n3 runs already")).then_some(())
+    });
+    // The first one has acknowledged more meanwhile: the copy does not take its place either.
+    killed(&dev, "n3");
+    twin.wait_for_line("it is found out", |line| line.contains("others remember more"));
+    assert_eq!(twin.ended(), Some(3), "{}", twin.text());
+    dev.stop();
+}
+
 fn configurations(dir: &Path) -> Vec<String> {
     let path = |i: u16| dir.join(format!("n{i}.toml"));
     (1..=3).map(|i| std::fs::read_to_string(path(i)).expect("it is there")).collect()

@@ -140,7 +140,7 @@ fn millis(time: Duration) -> u64 {
 }
 
 /// Connects and presents this node, in the newest protocol that both sides speak.
-async fn open(
+pub(super) async fn open(
     shared: &Shared,
     peer: &Peer,
     address: &str,

@@ -42,10 +42,10 @@ pub enum PeerFault {
         theirs: u16,
     },
     /// The handshake says that the two may not talk.
-    #[error("{0}")]
+    #[error("{}", sentence(.0))]
     Refused(HelloRefusal),
     /// The other side says that the two may not talk; its sentence is about this node.
-    #[error("the peer refuses this node: {0}")]
+    #[error("the peer refuses this node: {}", sentence(.0))]
     RefusedByPeer(HelloRefusal),
     /// The address is another node's.
     #[error(
@@ -86,6 +86,10 @@ pub enum PeerFault {
     /// The peer closed the connection.
     #[error("closed by the peer")]
     Closed,
+}
+
+fn sentence(refusal: &HelloRefusal) -> String {
+    super::twins::told(refusal).unwrap_or_else(|| refusal.to_string())
 }
 
 impl PeerFault {

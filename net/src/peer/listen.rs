@@ -82,7 +82,13 @@ async fn connection(
             Some(security) => security.enter_peer(stream).await?,
             None => Stream::Plain(stream),
         };
-        let met = session::listener(&mut stream, token, || shared.papers()).await;
+        let met = session::listener(
+            &mut stream,
+            token,
+            || shared.papers(),
+            |comer| shared.twin_of(comer),
+        )
+        .await;
         Ok::<_, PeerFault>((stream, met.map_err(named)?))
     };
     let met = timeout(HANDSHAKE_WITHIN, handshake).await;

@@ -70,6 +70,11 @@ impl Acquaintances {
         }
     }
 
+    /// What a member said of itself, if a connection with it is up.
+    pub(super) fn connected(&self, member: MemberId) -> Option<&Hello> {
+        self.0.get(&member).filter(|met| met.connections > 0).map(|met| &met.hello)
+    }
+
     /// The latest start of a member.
     pub(super) fn boot(&self, member: MemberId) -> Option<u64> {
         self.0.get(&member).map(|met| met.hello.boot)

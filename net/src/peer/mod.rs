@@ -25,6 +25,7 @@ mod samples;
 mod session;
 mod socket;
 mod table;
+mod twins;
 
 #[cfg(test)]
 pub(crate) use members::tests::acquaintance;

@@ -115,11 +115,17 @@ fn refusal_in(envelope: Envelope, wanted: &'static str) -> PeerFault {
     }
 }
 
-/// The side that accepted; it speaks the protocol of the dialler.
-pub(super) async fn listener<'a, S: AsyncRead + AsyncWrite + Unpin>(
+/// The side that accepted; it speaks the protocol of the dialler. `objection` has the last word on whoever would be
+/// admitted.
+pub(super) async fn listener<
+    'a,
+    S: AsyncRead + AsyncWrite + Unpin,
+    F: Future<Output = Option<HelloRefusal>>,
+>(
     stream: &mut S,
     token: Option<&Token>,
     papers: impl Fn() -> Papers<'a>,
+    objection: impl FnOnce(Hello) -> F,
 ) -> Result<Met, PeerFault> {
     let (protocol, dialer) = match read_envelope(stream).await? {
         Envelope::Open { protocol, nonce } if speaks(protocol) => (protocol, nonce),
@@ -152,7 +158,11 @@ pub(super) async fn listener<'a, S: AsyncRead + AsyncWrite + Unpin>(
         _ => return Err(PeerFault::Unexpected("a hello")),
     };
     let me = papers.me;
-    let standing = match judge(&me, &peer) {
+    let judged = match judge(&me, &peer) {
+        Ok(Standing::Admitted) => objection(peer.clone()).await.map_or(Ok(Standing::Admitted), Err),
+        other => other,
+    };
+    let standing = match judged {
         Ok(standing) => standing,
         Err(refusal) => {
             let verdict = Verdict::Refused(said.understands.hello_refusal(refusal.clone(), &peer));
@@ -195,7 +205,7 @@ mod tests {
         };
         let accept = async move {
             let token = token_b.as_ref();
-            listener(&mut far, token, || papers(token, b.clone())).await
+            listener(&mut far, token, || papers(token, b.clone()), |_| async { None }).await
         };
         tokio::join!(dial, accept)
     }
