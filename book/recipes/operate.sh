@@ -64,6 +64,12 @@ holdfast cluster rules --join ask --replace-after never
 holdfast cluster leave n5
 wait $n5
 
+section 'Choose who leads'
+typed
+preferred() { [[ $(holdfast status) == 'leader n'[23]* ]]; }
+within 15 preferred
+holdfast cluster rules --prefer-leaders none
+
 section 'Read at the leader alone'
 typed
 holdfast topic list --linearizable

@@ -375,6 +375,32 @@ fn a_directory_from_an_older_copy_is_recognised_and_one_that_was_moved_is_not_he
     assert!(writer.end(cluster.port + 2) > 0);
 }
 
+#[test]
+fn leadership_goes_to_a_preferred_member_and_returns_after_its_restart() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut cluster = Cluster::of_one(dir.path());
+    cluster.grow_to_three();
+    let endpoint = format!("http://127.0.0.1:{}", cluster.port);
+    let slip = holdfast(&["cluster", "rules", "--prefer-leaders", "n9", "--endpoint", &endpoint]);
+    assert!(stderr(&slip).contains("\"n9\" is no member"), "{}", stderr(&slip));
+    let leads = |cluster: &Cluster| {
+        let said = cluster.cluster(0, &["status"]);
+        said["members"]
+            .as_array()?
+            .iter()
+            .any(|m| m["name"] == "n3" && m["leads"] == true)
+            .then_some(())
+    };
+    let writer = Writer::start(cluster.port);
+    cluster.cluster(1, &["rules", "--prefer-leaders", "n3, "]);
+    eventually("n3 leads", || leads(&cluster));
+    cluster.stop(2);
+    eventually("another one leads", || leads(&cluster).is_none().then_some(()));
+    cluster.start(2, &[]);
+    eventually("n3 leads again", || leads(&cluster));
+    assert!(writer.end(cluster.port) > 0);
+}
+
 /// It has voted for nobody else and acknowledged no append since, and has counted itself for each commit.
 #[test]
 fn a_leader_that_is_put_back_within_its_own_term_is_recognised() {

@@ -23,6 +23,9 @@ pub(super) struct RulesArgs {
     /// 100ms to 10s, or `off`
     #[arg(long, value_name = "DURATION", value_parser = lease)]
     lease_reads: Option<Lease>,
+    /// Leadership is handed to one of these members, separated by commas, whenever one keeps up; `none` ends that
+    #[arg(long, value_name = "NAMES")]
+    prefer_leaders: Option<String>,
     #[command(flatten)]
     pub(super) client: ClientArgs,
 }
@@ -63,6 +66,27 @@ fn lease(text: &str) -> Result<Lease, String> {
     })
 }
 
+/// The names in a list, all of which are those of members: a slip of the pen would else prefer nobody in silence.
+async fn members_in<'a>(list: &'a str, client: &ClientArgs) -> Result<Vec<&'a str>, Failure> {
+    if list.trim().eq_ignore_ascii_case("none") {
+        return Ok(Vec::new());
+    }
+    let said = expect_success(ask(client, Ask::get("/v1/members")).await?)?.json();
+    let members = said["members"].as_array().into_iter().flatten();
+    let members: Vec<&str> = members.filter_map(|member| member["name"].as_str()).collect();
+    let known = |name| match members.contains(&name) {
+        true => Ok(()),
+        false => Err(Failure::check(format!(
+            "--prefer-leaders: {name:?} is no member; choose from {}",
+            members.join(", ")
+        ))),
+    };
+    let names: Vec<&str> =
+        list.split([',', ' ']).map(str::trim).filter(|name| !name.is_empty()).collect();
+    names.iter().copied().try_for_each(known)?;
+    Ok(names)
+}
+
 pub(super) async fn rules(args: &RulesArgs) -> Result<(), Failure> {
     let path = format!("/v1/kv/{}", escape(MEMBERS_KEY));
     let held = ask(&args.client, Ask::get(&format!("{path}?level=linearizable"))).await?;
@@ -76,7 +100,14 @@ pub(super) async fn rules(args: &RulesArgs) -> Result<(), Failure> {
         .and_then(|text| serde_json::from_slice(text).ok())
         .filter(Value::is_object)
         .unwrap_or_else(|| Value::Object(serde_json::Map::new()));
-    if args.join.is_some() || args.replace_after.is_some() || args.lease_reads.is_some() {
+    if args.join.is_some()
+        || args.replace_after.is_some()
+        || args.lease_reads.is_some()
+        || args.prefer_leaders.is_some()
+    {
+        if let Some(list) = &args.prefer_leaders {
+            said["prefer_leaders"] = members_in(list, &args.client).await?.into();
+        }
         if let Some(Lease(length)) = args.lease_reads {
             said["lease_reads_ms"] = length.into();
         }
@@ -116,8 +147,13 @@ fn described(rules: &Rules) -> String {
         None => "asks the others before it answers a linearizable read".to_owned(),
         Some(length) => format!("answers linearizable reads alone, by a lease of {length} ms"),
     };
+    let leads = match rules.prefer_leaders.as_slice() {
+        [] => "stays with whoever is elected".to_owned(),
+        names => format!("goes to {}", names.join(" or ")),
+    };
     format!(
-        "an empty node with a new name {join}\nan empty node with the name of a member {replace}\nthe leader {reads}"
+        "an empty node with a new name {join}\nan empty node with the name of a member {replace}\nthe leader {reads}\n\
+         leadership {leads}"
     )
 }
 

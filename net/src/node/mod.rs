@@ -11,6 +11,7 @@ pub(crate) mod levels;
 mod members;
 mod milestones;
 mod observe;
+mod preferred;
 mod probation;
 mod reach;
 mod remembered;

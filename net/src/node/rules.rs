@@ -58,7 +58,7 @@ pub(crate) enum Joining {
 }
 
 /// The rules. Those of a later build that are not known here are not followed.
-#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Rules {
     /// Whether empty nodes join by themselves.
@@ -67,6 +67,8 @@ pub(crate) struct Rules {
     pub(crate) replace_after_s: Option<u64>,
     /// Milliseconds for which members promise a leader that nobody else commits, so that it reads alone.
     pub(crate) lease_reads_ms: Option<u64>,
+    /// Names of the members that are to lead if one of them can.
+    pub(crate) prefer_leaders: Vec<String>,
 }
 
 impl Rules {

@@ -5,6 +5,7 @@
 //! goes on under the next.
 
 use super::members::Fulfilment;
+use super::preferred::Preference;
 use super::rules::{
     Joining, LastReplaced, REPLACED_KEY, Replaced, Rules, SILENCE_MIN, replace_key,
 };
@@ -110,6 +111,7 @@ impl Rules {
 pub(super) async fn run(node: Arc<Node>) {
     let (said, mut last) = (Said::default(), LastReplaced::default());
     let mut leads: Option<(Term, Instant)> = None;
+    let mut preference = Preference::default();
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
         let published = node.published();
@@ -123,6 +125,9 @@ pub(super) async fn run(node: Arc<Node>) {
         // Also a follower looks: it may lead later, and then knows how long ago the last one was replaced.
         let Some((rules, seen)) = look(&node, last).await else { return };
         last = seen;
+        if let Some(rules) = &rules {
+            preference.follow(&node, &rules.prefer_leaders, replica).await;
+        }
         if replica.role != RoleKind::Leader {
             leads = None;
             continue;
@@ -250,7 +255,7 @@ mod tests {
 
     /// What is done if the third member is silent for an hour.
     fn done(
-        rules: Rules,
+        rules: &Rules,
         membership: &Membership,
         waiting: &[&str],
         allowed: bool,
@@ -263,14 +268,14 @@ mod tests {
     #[test]
     fn nothing_is_done_that_was_not_allowed() {
         let rules = Rules::default();
-        assert_eq!(done(rules, &three(), &["n3", "n4"], true), None);
-        let rules = Rules { join: Joining::Voter, replace_after_s: None, lease_reads_ms: None };
-        assert_eq!(done(rules, &three(), &["n3"], true), None, "its name is taken");
-        let rules = Rules { join: Joining::Ask, replace_after_s: Some(60), lease_reads_ms: None };
-        assert_eq!(done(rules, &three(), &["n2", "n4"], true), None, "n2 answers");
-        assert_eq!(done(rules, &three(), &["n3"], false), None, "another was replaced just now");
+        assert_eq!(done(&rules, &three(), &["n3", "n4"], true), None);
+        let rules = Rules { join: Joining::Voter, ..Rules::default() };
+        assert_eq!(done(&rules, &three(), &["n3"], true), None, "its name is taken");
+        let rules = Rules { join: Joining::Ask, replace_after_s: Some(60), ..Rules::default() };
+        assert_eq!(done(&rules, &three(), &["n2", "n4"], true), None, "n2 answers");
+        assert_eq!(done(&rules, &three(), &["n3"], false), None, "another was replaced just now");
         let rules = Rules { replace_after_s: Some(3601), ..rules };
-        assert_eq!(done(rules, &three(), &["n3"], true), None, "it may come back");
+        assert_eq!(done(&rules, &three(), &["n3"], true), None, "it may come back");
     }
 
     #[test]
@@ -282,7 +287,7 @@ mod tests {
             rules.task(&Scene { membership, waiting: &waiting, silent: &silent, allows: &|_| true })
         };
         let none = Duration::ZERO;
-        let rules = |join| Rules { join, replace_after_s: None, lease_reads_ms: None };
+        let rules = |join| Rules { join, ..Rules::default() };
         assert_eq!(done(rules(Joining::Learner), &three(), &["n4"], none), join);
         assert_eq!(done(rules(Joining::Voter), &three(), &["n4"], none), join);
         // With a voter less a fourth one would make it worse.
@@ -300,14 +305,14 @@ mod tests {
 
     #[test]
     fn a_lost_member_is_replaced_by_the_empty_node_of_its_name_and_that_goes_on_under_any_leader() {
-        let rules = Rules { join: Joining::Ask, replace_after_s: Some(60), lease_reads_ms: None };
+        let rules = Rules { join: Joining::Ask, replace_after_s: Some(60), ..Rules::default() };
         let wish = Wish::Replace { name: "n3".into(), by: "n3".into() };
         let task = Some(Task { wish: wish.clone(), lost: Some(LOST) });
-        assert_eq!(done(rules, &three(), &["n3"], true), task);
+        assert_eq!(done(&rules, &three(), &["n3"], true), task);
         let mut half = three();
         half.names.insert(MemberId(9), "n3".into());
         half.learners.push(MemberId(9));
-        assert_eq!(done(Rules::default(), &half, &[], false), Task::of(wish));
+        assert_eq!(done(&Rules::default(), &half, &[], false), Task::of(wish));
         // The other one is there again: nobody has allowed that it goes.
         let back = |_| Duration::ZERO;
         let scene = Scene { membership: &half, waiting: &[], silent: &back, allows: &|_| true };
