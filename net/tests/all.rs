@@ -15,6 +15,7 @@ mod damage;
 mod disaster;
 mod disks;
 mod groups;
+mod hostile;
 mod http2;
 mod http_batch;
 mod http_rules;

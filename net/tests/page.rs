@@ -2,9 +2,11 @@
 
 use crate::common::{binary, http};
 use crate::released::Trio;
+use std::path::Path;
 use std::process::Command;
 
-/// What a browser shows of the page once its script has run; `None` where there is no browser.
+/// What a browser shows of the page once its script has run; `None` where there is no browser. A picture of it
+/// is left in `target/tmp`.
 fn shown(url: &str) -> Option<String> {
     let profile = tempfile::tempdir().expect("a directory");
     let mut browser = Command::new("chromium");
@@ -23,6 +25,8 @@ fn shown(url: &str) -> Option<String> {
         // Chromium does not start as root otherwise.
         browser.arg("--no-sandbox");
     }
+    let picture = Path::new(env!("CARGO_TARGET_TMPDIR")).join("status-page.png");
+    browser.arg("--window-size=1100,480").arg(format!("--screenshot={}", picture.display()));
     browser.arg(format!("--user-data-dir={}", profile.path().display())).arg(url);
     match browser.output() {
         Ok(output) => Some(String::from_utf8_lossy(&output.stdout).into_owned()),

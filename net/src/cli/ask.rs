@@ -261,8 +261,8 @@ fn is_harmless_refusal(answer: &Answer) -> bool {
 pub(super) fn describe(answer: &Answer) -> String {
     let json = answer.json();
     match (json["code"].as_str(), json["message"].as_str()) {
-        (Some(code), Some(message)) => format!("{code}: {}", shown(message.as_bytes(), true)),
-        _ => format!("{}: {}", answer.status, shown(answer.body.trim_ascii(), true)),
+        (Some(code), Some(message)) => format!("{code}: {}", shown(message.as_bytes(), false)),
+        _ => format!("{}: {}", answer.status, shown(answer.body.trim_ascii(), false)),
     }
 }
 

@@ -8,6 +8,7 @@ use super::users::strangers;
 use super::{ClientArgs, Failure, print_line};
 use crate::auth::records::Strangers;
 use crate::client::{Answer, escape};
+use crate::config::check_name;
 use crate::stderr::say;
 use clap::Subcommand;
 use hyper::{Method, StatusCode};
@@ -128,6 +129,7 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
         }
         ClusterCommand::Transfer { name, .. } => (name, "lead", String::new(), "leads"),
     };
+    check_name("NAME", name).map_err(|e| Failure::usage(e.to_string()))?;
     let path =
         format!("/v1/members/{}/{verb}?timeout_ms={}{query}", escape(name), LOOK.as_millis());
     if verb == "leave" {

@@ -4,6 +4,7 @@
 use super::{ApiError, deadline, refuse_if_out};
 use crate::auth::members::vouch;
 use crate::client;
+use crate::config::check_name;
 use crate::node::{Fulfilment, Node, Wish};
 use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -191,6 +192,10 @@ pub(super) async fn change(
     query: Result<Query<MembersQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
     let (Path((name, verb)), Query(query)) = (path?, query?);
+    // Names come back in answers and in the log.
+    for name in [Some(&name), query.with.as_ref()].into_iter().flatten() {
+        check_name("name", name).map_err(|e| ApiError::invalid(e.to_string()))?;
+    }
     refuse_if_out(&node)?;
     let within = deadline(&node, query.timeout_ms);
     let wish = match verb.as_str() {
