@@ -3,6 +3,11 @@
 
 use std::process::ExitCode;
 
+/// What one thread of a node allocates another one frees. The allocator of the C library spends a seventh of a busy
+/// node's time on that.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     holdfast_net::cli::main()
 }
