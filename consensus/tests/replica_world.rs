@@ -14,7 +14,8 @@ fn run(seed: u64) -> World {
     world.run_until(2 * SECOND);
     let mut value = 0;
     let end = 14 * SECOND;
-    while world.now < end {
+    // Where the disks of a majority were full most of the time, too little was written to show anything.
+    while world.now < end || world.tally.get("acked") < 20 && world.now < 3 * end {
         trouble(&mut world);
         for _ in 0..world.rng.between(1, 12) {
             value += 1;

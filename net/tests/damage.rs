@@ -214,6 +214,7 @@ fn a_node_whose_log_proves_too_little_is_held_and_changes_nothing() {
         line.contains("this member is held") && line.contains("holdfast log verify")
     });
     eventually("the others serve", || {
+        local(dev.http)?;
         let write = http(dev.http, "PUT", "/v1/kv/after", b"x");
         (write.0 == 200).then_some(())
     });
