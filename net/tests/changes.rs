@@ -359,6 +359,7 @@ fn a_directory_from_an_older_copy_is_recognised_and_one_that_was_moved_is_not_he
         (status == 503 && why.contains("held")).then_some(why)
     });
     assert!(said.contains("others remember more") && said.contains("cluster replace"), "{said}");
+    assert!(said.contains("but the folder `data`"), "no advice costs the records: {said}");
     // It stays held, whoever remembers.
     cluster.stop(2);
     cluster.start(2, &[]);
@@ -381,8 +382,11 @@ fn leadership_goes_to_a_preferred_member_and_returns_after_its_restart() {
     let mut cluster = Cluster::of_one(dir.path());
     cluster.grow_to_three();
     let endpoint = format!("http://127.0.0.1:{}", cluster.port);
-    let slip = holdfast(&["cluster", "rules", "--prefer-leaders", "n9", "--endpoint", &endpoint]);
-    assert!(stderr(&slip).contains("\"n9\" is no member"), "{}", stderr(&slip));
+    for (names, why) in [("n9", "is no member"), ("", "names nobody")] {
+        let slip =
+            holdfast(&["cluster", "rules", "--prefer-leaders", names, "--endpoint", &endpoint]);
+        assert!(!slip.status.success() && stderr(&slip).contains(why), "{}", stderr(&slip));
+    }
     let leads = |cluster: &Cluster| {
         let said = cluster.cluster(0, &["status"]);
         said["members"]

@@ -68,7 +68,7 @@ fn lease(text: &str) -> Result<Lease, String> {
 
 /// The names in a list, all of which are those of members: a slip of the pen would else prefer nobody in silence.
 async fn members_in<'a>(list: &'a str, client: &ClientArgs) -> Result<Vec<&'a str>, Failure> {
-    if list.trim().eq_ignore_ascii_case("none") {
+    if ["none", "off", "never"].iter().any(|word| list.trim().eq_ignore_ascii_case(word)) {
         return Ok(Vec::new());
     }
     let said = expect_success(ask(client, Ask::get("/v1/members")).await?)?.json();
@@ -77,12 +77,15 @@ async fn members_in<'a>(list: &'a str, client: &ClientArgs) -> Result<Vec<&'a st
     let known = |name| match members.contains(&name) {
         true => Ok(()),
         false => Err(Failure::check(format!(
-            "--prefer-leaders: {name:?} is no member; choose from {}",
+            "--prefer-leaders: {name:?} is no member; choose from {}, or give `none`",
             members.join(", ")
         ))),
     };
     let names: Vec<&str> =
         list.split([',', ' ']).map(str::trim).filter(|name| !name.is_empty()).collect();
+    if names.is_empty() {
+        return Err(Failure::usage("--prefer-leaders names nobody; `none` ends the rule"));
+    }
     names.iter().copied().try_for_each(known)?;
     Ok(names)
 }

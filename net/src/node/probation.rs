@@ -30,9 +30,9 @@ const ALONE: Duration = Duration::from_secs(1);
 
 /// Why a member is held that has forgotten something, with what to do about it.
 pub(super) fn with_remedy(why: String) -> String {
-    why + ". The directory was put back from an older copy, or its disk has lost what it had synced. Stop this \
-           node, remove its directory, and put the whole one back as it was last. If that is not to be had, start \
-           it with an empty data_dir and run `holdfast cluster replace` with its name"
+    why + ". The directory is an older copy, or its disk has lost what it had synced. Stop this node, and start the \
+           member on its directory as it was last. If that is not to be had, move everything but the folder `data` out \
+           of this one, start the node, and run `holdfast cluster replace` with its name"
 }
 
 /// Hears the other voters. Returns false if the node was asked to stop meanwhile.
