@@ -94,6 +94,20 @@ mv new-disk n3-elsewhere
 start n3
 within 10 well n1 n2 n3
 
+section 'A node runs twice'
+stop n3
+cp -a n3-elsewhere twin
+start n3
+within 10 well n1 n2 n3
+holdfast serve --name n3 --data-dir twin --http-addr 127.0.0.1:7609 \
+  --initial-members n1=127.0.0.1:7700,n3=127.0.0.1:7709 2>$work/twin.log &
+twin=$!
+within 15 grep -q 'n3 runs already' $work/twin.log
+kill $twin
+wait $twin
+rm -r twin
+within 10 well n1 n2 n3
+
 section 'The store is damaged'
 stop n3
 printf 'no store at all' | dd of=n3-elsewhere/store/meta.redb conv=notrunc status=none
