@@ -128,6 +128,63 @@ fn a_drain_goes_on_when_its_leader_is_killed() {
     dev.stop();
 }
 
+/// Runs a command while a node stands still, which goes on after a while.
+fn while_still(dev: &Dev, pid: u64, lasts: Duration, args: &[&str]) -> String {
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            std::thread::sleep(lasts);
+            kill(pid, Signal::CONT);
+        });
+        in_order(dev, args)
+    })
+}
+
+#[test]
+fn a_drain_and_a_move_wait_for_a_node_that_is_away_for_a_moment() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dev = Dev::start(dir.path(), 3, &[]);
+    in_order(&dev, &["node", "drain", "n1"]);
+    dev.json(&["topic", "create", "orders", "--partitions", "4", "--json"]);
+    let shown = dev.json(&["partition", "list", "--node", "n2", "--json", "--linearizable"]);
+    let partition = format!("orders/{}", shown["partitions"][0]["partition"]);
+    let pid = dev.status()["members"][2]["pid"].as_u64().expect("a process id");
+    let moved = ["partition", "move", &partition, "--to", "n3", "--timeout", "40"];
+    for args in [&moved[..], &["node", "drain", "n2", "--yes", "--timeout", "40"]] {
+        in_order(&dev, &["cluster", "transfer", "n1", "--timeout", "40"]);
+        kill(pid, Signal::STOP);
+        eventually("the leader misses it", || {
+            (dev.json(&["node", "list", "--json"])["nodes"][2]["answers"] == false).then_some(())
+        });
+        while_still(&dev, pid, Duration::from_millis(500), args);
+    }
+    assert_eq!(owned(&dev, "orders"), [0, 0, 4]);
+    dev.stop();
+}
+
+#[test]
+fn a_new_leader_takes_nobody_for_away_whom_it_has_yet_to_hear() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dev = Dev::start(dir.path(), 3, &[]);
+    in_order(&dev, &["node", "drain", "n3"]);
+    dev.json(&["topic", "create", "orders", "--partitions", "6", "--json"]);
+    in_order(&dev, &["node", "resume", "n3"]);
+    // This one has more patience than any busy machine needs.
+    let patient = " --election-min-ms 5000 --election-max-ms 10000";
+    let again = restart(&(killed(&dev, "n2") + patient));
+    in_order(&dev, &["cluster", "transfer", "n1", "--timeout", "40"]);
+    eventually("n2 is back", || {
+        (dev.json(&["node", "list", "--json"])["nodes"][1]["answers"] == true).then_some(())
+    });
+    let pid = dev.status()["members"][2]["pid"].as_u64().expect("a process id");
+    kill(pid, Signal::STOP);
+    in_order(&dev, &["cluster", "transfer", "n2", "--timeout", "40"]);
+    let rebalance = ["node", "rebalance", "--yes", "--timeout", "40"];
+    while_still(&dev, pid, Duration::from_millis(500), &rebalance);
+    assert_eq!(owned(&dev, "orders"), [2, 2, 2]);
+    drop(again);
+    dev.stop();
+}
+
 #[test]
 fn what_a_dead_node_has_is_given_up_on_an_explicit_word_alone_and_kept_there() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -6,6 +6,7 @@ use crate::auth::members::vouch;
 use crate::client;
 use crate::config::check_name;
 use crate::node::{Fulfilment, Node, Wish};
+use crate::plane::assign::is_new_leader;
 use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
@@ -87,7 +88,7 @@ async fn pass_on(
     }
 }
 
-/// Lets the leader answer, unless this node leads.
+/// Lets the leader answer, unless this node leads and knows who is there.
 pub(super) async fn at_leader(
     node: &Node,
     method: http::Method,
@@ -99,12 +100,23 @@ pub(super) async fn at_leader(
     if !passed && let Some(answer) = pass_on(node, method, uri, within).await {
         return Ok(Some(answer));
     }
-    let published = node.published();
-    let leads = published.replica.as_ref().is_some_and(|r| r.role == RoleKind::Leader);
-    if leads { Ok(None) } else { Err(no_leader(node)) }
+    let until = std::time::Instant::now() + within / 2;
+    loop {
+        if node.published().replica.as_ref().is_none_or(|r| r.role != RoleKind::Leader) {
+            return Err(no_leader(node));
+        }
+        if !is_new_leader(node) {
+            return Ok(None);
+        }
+        if std::time::Instant::now() >= until {
+            return Err(unavailable("the leader is new, and has yet to hear who is there"));
+        }
+        tokio::time::sleep(super::partitions::LOOK_EVERY).await;
+    }
 }
 
-fn unavailable(why: impl Into<String>) -> ApiError {
+/// It cannot be done now, and asking again does no harm.
+pub(super) fn unavailable(why: impl Into<String>) -> ApiError {
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", why).with("may_commit", false)
 }
 

@@ -1,7 +1,7 @@
 //! `/v1/nodes` and `/v1/rebalance`: how many partitions each node has, and moving them all off one, or towards an
 //! even spread. `GET` shows what would move, `POST` begins it and waits for its end. The leader answers.
 
-use super::members::{GRACE, LOOK_WITHIN, at_leader};
+use super::members::{GRACE, LOOK_WITHIN, at_leader, unavailable};
 use super::partitions::LOOK_EVERY;
 use super::{ApiError, deadline};
 use crate::node::Node;
@@ -59,6 +59,10 @@ impl Look {
     async fn take(node: &Node) -> Result<Self, ApiError> {
         let published = node.published();
         let replica: &ReplicaStatus = published.replica.as_ref().ok_or_else(ApiError::busy)?;
+        // Nobody answers one that has lost the lead meanwhile: all would look even to it.
+        if replica.leader != Some(node.member()) {
+            return Err(unavailable("the leader has changed; what has begun goes on, ask again"));
+        }
         let view = node.view().ok_or_else(|| ApiError::not_ready("the store is not open"))?.clone();
         let membership = replica.membership.clone();
         let read = tokio::task::spawn_blocking(move || Scene::read(&view, &membership)).await;
@@ -116,9 +120,12 @@ impl Look {
         }
         let others = self.scene.staying(&self.live);
         if owned > 0 && !others.iter().any(|owner| owner.node != name) {
-            return Err(refused(format!(
-                "nobody is there who could take the partitions of {name}"
-            )));
+            let why = format!("nobody is there who could take the partitions of {name}");
+            let stays = |other: &&String| *other != name && !self.scene.wishes.drains(other);
+            return Err(match self.members.iter().find(stays) {
+                Some(other) => unavailable(format!("{why}: {other} does not answer as a voter")),
+                None => refused(why),
+            });
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 //! complete.
 
 use super::guard::caller;
-use super::members::{GRACE, at_leader};
+use super::members::{GRACE, at_leader, unavailable};
 use super::{APPLIED, ApiError, Level, deadline, number_header, unexpected, view, write};
 use crate::auth::grants::{Access, Subject};
 use crate::clock;
@@ -292,7 +292,11 @@ async fn begin(node: &Node, row: &Assignment, query: &MoveQuery) -> Result<bool,
         }
         None => {
             let Some(target) = live.into_iter().find(|owner| owner.node == query.to) else {
-                return Err(refused(format!("{} is no voter that answers", query.to)));
+                let members = &replica.membership;
+                return Err(match members.voters.iter().any(|v| members.name_of(*v) == query.to) {
+                    true => unavailable(format!("{} does not answer now", query.to)),
+                    false => refused(format!("{} is no voter", query.to)),
+                });
             };
             let view = node.view().ok_or_else(ApiError::busy)?;
             if super::reading(view, Wishes::read).await??.drains(&query.to) {

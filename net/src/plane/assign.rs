@@ -98,9 +98,26 @@ fn answers(peers: &[PeerStatus], member: MemberId, within: Micros) -> bool {
     peers.iter().any(|peer| peer.member == member && lately(peer))
 }
 
+/// How long a voter may be silent and still count as there.
+fn patience(node: &Node) -> Micros {
+    ANSWERED.max(2 * 1000 * node.config().timing.election_max_ms)
+}
+
+/// True while this node leads for too short a time to judge by [`live`]: it would take for away whom it has yet to
+/// hear, or has not applied what its predecessors committed.
+pub(crate) fn is_new_leader(node: &Node) -> bool {
+    let published = node.published();
+    let (Some(replica), Some(since)) = (&published.replica, published.leads_since) else {
+        return false;
+    };
+    let is_behind = replica.applied.last.term < replica.hard.term;
+    clock::now() < since + patience(node)
+        && (is_behind || is_awaited(node, replica, &live(node, replica)))
+}
+
 /// The voters that answer and have a disk for topics, this node included, by name.
 pub(crate) fn live(node: &Node, replica: &ReplicaStatus) -> Vec<Owner> {
-    let within = ANSWERED.max(2 * 1000 * node.config().timing.election_max_ms);
+    let within = patience(node);
     let mut owners: Vec<Owner> = node
         .peers()
         .seen()

@@ -7,7 +7,7 @@
 //! A few partitions move at a time. Who copies their records, and who says that a copy is complete, is not decided
 //! here: a broker does, or the [nodes](super::takeover) where there is nothing to copy.
 
-use super::assign::live;
+use super::assign::{is_new_leader, live};
 use super::scene::Scene;
 use super::wishes::{self, Wishes};
 use crate::node::{Node, Phase};
@@ -119,6 +119,9 @@ pub(crate) async fn run(node: Arc<Node>) {
     loop {
         tokio::time::sleep(pause).await;
         pause = TICK;
+        if is_new_leader(&node) {
+            continue;
+        }
         let published = node.published();
         if matches!(published.phase, Phase::Stopping | Phase::Stopped(_)) {
             return;
@@ -134,7 +137,9 @@ pub(crate) async fn run(node: Arc<Node>) {
             if !matches!(node.barrier(WITHIN).await, Outcome::Ready { .. }) {
                 continue;
             }
+            // Who answers is looked up anew, too.
             led = Some(replica.hard.term);
+            continue;
         }
         let begun = Instant::now();
         // Who was silent before a gap in the looks may have answered in it.
