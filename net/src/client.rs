@@ -135,7 +135,7 @@ fn written_out(endpoint: &str) -> String {
     BaseUrl::parse(endpoint).map_or_else(|| endpoint.to_owned(), |url| url.to_string())
 }
 
-fn shown(endpoint: &str) -> Option<String> {
+pub(crate) fn shown(endpoint: &str) -> Option<String> {
     let shown = SHOWN.read().unwrap_or_else(PoisonError::into_inner);
     shown.get(&written_out(endpoint)).or_else(|| shown.get("")).cloned()
 }

@@ -20,6 +20,8 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_m
 const SHARE_MIN: Duration = Duration::from_secs(1);
 /// How long a process that takes connections may take for a sign of life, if there is another one.
 const ALIVE_WITHIN: Duration = Duration::from_secs(2);
+/// With less time left nothing is tried again: a write that is cut short turns a certain refusal into a doubt.
+const WORTH_A_TRY: Duration = Duration::from_millis(100);
 /// A person who waits for longer is told why.
 const SILENT: Duration = Duration::from_secs(1);
 
@@ -62,7 +64,7 @@ pub(super) async fn ask_if(
     loop {
         for (n, endpoint) in endpoints.iter().enumerate() {
             let left = until.saturating_duration_since(Instant::now());
-            if left.is_zero() {
+            if left.is_zero() || round > 0 && left < WORTH_A_TRY {
                 break;
             }
             let time = Share::of(left, endpoints.len() - n, request.writes());
@@ -82,7 +84,7 @@ pub(super) async fn ask_if(
             }
         }
         let pause = pause(round, clock::random_u64().unwrap_or_default());
-        if Instant::now() + pause >= until {
+        if Instant::now() + pause + WORTH_A_TRY >= until {
             // Later refusals say nothing of an attempt that may have taken effect.
             if let Some(doubt) = request.doubt {
                 return Err(doubt);

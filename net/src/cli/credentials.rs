@@ -69,6 +69,14 @@ pub(super) fn token(file: Option<&Path>) -> Result<Option<String>, Failure> {
     }
 }
 
+/// One token for all these endpoints: the one that was given, or that `holdfast login` has kept for each of them.
+pub(super) fn token_for(endpoints: &[String]) -> Option<String> {
+    let mut shown = endpoints.iter().map(|endpoint| client::shown(endpoint));
+    let first = shown.next()??;
+    let token = first.strip_prefix(&bearer(""))?;
+    shown.all(|other| other.as_ref() == Some(&first)).then(|| token.to_owned())
+}
+
 /// Shows the token that was given, or those that `holdfast login` has kept, from now on.
 pub(super) fn show(file: Option<&Path>) -> Result<(), Failure> {
     let shown = match token(file)? {

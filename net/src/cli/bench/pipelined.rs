@@ -1,7 +1,7 @@
 //! Load over the binary protocol: as in a program, many callers share a client.
 
 use super::{Failure, Fate, Request};
-use crate::cli::credentials::token;
+use crate::cli::credentials::token_for;
 use holdfast_client::{Client, Credentials, Error, Level, Options};
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ pub(super) fn clients(
     timeout: Duration,
 ) -> Result<Vec<Client>, Failure> {
     let options = Options { timeout, name: "holdfast bench".to_owned() };
-    let credentials = Credentials { tls: crate::client::given_trust(), token: token(None)? };
+    let credentials =
+        Credentials { tls: crate::client::given_trust(), token: token_for(endpoints) };
     let client = |_| Client::with_credentials(endpoints, options.clone(), credentials.clone());
     let clients = (0..connections).map(client).collect::<Result<_, _>>();
     clients.map_err(|e| Failure::usage(e.to_string()))
