@@ -44,6 +44,7 @@ pub const MARKS: &[&str] = &[
     "repeated-forward",
     "snapshot-ack",
     "snapshot-chunk",
+    "snapshot-lent",
     "snapshot-not-received",
     "snapshot-overtaken",
     "snapshot-sender-silent",

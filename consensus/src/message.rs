@@ -72,11 +72,12 @@ pub enum Message {
         /// True if the follower can take no more segments.
         low: bool,
     },
-    /// The leader offers a snapshot to a follower whose next entry was compacted.
+    /// The leader offers a snapshot to a follower whose next entry was compacted. While nobody leads, any
+    /// member lends its own to one that asks for damaged entries which it has compacted.
     SnapshotOffer {
-        /// The leader's term.
+        /// The leader's term, or [`LENT`].
         term: Term,
-        /// Name of this transfer.
+        /// Name of this transfer; of a lent snapshot, the term of its lender.
         transfer: TransferId,
         /// Label of the snapshot.
         meta: SnapshotMeta,
@@ -202,7 +203,8 @@ impl Message {
                 let Conflict { prev, last, first_of_term, .. } = *conflict;
                 term.0.max(of(prev)).max(last.0).max(first_of_term.0)
             }
-            Self::SnapshotOffer { term, meta, .. } => {
+            Self::SnapshotOffer { term, transfer, meta } => {
+                let term = if *term == LENT { Term(transfer.0) } else { *term };
                 let ends = of(meta.last).max(meta.membership_index.0);
                 term.0.max(ends).max(meta.time).max(meta.bytes)
             }
@@ -229,6 +231,9 @@ impl Message {
     }
 }
 
+/// Stands for the term in the messages of a snapshot whose sender does not lead. Nobody leads in this term, so a
+/// build that knows nothing of lending refuses the offer as a stale one.
+pub const LENT: Term = Term(0);
 /// Most entries that one [`Message::Repair`] asks for.
 pub const REPAIR_WANTS_MAX: usize = 64;
 /// Largest question of a [`Message::Confirm`], in bytes.

@@ -2,7 +2,7 @@
 //! and promises no more than it can prove meanwhile.
 
 use holdfast_consensus::event::RoleKind;
-use holdfast_consensus::job::Call;
+use holdfast_consensus::job::{Call, Lane};
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::Command;
 use holdfast_log::inspect;
@@ -108,6 +108,37 @@ fn a_damaged_majority_recovers_by_itself_where_each_entry_is_whole_somewhere() {
     assert!((0..3).all(|node| script.status(node).is_some_and(|s| s.damaged.is_none())));
     write(&mut script, 1, 10);
     script.settle().expect("every acknowledged write is there");
+}
+
+/// The longest log has a hole, the only other member that runs has compacted the entry, and neither can lead.
+#[test]
+fn what_was_compacted_comes_back_by_a_snapshot_although_nobody_leads() {
+    for (seed, applied) in [(1, true), (2, false), (3, true), (4, false)] {
+        let setup = Setup { segment_bytes: 32 << 10, snapshot_entries: 20, ..Setup::quiet(3) };
+        let mut script = World::scripted(seed, &["anna", "bert", "cleo"], setup, Trace::default());
+        script.start_all();
+        script.run_until_serving().expect("a healthy cluster serves");
+        let leader = script.leader().expect("serving");
+        let (damaged, giver) = ((leader + 1) % 3, (leader + 2) % 3);
+        script.stall_lane(damaged, if applied { Lane::Build } else { Lane::Apply });
+        (0..60).for_each(|n| write(&mut script, leader, n));
+        script.run_for(2 * SECOND).expect("every property holds");
+        assert!(script.entries(giver).expect("a log").iter().all(|entry| entry.id.index.0 > 7));
+        script.crash(giver, true);
+        write(&mut script, leader, 60);
+        script.crash(leader, true);
+        script.crash(damaged, true);
+        script.free_lane(damaged, if applied { Lane::Build } else { Lane::Apply });
+        damage(&mut script, damaged, &[7]);
+        for node in [damaged, giver] {
+            script.start(node).expect("starts");
+        }
+        let leads = |world: &World| world.leader() == Some(damaged);
+        assert_eq!(script.run_until_true(leads, script.now() + 5 * SECOND), Ok(true), "{seed}");
+        write(&mut script, giver, 61);
+        script.start(leader).expect("starts");
+        script.settle().expect("every acknowledged write is there");
+    }
 }
 
 #[test]

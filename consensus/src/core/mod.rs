@@ -36,7 +36,7 @@ use crate::entries::Entries;
 use crate::event::{Event, RoleKind};
 use crate::fault::{Refusal, StopReason};
 use crate::io::{CoreConfig, Effect, Input};
-use crate::message::Message;
+use crate::message::{LENT, Message};
 use crate::traits::Contact;
 use crate::types::{HardState, Index, LogId, MemberId, Membership, Micros, Recovered, Term};
 use election::{VoteAnswer, VoteRequest};
@@ -234,6 +234,9 @@ impl Core {
                 }
                 let own_term = commit_own_term;
                 self.on_append(from, Append { round, prev, commit, own_term, entries });
+            }
+            Message::SnapshotOffer { term: LENT, transfer, meta } => {
+                self.on_lent(from, transfer, meta);
             }
             Message::SnapshotOffer { term, transfer, meta } => {
                 if !self.enter(term, from) {

@@ -8,7 +8,7 @@
 //! it (log matching, Raft 5.3), so whoever holds the anchor knows what belongs below it; so does who
 //! holds an entry of the anchor's term in that very place, since a leader replaces none of its own.
 //! A leader can tell without one, at or below its commit index. What members have compacted comes by a
-//! snapshot of the leader.
+//! snapshot: the leader's, or anybody's while nobody leads.
 
 use super::Core;
 use super::progress::Sending;

@@ -7,8 +7,8 @@ use super::shared::{Expecting, Shared};
 use crate::event::{Cut, Event};
 use crate::fault::StopReason;
 use crate::io::Effect;
-use crate::message::{Message, TransferState};
-use crate::types::{LogId, MemberId, SnapshotMeta, TransferId};
+use crate::message::{LENT, Message, TransferState};
+use crate::types::{LogId, MemberId, SnapshotMeta, Term, TransferId};
 
 impl Core {
     /// The leader of the current term offers a snapshot.
@@ -31,6 +31,21 @@ impl Core {
         // A repeated offer is passed on again: its receiver answers with where it stands.
         shared.expecting = Some(Expecting { from, term, transfer });
         shared.effects.push(Effect::Expect { transfer, from, term, meta });
+    }
+
+    /// A member that does not lead offers its snapshot, which is taken for damaged entries alone.
+    ///
+    /// Keeps: whoever knows an entry to be committed follows no leader that lacks it. A snapshot holds what is
+    /// committed whoever sends it, but only leaders from the lender's term on are sure to have all of it (5.4.3).
+    pub(crate) fn on_lent(&mut self, from: MemberId, transfer: TransferId, meta: SnapshotMeta) {
+        if !self.shared.is_mended_by(meta.last) {
+            return self.reject_offer(from, transfer);
+        }
+        let lenders = Term(transfer.0);
+        if lenders > self.shared.term() {
+            self.adopt_term(lenders, None);
+        }
+        self.shared.effects.push(Effect::Expect { transfer, from, term: LENT, meta });
     }
 
     /// An offer of an older term: tell its sender that the transfer is in vain.
@@ -77,8 +92,11 @@ impl Shared {
     /// True if a snapshot that ends at this entry brings anything: entries that are not committed
     /// here, or the only cure for damaged ones that others have compacted.
     pub(crate) fn wants_snapshot(&self, last: LogId) -> bool {
-        let damaged = self.log.first_hole().is_some_and(|hole| hole <= last.index);
-        last.index > self.commit() || damaged
+        last.index > self.commit() || self.is_mended_by(last)
+    }
+
+    fn is_mended_by(&self, last: LogId) -> bool {
+        self.log.first_hole().is_some_and(|hole| hole <= last.index)
     }
 
     /// Puts the base at the end of the snapshot. The suffix is kept only if the entry there is the

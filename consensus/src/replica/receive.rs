@@ -6,7 +6,7 @@ use crate::event::{Event, RoleKind};
 use crate::fault::{StopReason, StoreFault};
 use crate::io::Input;
 use crate::job::{Job, Lane, SideDone, SideJob, SnapWriter};
-use crate::message::{Message, SendLane, TransferState};
+use crate::message::{LENT, Message, SendLane, TransferState};
 use crate::reconcile::Mismatch;
 use crate::traits::{LogStore, SNAPSHOT_CHUNK_MAX, SnapshotSink, StateMachine};
 use crate::types::{Index, LogId, MemberId, Micros, SnapshotMeta, Term, TransferId};
@@ -14,6 +14,9 @@ use bytes::Bytes;
 
 /// Give up on a sender after this long without a chunk or an offer.
 const SILENT: Micros = 10_000_000;
+
+/// A lender takes the place of a sender that has been silent for this long: twice the time between two offers.
+const REPLACED: Micros = 1_000_000;
 
 /// Where a transfer stands at its receiver.
 enum ReceiveStage<L: LogStore> {
@@ -64,7 +67,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         self.receiving.as_ref().map(|r| r.heard + SILENT)
     }
 
-    /// The core wants a snapshot that its leader offers, or the offer was repeated.
+    /// The core wants a snapshot that is offered, or the offer was repeated.
     pub(super) fn expect_snapshot(
         &mut self,
         from: MemberId,
@@ -75,9 +78,15 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let now = self.now;
         if let Some(receiving) = &mut self.receiving
             && (receiving.from, receiving.term, receiving.transfer) == (from, term, transfer)
+            && receiving.meta.last == meta.last
         {
             receiving.heard = now;
             return self.acknowledge_standing();
+        }
+        // Several may lend at once, under the same name: they wait their turn, and offer again.
+        let busy = self.receiving.as_ref().is_some_and(|r| now < r.heard + REPLACED);
+        if term == LENT && (busy || self.receive_out.is_some()) {
+            return;
         }
         self.observe(Event::TransferBegan { transfer, peer: from, sending: false });
         let stage = ReceiveStage::Opening;

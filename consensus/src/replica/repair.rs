@@ -89,7 +89,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             Some(other) => *other = asked,
             None => self.serving.queue.push_back(asked),
         }
-        // What this log has compacted only the core can help with.
+        if wants.iter().any(|want| want.index < self.core.first()) {
+            self.lend_snapshot(from);
+        }
+        // A leader sends its snapshot as to any follower.
         self.feed(Input::Message { from, message: Message::Repair { ask, wants } });
     }
 

@@ -8,7 +8,7 @@ use super::Replica;
 use crate::event::Event;
 use crate::io::Input;
 use crate::job::{Job, Lane, SideDone, SideJob, SnapReader};
-use crate::message::{Message, SendLane, TransferState};
+use crate::message::{LENT, Message, SendLane, TransferState};
 use crate::traits::{LogStore, StateMachine};
 use crate::types::{MemberId, Micros, SnapshotMeta, Term, TransferId};
 use bytes::Bytes;
@@ -90,8 +90,29 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         self.shipping.insert(to, shipping);
     }
 
+    /// A member asks for an entry that is compacted here. If it has the longest log, nobody leads until it is
+    /// mended, so that it would wait for a leader's snapshot for ever.
+    pub(super) fn lend_snapshot(&mut self, to: MemberId) {
+        if self.may_lend(to)
+            && !self.shipping.contains_key(&to)
+            && let Some(meta) = self.newest.clone()
+        {
+            self.mark("snapshot-lent");
+            self.begin_shipping(to, TransferId(self.core.hard().term.0), LENT, meta);
+        }
+    }
+
+    /// A state that is in doubt is given to nobody.
+    fn may_lend(&self, to: MemberId) -> bool {
+        self.core.leader().is_none()
+            && self.held.is_none()
+            && !self.disputed()
+            && self.core.membership().1.members().contains(&to)
+    }
+
     pub(super) fn stop_shipping(&mut self, transfer: TransferId) {
-        let peer = self.shipping.iter().find(|(_, s)| s.transfer == transfer).map(|(to, _)| *to);
+        let is_meant = |s: &Shipping<L>| s.transfer == transfer && s.term != LENT;
+        let peer = self.shipping.iter().find(|(_, s)| is_meant(s)).map(|(to, _)| *to);
         if let Some(peer) = peer {
             self.shipping.remove(&peer);
             self.observe(Event::TransferEnded { transfer, peer, ok: false });
@@ -102,7 +123,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         if let Some(shipping) = self.shipping.remove(&to) {
             let transfer = shipping.transfer;
             self.observe(Event::TransferEnded { transfer, peer: to, ok });
-            self.feed(Input::TransferEnded { transfer, ok });
+            if shipping.term != LENT {
+                self.feed(Input::TransferEnded { transfer, ok });
+            }
         }
     }
 
@@ -111,6 +134,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let now = self.now;
         let peers: Vec<MemberId> = self.shipping.keys().copied().collect();
         for to in peers {
+            if self.shipping.get(&to).is_some_and(|s| s.term == LENT) && !self.may_lend(to) {
+                self.end_shipping(to, false);
+            }
             let Some(shipping) = self.shipping.get_mut(&to) else { continue };
             if now >= shipping.heard + SILENT || now >= shipping.advanced + STALLED {
                 self.end_shipping(to, false);

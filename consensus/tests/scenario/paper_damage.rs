@@ -4,7 +4,7 @@ use super::rig::*;
 use holdfast_consensus::event::{Event, RoleKind, StepDown};
 use holdfast_consensus::fault::{Refusal, StopReason};
 use holdfast_consensus::io::{CoreConfig, Effect, Input};
-use holdfast_consensus::message::Message;
+use holdfast_consensus::message::{LENT, Message};
 use holdfast_consensus::types::*;
 use holdfast_consensus::{Hole, Identity};
 
@@ -321,6 +321,21 @@ fn a_snapshot_below_the_commit_index_is_taken_if_it_covers_a_hole() {
     assert_eq!(rig.core.durable(), LogId::new(2, 4));
     rig.sync();
     assert_eq!(acks(&rig.deliver(B, append(4, 3, (4, 7), 7, &[]))), [(4, 7)]);
+}
+
+#[test]
+fn a_lent_snapshot_makes_nobody_leader_and_shuts_out_leaders_before_its_lender() {
+    let lent = |term, index| {
+        let meta = SnapshotMeta { last: LogId::new(term, index), ..SnapshotMeta::default() };
+        Message::SnapshotOffer { term: LENT, transfer: TransferId(9), meta }
+    };
+    let expects = |out: &[Effect]| out.iter().any(|e| matches!(e, Effect::Expect { .. }));
+    assert!(!expects(&damaged(&[]).deliver(B, lent(4, 7))), "a whole log waits for a leader");
+    let mut rig = damaged(&[unknown(5)]);
+    assert!(!expects(&rig.deliver(B, lent(2, 4))), "it does not reach the hole");
+    assert!(rig.core.hard().term < Term(9));
+    assert!(expects(&rig.deliver(B, lent(3, 6))));
+    assert_eq!((rig.core.hard().term, rig.core.leader()), (Term(9), None));
 }
 
 #[test]
