@@ -363,32 +363,39 @@ fn a_crash_anywhere_in_a_repair_leaves_the_hole_or_fills_it() {
 /// up, and while the entry that brought it is damaged.
 #[test]
 fn a_configuration_that_was_given_back_outlives_the_segment_it_stood_in() {
+    // A segment repeats the configuration if it was begun before the damage.
+    given_back_after(18, Some(Index(3)));
+    given_back_after(4, None);
+}
+
+/// The configuration in entry 3 is damaged once so many entries are written; `known` is what the log then has of it.
+fn given_back_after(written: u64, known: Option<Index>) {
     let disk = MemDisk::new();
     let command =
         |index: u64| Entry { body: Body::Command(Bytes::from(vec![7; 40])), ..entry(1, index) };
     let append = |log: &mut Log<MemDisk>, indexes: std::ops::RangeInclusive<u64>| {
-        for index in indexes {
-            let one = if index == 3 { entry(1, 3) } else { command(index) };
-            let append = Entries::new(vec![one]).unwrap();
-            let hard = Some(HardState { term: Term(1), voted_for: None });
-            log.persist(&[Persist { seq: Seq(index), truncate_from: None, append, hard }]).unwrap();
+        let one = |index| if index == 3 { entry(1, 3) } else { command(index) };
+        for batch in indexes.collect::<Vec<_>>().chunks(2) {
+            let append = Entries::new(batch.iter().copied().map(one).collect()).unwrap();
+            let (seq, hard) = (Seq(batch[0]), Some(HardState { term: Term(1), voted_for: None }));
+            log.persist(&[Persist { seq, truncate_from: None, append, hard }]).unwrap();
         }
-        log.watermark(Index(9)).unwrap();
-        log.watermark(Index(9)).unwrap();
+        log.watermark(Index(written)).unwrap();
+        log.watermark(Index(written)).unwrap();
     };
     let mut log = open(&disk).unwrap();
-    append(&mut log, 1..=9);
+    append(&mut log, 1..=written);
     drop(log);
     let stood = records(&disk).unwrap().map(Result::unwrap);
     let stood = stood.filter(|r| r.kind == "entry" && r.index == Index(3)).last().unwrap();
     disk.flip_bit(&stood.file, stood.offset + 60, 1).unwrap();
     let mut log = open(&disk).unwrap();
-    let known = log.recovered().memberships;
-    assert_eq!(known.last().map(|(at, _)| *at), Some(Index(3)), "a later segment repeats it");
+    assert_eq!(log.recovered().memberships.last().map(|(at, _)| *at), known);
+    append(&mut log, written + 1..=40);
     assert_eq!(log.repair(&[entry(1, 3)]).unwrap(), [Index(3)]);
-    append(&mut log, 10..=40);
+    append(&mut log, 41..=80);
     let mut given_up = 0;
-    for through in 1..=40 {
+    for through in 1..=80 {
         let before = log.recovered().first;
         given_up += u64::from(log.compact(Index(through)).unwrap() > before);
         let found = open(&MemDisk::from_files(disk.files())).unwrap().recovered();

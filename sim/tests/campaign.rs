@@ -89,6 +89,11 @@ fn what_went_wrong_while_members_came_and_went_does_so_no_more() {
 }
 
 #[test]
+fn a_machine_that_is_wiped_twice_loses_one_member() {
+    assert_eq!(run_seed(93_864, Profile::Default, false).violation, None);
+}
+
+#[test]
 fn a_snapshot_cuts_no_entry_that_was_applied_and_is_damaged() {
     assert_eq!(run_seed(602_069, Profile::Default, false).violation, None);
 }

@@ -20,16 +20,24 @@ enum Loss {
     CutOff,
     /// First one of the others loses it, and has promised nothing lately when the second one does.
     OneByOne,
-    /// It stands still, with answers of the others in its buffers.
-    Paused,
+    /// It stands still for so long, with answers of the others in its buffers.
+    Paused(Micros),
     /// The others are killed and start again, and remember no promise.
     Restarted,
     /// It has asked another one to take over, and does not hear that this has happened.
     HandedOver,
 }
 
-const LOSSES: [Loss; 5] =
-    [Loss::CutOff, Loss::OneByOne, Loss::Paused, Loss::Restarted, Loss::HandedOver];
+const LOSSES: [Loss; 6] = [
+    Loss::CutOff,
+    Loss::OneByOne,
+    // Long enough for another to lead and to write.
+    Loss::Paused(2 * LEASE),
+    // The answers still count, for the little that is left of their time.
+    Loss::Paused(LEASE / 4 * 3),
+    Loss::Restarted,
+    Loss::HandedOver,
+];
 
 /// A read by the old leader.
 struct Stale {
@@ -121,7 +129,7 @@ fn lose(
             driver.world.call(old, Call::Propose { command }, SECOND)?;
             driver.world.run_for(20 * MILLI)?;
         }
-        Loss::Paused => {
+        Loss::Paused(_) => {
             let command = put(0).encode(None).map_err(|e| off_plot(e.to_string()))?;
             driver.world.call(old, Call::Propose { command }, SECOND)?;
             driver.world.pause(old);
@@ -142,9 +150,8 @@ fn lose(
     links.extend(cut(driver, &me, left));
     links.extend(cut(driver, left, &me));
     others.iter().for_each(|other| driver.world.finds_dead(*other, old, 0));
-    if matches!(loss, Loss::Paused) {
-        // Long enough for another to lead and to write.
-        driver.world.run_for(2 * LEASE)?;
+    if let Loss::Paused(lasts) = loss {
+        driver.world.run_for(lasts)?;
         driver.world.resume(old);
     }
     Ok(links)

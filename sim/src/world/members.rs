@@ -65,7 +65,11 @@ impl World {
         self.memories[node] = Default::default();
         let n = &mut self.nodes[node];
         n.disk = n.disk.with_files(BTreeMap::new());
-        self.lost.insert(n.member, std::mem::take(&mut n.ground).gone());
+        let gone = std::mem::take(&mut n.ground).gone();
+        // A disk on which nothing has started yet is no member's.
+        if self.members.contains_key(&n.member) {
+            self.lost.insert(n.member, gone);
+        }
         n.promises = Promises::default();
         n.applied_ever = Index(0);
         (n.damaged, n.sick, n.founds) = (false, false, false);
