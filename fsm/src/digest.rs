@@ -29,25 +29,6 @@ impl Lane {
         (state ^ mixed ^ (mixed >> 32)).rotate_left(29).wrapping_mul(self.step).wrapping_add(1)
     }
 
-    /// Takes bytes after their length, the last word padded with zeros.
-    #[inline]
-    fn take_bytes(self, mut state: u64, bytes: &[u8]) -> u64 {
-        state = self.take(state, bytes.len() as u64);
-        let mut words = bytes.chunks_exact(8);
-        for word in &mut words {
-            let mut le = [0u8; 8];
-            le.copy_from_slice(word);
-            state = self.take(state, u64::from_le_bytes(le));
-        }
-        let rest = words.remainder();
-        if !rest.is_empty() {
-            let mut le = [0u8; 8];
-            le[..rest.len()].copy_from_slice(rest);
-            state = self.take(state, u64::from_le_bytes(le));
-        }
-        state
-    }
-
     /// The finalizer of splitmix64: every bit of the state reaches every bit of the result.
     fn finish(state: u64) -> u64 {
         let mut z = state;
@@ -57,14 +38,31 @@ impl Lane {
     }
 }
 
+/// Takes a word in both lanes. Each waits for its own multiplications, so side by side they cost as much as one.
+#[inline]
+fn take([high, low]: [u64; 2], word: u64) -> [u64; 2] {
+    [LANES[0].take(high, word), LANES[1].take(low, word)]
+}
+
+/// Takes bytes after their length, the last word padded with zeros.
+#[inline]
+fn take_bytes(state: [u64; 2], bytes: &[u8]) -> [u64; 2] {
+    let (words, rest) = bytes.as_chunks();
+    let words = words.iter().copied().map(u64::from_le_bytes);
+    let state = words.fold(take(state, bytes.len() as u64), take);
+    if rest.is_empty() {
+        return state;
+    }
+    let mut last = [0; 8];
+    last[..rest.len()].copy_from_slice(rest);
+    take(state, u64::from_le_bytes(last))
+}
+
 /// Hash of one record: 128 bits over table, key and value.
 #[must_use]
 pub fn record_hash(table: u8, key: &[u8], value: &[u8]) -> u128 {
-    let [high, low] = LANES.map(|lane| {
-        let state = lane.take(lane.seed, u64::from(table));
-        let state = lane.take_bytes(state, key);
-        Lane::finish(lane.take_bytes(state, value))
-    });
+    let state = take(LANES.map(|lane| lane.seed), u64::from(table));
+    let [high, low] = take_bytes(take_bytes(state, key), value).map(Lane::finish);
     u128::from(high) << 64 | u128::from(low)
 }
 

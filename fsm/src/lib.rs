@@ -39,6 +39,7 @@ mod reserve;
 mod restore;
 mod rows;
 mod session;
+mod shared_reader;
 pub mod snapshot;
 pub mod startup;
 pub mod store;

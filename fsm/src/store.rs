@@ -9,6 +9,7 @@ use crate::panic_guard::Contained;
 use crate::records::{Counts, Record, TableId};
 use crate::reserve::{GiveUp, Growing};
 use crate::rows::{ROWS, Rows, Walk, decode, scan, seen};
+use crate::shared_reader::SharedReader;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{ClusterId, Index, LogId};
 use holdfast_log::disk::{Disk, DiskFile, Mode, is_full};
@@ -133,6 +134,8 @@ pub(crate) fn disk_fault(what: &str, error: &io::Error) -> StoreFault {
 /// One open store file. Sealed before it closes (see [`crate::backend`]).
 #[derive(Debug)]
 pub(crate) struct Store {
+    /// Ends before the database does.
+    newest: SharedReader<Reader>,
     db: Contained<Database>,
     gate: Arc<Gate>,
     /// The file, where there is one.
@@ -230,7 +233,8 @@ impl Store {
                 .set_cache_size(options.cache_bytes)
                 .create_with_backend(InMemoryBackend::new())
         })?;
-        let store = Self { db: Contained::new(db), gate, file: None };
+        let store =
+            Self { newest: SharedReader::default(), db: Contained::new(db), gate, file: None };
         let mut header = Header {
             cluster: options.cluster,
             epoch: options.epoch,
@@ -275,7 +279,15 @@ impl Store {
                 .create_with_backend(Backend(Arc::clone(&file)))
         })?;
         let growing = Arc::clone(&file) as Arc<dyn Growing>;
-        Ok((Self { db: Contained::new(db), gate, file: Some(growing) }, file))
+        Ok((
+            Self {
+                newest: SharedReader::default(),
+                db: Contained::new(db),
+                gate,
+                file: Some(growing),
+            },
+            file,
+        ))
     }
 
     fn checked(&self, options: &StoreOptions) -> Result<Header, OpenError> {
@@ -316,12 +328,17 @@ impl Store {
     }
 
     pub(crate) fn commit(&self, txn: Contained<WriteTransaction>) -> Result<(), StoreFault> {
-        self.gate.run("commit", || txn.into_inner().commit())
+        self.newest.outdated_by(|| self.gate.run("commit", || txn.into_inner().commit()))
     }
 
     /// A consistent reader of the state as it is now.
     pub(crate) fn read(&self) -> Result<Reader, StoreFault> {
         Ok(self.reader()?)
+    }
+
+    /// The same for a short read: others use it too.
+    pub(crate) fn read_shared(&self) -> Result<Arc<Reader>, StoreFault> {
+        self.newest.get(|| self.read())
     }
 
     /// The idle ones among entries that were applied ([`idle::among`]).

@@ -249,7 +249,7 @@ impl View {
         get: impl FnOnce(&Reader, u64, Trust) -> Result<T, StoreFault>,
     ) -> Result<At<T>, ReadError> {
         let (generation, floor, store, trust) = self.open_store()?;
-        let reader = store.read().map_err(|fault| self.failed(generation, floor, fault))?;
+        let reader = store.read_shared().map_err(|fault| self.failed(generation, floor, fault))?;
         let applied = reader.header.last.index;
         if applied < floor {
             return Err(ReadError::CatchingUp { applied, needed: floor });
