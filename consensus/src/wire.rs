@@ -416,8 +416,24 @@ fn body_from(head: BodyHead, rest: &mut Bytes) -> Result<Body, FrameError> {
 /// # Errors
 /// [`FrameError`] if it exceeds the limits.
 pub fn encode_message(message: &Message) -> Result<Bytes, FrameError> {
-    let mut payloads: Vec<&Bytes> = Vec::new();
-    let head = match message.clone() {
+    let mut out = BytesMut::new();
+    put_message(&mut out, message)?;
+    Ok(out.freeze())
+}
+
+/// Appends a whole frame with a message to the buffer that it is sent from: payloads are copied once.
+///
+/// # Errors
+/// As [`encode_message`]; the buffer holds what it held before.
+pub fn put_frame(out: &mut BytesMut, frame: &Frame, message: &Message) -> Result<(), FrameError> {
+    let start = out.len();
+    out.put_bytes(0, FRAME_HEADER);
+    let put = put_message(out, message).and_then(|()| seal_frame(frame, &mut out[start..]));
+    put.inspect_err(|_| out.truncate(start))
+}
+
+fn head_of(message: &Message) -> Result<Head, FrameError> {
+    Ok(match message.clone() {
         Message::Vote { term, pre, last, transfer } => Head::Vote { term, pre, last, transfer },
         Message::VoteReply { term, pre, asked, granted } => {
             Head::VoteReply { term, pre, asked, granted }
@@ -458,7 +474,11 @@ pub fn encode_message(message: &Message) -> Result<Bytes, FrameError> {
             let entries = entries.iter().map(entry_head).collect::<Result<_, _>>()?;
             Head::Append { term, round, prev, commit, own: commit_own_term, entries }
         }
-    };
+    })
+}
+
+fn put_message(out: &mut BytesMut, message: &Message) -> Result<(), FrameError> {
+    let mut payloads: Vec<&Bytes> = Vec::new();
     match message {
         Message::Append { entries, .. } => payloads.extend(entries.iter().filter_map(payload)),
         Message::RepairReply { entries, .. } => payloads.extend(entries.iter().filter_map(payload)),
@@ -470,18 +490,18 @@ pub fn encode_message(message: &Message) -> Result<Bytes, FrameError> {
         }
         _ => {}
     }
-    let head = codec::encode("message head", &head)?;
+    let head = codec::encode("message head", &head_of(message)?)?;
     let total = 4 + head.len() + payloads.iter().map(|p| p.len()).sum::<usize>();
     if total > FRAME_BODY_MAX {
         return Err(FrameError::TooLong { len: total });
     }
-    let mut out = BytesMut::with_capacity(total);
+    out.reserve(total);
     out.put_u32_le(u32::try_from(head.len()).map_err(|_| FrameError::Malformed("head length"))?);
     out.put_slice(&head);
     for payload in payloads {
         out.put_slice(payload);
     }
-    Ok(out.freeze())
+    Ok(())
 }
 
 /// What of an entry follows the head raw.

@@ -3,7 +3,7 @@
 //! and decoders that refuse whatever else they are fed.
 #![forbid(unsafe_code)]
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::handshake::{Hello, PROTOCOL_VERSION};
 use holdfast_consensus::message::{
@@ -330,6 +330,20 @@ fn every_flipped_bit_of_a_frame_is_noticed() {
         let (header, body) = split(&bytes);
         assert!(wire::decode_frame(header, body).is_err(), "bit {bit} was flipped unnoticed");
     }
+}
+
+#[test]
+fn frames_that_are_put_into_one_buffer_are_the_same_and_a_refused_one_leaves_nothing() {
+    let (frame, mut buffer, mut apart) = (frame(FrameKind::Message), BytesMut::new(), Vec::new());
+    let command = Bytes::from(vec![7; FRAME_BODY_MAX]);
+    let large = Message::Forward { ticket: Ticket(1), term: Term(1), command, within: 1 };
+    for (message, _) in appends() {
+        wire::put_frame(&mut buffer, &frame, &message).expect("a small message");
+        assert!(wire::put_frame(&mut buffer, &frame, &large).is_err());
+        let body = wire::encode_message(&message).expect("a small message");
+        apart.extend(wire::encode_frame(&frame, &body).expect("a small body"));
+    }
+    assert_eq!(buffer, apart);
 }
 
 #[test]

@@ -18,7 +18,7 @@ use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::comparison::Told;
 use holdfast_consensus::handshake::{Hello, speaks};
 use holdfast_consensus::message::{Message, SendLane};
-use holdfast_consensus::wire::{Frame, FrameKind, encode_frame, encode_message};
+use holdfast_consensus::wire::{Frame, FrameKind, put_frame};
 use holdfast_consensus::{MemberId, Micros};
 use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError};
@@ -340,7 +340,7 @@ async fn pump(
     // When it was asked first of all that it has not answered.
     let mut asked: Option<Micros> = None;
     loop {
-        let mut others = Vec::new();
+        let mut others = BytesMut::new();
         let messages = tokio::select! {
             messages = peer.outbox(lane).take(COALESCE) => messages,
             share = peer.guests(lane).take() => {
@@ -385,7 +385,7 @@ fn encode(
     understands: &Capabilities,
     messages: Vec<Message>,
 ) -> BytesMut {
-    let mut bytes = BytesMut::new();
+    let mut bytes = BytesMut::with_capacity(messages.iter().map(super::queue::weight).sum());
     for message in messages {
         let message = match understands.pass(message) {
             Ok(message) => message,
@@ -398,13 +398,10 @@ fn encode(
                 continue;
             }
         };
-        match encode_message(&message).and_then(|body| encode_frame(frame, &body)) {
-            Ok(encoded) => bytes.put_slice(&encoded),
-            // Bounded by the core's own limits; what exceeds the frame is dropped and counted.
-            Err(e) => {
-                shared.metrics.dropped("unencodable");
-                tracing::error!(peer = %peer.name, "a message cannot be sent: {e}");
-            }
+        // Bounded by the core's own limits; what exceeds the frame is dropped and counted.
+        if let Err(e) = put_frame(&mut bytes, frame, &message) {
+            shared.metrics.dropped("unencodable");
+            tracing::error!(peer = %peer.name, "a message cannot be sent: {e}");
         }
     }
     bytes

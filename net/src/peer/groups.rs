@@ -9,10 +9,11 @@ use super::fault::PeerFault;
 use super::queue::weight;
 use super::remote::Peer;
 use super::{Deliver, PeerEvent, Peers, Shared};
+use bytes::BytesMut;
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::{Message, SendLane};
-use holdfast_consensus::wire::{Frame, FrameKind, decode_message, encode_frame, encode_message};
+use holdfast_consensus::wire::{Frame, FrameKind, decode_message, put_frame};
 use holdfast_consensus::{ClusterId, MemberId, Membership};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -198,8 +199,8 @@ pub(super) struct Share {
 impl Share {
     /// The frames of those messages that the other side understands; the others go back to the group. What
     /// exceeds the limits of a frame is dropped and counted.
-    pub(super) fn encode(self, shared: &Shared, understands: &Capabilities) -> Vec<u8> {
-        let (mut bytes, mut count) = (Vec::new(), 0);
+    pub(super) fn encode(self, shared: &Shared, understands: &Capabilities) -> BytesMut {
+        let (mut bytes, mut count) = (BytesMut::new(), 0);
         for (to, message) in self.messages {
             let message = match understands.pass(message) {
                 Ok(message) => message,
@@ -209,12 +210,8 @@ impl Share {
                     continue;
                 }
             };
-            let body = encode_message(&message);
-            match body.and_then(|body| encode_frame(&self.port.frame_to(to), &body)) {
-                Ok(frame) => {
-                    bytes.extend_from_slice(&frame);
-                    count += 1;
-                }
+            match put_frame(&mut bytes, &self.port.frame_to(to), &message) {
+                Ok(()) => count += 1,
                 Err(e) => {
                     shared.metrics.dropped("unencodable");
                     tracing::error!(group = self.port.group, "a message cannot be sent: {e}");
