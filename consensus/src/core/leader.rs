@@ -102,11 +102,10 @@ impl Leader {
                 shared.refuse(ticket, why);
                 continue;
             }
-            let body = Body::Command(command);
             index = index.next();
             let id = LogId { term: shared.term(), index };
-            added += weight_of(&body);
-            bodies.push(body);
+            added += Entry::command_weight(command.len());
+            bodies.push(Body::Command(command));
             shared.effects.push(Effect::Accepted { ticket, at: id });
         }
         if !bodies.is_empty() {
@@ -287,10 +286,6 @@ impl Leader {
         let transfer = self.transfer.as_ref().map(|t| t.deadline);
         [stall, beat, quorum, transfer, self.reads.deadline()].into_iter().flatten().min()
     }
-}
-
-fn weight_of(body: &Body) -> usize {
-    Entry { id: LogId::default(), time: 0, body: body.clone() }.weight()
 }
 
 impl Core {

@@ -15,6 +15,9 @@ const AGAIN: Micros = 5_000_000;
 /// How many times as long as a snapshot took nothing is taken after it. Each writes the whole state, however little
 /// has changed: a large one would else keep the disk busy all the time, and writes wait for the disk.
 const REST: Micros = 9;
+/// The shortest rest, for each of the usual entries between two. A checkpoint follows each snapshot, and nothing is
+/// applied meanwhile: beyond 2,000 writes a second that happens no more often, however small the state is.
+const REST_PER_ENTRY: Micros = 500;
 /// The longest rest, whatever kept the last one.
 const REST_MAX: Micros = 60_000_000;
 /// It ends once so many times the usual entries have come: a log must not grow without bound.
@@ -94,7 +97,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             SideDone::Published(meta) => {
                 self.build.busy = false;
                 let took = self.now.saturating_sub(self.build.began);
-                let rest = took.saturating_mul(REST).min(REST_MAX);
+                let least = self.config.snapshot_entries.saturating_mul(REST_PER_ENTRY);
+                let rest = took.saturating_mul(REST).max(least).min(REST_MAX);
                 self.build.rested = self.now.saturating_add(rest);
                 self.observe(Event::SnapshotTaken { last: meta.last, bytes: meta.bytes });
                 self.note_snapshot(&meta);

@@ -92,3 +92,42 @@ fn the_last_answer_commits_even_if_only_calls_that_go_nowhere_follow_it() {
     });
     assert!(world.status(leader).commit > before);
 }
+
+#[test]
+fn snapshots_do_not_keep_pace_with_a_flood_of_writes_and_the_log_stays_bounded() {
+    let config = ReplicaConfig { snapshot_entries: 1000, ..ReplicaConfig::new(MemberId(1)) };
+    let mut world = World::new(11, 1, config);
+    world.run_until(2 * SECOND);
+    let mut taken = vec![0];
+    for burst in 0..40 {
+        let values = burst * 500..(burst + 1) * 500;
+        world.together(0, |world| values.for_each(|value| world.ask(0, Some(value), SECOND)));
+        pass(&mut world, 20 * MS);
+        taken.push(world.status(0).snapshot.0);
+    }
+    taken.dedup();
+    let between: Vec<_> = taken.windows(2).skip(1).map(|pair| pair[1] - pair[0]).collect();
+    assert_eq!(between, [8000, 8000], "{taken:?}");
+    pass(&mut world, 2 * SECOND);
+    assert_eq!(world.status(0).snapshot, world.status(0).commit, "the rest ends by itself");
+}
+
+#[test]
+fn a_call_for_which_its_burst_leaves_no_room_takes_no_place_from_the_others() {
+    let mut config = config(MemberId(1));
+    config.core.uncommitted_bytes = 1000;
+    let mut world = World::new(11, 1, config);
+    world.run_until(2 * SECOND);
+    let (last, mut tickets) = (world.status(0).last.index.0, Vec::new());
+    world.together(0, |world| {
+        let propose = |bytes| Call::Propose { command: Bytes::from(vec![1; bytes]) };
+        tickets.extend([600, 600, 8].map(|bytes| world.call(0, propose(bytes))));
+    });
+    pass(&mut world, SECOND);
+    let place = |ticket| match world.outcomes.get(ticket) {
+        Some(Outcome::Committed { at, .. }) => Ok(at.index.0 - last),
+        other => Err(other.cloned()),
+    };
+    let busy = Err(Some(Outcome::NotCommitted(Refusal::Busy)));
+    assert_eq!(tickets.iter().map(place).collect::<Vec<_>>(), [Ok(1), busy, Ok(2)]);
+}
