@@ -94,6 +94,8 @@ impl Calls {
 struct Queue {
     outgoing: Outgoing,
     calls: Calls,
+    /// Calls that the last frame answered.
+    woken: usize,
     closed: bool,
     /// The node is about to close the connection, once it has answered everything.
     leaving: bool,
@@ -216,6 +218,7 @@ impl Link {
         let queue = Queue {
             outgoing: Outgoing::new(by),
             calls: Calls::default(),
+            woken: 0,
             closed: false,
             leaving: false,
         };
@@ -317,6 +320,11 @@ async fn write(shared: &Shared, to: &mut WriteHalf) -> Result<(), LinkError> {
     let mut spare = BytesMut::new();
     loop {
         shared.work.notified().await;
+        // The runtime runs this task right behind the caller who woke it. Callers that are ready as well, woken by
+        // the same frame of answers, get their turn first: else each of them costs a frame and a system call.
+        if shared.lock().woken > 1 {
+            tokio::task::yield_now().await;
+        }
         loop {
             let Some(frames) = shared.ready(spare) else { return Ok(()) };
             spare = frames;
@@ -373,6 +381,7 @@ async fn read(
                 said => answered.extend(queue.calls.take(id).map(|call| (call, said))),
             }
         }
+        queue.woken = answered.len();
         let over = queue.leaving && queue.calls.is_empty();
         drop(queue);
         // It may drop the last handle of this link, which takes the lock.
