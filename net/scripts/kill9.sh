@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Kills -9 a random node of a running cluster, again and again, under `bench --acked`, starts it
+# Kills -9 each node of a running cluster in turn, again and again, under `bench --acked`, starts it
 # with the line that `dev` printed, and at the end demands every acknowledged write on every
-# endpoint, equal states, and at least one installed snapshot.
+# endpoint, equal states, and at least one installed snapshot. A second load swaps values in pipelined
+# sessions meanwhile, and fails if one of its writes is lost or carried out twice.
 #
 #   net/scripts/kill9.sh [[--rounds] 30] [--bin target/release/holdfast] [--dir D]
 #                        [--http-base 7640] [--peer-base 7740] [--clients 8] [--seed N]
@@ -32,11 +33,11 @@ for i in 0 1 2; do
   endpoints+=(--endpoint "${urls[$i]}")
 done
 declare -A line owned
-dev= bench=
+dev= bench= swaps=
 
 finish() {
   local status=$?
-  for pid in $bench $dev "${owned[@]}"; do kill "$pid" 2>/dev/null; done
+  for pid in $bench $swaps $dev "${owned[@]}"; do kill "$pid" 2>/dev/null; done
   wait 2>/dev/null
   if [ -n "$made" ] && [ $status -eq 0 ]; then rm -rf "$made"; else echo "kill9: data and logs are in $dir" >&2; fi
   exit $status
@@ -78,9 +79,13 @@ done
 "$bin" bench "${endpoints[@]}" --clients "$clients" --protocol "$protocol" --seconds 86000 \
   --timeout 5 --acked "$dir/acked" --json >"$dir/bench.json" 2>"$dir/bench.err" &
 bench=$!
+"$bin" bench "${endpoints[@]}" --clients "$clients" --protocol binary --sessions --op swap --seconds 86000 \
+  --acked "$dir/swapped" --json >"$dir/swaps.json" &
+swaps=$!
 
 for round in $(seq 1 "$rounds"); do
-  i=$((RANDOM % 3)); name=n$((i + 1)); url=${urls[$i]}
+  [ $((round % 3)) -ne 1 ] || first=$RANDOM
+  i=$(((first + round) % 3)); name=n$((i + 1)); url=${urls[$i]}
   pid=$(pid_of "$name")
   [ -n "$pid" ] || fail "round $round: no process id for $name"
   count_installs "$url"
@@ -103,8 +108,11 @@ done
 kill -TERM $bench; wait $bench; bench=
 [ -s "$dir/bench.json" ] || { cat "$dir/bench.err" >&2; fail "bench left no report"; }
 echo "bench: $(cat "$dir/bench.json")"
+kill -TERM $swaps; wait $swaps || fail "the swaps failed: $(cat "$dir/swaps.json")"; swaps=
+echo "swaps: $(cat "$dir/swaps.json")"
 for url in "${urls[@]}"; do count_installs "$url"; done
 "$bin" bench "${endpoints[@]}" --check "$dir/acked" || fail "acknowledged writes are missing"
+"$bin" bench "${endpoints[@]}" --check "$dir/swapped" || fail "acknowledged swaps are missing"
 
 # Equal applied index and digest on all three, once the last entries have arrived everywhere.
 same=
@@ -116,4 +124,4 @@ done
 "$bin" status "${endpoints[@]}"
 [ "$same" = 2 ] || fail "the members do not agree on applied index and digest"
 [ "$installs" -gt 0 ] || fail "no snapshot was installed: the rounds were too short"
-echo "kill9: $rounds rounds, $(wc -l <"$dir/acked") recorded writes, $installs snapshots installed, nothing lost"
+echo "kill9: $rounds rounds, $(cat "$dir/acked" "$dir/swapped" | wc -l) recorded writes, $installs snapshots installed, nothing lost, nothing twice"

@@ -41,6 +41,60 @@ fn a_value_goes_in_and_comes_out_byte_for_byte() {
 }
 
 #[test]
+fn every_kind_of_load_is_found_again_and_flags_that_do_not_fit_are_refused() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dev = Dev::start(&dir.path().join("cluster"), 1, &[]);
+    let ledger = dir.path().join("acked");
+    let ledger = ledger.to_str().expect("UTF-8");
+    let bench = |flags: &'static str| {
+        let short = ["bench", "--json", "--clients", "3", "--seconds", "0.3", "--acked", ledger];
+        short.into_iter().chain(flags.split(' ')).collect::<Vec<_>>()
+    };
+    for flags in [
+        "--batch 8 --keys 5",
+        "--op swap",
+        "--protocol binary --sessions --keys 50",
+        "--protocol binary --sessions --op swap",
+        "--protocol binary --sessions --op create",
+        "--batch 4 --op create",
+    ] {
+        let report = dev.json(&bench(flags));
+        assert!(report["errors"] == 0 && report["missed"] == 0, "{flags}: {report}");
+        let found = dev.json(&["bench", "--json", "--check", ledger]);
+        assert_eq!(found["acknowledged"], report["ops"], "{flags}");
+        assert!(found["lost"] == 0 && found["overwritten"] == 0, "{flags}: {found}");
+    }
+    for flags in ["--sessions", "--batch 2 --protocol binary", "--batch 2 --op read"] {
+        assert_eq!(dev.run(&bench(flags)).status.code(), Some(2), "{flags}");
+    }
+    dev.stop();
+}
+
+#[test]
+fn swaps_notice_a_value_that_is_not_their_last() {
+    for protocol in ["http", "binary"] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let dev = Dev::start(dir.path(), 1, &[]);
+        let load = ["bench", "--json", "--op", "swap", "--clients", "1", "--seconds", "120"];
+        let mut command = binary();
+        command.args(dev.args(0, &load)).args(["--protocol", protocol]);
+        let bench = command.stdout(Stdio::piped()).spawn().expect("it runs");
+        let key = |n: usize| {
+            let listed = dev.json(&["kv", "list", "--json"]);
+            listed["keys"][n]["key"].as_str().map(str::to_owned)
+        };
+        let first = eventually("a key", || key(0));
+        assert!(dev.run(&["kv", "put", &first, "another"]).status.success());
+        eventually("it goes on under a fresh key", || key(1));
+        kill(bench.id().into(), Signal::TERM);
+        let output = bench.wait_with_output().expect("it ends");
+        assert_eq!(output.status.code(), Some(1));
+        assert!(stdout(&output).contains(r#""missed":1"#), "{}", stdout(&output));
+        dev.stop();
+    }
+}
+
+#[test]
 fn values_may_begin_with_a_dash() {
     let dir = tempfile::tempdir().expect("a directory");
     let dev = Dev::start(dir.path(), 1, &[]);

@@ -4,37 +4,37 @@
 //! of the writes to a key is known, and with the log index in every acknowledgement `--check` can
 //! be exact even where the outcome of a write is unknown.
 
+mod http;
 mod pipelined;
+mod requests;
+mod worker;
 
-use super::check::{Ledger, Line};
+use super::check::Ledger;
 use super::tls::TlsArgs;
 use super::{DEV_ENDPOINTS, Failure, check, print_line};
-use crate::client::{Answer, Client, authority};
-use bytes::Bytes;
+use crate::client::authority;
 use clap::{Args, ValueEnum};
 use hdrhistogram::Histogram;
-use holdfast_consensus::rng::SplitMix64;
-use hyper::{Method, StatusCode};
+use pipelined::Pipeline;
 use serde_json::json;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
+use worker::Worker;
 
-/// Keys that `put` and the reads draw from.
-pub(super) const KEYS: u64 = 10_000;
 /// Longest latency in the histogram, in microseconds.
 const LONGEST: u64 = 600_000_000;
 /// How long a request that is under way may still take once somebody asked to end early.
 const LAST_WITHIN: Duration = Duration::from_secs(1);
-/// Pause once every endpoint has failed in a row.
-const PAUSE: Duration = Duration::from_millis(5);
 
 #[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
 enum Op {
     /// Write random keys
     Put,
+    /// Replace a value only if it is the client's last one: fails if a write is lost or carried out twice
+    Swap,
     /// Create topics
     Create,
     /// Read random keys from the node that is asked
@@ -68,6 +68,15 @@ pub(super) struct BenchArgs {
     /// Connections to each node that all clients share, with `--protocol binary`
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     connections: u32,
+    /// Write in sessions, with `--protocol binary`: what is in doubt is sent again, and takes effect once
+    #[arg(long)]
+    sessions: bool,
+    /// Writes in each request, over HTTP
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=256))]
+    batch: u32,
+    /// Keys that `put` and the reads draw from
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
+    keys: u32,
     /// What to do
     #[arg(long, value_enum, default_value = "put")]
     op: Op,
@@ -90,23 +99,39 @@ pub(super) struct BenchArgs {
     pub(super) tls: TlsArgs,
 }
 
+impl BenchArgs {
+    /// Refuses flags that would do nothing together.
+    fn fit(&self) -> Result<(), Failure> {
+        let reads = matches!(self.op, Op::Read | Op::Linearizable);
+        let binary = self.protocol == Protocol::Binary;
+        let many = self.batch > 1;
+        let why = if reads && (self.sessions || many) {
+            "--sessions and --batch are for writes; leave them out, or choose another --op"
+        } else if self.sessions && !binary {
+            "--sessions needs --protocol binary"
+        } else if many && binary {
+            "--batch is for HTTP; the binary protocol sends together what its clients ask together"
+        } else if many && self.op == Op::Swap {
+            "--op swap waits for each answer; leave --batch out"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::usage(why))
+    }
+}
+
 /// What all clients share.
 struct Shared {
+    args: BenchArgs,
     /// Of the binary protocol, each shared by several workers; none if HTTP is spoken.
-    pipelined: Vec<holdfast_client::Client>,
+    pipelines: Vec<Pipeline>,
     endpoints: Vec<String>,
-    op: Op,
-    value_bytes: usize,
-    clients: u64,
     /// Names this run in values and topics.
     run: u64,
     begun: Instant,
     until: Instant,
     timeout: Duration,
-    /// When the last acknowledgement arrived, in microseconds since `begun`.
-    last_ack: AtomicU64,
-    longest_gap: AtomicU64,
-    errors: AtomicU64,
+    tally: Mutex<Tally>,
     /// Somebody asked to end early; what is under way is still waited for.
     stop: AtomicBool,
     /// It has been waited for long enough: nobody knows what becomes of it.
@@ -115,14 +140,58 @@ struct Shared {
 }
 
 impl Shared {
-    fn micros(&self) -> u64 {
-        u64::try_from(self.begun.elapsed().as_micros()).unwrap_or(u64::MAX)
+    fn tally(&self) -> MutexGuard<'_, Tally> {
+        self.tally.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// What the clients have seen.
+struct Tally {
+    /// Of what was acknowledged, in microseconds.
+    latencies: Histogram<u64>,
+    last_ack: Instant,
+    longest_gap: Duration,
+    errors: u64,
+    /// Why the last of them came about.
+    last_error: Option<String>,
+    /// Swaps that did not find their client's last value.
+    missed: u64,
+}
+
+impl Tally {
+    fn new(begun: Instant) -> Result<Self, Failure> {
+        let latencies = Histogram::new_with_bounds(1, LONGEST, 3);
+        let latencies = latencies.map_err(|e| Failure::environment(e.to_string()))?;
+        let longest_gap = Duration::ZERO;
+        Ok(Self { latencies, last_ack: begun, longest_gap, errors: 0, last_error: None, missed: 0 })
     }
 
-    fn acknowledged(&self) {
-        let now = self.micros();
-        let before = self.last_ack.fetch_max(now, Ordering::Relaxed);
-        self.longest_gap.fetch_max(now.saturating_sub(before), Ordering::Relaxed);
+    fn acknowledged(&mut self, asked: Instant, now: Instant) {
+        let micros = u64::try_from((now - asked).as_micros()).unwrap_or(LONGEST);
+        self.latencies.saturating_record(micros.clamp(1, LONGEST));
+        self.end_gap(now);
+    }
+
+    fn end_gap(&mut self, now: Instant) {
+        self.longest_gap = self.longest_gap.max(now.saturating_duration_since(self.last_ack));
+        self.last_ack = self.last_ack.max(now);
+    }
+
+    fn verdict(&self) -> Result<(), Failure> {
+        if self.missed > 0 {
+            return Err(Failure::check(format!(
+                "{} swaps did not find the value that was acknowledged last: a write was lost, or carried out twice",
+                self.missed
+            )));
+        }
+        if self.latencies.is_empty() {
+            let last = self.last_error.as_ref().map(|why| format!(" The last error: {why}"));
+            let last = last.unwrap_or_default();
+            return Err(Failure::environment(format!(
+                "nothing was acknowledged: is the cluster up?{last}"
+            )));
+        }
+        Ok(())
     }
 }
 
@@ -138,68 +207,65 @@ pub(super) async fn run(args: BenchArgs) -> Result<(), Failure> {
     if let Some(file) = &args.check {
         return check::run(file, &endpoints, args.json).await;
     }
+    args.fit()?;
     let seconds = positive("--seconds", args.seconds)?;
     let timeout = positive("--timeout", args.timeout)?;
     let ledger = args.acked.as_deref().map(Ledger::create).transpose()?;
     let run = crate::clock::random_u64()
         .map_err(|e| Failure::environment(format!("no random numbers: {e}")))?;
-    let pipelined = match args.protocol {
+    let pipelines = match args.protocol {
         Protocol::Http => Vec::new(),
-        Protocol::Binary => pipelined::clients(&endpoints, args.connections, timeout)?,
+        Protocol::Binary => Pipeline::all(&endpoints, &args, timeout)?,
     };
     let begun = Instant::now();
     let shared = Arc::new(Shared {
-        pipelined,
+        args,
+        pipelines,
         endpoints,
-        op: args.op,
-        value_bytes: args.value_bytes as usize,
-        clients: u64::from(args.clients),
         run,
         begun,
         until: begun + seconds,
         timeout,
-        last_ack: AtomicU64::new(0),
-        longest_gap: AtomicU64::new(0),
-        errors: AtomicU64::new(0),
+        tally: Mutex::new(Tally::new(begun)?),
         stop: AtomicBool::new(false),
         over: watch::Sender::new(false),
         ledger,
     });
-    let clients: Vec<_> = (0..u64::from(args.clients))
-        .map(|id| tokio::spawn(Worker::new(id, Arc::clone(&shared)).run()))
-        .collect();
-    let stopping = Arc::clone(&shared);
-    // Ctrl-C and SIGTERM end the run early, with its report and a complete ledger.
-    let stopper = tokio::spawn(async move {
-        super::dev::asked_to_stop().await;
-        stopping.stop.store(true, Ordering::Relaxed);
-        tokio::time::sleep(LAST_WITHIN).await;
-        stopping.over.send_replace(true);
-    });
-    let mut total = new_histogram()?;
-    for client in clients {
-        let histogram =
-            client.await.map_err(|e| Failure::environment(format!("a client failed: {e}")))??;
-        total.add(&histogram).map_err(|e| Failure::environment(e.to_string()))?;
-    }
-    stopper.abort();
-    // The end of the run closes the last gap.
-    shared.acknowledged_nothing_since();
+    load(&shared).await?;
+    shared.tally().end_gap(Instant::now());
     if let Some(ledger) = &shared.ledger {
         ledger.finish()?;
     }
-    report(&args, &shared, &total);
-    if total.is_empty() {
-        return Err(Failure::environment("nothing was acknowledged: is the cluster up?"));
+    report(&shared);
+    let verdict = shared.tally().verdict();
+    for pipeline in Arc::into_inner(shared).into_iter().flat_map(|shared| shared.pipelines) {
+        pipeline.close().await;
     }
-    Ok(())
+    verdict
 }
 
-impl Shared {
-    fn acknowledged_nothing_since(&self) {
-        let end = self.micros();
-        let gap = end.saturating_sub(self.last_ack.load(Ordering::Relaxed));
-        self.longest_gap.fetch_max(gap, Ordering::Relaxed);
+/// Runs the clients to their end.
+async fn load(shared: &Arc<Shared>) -> Result<(), Failure> {
+    let clients: Vec<_> = (0..shared.args.clients)
+        .map(|id| tokio::spawn(Worker::new(id, Arc::clone(shared)).run()))
+        .collect();
+    let all = async {
+        for client in clients {
+            client.await.map_err(|e| Failure::environment(format!("a client failed: {e}")))??;
+        }
+        Ok(())
+    };
+    // Ctrl-C and SIGTERM end the run early, with its report and a complete ledger.
+    let stopper = async {
+        super::dev::asked_to_stop().await;
+        shared.stop.store(true, Ordering::Relaxed);
+        tokio::time::sleep(LAST_WITHIN).await;
+        shared.over.send_replace(true);
+        std::future::pending().await
+    };
+    tokio::select! {
+        end = all => end,
+        end = stopper => end,
     }
 }
 
@@ -210,16 +276,13 @@ fn positive(flag: &str, seconds: f64) -> Result<Duration, Failure> {
         .ok_or_else(|| Failure::usage(format!("{flag} must be above 0 and below 86400 seconds")))
 }
 
-fn new_histogram() -> Result<Histogram<u64>, Failure> {
-    Histogram::new_with_bounds(1, LONGEST, 3).map_err(|e| Failure::environment(e.to_string()))
-}
-
-fn report(args: &BenchArgs, shared: &Shared, total: &Histogram<u64>) {
+fn report(shared: &Shared) {
+    let (args, tally) = (&shared.args, shared.tally());
+    let (total, errors) = (&tally.latencies, tally.errors);
     let seconds = shared.begun.elapsed().as_secs_f64();
     let ms = |micros: u64| micros as f64 / 1000.0;
     let per_second = total.len() as f64 / seconds;
-    let gap = ms(shared.longest_gap.load(Ordering::Relaxed));
-    let errors = shared.errors.load(Ordering::Relaxed);
+    let gap = tally.longest_gap.as_micros() as f64 / 1000.0;
     let name = |value: Option<clap::builder::PossibleValue>| {
         value.map(|v| v.get_name().to_owned()).unwrap_or_default()
     };
@@ -230,6 +293,8 @@ fn report(args: &BenchArgs, shared: &Shared, total: &Histogram<u64>) {
             "op": op,
             "protocol": name(args.protocol.to_possible_value()),
             "clients": args.clients,
+            "batch": args.batch,
+            "sessions": args.sessions,
             "seconds": seconds,
             "ops": total.len(),
             "ops_per_s": per_second,
@@ -238,6 +303,7 @@ fn report(args: &BenchArgs, shared: &Shared, total: &Histogram<u64>) {
             "max_ms": ms(total.max()),
             "longest_gap_ms": gap,
             "errors": errors,
+            "missed": tally.missed,
         });
         print_line(&body.to_string());
         return;
@@ -254,167 +320,4 @@ fn report(args: &BenchArgs, shared: &Shared, total: &Histogram<u64>) {
         ms(total.max())
     ));
     print_line(&format!("longest gap between acknowledgements {gap:.1} ms, {errors} errors"));
-}
-
-/// What became of one request.
-enum Fate {
-    /// Acknowledged, at this log index if it is a write.
-    Acked(Option<u64>),
-    /// Certain to have had no effect.
-    Refused,
-    /// It may or may not have taken effect.
-    Unknown,
-}
-
-/// What a worker asks for, in any protocol.
-enum Request {
-    Put { key: String, value: String },
-    Create { name: String },
-    Get { key: String, linearizable: bool },
-}
-
-impl Request {
-    fn over_http(self) -> (Method, String, Bytes) {
-        match self {
-            Self::Put { key, value } => (Method::PUT, format!("/v1/kv/{key}"), Bytes::from(value)),
-            Self::Create { name } => {
-                let body = json!({ "name": name, "partitions": 1 }).to_string();
-                (Method::POST, "/v1/topics".to_owned(), Bytes::from(body))
-            }
-            Self::Get { key, linearizable } => {
-                let level = if linearizable { "linearizable" } else { "local" };
-                (Method::GET, format!("/v1/kv/{key}?level={level}"), Bytes::new())
-            }
-        }
-    }
-}
-
-struct Worker {
-    id: u64,
-    shared: Arc<Shared>,
-    endpoint: usize,
-    connection: Option<Client>,
-    failures: usize,
-    rng: SplitMix64,
-    sequence: u64,
-}
-
-impl Worker {
-    fn new(id: u64, shared: Arc<Shared>) -> Self {
-        let endpoint = usize::try_from(id).unwrap_or(0) % shared.endpoints.len();
-        let rng = SplitMix64::new(shared.run ^ id.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        Self { id, shared, endpoint, connection: None, failures: 0, rng, sequence: 0 }
-    }
-
-    async fn run(mut self) -> Result<Histogram<u64>, Failure> {
-        let mut histogram = new_histogram()?;
-        let mut over = self.shared.over.subscribe();
-        while Instant::now() < self.shared.until && !self.shared.stop.load(Ordering::Relaxed) {
-            self.sequence += 1;
-            let (request, line) = self.next_request();
-            let begun = Instant::now();
-            let fate = tokio::select! {
-                fate = self.attempt(request) => fate,
-                _ = over.wait_for(|over| *over) => Fate::Unknown,
-            };
-            if let Fate::Acked(_) = fate {
-                let micros = u64::try_from(begun.elapsed().as_micros()).unwrap_or(LONGEST);
-                histogram.saturating_record(micros.clamp(1, LONGEST));
-                self.shared.acknowledged();
-                self.failures = 0;
-            } else {
-                self.shared.errors.fetch_add(1, Ordering::Relaxed);
-                self.move_on().await;
-            }
-            if let (Some(ledger), Some(line)) = (&self.shared.ledger, line) {
-                match fate {
-                    Fate::Acked(index) => ledger.write(&Line { index, ..line })?,
-                    Fate::Unknown => ledger.write(&line)?,
-                    Fate::Refused => {}
-                }
-            }
-        }
-        Ok(histogram)
-    }
-
-    fn next_request(&mut self) -> (Request, Option<Line>) {
-        match self.shared.op {
-            Op::Put => {
-                let (key, value) = (self.own_key(), self.value());
-                let (op, given) = ("put".to_owned(), Some(value.clone()));
-                let line = Line { op, key: key.clone(), value: given, index: None };
-                (Request::Put { key, value }, Some(line))
-            }
-            Op::Create => {
-                let name = format!("bench-{:016x}-{}-{}", self.shared.run, self.id, self.sequence);
-                let (op, key) = ("create".to_owned(), name.clone());
-                (Request::Create { name }, Some(Line { op, key, value: None, index: None }))
-            }
-            Op::Read | Op::Linearizable => {
-                let key = format!("bench-{:05}", self.rng.between(0, KEYS));
-                (Request::Get { key, linearizable: self.shared.op == Op::Linearizable }, None)
-            }
-        }
-    }
-
-    /// A random key among those that belong to this client.
-    fn own_key(&mut self) -> String {
-        let clients = self.shared.clients;
-        let own = (KEYS / clients).max(1);
-        let key = self.rng.between(0, own) * clients + self.id;
-        format!("bench-{key:05}")
-    }
-
-    /// A value that no other write of any run has.
-    fn value(&mut self) -> String {
-        let mut value = format!("{:016x}.{}.{}.", self.shared.run, self.id, self.sequence);
-        while value.len() < self.shared.value_bytes {
-            value.push_str(&format!("{:016x}", self.rng.next_u64()));
-        }
-        // Cut only into the filling: run, client and sequence come first.
-        let head = value.rfind('.').map_or(0, |at| at + 1);
-        value.truncate(self.shared.value_bytes.max(head));
-        value
-    }
-
-    async fn attempt(&mut self, request: Request) -> Fate {
-        let clients = &self.shared.pipelined;
-        if !clients.is_empty() {
-            let client = usize::try_from(self.id).unwrap_or(0) % clients.len();
-            return pipelined::attempt(&clients[client], request).await;
-        }
-        let (method, path, body) = request.over_http();
-        let endpoint = &self.shared.endpoints[self.endpoint];
-        let mut connection = match self.connection.take() {
-            Some(connection) => connection,
-            None => match Client::connect(endpoint).await {
-                Ok(connection) => connection,
-                Err(_) => return Fate::Refused,
-            },
-        };
-        let answer = connection.request(method, &path, body, self.shared.timeout).await;
-        let Ok(answer) = answer else { return Fate::Unknown };
-        self.connection = Some(connection);
-        self.judge(&answer)
-    }
-
-    fn judge(&self, answer: &Answer) -> Fate {
-        let reads = matches!(self.shared.op, Op::Read | Op::Linearizable);
-        // An absent key is an answer to a read as good as any.
-        if answer.status.is_success() || (reads && answer.status == StatusCode::NOT_FOUND) {
-            let index = if reads { None } else { answer.json()["index"].as_u64() };
-            return Fate::Acked(index);
-        }
-        if answer.json()["may_commit"] == true { Fate::Unknown } else { Fate::Refused }
-    }
-
-    /// A client whose endpoint fails moves on at once; it pauses only once all have failed.
-    async fn move_on(&mut self) {
-        self.connection = None;
-        self.endpoint = (self.endpoint + 1) % self.shared.endpoints.len();
-        self.failures += 1;
-        if self.failures.is_multiple_of(self.shared.endpoints.len()) {
-            tokio::time::sleep(PAUSE).await;
-        }
-    }
 }

@@ -40,6 +40,9 @@ pub(super) struct Line {
     /// The acknowledged place in the log; absent if the outcome is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) index: Option<u64>,
+    /// A session acknowledges its last attempt, and an earlier one may have written the value.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) or_earlier: bool,
 }
 
 /// The file that a run writes.
@@ -78,6 +81,7 @@ struct Demand {
     index: u64,
     /// The value written there; `None` for a topic.
     value: Option<String>,
+    or_earlier: bool,
     /// Values whose outcome is unknown.
     unknown: BTreeSet<String>,
 }
@@ -134,6 +138,7 @@ impl Recorded {
             Some(index) if index >= demand.index => {
                 demand.index = index;
                 demand.value = line.value;
+                demand.or_earlier = line.or_earlier;
             }
             Some(_) => {}
             None => demand.unknown.extend(line.value),
@@ -176,13 +181,18 @@ fn judge(recorded: &Recorded, name: &str, demand: &Demand, found: Option<&Found>
             }
         };
     }
+    let in_doubt = found.value.as_ref().is_some_and(|value| demand.unknown.contains(value));
     if found.modified < demand.index {
+        // A write in doubt may have come between the attempt that wrote and the one that was answered.
+        if demand.or_earlier && (demand.value == found.value || in_doubt) {
+            return Fate::Held;
+        }
         return Fate::Lost(format!(
             "{name}: acknowledged at {}, but last written at {}",
             demand.index, found.modified
         ));
     }
-    if found.value.as_ref().is_some_and(|value| demand.unknown.contains(value)) {
+    if in_doubt {
         return Fate::Held;
     }
     if recorded.may_follow(found.value.as_deref()) {
@@ -306,7 +316,13 @@ mod tests {
     use super::*;
 
     fn line(value: &str, index: Option<u64>) -> Line {
-        Line { op: "put".into(), key: "k".into(), value: Some(value.into()), index }
+        Line {
+            op: "put".into(),
+            key: "k".into(),
+            value: Some(value.into()),
+            index,
+            or_earlier: false,
+        }
     }
 
     fn verdict(lines: &[Line], found: Option<(u64, &str)>) -> Fate {
@@ -328,6 +344,15 @@ mod tests {
         for found in [Some((5, "a")), Some((9, "a")), None] {
             assert!(is_lost(&verdict(&lines, found)), "{found:?}");
         }
+    }
+
+    #[test]
+    fn only_the_write_of_a_session_may_stand_before_the_entry_that_acknowledged_it() {
+        let again = Line { or_earlier: true, ..line("b", Some(9)) };
+        let lines = [line("a", Some(5)), again];
+        assert_eq!(verdict(&lines, Some((7, "b"))), Fate::Held);
+        assert!(is_lost(&verdict(&lines, Some((5, "a")))));
+        assert!(is_lost(&verdict(&[line("b", Some(9))], Some((7, "b")))));
     }
 
     #[test]

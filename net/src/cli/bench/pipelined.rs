@@ -1,37 +1,82 @@
 //! Load over the binary protocol: as in a program, many callers share a client.
 
-use super::{Failure, Fate, Request};
+use super::requests::{Fate, Request};
+use super::{BenchArgs, Failure};
 use crate::cli::credentials::token_for;
-use holdfast_client::{Client, Credentials, Error, Level, Options};
+use bytes::Bytes;
+use holdfast_client::{Client, Credentials, Error, Level, Options, Session};
+use holdfast_fsm::{Answer, Command, CreateTopic};
 use std::time::Duration;
 
-/// Clients with a connection to each node of their own.
-pub(super) fn clients(
-    endpoints: &[String],
-    connections: u32,
-    timeout: Duration,
-) -> Result<Vec<Client>, Failure> {
-    let options = Options { timeout, name: "holdfast bench".to_owned() };
-    let credentials =
-        Credentials { tls: crate::client::given_trust(), token: token_for(endpoints) };
-    let client = |_| Client::with_credentials(endpoints, options.clone(), credentials.clone());
-    let clients = (0..connections).map(client).collect::<Result<_, _>>();
-    clients.map_err(|e| Failure::usage(e.to_string()))
+/// A client with a connection to each node of its own.
+pub(super) struct Pipeline {
+    client: Client,
+    session: Option<Session>,
 }
 
-/// Asks once; the client itself turns to others where that is safe.
-pub(super) async fn attempt(client: &Client, request: Request) -> Fate {
-    let done = match request {
-        Request::Put { key, value } => client.put(key, value).await.map(Some),
-        Request::Create { name } => client.create_topic(&name, 1, None).await.map(Some),
-        Request::Get { key, linearizable } => {
-            let level = if linearizable { Level::Linearizable } else { Level::Local };
-            client.get(key, level).await.map(|_| None)
+impl Pipeline {
+    pub(super) fn all(
+        endpoints: &[String],
+        args: &BenchArgs,
+        timeout: Duration,
+    ) -> Result<Vec<Self>, Failure> {
+        let options = Options { timeout, name: "holdfast bench".to_owned() };
+        let credentials =
+            Credentials { tls: crate::client::given_trust(), token: token_for(endpoints) };
+        let pipeline = |_| {
+            let client = Client::with_credentials(endpoints, options.clone(), credentials.clone());
+            let client = client.map_err(|e| Failure::usage(e.to_string()))?;
+            let session = args.sessions.then(|| Session::new(&client, args.clients as usize));
+            Ok(Self { client, session })
+        };
+        (0..args.connections).map(pipeline).collect()
+    }
+
+    /// Asks once; the client itself turns to others where that is safe.
+    pub(super) async fn attempt(&self, request: &Request) -> Fate {
+        self.ask(request).await.unwrap_or_else(|error| match error {
+            Error::Unknown(why) => Fate::Unknown(why),
+            other => Fate::Refused(other.to_string()),
+        })
+    }
+
+    async fn ask(&self, request: &Request) -> Result<Fate, Error> {
+        let bytes = |text: &String| Bytes::from(text.clone());
+        let command = match request {
+            Request::Put { key, value } => Command::KvPut { key: bytes(key), value: bytes(value) },
+            Request::Swap { key, expected, value } => {
+                let expected = expected.as_ref().map(bytes);
+                Command::KvCas { key: bytes(key), expected, value: bytes(value) }
+            }
+            Request::Create { name } => Command::CreateTopic(CreateTopic {
+                name: name.clone(),
+                partitions: 1,
+                retention_ms: None,
+                created_at_ms: crate::clock::wall_millis(),
+            }),
+            Request::Get { key, linearizable } => {
+                let level = if *linearizable { Level::Linearizable } else { Level::Local };
+                return self.client.get(bytes(key), level).await.map(|_| Fate::Acked(None));
+            }
+        };
+        let (index, answer) = match &self.session {
+            Some(session) => session.command(&command).await?,
+            None => self.client.command(&command).await?,
+        };
+        Ok(match answer {
+            Answer::KvStored => Fate::Acked(Some(index)),
+            Answer::TopicCreated { incarnation } => Fate::Acked(Some(incarnation)),
+            Answer::CasMissed { .. } => Fate::Missed,
+            other => Fate::Refused(format!("the answer was {other:?}")),
+        })
+    }
+
+    /// Gives the places of its session back.
+    pub(super) async fn close(self) {
+        if let Some(session) = self.session
+            && let Err(e) = session.close().await
+        {
+            crate::stderr::say(format!("the sessions stay open for a day: {e}"));
         }
-    };
-    match done {
-        Ok(index) => Fate::Acked(index),
-        Err(Error::Unknown(_)) => Fate::Unknown,
-        Err(_) => Fate::Refused,
     }
 }

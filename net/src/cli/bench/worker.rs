@@ -1,0 +1,100 @@
+//! One client of the load: asks, waits, counts, and asks again.
+
+use super::http::Caller;
+use super::requests::{Fate, Request, Requests};
+use super::{Failure, Shared};
+use crate::cli::check::Line;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+/// Pause once every endpoint has failed in a row.
+const PAUSE: Duration = Duration::from_millis(5);
+
+pub(super) struct Worker {
+    id: usize,
+    shared: Arc<Shared>,
+    http: Caller,
+    requests: Requests,
+    under_way: Vec<Request>,
+    failures: usize,
+}
+
+impl Worker {
+    pub(super) fn new(id: u32, shared: Arc<Shared>) -> Self {
+        let (requests, id) = (Requests::new(shared.run, id.into()), id as usize);
+        Self { id, shared, http: Caller::new(id), requests, under_way: Vec::new(), failures: 0 }
+    }
+
+    pub(super) async fn run(mut self) -> Result<(), Failure> {
+        let mut over = self.shared.over.subscribe();
+        tokio::select! {
+            end = self.work() => return end,
+            _ = over.changed() => {}
+        }
+        let unknown = Fate::Unknown("the run was ended".to_owned());
+        self.count(Instant::now(), std::iter::repeat(unknown)).map(drop)
+    }
+
+    async fn work(&mut self) -> Result<(), Failure> {
+        let shared = Arc::clone(&self.shared);
+        let pipeline = shared.pipelines.get(self.id % shared.pipelines.len().max(1));
+        let mut fates = Vec::new();
+        loop {
+            let asked = Instant::now();
+            if asked >= shared.until || shared.stop.load(Ordering::Relaxed) {
+                return Ok(());
+            }
+            self.requests.next(&shared.args, &mut self.under_way);
+            match pipeline {
+                Some(pipeline) => fates.push(pipeline.attempt(&self.under_way[0]).await),
+                None => fates = self.http.attempt(&shared, &self.under_way).await,
+            }
+            match self.count(asked, fates.drain(..))? {
+                true => self.failures = 0,
+                false => self.move_on().await,
+            }
+        }
+    }
+
+    /// Writes down what became of all that was under way; true if nothing of it failed.
+    fn count(
+        &mut self,
+        asked: Instant,
+        fates: impl Iterator<Item = Fate>,
+    ) -> Result<bool, Failure> {
+        let (now, mut tally) = (Instant::now(), self.shared.tally());
+        let errors = tally.errors;
+        for (request, fate) in self.under_way.drain(..).zip(fates) {
+            if let Some(ledger) = &self.shared.ledger
+                && let Some(line) = request.line()
+            {
+                let or_earlier = self.shared.args.sessions && line.value.is_some();
+                match fate {
+                    Fate::Acked(index) => ledger.write(&Line { index, or_earlier, ..line })?,
+                    Fate::Unknown(_) => ledger.write(&line)?,
+                    Fate::Missed | Fate::Refused(_) => {}
+                }
+            }
+            self.requests.ended(request, &fate);
+            match fate {
+                Fate::Acked(_) => tally.acknowledged(asked, now),
+                Fate::Missed => tally.missed += 1,
+                Fate::Refused(why) | Fate::Unknown(why) => {
+                    tally.errors += 1;
+                    tally.last_error = Some(why);
+                }
+            }
+        }
+        Ok(tally.errors == errors)
+    }
+
+    /// A client whose endpoint fails moves on at once; it pauses only once all have failed.
+    async fn move_on(&mut self) {
+        self.http.move_on();
+        self.failures += 1;
+        if self.failures.is_multiple_of(self.shared.endpoints.len()) {
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}
