@@ -80,7 +80,8 @@ impl ReplicaConfig {
             core: CoreConfig::new(member),
             snapshot_entries: 8192,
             kept_entries: 8192,
-            checkpoint_bytes: 32 << 20,
+            // The log waits for the same disk. At 125 MB/s four times as much costs a leader its place.
+            checkpoint_bytes: 8 << 20,
             checkpoint_after: 5_000_000,
             read_your_writes: 3_000_000,
             store_retry: 30_000_000,
