@@ -403,7 +403,14 @@ impl Client {
             // afterwards.
             let patient = if repeatable { routes.is_alone() } else { routes.best(member) };
             let within = if patient { left } else { left.min((left / 2).max(SETTLED)) };
-            match link.ask(ask.clone(), Instant::now() + within).await {
+            // What was passed on to a leader that is gone may wait there for all of that time.
+            let may_move = repeatable && to == To::Leader && !routes.is_leader(member);
+            let said = tokio::select! {
+                biased;
+                said = link.ask(ask.clone(), Instant::now() + within) => said,
+                () = routes.overtaken(member), if may_move => Err(Broken::After),
+            };
+            match said {
                 Ok(Said::Refused(refused)) if refused.may_commit => doubt = Some(refused.message),
                 Ok(Said::Refused(refused)) if is_final(&refused) => {
                     return Err(given_up(doubt, refused));

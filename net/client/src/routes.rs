@@ -121,7 +121,26 @@ impl Routes {
 
     /// True if this member is known to lead, or nobody else could be asked.
     pub(crate) fn best(&self, member: MemberId) -> bool {
-        self.read(|table| table.leader == member) || self.is_alone()
+        self.is_leader(member) || self.is_alone()
+    }
+
+    pub(crate) fn is_leader(&self, member: MemberId) -> bool {
+        self.read(|table| table.leader == member)
+    }
+
+    /// Returns once another member than this one has begun to lead, and can be asked.
+    pub(crate) async fn overtaken(&self, member: MemberId) {
+        let mut changes = self.watch();
+        let mut before = self.read(|table| (table.term, table.leader));
+        while changes.changed().await.is_ok() {
+            let (term, leader) = self.read(|table| (table.term, table.leader));
+            if before.0 == Term::default() {
+                // The first leader that a client hears of is no change.
+                before = (term, leader);
+            } else if (term, leader) != before && leader != member && self.has(leader) {
+                return;
+            }
+        }
     }
 
     /// True if there are no two connections to choose from.

@@ -6,10 +6,10 @@ use holdfast_client::protocol::{
     Ask, GREETING_MAX, Greeting, Identity, NEWEST, Outgoing, REQUESTS_BYTES, Refused, Request,
     Said, read_frame, requests,
 };
-use holdfast_client::{Client, Error, Session};
+use holdfast_client::{Client, Error, Options, Session};
 use holdfast_command::Answer;
 use holdfast_command::command::{Envelope, kind};
-use holdfast_consensus::{ClusterId, MemberId};
+use holdfast_consensus::{ClusterId, MemberId, Term};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,13 +17,13 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-const ME: Identity = Identity { cluster: ClusterId(1), epoch: 1, member: MemberId(1) };
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A place of a session and the number of a command in it.
 type Place = Option<(u64, u64)>;
 
 struct Node {
+    me: Identity,
     stream: TcpStream,
     came: VecDeque<Request>,
     registered: u64,
@@ -31,15 +31,19 @@ struct Node {
 
 impl Node {
     async fn with_client() -> (Self, Client) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let url = format!("http://{}", listener.local_addr().expect("its address"));
+        let (listener, url) = listen().await;
         let client = Client::new([url]).expect("a client");
+        (Self::greet(&listener, 1).await, client)
+    }
+
+    async fn greet(listener: &TcpListener, member: u64) -> Self {
+        let me = Identity { cluster: ClusterId(1), epoch: 1, member: MemberId(member) };
         let (mut stream, _) = listener.accept().await.expect("it connects");
         read_frame(&mut stream, GREETING_MAX).await.expect("it greets");
         let (name, build, more) = Default::default();
         let hello = Greeting::Hello { speaks: NEWEST, name, build, more };
-        stream.write_all(&hello.frame(ME).expect("short")).await.expect("sent");
-        (Self { stream, came: VecDeque::new(), registered: 0 }, client)
+        stream.write_all(&hello.frame(me).expect("short")).await.expect("sent");
+        Self { me, stream, came: VecDeque::new(), registered: 0 }
     }
 
     async fn with_session(window: usize) -> (Self, Arc<Session>) {
@@ -66,7 +70,7 @@ impl Node {
     }
 
     async fn say(&mut self, id: u32, said: Said) {
-        let mut outgoing = Outgoing::new(ME);
+        let mut outgoing = Outgoing::new(self.me);
         outgoing.reply(id, &said).expect("short");
         self.stream.write_all(&outgoing.take(BytesMut::new())).await.expect("sent");
     }
@@ -87,6 +91,12 @@ impl Node {
 }
 
 type Call = JoinHandle<Result<u64, Error>>;
+
+async fn listen() -> (TcpListener, String) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let url = format!("http://{}", listener.local_addr().expect("its address"));
+    (listener, url)
+}
 
 fn written(answer: &Answer) -> Said {
     Said::Written { index: 7, answer: answer.encode() }
@@ -150,4 +160,19 @@ async fn a_write_moves_from_a_forgotten_place_to_a_new_one_unless_it_is_in_doubt
     assert_eq!(node.answer(doubt()).await, Some((2, 1)));
     assert_eq!(node.answer(written(&Answer::SessionExpired)).await, Some((2, 1)));
     assert!(matches!(node.ends(call).await, Err(Error::Unknown(_))));
+}
+
+#[tokio::test]
+async fn a_write_that_waits_at_a_follower_goes_to_a_new_leader() {
+    let ((one, first), (other, second)) = (listen().await, listen().await);
+    let options = Options { timeout: 100 * PATIENCE, ..Options::default() };
+    let client = Client::with([first, second], options).expect("a client");
+    let mut follower = Node::greet(&one, 1).await;
+    follower.say(0, Said::Leader(Term(1), MemberId(3))).await;
+    let call = put(&Arc::new(Session::new(&client, 1)));
+    assert_eq!(follower.write().await.1, Some((1, 1)));
+    let mut leader = Node::greet(&other, 2).await;
+    leader.say(0, Said::Leader(Term(2), MemberId(2))).await;
+    assert_eq!(leader.answer(written(&Answer::KvStored)).await, Some((1, 1)));
+    assert!(matches!(leader.ends(call).await, Ok(7)));
 }

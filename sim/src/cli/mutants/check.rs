@@ -67,7 +67,7 @@ impl Sources {
 
 /// The line begins a function or a module whose name holds `part`.
 fn names(line: &str, part: &str) -> bool {
-    let line = line.trim_start();
+    let line = line.trim_start().trim_start_matches("async ");
     let name = line.strip_prefix("fn ").or_else(|| line.strip_prefix("mod "));
     name.and_then(|rest| rest.split(['(', ';', ' ']).next()).is_some_and(|name| name.contains(part))
 }
@@ -78,12 +78,14 @@ mod tests {
 
     #[test]
     fn a_test_that_went_or_moved_to_another_package_is_missed() {
-        let text = "mod steps;\n#[test]\n    fn a_step_is_taken() {}\n".to_owned();
+        let text =
+            "mod steps;\n#[test]\n    fn a_step_is_taken() {}\nasync fn waits() {}\n".to_owned();
         let sources = Sources([("holdfast-fsm".to_owned(), vec![text])].into());
         let hold = |words: &str| {
             sources.hold(&Detect::Test { words: words.split(' ').map(str::to_owned).collect() })
         };
         assert_eq!(hold("holdfast-fsm --lib a_step"), Ok(()));
+        assert_eq!(hold("holdfast-fsm --lib waits"), Ok(()));
         assert!(hold("holdfast-fsm --lib another_step").is_err());
         assert!(hold("holdfast-log --lib a_step").is_err());
         assert!(hold("holdfast-fsm").is_err());
