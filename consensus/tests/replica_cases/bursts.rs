@@ -1,6 +1,7 @@
 //! What comes at the same moment is one step: cheaper than one at a time, and the same for everybody.
 
 use super::*;
+use holdfast_consensus::memory::MemoryCommand;
 use holdfast_consensus::message::Message;
 use holdfast_consensus::types::{Term, Ticket};
 
@@ -99,9 +100,14 @@ fn snapshots_do_not_keep_pace_with_a_flood_of_writes_and_the_log_stays_bounded()
     let mut world = World::new(11, 1, config);
     world.run_until(2 * SECOND);
     let mut taken = vec![0];
-    for burst in 0..40 {
-        let values = burst * 500..(burst + 1) * 500;
-        world.together(0, |world| values.for_each(|value| world.ask(0, Some(value), SECOND)));
+    // The state stays small, so that a snapshot takes next to no time.
+    let command = MemoryCommand::Add { name: "a".to_owned(), amount: 1 }.encode();
+    for _ in 0..40 {
+        world.together(0, |world| {
+            for _ in 0..500 {
+                world.call(0, Call::Propose { command: command.clone() });
+            }
+        });
         pass(&mut world, 20 * MS);
         taken.push(world.status(0).snapshot.0);
     }
@@ -120,8 +126,11 @@ fn a_call_for_which_its_burst_leaves_no_room_takes_no_place_from_the_others() {
     world.run_until(2 * SECOND);
     let (last, mut tickets) = (world.status(0).last.index.0, Vec::new());
     world.together(0, |world| {
-        let propose = |bytes| Call::Propose { command: Bytes::from(vec![1; bytes]) };
-        tickets.extend([600, 600, 8].map(|bytes| world.call(0, propose(bytes))));
+        let propose = |padding| {
+            let command = [&MemoryCommand::Push(1).encode(), &vec![0; padding][..]].concat();
+            Call::Propose { command: command.into() }
+        };
+        tickets.extend([600, 600, 0].map(|padding| world.call(0, propose(padding))));
     });
     pass(&mut world, SECOND);
     let place = |ticket| match world.outcomes.get(ticket) {
