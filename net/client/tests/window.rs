@@ -171,6 +171,13 @@ async fn a_write_that_waits_at_a_follower_goes_to_a_new_leader() {
     follower.say(0, Said::Leader(Term(1), MemberId(3))).await;
     let call = put(&Arc::new(Session::new(&client, 1)));
     assert_eq!(follower.write().await.1, Some((1, 1)));
+    // A silent one would be left for that.
+    tokio::spawn(async move {
+        loop {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            follower.say(0, Said::Leader(Term(1), MemberId(3))).await;
+        }
+    });
     let mut leader = Node::greet(&other, 2).await;
     leader.say(0, Said::Leader(Term(2), MemberId(2))).await;
     assert_eq!(leader.answer(written(&Answer::KvStored)).await, Some((1, 1)));
