@@ -8,7 +8,9 @@
 # --mib is how much is written, --rate the speed of each disk in MB/s. A small library, compiled here
 # with `cc` and loaded into the nodes, makes them wait: whatever a process writes to a file costs its
 # time when the file is synced. Real limits (a cgroup, a device mapper) need more rights than most
-# machines give. Exit status: 0 good, 1 something is wrong, 2 usage, 3 otherwise.
+# machines give. The time of the real disk, which all three share, comes on top: where that is slow
+# itself, give a --dir in memory (16 GiB).
+# Exit status: 0 good, 1 something is wrong, 2 usage, 3 otherwise.
 set -u -o pipefail
 
 bin=target/release/holdfast dir= mib=1024 rate=125 http_base=7680 peer_base=7780

@@ -14,7 +14,8 @@ use std::sync::Arc;
 
 /// Bytes of one write while a file is filled: small, so that a large page-cache folio never forms.
 const FILL_WRITE: usize = 64 << 10;
-/// Bytes that one step of [`Spare`] fills.
+/// Bytes that one step of [`Spare`] fills and syncs. Appends wait for the same disk: a whole segment at once keeps
+/// one of 125 MB/s for half an election timeout.
 const FILL_STEP: u64 = 1 << 20;
 
 /// A complete spare on disk.
@@ -96,11 +97,11 @@ impl<D: Disk> Spare<D> {
         };
         let end = (self.filled + FILL_STEP).min(self.bytes);
         fill(file, self.filled, end)?;
+        file.sync()?;
         self.filled = end;
         if self.filled < self.bytes {
             return Ok(false);
         }
-        file.sync()?;
         self.name(&path)
     }
 
@@ -174,4 +175,22 @@ pub(crate) fn take_spare<D: Disk>(
         fill(&file, spare.bytes, needed).map_err(|e| create_fault("extend a segment", &e))?;
     }
     Ok((file, spare.bytes.max(needed)))
+}
+
+#[cfg(all(test, not(loom)))]
+mod tests {
+    use super::*;
+    use crate::mem_disk::MemDisk;
+
+    #[test]
+    fn a_spare_never_leaves_much_for_one_sync() {
+        let disk = MemDisk::new();
+        disk.make_dir(LOG_DIR).unwrap();
+        let mut spare = Spare::new(disk.clone(), 1, 4 * FILL_STEP, Arc::default());
+        for steps in 1..4 {
+            assert!(!spare.step().unwrap());
+            assert_eq!(disk.counts().log.syncs, steps);
+        }
+        assert!(spare.step().unwrap());
+    }
 }
