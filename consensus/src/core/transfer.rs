@@ -79,11 +79,18 @@ impl Leader {
         shared.mark("handing-over-for-want-of-space");
     }
 
+    /// As [`Leader::successor`], but whoever was asked to campaign already comes first: two would split the vote.
+    fn one_successor(&self, shared: &Shared, may: impl Fn(&Progress) -> bool) -> Option<MemberId> {
+        let asked = self.transfer.as_ref().filter(|t| t.asked_at.is_some()).map(|t| t.to);
+        let asked = asked.filter(|to| self.peers.get(to).is_some_and(&may));
+        asked.or_else(|| self.successor(shared, may))
+    }
+
     /// Asks a voter that holds the whole log to campaign at once: this leader is about to give up
     /// its role, and may not lead until somebody else is ready. False if there is none.
     pub(crate) fn ask_successor(&self, shared: &mut Shared) -> bool {
         let last = shared.log.last();
-        let Some(to) = self.successor(shared, |peer| peer.matched == last) else { return false };
+        let Some(to) = self.one_successor(shared, |p| p.matched == last) else { return false };
         let within = shared.config.election_max;
         shared.urgent(to, Message::TimeoutNow { term: shared.term(), last, within });
         true
@@ -92,7 +99,7 @@ impl Leader {
     /// Asks the voter that holds most to campaign at once, though it lacks what did not get through to
     /// it. Nothing of that is committed, and the others judge its log as in any election.
     pub(crate) fn ask_fittest(&self, shared: &mut Shared) {
-        let Some(to) = self.successor(shared, |_| true) else { return };
+        let Some(to) = self.one_successor(shared, |_| true) else { return };
         let last = self.peers.get(&to).map_or(LogId::default(), |p| p.matched);
         let within = shared.config.election_max;
         shared.urgent(to, Message::TimeoutNow { term: shared.term(), last, within });

@@ -425,3 +425,24 @@ fn a_vote_goes_by_log_and_term_and_not_by_configuration() {
     assert_eq!(rig.core.role(), RoleKind::Follower, "but it never campaigns itself");
     assert_eq!(rig.core.hard().term, Term(6));
 }
+
+#[test]
+fn a_leader_that_leaves_under_load_asks_one_voter_alone() {
+    for (quick, slow) in [(2, 3), (3, 2)] {
+        let mut rig = leader_of(&[1, 2, 3], &[], &[2, 3]);
+        begin(&mut rig, &[2, 3], &[]);
+        all_from(&mut rig, &[2, 3]);
+        rig.propose(0..1);
+        rig.sync();
+        // The change is committed, and the write behind it is not.
+        let mut out = all_from(&mut rig, &[quick]);
+        out.extend(rig.deliver(MemberId(slow), ack(5, 1, (5, 4))));
+        out.extend(rig.after(1_000));
+        out.extend(all_from(&mut rig, &[slow]));
+        out.extend(rig.after(1_000));
+        assert_eq!(rig.core.role(), RoleKind::Follower);
+        let mut asked = asked_to_campaign(&out);
+        asked.dedup();
+        assert_eq!(asked.len(), 1, "{asked:?} split the vote");
+    }
+}
