@@ -9,6 +9,7 @@
 mod append;
 mod batch;
 mod child;
+mod cores;
 mod device;
 mod error;
 mod peers;
@@ -16,6 +17,7 @@ mod race;
 mod read;
 mod reopen;
 mod spread;
+mod state;
 mod ways;
 
 use clap::{Args, Parser, Subcommand};
@@ -24,7 +26,11 @@ use peers::Kind;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-/// Holdfast beside others, in one run: its log, and the whole of it.
+/// That of the node, for everybody.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Holdfast beside others, in one run: its log, its core, its store, and the whole of it.
 ///
 /// Peers take turns in short rounds and medians are printed, so that noise favours nobody. Progress
 /// goes to standard error. Exit status: 0 good, 2 usage, 3 a peer or the disk failed.
@@ -45,6 +51,10 @@ enum Command {
     LogReopen(reopen::ReopenArgs),
     /// Write a file and make it durable, by a call and through a map.
     LogWays(ways::WaysArgs),
+    /// Commit in memory on one thread, beside raft-rs, openraft and OmniPaxos.
+    Cores(cores::CoresArgs),
+    /// Write and read a store of up to a million keys or topics, beside bare redb.
+    State(state::StateArgs),
     /// Three members of Holdfast and three of etcd under the same load, by turns; needs `etcd` on the path.
     Race(race::RaceArgs),
     /// Put load on etcd.
@@ -107,6 +117,8 @@ fn run(cli: Cli) -> Result<(), CompareError> {
         Command::LogRead(args) => read::run(&args),
         Command::LogReopen(args) => reopen::run(&args),
         Command::LogWays(args) => ways::run(&args),
+        Command::Cores(args) => cores::run(&args),
+        Command::State(args) => state::run(&args),
         Command::Race(args) => race::run(&args),
         Command::EtcdLoad(args) => race::run_load(args),
         Command::Child(args) => child::run(&args),

@@ -1,7 +1,7 @@
 //! Three members of either side as processes on loopback: started, loaded, killed and brought back.
 
 use super::etcd::Client;
-use super::{Figures, Op, Way};
+use super::{BATCH, Figures, Op, Way};
 use crate::error::CompareError;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
@@ -215,6 +215,7 @@ impl Cluster {
         match way {
             Way::Http => command.args(["bench", "--json"]),
             Way::Binary => command.args(["bench", "--json", "--protocol", "binary"]),
+            Way::Batch => command.args(["bench", "--json", "--batch", BATCH]),
             Way::Etcd => command.arg("etcd-load"),
         };
         for n in 0..MEMBERS {

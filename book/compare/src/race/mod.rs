@@ -19,6 +19,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+/// Writes in a request that carries many.
+const BATCH: &str = "16";
+
 /// What a load does.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Op {
@@ -82,21 +85,27 @@ pub(crate) struct Figures {
     longest_gap_ms: f64,
 }
 
-/// What is compared, in the order of the table. The first two load the same cluster.
+/// What is compared, in the order of the table. The first three load the same cluster.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 enum Way {
     Binary,
     Http,
+    /// HTTP with [`BATCH`] writes in each request.
+    Batch,
     Etcd,
 }
 
 impl Way {
-    const ALL: [Self; 3] = [Self::Binary, Self::Http, Self::Etcd];
+    /// Those that take part in a row.
+    fn all(batches: bool) -> impl Iterator<Item = Self> {
+        let all = [Self::Binary, Self::Http, Self::Batch, Self::Etcd];
+        all.into_iter().filter(move |way| batches || *way != Self::Batch)
+    }
 
     /// The place of its cluster.
     const fn side(self) -> usize {
         match self {
-            Self::Binary | Self::Http => 0,
+            Self::Binary | Self::Http | Self::Batch => 0,
             Self::Etcd => 1,
         }
     }
@@ -111,6 +120,8 @@ pub(crate) struct Row {
     binary: Measured,
     /// Holdfast over HTTP.
     holdfast: Measured,
+    /// The same with many writes in each request.
+    batch: Option<Measured>,
     etcd: Measured,
 }
 
@@ -163,25 +174,26 @@ pub(crate) fn run(args: &RaceArgs) -> Result<(), CompareError> {
     // Writes first, so that the reads find the keys.
     for &op in &args.ops {
         for &clients in &args.clients {
-            let mut seen = [const { Vec::new() }; 3];
+            let mut seen = [const { Vec::new() }; 4];
             for round in 0..args.rounds {
                 eprintln!("{} with {clients} clients, round {}", op.word(), round + 1);
-                for (way, seen) in Way::ALL.into_iter().zip(&mut seen) {
+                for way in Way::all(op == Op::Put) {
                     let side = &sides[way.side()];
                     let before = side.cpu()?;
                     let figures = side.load(way, op, clients, args.seconds)?.figures()?;
-                    seen.push((figures, side.cpu()?.saturating_sub(before)));
+                    seen[way as usize].push((figures, side.cpu()?.saturating_sub(before)));
                 }
             }
             rows.push(row(op.word().to_owned(), clients, &seen));
         }
     }
     for (what, planned) in [("leader killed", false), ("leader restarted", true)] {
-        let mut seen = [const { Vec::new() }; 3];
+        let mut seen = [const { Vec::new() }; 4];
         for loss in 0..args.losses {
             eprintln!("{what}, {} of {}", loss + 1, args.losses);
-            for (way, seen) in Way::ALL.into_iter().zip(&mut seen) {
-                seen.push((sides[way.side()].lose_leader(way, planned)?, Duration::ZERO));
+            for way in Way::all(false) {
+                seen[way as usize]
+                    .push((sides[way.side()].lose_leader(way, planned)?, Duration::ZERO));
             }
         }
         if args.losses > 0 {
@@ -191,9 +203,10 @@ pub(crate) fn run(args: &RaceArgs) -> Result<(), CompareError> {
     crate::print(args.json, &rows, table::render)
 }
 
-fn row(what: String, clients: u64, seen: &[Vec<(Figures, Duration)>; 3]) -> Row {
-    let [binary, holdfast, etcd] = seen.each_ref().map(|seen| Measured::of(seen));
-    Row { what, clients, binary, holdfast, etcd }
+fn row(what: String, clients: u64, seen: &[Vec<(Figures, Duration)>; 4]) -> Row {
+    let [binary, holdfast, batch, etcd] = seen.each_ref().map(|seen| Measured::of(seen));
+    let batch = (!seen[Way::Batch as usize].is_empty()).then_some(batch);
+    Row { what, clients, binary, holdfast, batch, etcd }
 }
 
 /// Builds the program as it is meant to run on servers.

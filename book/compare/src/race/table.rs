@@ -1,26 +1,30 @@
 //! The race as a table for people and for the book.
 
-use super::{Measured, Row};
+use super::{BATCH, Measured, Row};
 use std::fmt::Write as _;
 
 /// Each figure of Holdfast, over either protocol, with the ratio that says how much better than etcd's
 /// (above 1) it is.
 pub(super) fn render(rows: &[Row]) -> String {
-    let mut text = String::from(
-        "| what | clients | | binary | ratio | HTTP | ratio | etcd |\n|---|---|---|---|---|---|---|---|\n",
+    let mut text = format!(
+        "| what | clients | | binary | ratio | HTTP | ratio | HTTP, {BATCH} a request | ratio | etcd |\n{}|\n",
+        "|---".repeat(10)
     );
     for row in rows {
         let mut first = true;
         let mut line = |what: &str, of: fn(&Measured) -> f64, digits: usize, more: bool| {
-            let (binary, http, theirs) = (of(&row.binary), of(&row.holdfast), of(&row.etcd));
-            let better = |ours: f64| if more { ours / theirs } else { theirs / ours };
-            let (faster, fast) = (better(binary), better(http));
+            let theirs = of(&row.etcd);
+            let cells = |ours: &Measured| {
+                let ours = of(ours);
+                format!("{ours:.digits$} | {:.2}", if more { ours / theirs } else { theirs / ours })
+            };
+            let (binary, http) = (cells(&row.binary), cells(&row.holdfast));
+            let batch = row.batch.as_ref().map_or_else(|| "|".to_owned(), cells);
             let (name, clients) = (row.what.as_str(), row.clients.to_string());
             let (name, clients) = if first { (name, clients.as_str()) } else { ("", "") };
             let _ = writeln!(
                 text,
-                "| {name} | {clients} | {what} | {binary:.digits$} | {faster:.2} | {http:.digits$} | {fast:.2} | \
-                 {theirs:.digits$} |"
+                "| {name} | {clients} | {what} | {binary} | {http} | {batch} | {theirs:.digits$} |"
             );
             first = false;
         };
@@ -51,6 +55,7 @@ mod tests {
             clients: 64,
             binary,
             holdfast: ours,
+            batch: (what == "put").then(|| measured(4000.0, 80.0)),
             etcd: theirs,
         };
         let rows = [
@@ -59,15 +64,19 @@ mod tests {
         ];
         let text = render(&rows);
         assert!(
-            text.contains("| put | 64 | a second | 5000 | 5.00 | 3000 | 3.00 | 1000 |"),
+            text.contains(
+                "| put | 64 | a second | 5000 | 5.00 | 3000 | 3.00 | 4000 | 4.00 | 1000 |"
+            ),
             "{text}"
         );
         assert!(
-            text.contains("|  |  | processor time, us | 50 | 4.00 | 100 | 2.00 | 200 |"),
+            text.contains(
+                "|  |  | processor time, us | 50 | 4.00 | 100 | 2.00 | 80 | 2.50 | 200 |"
+            ),
             "{text}"
         );
         assert!(
-            text.contains("| killed | 64 | longest gap, ms | 50 | 1.00 | 50 | 1.00 | 50 |"),
+            text.contains("| killed | 64 | longest gap, ms | 50 | 1.00 | 50 | 1.00 | | | 50 |"),
             "{text}"
         );
     }
