@@ -497,6 +497,23 @@ fn a_unique_write_passed_on_to_a_dead_leader_is_passed_on_again_and_takes_effect
     world.check_converged();
 }
 
+#[test]
+fn a_write_passed_on_to_a_dead_leader_does_not_wait_for_entries_that_a_snapshot_hides() {
+    let mut world = cluster(5);
+    let dead = world.leader().expect("a leader");
+    let asker = other_than(dead);
+    world.crash(dead);
+    world.ask(asker, Some(2_000_001), 60 * SECOND);
+    world.cuts.extend((0..5).flat_map(|other| [(asker, other), (other, asker)]));
+    pass(&mut world, 2 * SECOND);
+    let leader = world.leader().expect("another leader");
+    write(&mut world, leader, 200);
+    world.cuts.clear();
+    pass(&mut world, 5 * SECOND);
+    assert!(world.tally.get("installed") > 0, "{:?}", world.tally);
+    assert!(world.unknown.contains(&2_000_001), "nobody can tell, and the caller is told so");
+}
+
 /// The voter is not there, or another hand-over is under way: the caller learns it soon.
 #[test]
 fn a_hand_over_that_does_not_come_about_is_answered() {

@@ -430,10 +430,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     pub(super) fn on_leader_change(&mut self) {
         self.retry_waiting(true);
         self.shorten_changes();
+        self.shorten_forwarded();
         let leader = self.core.leader();
-        if let Some(leader) = leader {
-            self.shorten_forwarded(leader);
-        }
         let moved: Vec<(u64, MemberId)> = self
             .calls
             .waiters
@@ -458,7 +456,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
 
     /// Writes that were passed on to a member that no longer leads: it answers soon or never, and
     /// a caller that learns early that the outcome is unknown can look and decide.
-    fn shorten_forwarded(&mut self, leader: MemberId) {
+    pub(super) fn shorten_forwarded(&mut self) {
+        let Some(leader) = self.core.leader() else { return };
         let stale: Vec<u64> = self
             .calls
             .waiters

@@ -337,6 +337,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     pub(super) fn on_adopted(&mut self, through: LogId) {
         self.install = Install::Idle;
         self.calls.forget_forwarded();
+        self.shorten_forwarded();
         self.observe(Event::Installed { last: through });
     }
 }
