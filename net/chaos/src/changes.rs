@@ -3,9 +3,12 @@
 use crate::failure::Failure;
 use crate::network::name;
 use crate::runner::Runner;
+use std::time::Duration;
 
 /// Nodes that these steps need.
 pub(crate) const NODES: usize = 5;
+/// About as long as the longest step: the longer one looks, the longer the gap that the machine alone makes.
+const CALM: Duration = Duration::from_secs(2);
 
 /// Grows from one node to five, moves leadership, gives everybody new ports, replaces a node whose directory
 /// was wiped, and shrinks to one again.
@@ -15,6 +18,8 @@ pub(crate) async fn all(runner: &mut Runner) -> Result<(), Failure> {
         let sizes = if node < 3 { "1 to 3" } else { "3 to 5" };
         runner.ended(&format!("grow from {sizes}"), &format!("{} has joined", name(node))).await?;
     }
+    tokio::time::sleep(CALM).await;
+    runner.ended("nothing, for comparison", "nothing has changed").await?;
     for node in (0..NODES).map(|node| (node + 1) % NODES) {
         runner.world.cluster.wish(node, "transfer").await?;
         runner.ended("leadership round the ring", &format!("{} leads", name(node))).await?;

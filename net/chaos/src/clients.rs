@@ -3,7 +3,7 @@
 
 use crate::cluster::Endpoints;
 use crate::failure::Failure;
-use crate::gauge::Gauge;
+use crate::gauge::{Gauge, Protocol};
 use crate::http::{Http, Silence};
 use crate::registers::{Became, Registers, key, text, value};
 use bytes::Bytes;
@@ -42,7 +42,7 @@ type Got = Result<Option<Value>, Trouble>;
 
 enum Speaker {
     Http { link: Http, node: usize, lie: bool, endpoints: Endpoints },
-    Binary { client: Client, session: Session },
+    Binary { client: Client, session: Session, urls: Vec<String> },
 }
 
 /// The clients of a run.
@@ -73,13 +73,8 @@ impl Clients {
                         endpoints,
                     }
                 }
-                Some(_) => {
-                    let options = Options { timeout: PATIENCE, name: "holdfast-chaos".to_owned() };
-                    let client = Client::with(shared.endpoints.urls(), options);
-                    let client = client.map_err(|e| Failure::Environment(e.to_string()))?;
-                    let session = Session::new(&client, 1);
-                    Speaker::Binary { client, session }
-                }
+                Some(_) => Speaker::binary(shared.endpoints.urls())
+                    .map_err(|e| Failure::Environment(e.to_string()))?,
             };
             let process = u32::try_from(number).unwrap_or(u32::MAX);
             let rng =
@@ -112,7 +107,10 @@ impl Worker {
         let most = u64::try_from(2 * pace.as_micros()).unwrap_or(u64::MAX);
         while !*stop.borrow() {
             tokio::time::sleep(Duration::from_micros(self.rng.between(0, most))).await;
-            self.operate().await;
+            match self.speaker.follow(&self.shared.endpoints) {
+                Ok(()) => self.operate().await,
+                Err(error) => self.shared.gauge.refused(&error.to_string()),
+            }
         }
     }
 
@@ -144,7 +142,7 @@ impl Worker {
         shared.registers.end(begun, became);
         if let Became::Done(done) = became {
             match done.produces() {
-                Some(_) => shared.gauge.wrote(),
+                Some(_) => shared.gauge.wrote(self.speaker.protocol()),
                 None => shared.gauge.read(),
             }
             // Of registers that are left alone nothing needs to be remembered.
@@ -159,6 +157,28 @@ fn bytes(value: Value) -> Bytes {
 }
 
 impl Speaker {
+    fn binary(urls: Vec<String>) -> Result<Self, Error> {
+        let options = Options { timeout: PATIENCE, name: "holdfast-chaos".to_owned() };
+        let client = Client::with(&urls, options)?;
+        let session = Session::new(&client, 1);
+        Ok(Self::Binary { client, session, urls })
+    }
+
+    /// A client keeps the endpoints that it was given, so one is made anew when a node has moved.
+    fn follow(&mut self, endpoints: &Endpoints) -> Result<(), Error> {
+        if matches!(self, Self::Binary { urls, .. } if *urls != endpoints.urls()) {
+            *self = Self::binary(endpoints.urls())?;
+        }
+        Ok(())
+    }
+
+    fn protocol(&self) -> Protocol {
+        match self {
+            Self::Http { .. } => Protocol::Http,
+            Self::Binary { .. } => Protocol::Binary,
+        }
+    }
+
     async fn carry_out(&mut self, register: u32, action: Action) -> Got {
         match self {
             Self::Http { link, node, lie, endpoints } => {
@@ -170,7 +190,7 @@ impl Speaker {
                 }
                 got
             }
-            Self::Binary { client, session } => {
+            Self::Binary { client, session, .. } => {
                 over_binary(client, session, register, action).await.map_err(|error| match error {
                     Error::Unknown(_) => Trouble::Unknown,
                     Error::Refused { code, .. } => Trouble::Refused(code),

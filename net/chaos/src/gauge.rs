@@ -19,8 +19,17 @@ pub(crate) struct Window {
     pub(crate) refused: BTreeMap<String, u64>,
 }
 
+/// What a client speaks.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    Http,
+    Binary,
+}
+
 struct Inner {
     last: Instant,
+    /// Over which no write was acknowledged since one was last demanded.
+    owed: Vec<Protocol>,
     window: Window,
 }
 
@@ -29,7 +38,11 @@ pub(crate) struct Gauge(Mutex<Inner>);
 
 impl Default for Gauge {
     fn default() -> Self {
-        Self(Mutex::new(Inner { last: Instant::now(), window: Window::default() }))
+        Self(Mutex::new(Inner {
+            last: Instant::now(),
+            owed: Vec::new(),
+            window: Window::default(),
+        }))
     }
 }
 
@@ -38,8 +51,9 @@ impl Gauge {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn wrote(&self) {
+    pub(crate) fn wrote(&self, over: Protocol) {
         let mut inner = self.inner();
+        inner.owed.retain(|owed| *owed != over);
         inner.window.writes += 1;
         inner.window.gap = inner.window.gap.max(inner.last.elapsed());
         inner.last = Instant::now();
@@ -58,9 +72,14 @@ impl Gauge {
         *inner.window.refused.entry(code.to_owned()).or_default() += 1;
     }
 
-    /// Acknowledged writes of this step so far.
-    pub(crate) fn writes(&self) -> u64 {
-        self.inner().window.writes
+    /// From now on each protocol owes an acknowledged write: clients that get nowhere prove nothing.
+    pub(crate) fn demand_writes(&self) {
+        self.inner().owed = vec![Protocol::Http, Protocol::Binary];
+    }
+
+    /// A protocol that still owes it.
+    pub(crate) fn owed(&self) -> Option<Protocol> {
+        self.inner().owed.first().copied()
     }
 
     /// Ends a step and begins the next one.
@@ -85,8 +104,19 @@ mod tests {
         let first = gauge.turn();
         assert!(first.gap > Duration::ZERO && first.writes == 0);
         assert_eq!(first.refused["busy"], 2);
-        gauge.wrote();
+        gauge.wrote(Protocol::Http);
         let second = gauge.turn();
         assert!(second.writes == 1 && second.refused.is_empty());
+    }
+
+    #[test]
+    fn writes_over_one_protocol_do_not_hide_that_the_other_is_silent() {
+        let gauge = Gauge::default();
+        gauge.wrote(Protocol::Binary);
+        gauge.demand_writes();
+        gauge.wrote(Protocol::Http);
+        assert_eq!(gauge.owed(), Some(Protocol::Binary));
+        gauge.wrote(Protocol::Binary);
+        assert_eq!(gauge.owed(), None);
     }
 }

@@ -72,9 +72,9 @@ struct Common {
     /// Keep logs, history and data here [default: a new directory, removed if everything held]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Operations a second, of all clients together
-    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..=100_000))]
-    rate: u32,
+    /// Operations a second, of all clients together [default: 300; 3000 for `changes`]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    rate: Option<u32>,
     /// Without namespaces: all nodes on 127.77.0.0/16, and only faults that need no network of their own
     #[arg(long)]
     loopback: bool,
@@ -119,6 +119,14 @@ impl Command {
             Self::Run(args) => &args.common,
             Self::Changes(common) => common,
         }
+    }
+
+    /// The gaps of planned changes are so short that the pauses of slow clients would be measured in their place.
+    fn rate(&self) -> u32 {
+        self.common().rate.unwrap_or(match self {
+            Self::Run(_) => 300,
+            Self::Changes(_) => 3000,
+        })
     }
 
     /// What the machine has to offer for this command.
@@ -232,7 +240,7 @@ async fn run(command: &Command, dir: &Path) -> Result<(), Failure> {
         shim,
         with: common.with.clone(),
     };
-    let mut load = Load { rate: common.rate, seed: 1, lie: false };
+    let mut load = Load { rate: command.rate(), seed: 1, lie: false };
     let mut members = 1;
     if let Command::Run(args) = command {
         (members, setup.nodes) = (usize::from(args.nodes), usize::from(args.nodes));

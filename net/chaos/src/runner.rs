@@ -95,14 +95,15 @@ impl Runner {
         eprintln!("{:>7.1} s  {what}", self.elapsed().as_secs_f64());
     }
 
-    /// Waits until writes are acknowledged.
+    /// Waits until writes are acknowledged over both protocols.
     async fn flows(&mut self) -> Result<(), Failure> {
-        let (until, before) = (Instant::now() + PATIENCE, self.shared.gauge.writes());
-        while self.shared.gauge.writes() == before {
+        let until = Instant::now() + PATIENCE;
+        self.shared.gauge.demand_writes();
+        while let Some(protocol) = self.shared.gauge.owed() {
             self.world.cluster.all_run()?;
             if Instant::now() > until {
                 return Err(Failure::Found(format!(
-                    "all nodes are ready, but no write was acknowledged for {PATIENCE:?}"
+                    "all nodes are ready, but no write was acknowledged for {PATIENCE:?} (protocol: {protocol:?})"
                 )));
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
