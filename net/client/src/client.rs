@@ -393,6 +393,7 @@ impl Client {
         while Instant::now() < until {
             let left = until.saturating_duration_since(Instant::now());
             let Some(link) = routes.pick(to, failed) else {
+                routes.want_another();
                 match tokio::time::timeout(left, changes.changed()).await {
                     Ok(Ok(())) => continue,
                     _ => break,
@@ -429,6 +430,7 @@ impl Client {
                 return Err(Error::Unknown(why));
             }
             failed = Some(member);
+            routes.want_another();
             tokio::time::sleep(pause.min(until.saturating_duration_since(Instant::now()))).await;
             pause = (2 * pause).clamp(PAUSE, LONGEST);
         }

@@ -6,12 +6,13 @@ use crate::routes::Routes;
 use crate::tls::Tls;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
+use tokio::time::sleep;
 
 /// First pause after a failed attempt; it doubles up to [`LONGEST`].
 const PAUSE: Duration = Duration::from_millis(20);
 const LONGEST: Duration = Duration::from_secs(1);
 /// First pause after the node has asked for an end, and the longest one: it may need the place for somebody
-/// who has more to ask.
+/// who has more to ask. A call that has nobody else ends it: after a rolling restart every node has asked.
 const ASKED: Duration = Duration::from_secs(1);
 const ASKED_LONGEST: Duration = Duration::from_secs(30);
 /// A connection that stood for so long was a good one.
@@ -66,14 +67,22 @@ impl Endpoint {
             if begun.elapsed() > GOOD {
                 (pause, asked) = (PAUSE, ASKED);
             }
-            let (why, rest, longest) = match ended {
-                Ok(()) => ("the node has closed it".to_owned(), &mut asked, ASKED_LONGEST),
-                Err(why) => (why, &mut pause, LONGEST),
-            };
-            routes.left(self.place, why);
+            // Before the calls hear of the end, so that none of them starves unheard.
+            let mut starved = routes.starved();
+            let failed = ended.is_err();
+            routes.left(self.place, ended.err().unwrap_or_else(|| "the node has closed it".into()));
             drop(routes);
-            tokio::time::sleep(*rest).await;
-            *rest = (2 * *rest).min(longest);
+            if failed {
+                sleep(pause).await;
+                pause = (2 * pause).min(LONGEST);
+                continue;
+            }
+            sleep(PAUSE).await;
+            tokio::select! {
+                () = sleep(asked) => {}
+                wanted = starved.changed() => if wanted.is_err() { return },
+            }
+            (pause, asked) = (PAUSE, (2 * asked).min(ASKED_LONGEST));
         }
     }
 

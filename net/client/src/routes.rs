@@ -34,12 +34,14 @@ pub(crate) struct Routes {
     changed: watch::Sender<u64>,
     /// A leader to which there was no connection when it was named.
     unknown: watch::Sender<MemberId>,
+    /// A call has nobody left to ask.
+    starved: watch::Sender<()>,
 }
 
 impl Routes {
     pub(crate) fn new() -> Self {
         let (changed, unknown) = (watch::Sender::new(0), watch::Sender::new(MemberId::default()));
-        Self { table: RwLock::default(), changed, unknown }
+        Self { table: RwLock::default(), changed, unknown, starved: watch::Sender::new(()) }
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut Table) -> T) -> T {
@@ -146,6 +148,18 @@ impl Routes {
     /// True if there are no two connections to choose from.
     pub(crate) fn is_alone(&self) -> bool {
         self.read(|table| table.links.len() < 2)
+    }
+
+    /// A call got nowhere. If there is no other connection to try, endpoints that only pause out of courtesy dial.
+    pub(crate) fn want_another(&self) {
+        if self.is_alone() {
+            self.starved.send_replace(());
+        }
+    }
+
+    /// Told from now on whenever a call has nobody left to ask.
+    pub(crate) fn starved(&self) -> watch::Receiver<()> {
+        self.starved.subscribe()
     }
 
     /// Told of leaders to which there is no connection.

@@ -183,3 +183,22 @@ async fn a_write_that_waits_at_a_follower_goes_to_a_new_leader() {
     assert_eq!(leader.answer(written(&Answer::KvStored)).await, Some((1, 1)));
     assert!(matches!(leader.ends(call).await, Ok(7)));
 }
+
+/// As in a rolling restart. The pauses of a client that has nothing to ask soon exceed the time of a call.
+#[tokio::test]
+async fn a_call_does_not_wait_out_the_pause_after_a_node_said_farewell() {
+    let (listener, url) = listen().await;
+    let client = Client::new([url]).expect("a client");
+    for _ in 0..8 {
+        let caller = client.clone();
+        let mut call = tokio::spawn(async move { caller.put("k", "v").await });
+        let mut node = tokio::select! {
+            node = Node::greet(&listener, 1) => node,
+            outcome = &mut call => panic!("the node was not dialled: {outcome:?}"),
+        };
+        let (id, _) = node.write().await;
+        node.say(0, Said::Leaving).await;
+        node.say(id, written(&Answer::KvStored)).await;
+        assert!(matches!(call.await, Ok(Ok(7))));
+    }
+}
