@@ -360,6 +360,11 @@ fn a_directory_from_an_older_copy_is_recognised_and_one_that_was_moved_is_not_he
     });
     assert!(said.contains("others remember more") && said.contains("cluster replace"), "{said}");
     assert!(said.contains("but the folder `data`"), "no advice costs the records: {said}");
+    eventually("any node tells who is held, and why", || {
+        let members = cluster.cluster(0, &["status"])["members"].take();
+        assert!(members[0]["held"].is_null() && members[1]["held"].is_null(), "{members}");
+        members[2]["held"].as_str()?.contains("others remember more").then_some(())
+    });
     // It stays held, whoever remembers.
     cluster.stop(2);
     cluster.start(2, &[]);

@@ -20,7 +20,7 @@ pub(super) const LOOK: Duration = Duration::from_secs(1);
 
 #[derive(Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Show who votes, who follows, and which empty nodes wait
+    /// Show who votes, who follows, who is held, and which empty nodes wait
     Status {
         #[command(flatten)]
         client: ClientArgs,
@@ -201,13 +201,24 @@ pub(super) async fn until_done(client: &ClientArgs, path: &str) -> Result<(Answe
 }
 
 async fn status(client: &ClientArgs) -> Result<(), Failure> {
-    let answer = expect_success(ask(client, Ask::get("/v1/members")).await?)?;
-    if client.json {
-        print_line(&String::from_utf8_lossy(&answer.body));
-    } else {
-        print_line(&render(&answer.json()));
+    let mut said = expect_success(ask(client, Ask::get("/v1/members")).await?)?.json();
+    // The leader only sees that a held member is silent. Why is known to that member alone.
+    match ask(client, Ask::get("/v1/status")).await.and_then(expect_success) {
+        Ok(health) => add_held(&mut said, &health.json()),
+        Err(failure) => say(format_args!("who is held is not known: {}", failure.message)),
     }
+    print_line(&if client.json { said.to_string() } else { render(&said) });
     Ok(())
+}
+
+/// Gives each member the reason for which it is held, by its id: a name may have two bearers.
+fn add_held(said: &mut Value, health: &Value) {
+    let members = said.get_mut("members").and_then(Value::as_array_mut).into_iter().flatten();
+    for member in members.filter_map(Value::as_object_mut) {
+        let mut all = health["members"].as_array().into_iter().flatten();
+        let own = all.find(|own| own.get("member") == member.get("member"));
+        member.insert("held".to_owned(), own.map_or(Value::Null, |own| own["held"].clone()));
+    }
 }
 
 fn render(said: &Value) -> String {
@@ -235,6 +246,12 @@ fn render(said: &Value) -> String {
     if said["changing"] == true {
         whole.push_str("\n\na change of the members is under way");
     }
+    for member in list("members") {
+        if let Some(why) = member["held"].as_str() {
+            let name = text(&member["name"]);
+            whole.push_str(&format!("\n\n{name} is held, and counts for no majority: {why}"));
+        }
+    }
     for empty in list("waiting") {
         let name = text(&empty["name"]);
         let taken = list("members").iter().any(|member| member["name"] == name.as_str());
@@ -250,6 +267,16 @@ fn render(said: &Value) -> String {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_held_member_is_named_with_its_reason() {
+        let mut said = json!({ "members": [{ "name": "n1", "member": "a" }, { "name": "n2", "member": "b" }] });
+        let held = |name, member| json!({ "name": name, "member": member, "held": "it forgot" });
+        add_held(&mut said, &json!({ "members": [held("n2", "b"), held("n1", "another")] }));
+        let text = render(&said);
+        assert!(text.ends_with("n2 is held, and counts for no majority: it forgot"), "{text}");
+        assert!(!text.contains("n1 is held"), "{text}");
+    }
 
     #[test]
     fn who_waits_is_told_how_it_is_taken_in() {
