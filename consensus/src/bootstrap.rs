@@ -9,11 +9,39 @@
 //! The world makes the result durable in this order: identity in state *founding* (with the
 //! configuration), then the first log entry, then identity *formed*; a restart in *founding*
 //! writes the first entry again if the log is empty.
+//!
+//! Whoever adopts a cluster can form no other one. So it writes the first entry as the founder did, if it
+//! can prove what that is: else the cluster would end with the disk of a founder that has not led yet.
+//! Keeps: all logs of a cluster begin with the same entry.
 
 use crate::fault::{NEVER_OLDER, REPLACEMENT};
 use crate::handshake::Hello;
+use crate::rng::SplitMix64;
 use crate::types::{ClusterId, MemberId, Membership};
 use std::collections::BTreeMap;
+
+/// The recovery epoch of a cluster that is founded with this id and first configuration: as random as the id, and
+/// never zero.
+///
+/// It proves to an empty member that a configuration is the first one. Nothing else in a hello does: the one in
+/// force may be newer than the durable term and entry that stand beside it.
+#[must_use]
+pub fn first_epoch(cluster: ClusterId, membership: &Membership) -> u64 {
+    let Membership { voters, outgoing, learners, names } = membership;
+    let mut epoch = 0;
+    let mut fold = |word: u64| epoch = SplitMix64::new(epoch ^ word).next_u64();
+    cluster.0.to_le_bytes().into_iter().for_each(|byte| fold(byte.into()));
+    for members in [voters, outgoing, learners] {
+        fold(members.len() as u64);
+        members.iter().for_each(|member| fold(member.0));
+    }
+    for (member, name) in names {
+        fold(member.0);
+        fold(name.len() as u64);
+        name.bytes().for_each(|byte| fold(byte.into()));
+    }
+    epoch.max(1)
+}
 
 /// What to do after a hello.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +56,8 @@ pub enum Step {
         /// The first configuration.
         membership: Membership,
     },
-    /// Join this cluster, whose configuration lists this member.
+    /// Join this cluster, whose configuration lists this member; with [`Forming::first_configuration`] as
+    /// the first entry of the log, if there is one.
     Adopt {
         /// The cluster.
         cluster: ClusterId,
@@ -61,6 +90,8 @@ pub struct Forming {
     /// Peers that are configured in another way, and what to say of it.
     /// Invariant: only names of `initial`.
     differing: BTreeMap<String, String>,
+    /// Of the cluster that is to be adopted, if a peer has proved it.
+    first: Option<Membership>,
 }
 
 /// Peers whose word on this node is kept: one is enough to say it, a second outlives it.
@@ -83,7 +114,15 @@ impl Forming {
             was: BTreeMap::new(),
             without: BTreeMap::new(),
             differing: BTreeMap::new(),
+            first: None,
         }
+    }
+
+    /// The first configuration of the cluster that the last [`Step::Adopt`] named. Unknown once the members
+    /// have changed, and where the founder took another epoch than [`first_epoch`]: a leader sends it then.
+    #[must_use]
+    pub const fn first_configuration(&self) -> Option<&Membership> {
+        self.first.as_ref()
     }
 
     /// What `forming` in this member's own hello must say.
@@ -120,6 +159,8 @@ impl Forming {
             // The founder has data as soon as it has founded, so a forming member adopts whichever
             // cluster lists its own id. Any other cluster does not concern it: keep waiting.
             if peer.membership.names.get(&self.member) == Some(&self.name) {
+                let is_first = peer.epoch == first_epoch(peer.cluster, &peer.membership);
+                self.first = is_first.then(|| peer.membership.clone());
                 return Step::Adopt { cluster: peer.cluster, epoch: peer.epoch };
             }
             // A peer with data never counts as present. So a founder that was wiped and restarted
@@ -272,6 +313,25 @@ mod tests {
         let mut b = Forming::new("b", MemberId(2), &names());
         let step = b.hello(&member_of("a", 1, [1, 2, 3]));
         assert_eq!(step, Step::Adopt { cluster: ClusterId(77), epoch: 5 });
+    }
+
+    #[test]
+    fn a_configuration_is_taken_for_the_first_one_only_if_the_epoch_proves_it() {
+        let first = member_of("a", 1, [1, 2, 3]);
+        let epoch = first_epoch(first.cluster, &first.membership);
+        assert_eq!(epoch, 0x0640_50d7_9ed0_5e6d, "builds that form a cluster together must agree");
+        let taken = |hello: Hello| {
+            let mut b = Forming::new("b", MemberId(2), &names());
+            assert!(matches!(b.hello(&hello), Step::Adopt { .. }));
+            b.first_configuration().cloned()
+        };
+        assert_eq!(taken(Hello { epoch, ..first.clone() }), Some(first.membership.clone()));
+        assert_eq!(taken(first.clone()), None, "the founder drew its epoch");
+        assert_eq!(taken(Hello { epoch, ..member_of("a", 1, [1, 2, 4]) }), None, "c was replaced");
+        assert_eq!(taken(Hello { epoch, cluster: ClusterId(78), ..first.clone() }), None);
+        let mut demoted = Hello { epoch, ..first };
+        demoted.membership.learners.extend(demoted.membership.voters.pop());
+        assert_eq!(taken(demoted), None);
     }
 
     #[test]

@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 
 /// How often a missing quorum is reported at most, in microseconds.
 const REPORT_EVERY: Micros = 1_000_000;
+/// Longest election timeouts for which the first election is left to the founder.
+const FOUNDER_TIMEOUTS: Micros = 10;
 
 /// A vote request.
 #[derive(Copy, Clone, Debug)]
@@ -125,6 +127,13 @@ impl Core {
         {
             let ask = self.shared.pre_vote();
             self.shared.urgent(from, ask.message());
+        }
+    }
+
+    /// Lets the founder be the first leader, unless it is lost. Opening its files may take it a while.
+    pub(crate) fn wait_for_founder(&mut self) {
+        if let Role::Follower(follower) = &mut self.role {
+            follower.deadline += FOUNDER_TIMEOUTS * self.shared.config.election_max;
         }
     }
 

@@ -392,6 +392,12 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         &self.config
     }
 
+    /// This member has just written the first entry of a cluster that another one founded: it does not campaign
+    /// for a while. Called before the first step.
+    pub fn wait_for_founder(&mut self) {
+        self.core.wait_for_founder();
+    }
+
     /// The core, for checkers.
     pub fn core(&self) -> &Core {
         &self.core

@@ -86,6 +86,8 @@ pub struct Directory<D: Disk> {
     partitions: Partitions,
     /// The store as it was found under the lock.
     store: StoreFacts,
+    /// It has just written the first entry of a cluster that another member founded.
+    follows_founder: bool,
 }
 
 impl<D: Disk> Directory<D> {
@@ -117,7 +119,7 @@ impl<D: Disk> Directory<D> {
     ) -> Result<Self, Refusal> {
         let opened = preflight::admitted(disk.clone(), group, options, settings, partitions);
         let (home, store) = opened.map_err(|(by, why)| Refusal::Directory { by, why })?;
-        Ok(Self { disk, group, home, settings, partitions, store })
+        Ok(Self { disk, group, home, settings, partitions, store, follows_founder: false })
     }
 
     /// Who the directory belongs to.
@@ -176,6 +178,22 @@ impl<D: Disk> Directory<D> {
         self.home.adopt(cluster, epoch).map_err(of_directory)
     }
 
+    /// As [`Directory::adopt`]. With the `first` configuration of that cluster
+    /// ([`holdfast_consensus::bootstrap::Forming::first_configuration`]) this member can lead it if the founder is lost.
+    ///
+    /// # Errors
+    /// As [`Directory::found`].
+    pub fn join(
+        &mut self,
+        cluster: ClusterId,
+        epoch: u64,
+        first: Option<&Membership>,
+    ) -> Result<(), Refusal> {
+        let Some(first) = first else { return self.adopt(cluster, epoch) };
+        self.follows_founder = true;
+        self.found(cluster, epoch, first.clone())
+    }
+
     /// The partitions that lie here must be this node's in that very cluster. Store and snapshots were
     /// asked for at the open: a directory without a cluster has none.
     fn may_join(&self, cluster: ClusterId) -> Result<(), Refusal> {
@@ -205,12 +223,15 @@ impl<D: Disk> Directory<D> {
         seed: u64,
         now: Micros,
     ) -> Result<Member<D>, Refusal> {
-        let disk = self.disk.clone();
+        let (disk, follows_founder) = (self.disk.clone(), self.follows_founder);
         let started = self.open_store()?;
         let Started { lock, identity, mut log, mut store, plan } = started;
         let mut replica = Replica::open(config(&identity), seed, &mut log, &mut store, now)
             .map_err(Refusal::Replica)?;
         replica.has_promised(promise::longest(&disk));
+        if follows_founder {
+            replica.wait_for_founder();
+        }
         Ok(Member { lock, identity, plan, log, store, replica, disk })
     }
 }

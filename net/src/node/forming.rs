@@ -7,7 +7,7 @@ use crate::config::Config;
 use crate::peer::PeerEvent;
 use crate::said::Said;
 use holdfast_consensus::ClusterId;
-use holdfast_consensus::bootstrap::{Forming, Step};
+use holdfast_consensus::bootstrap::{Forming, Step, first_epoch};
 use holdfast_consensus::fault::Refusal;
 use holdfast_fsm::startup::Directory;
 use holdfast_log::RealDisk;
@@ -36,7 +36,7 @@ pub(super) fn form(
                 let mut id = [0; 16];
                 crate::clock::fill_random(&mut id).map_err(NodeError::Random)?;
                 let cluster = ClusterId(u128::from_le_bytes(id));
-                let epoch = crate::clock::random_u64().map_err(NodeError::Random)?;
+                let epoch = first_epoch(cluster, &membership);
                 // Noted first: whom the new cluster lets in must not depend on when this node is killed.
                 auth.founds();
                 directory.found(cluster, epoch, membership.clone())?;
@@ -48,10 +48,16 @@ pub(super) fn form(
                 return Ok(true);
             }
             Step::Adopt { cluster, epoch } => {
-                directory.adopt(cluster, epoch)?;
+                let first = forming.first_configuration();
+                // The cluster outlives its founder, and so must the word on whom it lets in.
+                if first.is_some() {
+                    auth.founds();
+                }
+                directory.join(cluster, epoch, first)?;
                 tracing::info!(%cluster, "joined cluster {cluster}");
                 peers.present(true, |me| {
                     (me.cluster, me.epoch, me.forming) = (cluster, epoch, None);
+                    me.membership = first.cloned().unwrap_or_default();
                 });
                 return Ok(true);
             }

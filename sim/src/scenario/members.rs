@@ -4,6 +4,7 @@ use super::damage::damage;
 use super::driver::{MILLI, SECOND, ScenarioDriver, off_plot};
 use super::focus::{put, write};
 use crate::check::{Verdict, Violation};
+use crate::world::World;
 use holdfast_consensus::Body;
 use holdfast_consensus::job::Call;
 
@@ -84,6 +85,22 @@ pub(super) fn damage_after_growth(driver: &mut ScenarioDriver) -> Verdict {
         return Err(Violation::new("restart", format!("two others have what it lost: {why}")));
     }
     driver.until_current(0)?;
+    driver.finish(2 * SECOND)
+}
+
+/// One or both of the others belong to the cluster already, so they found no second one. No entry has reached them.
+pub(super) fn founder_lost(driver: &mut ScenarioDriver) -> Verdict {
+    let adopters = if driver.world.draw(0, 2) == 0 { 1 } else { 2 };
+    driver.world.start_all();
+    let adopted = |world: &World| (1..3).filter(|node| world.status(*node).is_some()).count();
+    if !driver.world.run_until_true(|world| adopted(world) >= adopters, 5 * SECOND)? {
+        return Err(off_plot("nobody joins the founder"));
+    }
+    driver.world.wipe(0);
+    driver.tell_of(0, format!("is lost, and {adopters} of the others know of its cluster"));
+    become_members(driver, &[1, 2], false)?;
+    become_members(driver, &[0, 1, 2], false)?;
+    write(driver, 1, 3)?;
     driver.finish(2 * SECOND)
 }
 

@@ -433,6 +433,12 @@ pub const ALL: &[Scenario] = &[
         program: members::moved,
     },
     Scenario {
+        name: "founder-lost",
+        summary: "the founder loses its disk for good before it has led the cluster",
+        loss: false,
+        program: members::founder_lost,
+    },
+    Scenario {
         name: "damage-after-growth",
         summary: "the founder of a cluster has lost the entries that gave it other members",
         loss: false,

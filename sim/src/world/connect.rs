@@ -6,7 +6,7 @@ use crate::choices::{Actor, Stream};
 use crate::node::{self, State};
 use crate::trace::What;
 use holdfast_consensus::ClusterId;
-use holdfast_consensus::bootstrap::Step;
+use holdfast_consensus::bootstrap::{Step, first_epoch};
 use holdfast_consensus::handshake::{Hello, admit};
 
 impl World {
@@ -89,7 +89,7 @@ impl World {
             self.nodes[node].state = state;
             return Ok(());
         };
-        let (mut directory, _) = *waiting;
+        let (mut directory, forming) = *waiting;
         let formed = match step {
             Step::Wait { .. } | Step::Stranger(_) => Ok(()),
             Step::Refuse(why) => return Err(Violation::new("forming", format!("{name}: {why}"))),
@@ -98,11 +98,11 @@ impl World {
                 let low = u128::from(self.choices.bits("cluster"));
                 let cluster = ClusterId((high << 64) | low | 1);
                 self.note(Some(node), || What::life("founds", format!("founds {cluster}")));
-                directory.found(cluster, 1, membership)
+                directory.found(cluster, first_epoch(cluster, &membership), membership)
             }
             Step::Adopt { cluster, epoch } => {
                 self.note(Some(node), || What::life("adopts", format!("adopts {cluster}")));
-                directory.adopt(cluster, epoch)
+                directory.join(cluster, epoch, forming.first_configuration())
             }
         };
         let seed = self.choices.bits("seed");
