@@ -13,6 +13,7 @@ use crate::trace::What;
 use holdfast_consensus::job::{Call, ReplicaInput};
 use holdfast_consensus::{Micros, Ticket};
 use holdfast_log::mem_disk::Op;
+use std::io::ErrorKind;
 
 const PROCESS: Stream = Stream::Process;
 /// Length of a slot.
@@ -137,6 +138,12 @@ impl World {
                 let disk = &self.nodes[node].disk;
                 let left = self.choices.between(Stream::Disk, 0, 200_000);
                 disk.set_budget(Some(disk.used() + left));
+                let quota = self.choices.chance("quota", 333);
+                disk.set_full_kind(if quota {
+                    ErrorKind::QuotaExceeded
+                } else {
+                    ErrorKind::StorageFull
+                });
                 let span = self.choices.wait(Stream::Disk, 1_500_000);
                 let until = self.now + span;
                 self.queue.push(until, Event::Space { node });
