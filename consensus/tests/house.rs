@@ -377,6 +377,16 @@ fn every_source_keeps_the_house_rules() {
     assert!(report.is_empty(), "house rules broken:\n{report}");
 }
 
+/// It is no longer maintained: whoever replaces it has one file to change.
+#[test]
+fn only_the_codec_knows_bincode() {
+    let uses =
+        |text: &str| ["::", ".workspace"].iter().any(|end| text.contains(&format!("bincode{end}")));
+    let users: Vec<_> = workspace().into_iter().filter(|source| uses(&source.text)).collect();
+    let users: Vec<_> = users.iter().map(|source| source.path.as_str()).collect();
+    assert_eq!(users, ["consensus/Cargo.toml", "consensus/src/codec.rs"]);
+}
+
 /// The tests from outside lie beside the root that names them, and cargo looks for no others: a file
 /// that no root names would be compiled by nobody and pass for ever.
 #[test]
