@@ -47,7 +47,8 @@ impl LogFactory for Logs {
     }
 }
 
-struct Machines;
+/// Each command goes through the function.
+struct Machines(fn(Bytes) -> Bytes);
 
 impl MachineFactory for Machines {
     type Machine = MemoryMachine;
@@ -62,11 +63,11 @@ impl MachineFactory for Machines {
     }
 
     fn command(&self, n: u64) -> Bytes {
-        if n.is_multiple_of(3) {
+        self.0(if n.is_multiple_of(3) {
             MemoryCommand::Push(n).encode()
         } else {
             MemoryCommand::Add { name: format!("counter-{}", n % 5), amount: n }.encode()
-        }
+        })
     }
 
     fn refused(&self) -> Bytes {
@@ -90,5 +91,18 @@ fn the_memory_snapshots_keep_the_contract_of_a_snapshot_store() {
 
 #[test]
 fn the_memory_machine_keeps_the_contract_of_a_state_machine() {
-    assert_eq!(state_machine(&mut Machines), Ok(()));
+    assert_eq!(state_machine(&mut Machines(|command| command)), Ok(()));
+}
+
+#[test]
+fn a_panic_is_a_verdict_with_its_case_and_its_text() {
+    let verdict = state_machine(&mut Machines(|command| command.slice(1000..))).unwrap_err();
+    assert!(verdict.starts_with("replies: ") && verdict.contains("panicked: range"), "{verdict}");
+}
+
+#[test]
+fn a_label_that_names_no_entry_type_is_noticed() {
+    let untyped = |command: Bytes| [&[0, 0], &command[2..]].concat().into();
+    let verdict = state_machine(&mut Machines(untyped)).unwrap_err();
+    assert!(verdict.contains("newest_type is 0"), "{verdict}");
 }

@@ -13,9 +13,9 @@ use crate::types::{Body, Entry, Index, LogId, Recovered};
 pub(super) fn log_damage<F: LogFactory>(factory: &mut F) -> Verdict {
     for kept in [true, false] {
         let name = if kept { "known" } else { "unknown" };
-        named(&format!("a hole, {name}"), hole(factory, kept))?;
-        named(&format!("repair, {name}"), repair(factory, kept))?;
-        named(&format!("holes that are closed, {name}"), closed(factory, kept))?;
+        named(&format!("a hole, {name}"), || hole(factory, kept))?;
+        named(&format!("repair, {name}"), || repair(factory, kept))?;
+        named(&format!("holes that are closed, {name}"), || closed(factory, kept))?;
     }
     Ok(())
 }

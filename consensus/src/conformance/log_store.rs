@@ -14,19 +14,19 @@ use crate::types::{Body, Entry, HardState, Index, LogId, MemberId, Recovered, Se
 /// # Errors
 /// The first broken sentence of the contract.
 pub fn log_store<F: LogFactory>(factory: &mut F) -> Verdict {
-    named("fresh log", fresh(factory))?;
-    named("persist and recover", persist_and_recover(factory))?;
-    named("order within a batch", order_within_a_batch(factory))?;
-    named("truncation", truncation(factory))?;
-    named("reader", reader(factory))?;
-    named("watermark", watermark(factory))?;
-    named("spares", spares(factory))?;
-    named("compaction", compaction(factory))?;
-    named("reset to an empty log", reset_empty(factory))?;
-    named("reset with a matching suffix", reset_with_suffix(factory))?;
-    named("reset over a conflict", reset_over_conflict(factory))?;
-    named("reopen", reopen(factory))?;
-    named("failed persist", failed_persist(factory))?;
+    named("fresh log", || fresh(factory))?;
+    named("persist and recover", || persist_and_recover(factory))?;
+    named("order within a batch", || order_within_a_batch(factory))?;
+    named("truncation", || truncation(factory))?;
+    named("reader", || reader(factory))?;
+    named("watermark", || watermark(factory))?;
+    named("spares", || spares(factory))?;
+    named("compaction", || compaction(factory))?;
+    named("reset to an empty log", || reset_empty(factory))?;
+    named("reset with a matching suffix", || reset_with_suffix(factory))?;
+    named("reset over a conflict", || reset_over_conflict(factory))?;
+    named("reopen", || reopen(factory))?;
+    named("failed persist", || failed_persist(factory))?;
     log_damage::log_damage(factory)
 }
 

@@ -18,6 +18,7 @@ pub use state_machine::state_machine;
 use crate::traits::{LogStore, StateMachine};
 use crate::types::Index;
 use bytes::Bytes;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// What a case returns: a sentence that names what was broken.
 pub type Verdict = Result<(), String>;
@@ -116,8 +117,14 @@ macro_rules! ensure_eq {
 
 use {ensure, ensure_eq};
 
-/// Puts the name of the case in front of its verdict.
-fn named(name: &str, verdict: Verdict) -> Verdict {
+/// Runs a case, and puts its name in front of its verdict. A panic of what is tested is a verdict too.
+fn named(name: &str, case: impl FnOnce() -> Verdict) -> Verdict {
+    // The suite ends with this case, so nothing that the panic left half done is used again.
+    let verdict = catch_unwind(AssertUnwindSafe(case)).unwrap_or_else(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no text");
+        Err(format!("whatever it is given, it answers or returns a fault, but it panicked: {text}"))
+    });
     verdict.map_err(|sentence| format!("{name}: {sentence}"))
 }
 

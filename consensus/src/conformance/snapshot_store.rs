@@ -10,13 +10,13 @@ use crate::types::{LogId, SnapshotMeta};
 /// # Errors
 /// The first broken sentence of the contract.
 pub fn snapshot_store<F: LogFactory>(factory: &mut F) -> Verdict {
-    named("publish and read", publish_and_read(factory))?;
-    named("resume", resume(factory))?;
-    named("wrong offset", wrong_offset(factory))?;
-    named("two are kept", two_are_kept(factory))?;
-    named("unpublished", unpublished(factory))?;
-    named("announced length", announced_length(factory))?;
-    named("damage", damage(factory))
+    named("publish and read", || publish_and_read(factory))?;
+    named("resume", || resume(factory))?;
+    named("wrong offset", || wrong_offset(factory))?;
+    named("two are kept", || two_are_kept(factory))?;
+    named("unpublished", || unpublished(factory))?;
+    named("announced length", || announced_length(factory))?;
+    named("damage", || damage(factory))
 }
 
 fn chunks(seed: u8) -> Vec<Vec<u8>> {

@@ -13,18 +13,18 @@ use bytes::Bytes;
 /// # Errors
 /// The first broken sentence of the contract.
 pub fn state_machine<F: MachineFactory>(factory: &mut F) -> Verdict {
-    named("fresh machine", fresh(factory))?;
-    named("replies", replies(factory))?;
-    named("replay", replay(factory))?;
-    named("gap", gap(factory))?;
-    named("refusals", refusals(factory))?;
-    named("unknown type", unknown_type(factory))?;
-    named("determinism", determinism(factory))?;
-    named("checkpoint", checkpoint(factory))?;
-    named("pin", pin(factory))?;
-    named("install", install(factory))?;
-    named("install of an older snapshot", install_older(factory))?;
-    named("install of damaged content", install_damaged(factory))
+    named("fresh machine", || fresh(factory))?;
+    named("replies", || replies(factory))?;
+    named("replay", || replay(factory))?;
+    named("gap", || gap(factory))?;
+    named("refusals", || refusals(factory))?;
+    named("unknown type", || unknown_type(factory))?;
+    named("determinism", || determinism(factory))?;
+    named("checkpoint", || checkpoint(factory))?;
+    named("pin", || pin(factory))?;
+    named("install", || install(factory))?;
+    named("install of an older snapshot", || install_older(factory))?;
+    named("install of damaged content", || install_damaged(factory))
 }
 
 type Replies = Vec<(Index, Bytes)>;
@@ -130,18 +130,25 @@ fn unknown_type<F: MachineFactory>(factory: &mut F) -> Verdict {
     let mut machine = factory.create()?;
     feed(&mut machine, &entries(factory, 5), 5)?;
     let before = machine.applied();
+    let newest = said("pin", machine.pin())?.0.newest_type;
     let more = run(vec![
         entry(1, 6, Body::Command(factory.command(6))),
         entry(1, 7, Body::Command(factory.unknown())),
     ]);
     let refused = machine.apply(&more, &mut Vec::new());
-    let Err(StoreFault::UnknownType { at, .. }) = refused else {
+    let Err(StoreFault::UnknownType { at, kind }) = refused else {
         return Err(format!("an unknown type stops the batch, but: {refused:?}"));
     };
     ensure_eq!(at, Index(7), "the fault names the entry");
     let after = machine.applied();
     let same = (after.last, after.digest) == (before.last, before.digest);
     ensure!(same, "nothing of a batch with an unknown type takes effect");
+    // By the label an older build refuses a snapshot that it would misread.
+    ensure!(
+        newest > 0 || kind == 1,
+        "the label of a snapshot holds the newest entry type that was applied, but newest_type is 0 \
+         (if 0 is the only type of this machine, let the factory's unknown command be of type 1)"
+    );
     Ok(())
 }
 
