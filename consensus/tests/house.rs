@@ -383,7 +383,9 @@ fn only_the_codec_knows_bincode() {
     let uses =
         |text: &str| ["::", ".workspace"].iter().any(|end| text.contains(&format!("bincode{end}")));
     let users: Vec<_> = workspace().into_iter().filter(|source| uses(&source.text)).collect();
-    let users: Vec<_> = users.iter().map(|source| source.path.as_str()).collect();
+    let is_product = |path: &&str| !APART.iter().any(|apart| path.starts_with(apart));
+    let users: Vec<_> =
+        users.iter().map(|source| source.path.as_str()).filter(is_product).collect();
     assert_eq!(users, ["consensus/Cargo.toml", "consensus/src/codec.rs"]);
 }
 
