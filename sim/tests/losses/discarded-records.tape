@@ -3,6 +3,9 @@ holdfast-tape 1
 # showed 1 of 1 records are gone, the first is record 1 of orders, answered 202 on n1
 # found by seed 0 of scenario discarded-records
 scenario discarded-records local
+act wait 0: for=300000
+act n2 create 0: do
+act wait 1: for=2000000
 act n1 kill 0: do
 act n1 start 0: do
 act n2 create 1: do

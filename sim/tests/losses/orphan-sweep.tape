@@ -4,6 +4,7 @@ holdfast-tape 1
 # found by seed 0 of scenario orphan-sweep
 scenario orphan-sweep local
 act wait 0: for=300000
+act n2 create 0: do
 act wait 1: for=2000000
 act n1 kill 0: do
 act n1 start 0: do
