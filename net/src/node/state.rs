@@ -55,15 +55,16 @@ impl Published {
     /// `None` if the node may serve, else why not.
     #[must_use]
     pub fn not_ready(&self) -> Option<String> {
-        match &self.phase {
-            Phase::Starting => Some("the node is opening its files".to_owned()),
-            Phase::Waiting(why) => Some(why.clone()),
-            Phase::Stopping => Some("the node is stopping".to_owned()),
-            Phase::Stopped(why) => Some(format!("the replica stopped: {why}")),
-            Phase::Running => {
-                // The replica itself names whom it waits for.
-                self.replica.as_ref()?.not_ready.clone()
+        match (&self.phase, &self.replica) {
+            // A replica runs for a moment before it first says how it stands.
+            (Phase::Starting, _) | (Phase::Running, None) => {
+                Some("the node is opening its files".to_owned())
             }
+            (Phase::Waiting(why), _) => Some(why.clone()),
+            (Phase::Stopping, _) => Some("the node is stopping".to_owned()),
+            (Phase::Stopped(why), _) => Some(format!("the replica stopped: {why}")),
+            // The replica itself names whom it waits for.
+            (Phase::Running, Some(replica)) => replica.not_ready.clone(),
         }
     }
 }
@@ -103,5 +104,17 @@ impl State {
 
     pub(super) fn set_dispute(&self, why: Option<String>) {
         *self.dispute.write().unwrap_or_else(PoisonError::into_inner) = why;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_not_ready_before_its_replica_has_said_so() {
+        let state = State::new();
+        state.update(|published| published.phase = Phase::Running);
+        assert_eq!(state.get().not_ready().as_deref(), Some("the node is opening its files"));
     }
 }
