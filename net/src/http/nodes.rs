@@ -87,6 +87,14 @@ impl Look {
         self.away(name).filter(|_| is_lost).map(|(owner, _)| owner.volume.to_string()).collect()
     }
 
+    /// True if a disk of this node was given up, and has not come back.
+    fn has_lost_a_disk(&self, name: &str) -> bool {
+        let wishes = &self.scene.wishes;
+        let is_back = |owner: &Owner| owner.node == name && wishes.is_lost(owner);
+        wishes.draining.get(name).is_some_and(|drain| !drain.lost_disks.is_empty())
+            && !self.live.iter().any(is_back)
+    }
+
     fn node(&self, name: &str) -> Value {
         let moving = |is: &dyn Fn(&holdfast_fsm::records::Assignment) -> bool| {
             self.scene.moving.iter().filter(|row| is(row)).count()
@@ -113,7 +121,9 @@ impl Look {
             let why = format!("{name} is no member and owns nothing; the members are {members}");
             return Err(ApiError::new(StatusCode::NOT_FOUND, "not_found", why));
         }
-        if lost && self.answers(name) && self.away(name).next().is_none() {
+        let all_answer = self.answers(name) && self.away(name).next().is_none();
+        // The order is repeated until it is done, and so also when the lost disk has nothing left.
+        if lost && all_answer && owned > 0 && !self.has_lost_a_disk(name) {
             return Err(refused(format!(
                 "{name} answers, and gives its partitions with their records"
             )));
@@ -349,5 +359,17 @@ mod tests {
         assert_eq!(look.scene.drained(&look.live, 9).len(), 2);
         look.live = vec![n1, old, new];
         assert!(look.check("n3", true).is_err(), "all of its disks answer");
+    }
+
+    #[test]
+    fn the_order_to_give_a_disk_up_holds_when_that_disk_has_nothing_left() {
+        let [n1, old, new] = [owner("n1", 1), owner("n3", 3), owner("n3", 4)];
+        for left in [&n1, &new] {
+            let rows = [row(0, &n1, None), row(1, left, None)];
+            let members = ["n1", "n3"].map(str::to_owned).into();
+            let live = vec![n1.clone(), new.clone()];
+            let look = Look { scene: scene(rows, &[("n3", &[&old])]), live, members };
+            assert!(look.check("n3", true).is_ok(), "the other one is on {}", left.node);
+        }
     }
 }
