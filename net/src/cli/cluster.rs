@@ -243,6 +243,9 @@ fn render(said: &Value) -> String {
         rows.push(vec![name, "waiting".to_owned(), no, yes, dash, http, id]);
     }
     let mut whole = table(&rows) + &held_back(said);
+    if !list("members").iter().any(|member| member["leads"] == true) {
+        whole.push_str("\n\nnobody leads, so no member can come or go; `holdfast status` says why");
+    }
     if said["changing"] == true {
         whole.push_str("\n\na change of the members is under way");
     }
@@ -275,7 +278,7 @@ mod tests {
         add_held(&mut said, &json!({ "members": [held("n2", "b"), held("n1", "another")] }));
         let text = render(&said);
         assert!(text.ends_with("n2 is held, and counts for no majority: it forgot"), "{text}");
-        assert!(!text.contains("n1 is held"), "{text}");
+        assert!(!text.contains("n1 is held") && text.contains("nobody leads"), "{text}");
     }
 
     #[test]
@@ -291,6 +294,6 @@ mod tests {
             text.contains("holdfast cluster replace n2") && text.contains("cluster join n4"),
             "{text}"
         );
-        assert!(!text.contains("under way"), "{text}");
+        assert!(!text.contains("under way") && !text.contains("nobody leads"), "{text}");
     }
 }

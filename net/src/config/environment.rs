@@ -1,7 +1,7 @@
 //! `HOLDFAST_*` variables as compose files, env files and orchestrators write them.
 
 use super::tables::{Tables, flat_keys, key_of};
-use super::text::nearest;
+use super::text::{WHOLE_NUMBER, nearest};
 use super::{ConfigError, File, KEYS, MemberEntry, Note, Settings, wrong};
 use serde::de::DeserializeOwned;
 use std::ffi::{OsStr, OsString};
@@ -45,7 +45,9 @@ impl Environment {
         let mut vars: Vec<_> = vars.into_iter().collect();
         vars.sort();
         for (name, value) in vars {
-            let Some(word) = name.to_str().and_then(|name| name.strip_prefix(PREFIX)) else {
+            // The first name of a file may come with its byte order mark.
+            let Some(word) = name.to_str().and_then(|name| tidy(name).0.strip_prefix(PREFIX))
+            else {
                 continue;
             };
             let key = word.to_ascii_lowercase();
@@ -149,7 +151,7 @@ fn reading<T: DeserializeOwned>(
     readings.into_iter().flatten().find_map(|value| read(value).ok()).ok_or_else(|| {
         let why = first.message();
         let why = match why.rsplit_once("expected ") {
-            Some((_, "u64")) => "a whole number from 0 is due",
+            Some((_, "u64")) => WHOLE_NUMBER,
             Some((_, "a boolean")) => "true or false is due",
             _ => why,
         };
@@ -291,6 +293,13 @@ mod tests {
             let shown: Vec<_> =
                 members.iter().map(|m| (m.name.as_str(), m.peer.as_str())).collect();
             assert_eq!(shown, [("a", "h:1"), ("b", "h:2")], "{list:?}");
+        }
+    }
+
+    #[test]
+    fn what_a_file_left_around_a_name_does_not_count() {
+        for name in ["\u{feff}HOLDFAST_HEARTBEAT_MS", " HOLDFAST_HEARTBEAT_MS "] {
+            assert_eq!(settings(&[(name, "20")]).heartbeat_ms, Some(20), "{name:?}");
         }
     }
 

@@ -1,13 +1,16 @@
 //! The configuration file: the keys of the first release beside the tables that came later.
 
-use super::tables::{TABLES, Tables};
-use super::text::{nearest, read_text};
+use super::tables::{TABLES, Tables, key_of};
+use super::text::{WHOLE_NUMBER, nearest, read_text};
 use super::{ConfigError, KEYS, Settings, wrong};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, IntoDeserializer, MapAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::Path;
+
+/// Characters of a faulty line that a complaint repeats.
+const SHOWN: usize = 100;
 
 /// What a file says.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -25,10 +28,8 @@ impl File {
     /// [`ConfigError`] naming the file, the line and the key.
     pub(crate) fn read(path: &Path) -> Result<Self, ConfigError> {
         let text = read_text(path).map_err(|why| wrong("--config", why))?;
-        toml::from_str(&text).map_err(|e| {
-            let (file, why) = (path.display(), e.to_string());
-            wrong("--config", format!("{file}: {}{}", why.trim(), meant(&text)))
-        })
+        toml::from_str(&text)
+            .map_err(|e| wrong("--config", format!("{}{}", path.display(), complaint(&text, &e))))
     }
 }
 
@@ -106,28 +107,48 @@ impl<'de, K: DeserializeSeed<'de>> DeserializeSeed<'de> for Key<K> {
     }
 }
 
-/// The real key behind the first one of a file that is none, if it is a slip.
-fn meant(text: &str) -> String {
-    let file: toml::Table = toml::from_str(text).unwrap_or_default();
-    let known = |key: &str| KEYS.contains(&key) || TABLES.iter().any(|(table, _)| *table == key);
-    if let Some(slip) = file.keys().find(|key| !known(key)) {
-        let tables = TABLES.iter().map(|(table, _)| *table);
-        let meant = nearest(slip, KEYS.iter().copied().chain(tables));
-        return meant.map_or_else(String::new, |meant| said(slip, meant));
-    }
-    for (table, keys) in TABLES {
-        let found = file.get(*table).and_then(toml::Value::as_table);
-        let slip = found.and_then(|found| found.keys().find(|key| !keys.contains(&key.as_str())));
-        if let Some(slip) = slip {
-            let meant = nearest(slip, keys.iter().copied());
-            return meant.map_or_else(String::new, |meant| said(slip, meant));
-        }
-    }
-    String::new()
+/// One line: the place, what stands there, and what to write instead.
+fn complaint(text: &str, error: &toml::de::Error) -> String {
+    let why = error.message().trim().replace('\n', "; ");
+    let Some(before) = error.span().and_then(|span| text.get(..span.start)) else {
+        return format!(": {why}");
+    };
+    let number = before.matches('\n').count();
+    let line = text.lines().nth(number).unwrap_or_default().trim();
+    let value = line.split_once('=').map_or("", |(_, value)| value.trim());
+    let has_unit = why.contains("must be quoted") && is_number_with_unit(value);
+    let slip = why.strip_prefix("unknown field `").and_then(|rest| rest.split_once('`'));
+    let remedy = match slip {
+        Some((slip, _)) => meant(text, slip),
+        None => (has_unit || why.ends_with("expected u64")).then(|| WHOLE_NUMBER.to_owned()),
+    };
+    let shown: String = line.chars().take(SHOWN).collect();
+    format!(" line {}, `{shown}`: {}", number + 1, remedy.unwrap_or(why))
 }
 
-fn said(slip: &str, meant: &str) -> String {
-    format!("\n{slip} is no key; is {meant} meant?")
+/// As `3s` or `16 MiB`.
+fn is_number_with_unit(value: &str) -> bool {
+    let unit = value.trim_start_matches(|c: char| c.is_ascii_digit());
+    unit.len() < value.len() && unit.trim().chars().all(|c| c.is_ascii_alphabetic())
+}
+
+/// What to do about a key that is none where it stands, if it is a slip.
+fn meant(text: &str, slip: &str) -> Option<String> {
+    let file: toml::Table = toml::from_str(text).ok()?;
+    let holds = |table: &str| file.get(table).is_some_and(|found| found.get(slip).is_some());
+    let inside = TABLES.iter().find(|(table, _)| holds(table));
+    if KEYS.contains(&slip) {
+        return inside.map(|_| format!("{slip} belongs to no table; move it above the first one"));
+    }
+    let owner = TABLES.iter().find(|(_, keys)| keys.contains(&slip));
+    if let Some((table, key)) = owner.map(|(table, _)| (*table, slip)).or_else(|| key_of(slip)) {
+        return Some(format!("write it as {key} in the table [{table}]"));
+    }
+    let meant = match inside {
+        Some((_, keys)) => nearest(slip, keys.iter().copied()),
+        None => nearest(slip, KEYS.iter().copied().chain(TABLES.iter().map(|(table, _)| *table))),
+    };
+    meant.map(|meant| format!("{slip} is no key; is {meant} meant?"))
 }
 
 #[cfg(test)]
@@ -162,9 +183,17 @@ mod tests {
             ("name = 'n1'\n\n[tls]\ncertt = 'c'\n", "line 4", "is cert meant?"),
             ("name = 'n1'\n[tlss]\ncert = 'c'\n", "line 2", "is tls meant?"),
             ("[tls]\nclient_certs = 'always'\n", "line 2", "required"),
+            ("[ready]\nlag_ms = 3s\n", "line 2, `lag_ms = 3s`", "without a sign, a unit"),
+            ("[ready]\nlag_ms = '3s'\n", "line 2", "without a sign, a unit"),
+            ("heartbeat_ms = -1\n", "line 1", "without a sign, a unit"),
+            ("http_addr = 127.0.0.1:7600\n", "line 1", "http_addr = 127.0.0.1:7600"),
+            ("lag_ms = 1\n", "line 1", "as lag_ms in the table [ready]"),
+            ("ready_lag_ms = 1\n", "line 1", "as lag_ms in the table [ready]"),
+            ("[ready]\r\nheartbeat_ms = 20\r\n", "line 2", "move it above the first one"),
         ] {
             let why = read(text).expect_err(text).to_string();
             assert!(why.contains(line) && why.contains(meant), "{text}: {why}");
+            assert_eq!(why.lines().count(), 1, "{why}");
         }
     }
 }

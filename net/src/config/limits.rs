@@ -40,6 +40,13 @@ impl Timing {
             ));
         }
         const LONGEST: u64 = 600_000;
+        if election_max_ms > LONGEST && max.is_none() {
+            let problem = format!(
+                "{election_min_ms} is too long, since election_max_ms is twice that; give {} at most",
+                LONGEST / 2
+            );
+            return Err(wrong("election_min_ms", problem));
+        }
         if election_max_ms > LONGEST {
             return Err(wrong(
                 "election_max_ms",

@@ -2,6 +2,9 @@
 
 use std::path::Path;
 
+/// The remedy where something else stands in the place of a number.
+pub(super) const WHOLE_NUMBER: &str = "a whole number is due, without a sign, a unit or quotes";
+
 /// Words that are less alike than this have nothing to do with each other.
 const ALIKE: f64 = 0.75;
 

@@ -85,8 +85,8 @@ pub(super) async fn dial_loop(shared: Arc<Shared>, peer: Arc<Peer>, lane: SendLa
                     && let Some(member) = lost.take()
                 {
                     // The process is gone, not merely slow: evidence for an early pre-vote.
-                    tracing::info!(peer = %peer.name, "peer {} is down", peer.name);
                     if lane == SendLane::Urgent {
+                        tracing::info!(peer = %peer.name, "peer {} is down", peer.name);
                         (shared.deliver)(PeerEvent::Reset(member));
                         shared.groups.reset(&peer.name);
                     }

@@ -105,6 +105,10 @@ impl PeerFault {
             Self::Io(_) | Self::Timeout(_) | Self::Lookup(_) => {
                 "; look whether it runs and the network lets its port through, or correct its address in initial_members"
             }
+            // The port for clients answers in frames, too.
+            Self::Codec(_) => {
+                "; if that address is the one for HTTP, give the one for peers in initial_members"
+            }
             Self::Refused(HelloRefusal::Epoch { .. })
             | Self::RefusedByPeer(HelloRefusal::Epoch { .. }) => {
                 "; the one that was left behind starts again with an empty data_dir, and joins"
