@@ -2,6 +2,7 @@
 //! cluster and gives addresses, and whoever is not reached is named with its address.
 
 use crate::common::{PATIENCE, Process, binary, eventually, free_ports, http, kill, listens};
+use crate::released::Trio;
 use holdfast_consensus::handshake::{Hello, PROTOCOL_VERSION};
 use holdfast_consensus::message::{Message, SendLane};
 use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership, Term};
@@ -310,4 +311,21 @@ async fn a_connection_that_carries_no_answer_any_more_is_made_anew() {
         tokio::time::timeout(PATIENCE, flows).await.expect("messages get through");
         outages.send_modify(|outages| *outages += 1);
     }
+}
+
+#[test]
+fn a_cluster_outlives_a_founder_that_has_not_led_yet() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Trio::over(dir.path());
+    let new = ["--cluster-state", "new"];
+    // It would campaign in five minutes.
+    trio.start(0, binary(), &[&new[..], &["--election-min-ms", "300000"]].concat());
+    trio.start(1, binary(), &new);
+    trio.start(2, binary(), &new);
+    trio.node(1).wait_for_line("it joins", |line| line.contains("joined cluster"));
+    trio.kill(0);
+    std::fs::remove_dir_all(trio.data(0)).expect("removed");
+    trio.ready(1);
+    trio.ready(2);
+    assert_eq!(http(trio.port + 2, "PUT", "/v1/kv/colour", b"blue").0, 200);
 }

@@ -6,9 +6,9 @@ use super::{Input, Node, NodeError, reach};
 use crate::config::Config;
 use crate::peer::PeerEvent;
 use crate::said::Said;
-use holdfast_consensus::ClusterId;
 use holdfast_consensus::bootstrap::{Forming, Step, first_epoch};
 use holdfast_consensus::fault::Refusal;
+use holdfast_consensus::{ClusterId, Membership};
 use holdfast_fsm::startup::Directory;
 use holdfast_log::RealDisk;
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub(super) fn form(
     node: &Node,
     inbox: &Inbox,
 ) -> Result<bool, NodeError> {
-    let Node { config, peers, state, auth, .. } = node;
+    let Node { config, peers, state, .. } = node;
     if directory.is_formed() {
         return Ok(true);
     }
@@ -32,34 +32,10 @@ pub(super) fn form(
     let said = Said::default();
     loop {
         match step {
-            Step::Found { membership } => {
-                let mut id = [0; 16];
-                crate::clock::fill_random(&mut id).map_err(NodeError::Random)?;
-                let cluster = ClusterId(u128::from_le_bytes(id));
-                let epoch = first_epoch(cluster, &membership);
-                // Noted first: whom the new cluster lets in must not depend on when this node is killed.
-                auth.founds();
-                directory.found(cluster, epoch, membership.clone())?;
-                tracing::info!(%cluster, "founded cluster {cluster}");
-                peers.present(true, |me| {
-                    (me.cluster, me.epoch, me.forming) = (cluster, epoch, None);
-                    me.membership = membership;
-                });
-                return Ok(true);
-            }
+            Step::Found { membership } => return found(directory, node, membership).map(|()| true),
             Step::Adopt { cluster, epoch } => {
                 let first = forming.first_configuration();
-                // The cluster outlives its founder, and so must the word on whom it lets in.
-                if first.is_some() {
-                    auth.founds();
-                }
-                directory.join(cluster, epoch, first)?;
-                tracing::info!(%cluster, "joined cluster {cluster}");
-                peers.present(true, |me| {
-                    (me.cluster, me.epoch, me.forming) = (cluster, epoch, None);
-                    me.membership = first.cloned().unwrap_or_default();
-                });
-                return Ok(true);
+                return join(directory, node, (cluster, epoch), first).map(|()| true);
             }
             Step::Wait { missing } => {
                 let missed = reach::missed(&peers.missed());
@@ -90,6 +66,47 @@ pub(super) fn form(
             Some(Input::Stop) => return Ok(false),
         };
     }
+}
+
+fn found(
+    directory: &mut Directory<RealDisk>,
+    node: &Node,
+    membership: Membership,
+) -> Result<(), NodeError> {
+    let mut id = [0; 16];
+    crate::clock::fill_random(&mut id).map_err(NodeError::Random)?;
+    let cluster = ClusterId(u128::from_le_bytes(id));
+    let epoch = first_epoch(cluster, &membership);
+    // Noted first: whom the new cluster lets in must not depend on when this node is killed.
+    node.auth.founds();
+    directory.found(cluster, epoch, membership.clone())?;
+    tracing::info!(%cluster, "founded cluster {cluster}");
+    present(node, (cluster, epoch), membership);
+    Ok(())
+}
+
+fn join(
+    directory: &mut Directory<RealDisk>,
+    node: &Node,
+    (cluster, epoch): (ClusterId, u64),
+    first: Option<&Membership>,
+) -> Result<(), NodeError> {
+    // The cluster outlives its founder, and so must the word on whom it lets in.
+    if first.is_some() {
+        node.auth.founds();
+    }
+    directory.join(cluster, epoch, first)?;
+    tracing::info!(%cluster, "joined cluster {cluster}");
+    present(node, (cluster, epoch), first.cloned().unwrap_or_default());
+    Ok(())
+}
+
+/// Tells the peers that this node has a cluster now.
+fn present(node: &Node, (cluster, epoch): (ClusterId, u64), membership: Membership) {
+    node.peers.present(true, |me| {
+        (me.cluster, me.epoch, me.forming) = (cluster, epoch, None);
+        me.membership = membership;
+    });
 }
 
 fn waiting_text(config: &Config, missing: &[String]) -> String {
