@@ -1,7 +1,7 @@
 //! What a node says of itself from its first moment on: alive at once, and ready when it is.
 
 use crate::common;
-use crate::common::{binary, eventually, http, listens, metric};
+use crate::common::{Process, binary, eventually, http, listens, metric};
 use crate::released::Trio;
 use serde_json::Value;
 
@@ -41,4 +41,24 @@ fn a_node_that_was_away_is_ready_only_with_what_was_committed_meanwhile() {
         let applied = metric(port, APPLIED);
         assert!(applied >= committed, "round {round}: ready at {applied} of {committed}");
     }
+}
+
+#[test]
+fn a_node_is_not_ready_while_it_is_further_behind_than_it_may_be() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Trio::over(dir.path());
+    trio.start(0, binary(), &["--cluster-state", "new"]);
+    trio.start(1, binary(), &["--cluster-state", "new"]);
+    trio.start(2, binary(), &["--cluster-state", "new", "--ready-lag-entries", "1"]);
+    trio.all_ready();
+    let mut bench = binary();
+    bench.args(trio.args(&["bench", "--clients", "32", "--seconds", "60"]));
+    let load = Process::start(bench);
+    // By its bound on the time alone it would have to be thousands behind, or stand still.
+    eventually("the node says that it is some entries behind", || {
+        let (status, said) = http(trio.port + 2, "GET", "/readyz", b"");
+        (status == 503 && said.contains("behind leader")).then_some(())
+    });
+    drop(load);
+    trio.ready(2);
 }

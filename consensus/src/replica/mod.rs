@@ -43,6 +43,7 @@ pub use io::{Call, ReplicaEffect, ReplicaInput};
 pub use lease::PROMISE_MAX;
 use log_lane::LogLane;
 use own_ack::OwnAck;
+pub use ready::Lag;
 use ready::Ready;
 use receive::{Install, Receiving};
 use repair::Serving;

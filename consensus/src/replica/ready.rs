@@ -11,6 +11,21 @@ use crate::types::{Index, MemberId, Micros};
 /// fast cluster takes, and more than is ever on its way to a replica that keeps up.
 const LAG_ENTRIES: u64 = 10_000;
 
+/// How far a replica may fall behind its leader and stay ready.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub struct Lag {
+    /// Entries that are committed and not applied here.
+    pub entries: u64,
+    /// Time from hearing that an entry is committed until it is applied here.
+    pub time: Micros,
+}
+
+impl Default for Lag {
+    fn default() -> Self {
+        Self { entries: LAG_ENTRIES, time: 3_000_000 }
+    }
+}
+
 /// What a leader itself has said since the start.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 struct Heard {
@@ -35,8 +50,8 @@ pub(super) struct Ready {
     caught_up: bool,
     /// The oldest commit index that was heard and is not applied, and when it was heard.
     oldest: Option<(Index, Micros)>,
-    /// Longest time that may pass until it is applied.
-    patience: Micros,
+    /// How far behind it may be.
+    allowed: Lag,
     /// Voters that did not answer the last election.
     missing: Vec<MemberId>,
 }
@@ -50,7 +65,7 @@ impl Ready {
             told: false,
             caught_up: false,
             oldest: None,
-            patience,
+            allowed: Lag { time: patience, ..Lag::default() },
             missing: Vec::new(),
         }
     }
@@ -86,14 +101,19 @@ impl Ready {
             self.caught_up = self.told && applied >= self.goal;
             return;
         }
-        let late = self.oldest.is_some_and(|(_, at)| now.saturating_sub(at) > self.patience);
-        if late || commit.0.saturating_sub(applied.0) > LAG_ENTRIES {
+        let late = self.oldest.is_some_and(|(_, at)| now.saturating_sub(at) > self.allowed.time);
+        if late || commit.0.saturating_sub(applied.0) > self.allowed.entries {
             (self.caught_up, self.goal) = (false, commit);
         }
     }
 }
 
 impl<L: LogStore, M: StateMachine> Replica<L, M> {
+    /// From now on it stays ready while it is no further behind than this.
+    pub const fn allow_lag(&mut self, lag: Lag) {
+        self.ready.allowed = lag;
+    }
+
     /// Notes whether this replica is as far as its cluster by now.
     pub(super) fn check_ready(&mut self) {
         let heard = self.core.contact().map(|contact| Heard {
@@ -249,6 +269,16 @@ mod tests {
         ready.truncated(Index(12));
         ready.check(1, heard(11), Index(11));
         assert!(ready.caught_up);
+    }
+
+    #[test]
+    fn each_bound_on_the_lag_can_be_another_one() {
+        for (later, commit, stays) in [(100, 17, true), (101, 17, false), (0, 18, false)] {
+            let mut ready = Ready { allowed: Lag { entries: 5, time: 100 }, ..caught_up() };
+            ready.check(1, heard(13), Index(12));
+            ready.check(1 + later, heard(commit), Index(12));
+            assert_eq!(ready.caught_up, stays, "i{commit}, {later} us later");
+        }
     }
 
     #[test]

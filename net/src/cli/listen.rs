@@ -5,6 +5,7 @@ use super::Failure;
 use crate::address::HostPort;
 use crate::config::{Checked, Config};
 use crate::tls::Security;
+use holdfast_consensus::replica::Lag;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,6 +26,7 @@ pub(super) struct Listeners {
     pub(super) peer: TcpListener,
     /// The newest entry type that the node uses.
     pub(super) newest_type: u16,
+    pub(super) lag: Lag,
 }
 
 /// Opens both.
@@ -45,10 +47,10 @@ pub(super) async fn open(checked: Checked) -> Result<Listeners, Failure> {
     };
     let first = http.first().ok_or_else(|| Failure::environment("no HTTP listener"))?;
     let (http_addr, peer_addr) = (at(first)?, at(&peer)?);
-    let (security, newest_type) = (checked.security.clone(), checked.newest_type);
+    let (security, newest_type, lag) = (checked.security.clone(), checked.newest_type, checked.lag);
     let config = checked.listening(http_addr, peer_addr);
     let config = config.map_err(|e| Failure::usage(e.to_string()))?;
-    Ok(Listeners { config, security, http, peer, newest_type })
+    Ok(Listeners { config, security, http, peer, newest_type, lag })
 }
 
 /// Listens on every address that `at` stands for; there is at least one.

@@ -128,14 +128,14 @@ async fn serve(
             return Ok(());
         }
     };
-    let Listeners { config, security, http, peer, newest_type } = listeners;
+    let Listeners { config, security, http, peer, newest_type, lag } = listeners;
     if let Some(security) = &security {
         client::trust(security.dialler().clone());
     }
     report(&config, &http);
     let traces = traces::start(&traced, &name).map_err(Failure::environment)?;
     let http_connections = config.http_connections;
-    let running = node::start_as(config, security, peer, newest_type)
+    let running = node::start_within(config, security, peer, newest_type, lag)
         .map_err(|e| Failure::environment(e.to_string()))?;
     starting.abort();
     let node = Arc::clone(&running.node);

@@ -2,7 +2,7 @@
 
 use super::advertise::{Places, check_hint};
 use super::limits::{Timing, at_least, scrub_mib_per_s, segment_bytes};
-use super::tables::Tables;
+use super::tables::{ReadyTable, Tables};
 use super::text::read_text;
 use super::{
     ClusterState, Config, ConfigError, File, MemberEntry, Note, Settings, level, path, wrong,
@@ -12,6 +12,7 @@ use crate::peer::auth::Token;
 use crate::peer::is_loopback;
 use crate::tls::Security;
 use crate::traces;
+use holdfast_consensus::replica::Lag;
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,6 +35,8 @@ pub(crate) struct Checked {
     pub(crate) peer: HostPort,
     /// The newest entry type that the node uses.
     pub(crate) newest_type: u16,
+    /// How far it may fall behind and stay ready.
+    pub(crate) lag: Lag,
     /// What to say at the start.
     pub(crate) notes: Vec<Note>,
 }
@@ -54,7 +57,7 @@ impl Settings {
     pub(crate) fn check_with(self, tables: Tables) -> Result<Checked, ConfigError> {
         let security = Security::of(&tables.tls)?.map(Arc::new);
         let tables = Tables { traces: traces::check(&tables.traces)?, ..tables };
-        let newest_type = tables.upgrade.newest_type()?;
+        let (newest_type, lag) = (tables.upgrade.newest_type()?, tables.ready.lag()?);
         let given = self.clone();
         let name = self.name.ok_or_else(|| wrong("name", "is missing; name this node"))?;
         check_name("name", &name)?;
@@ -115,10 +118,9 @@ impl Settings {
             log_format: self.log_format.unwrap_or_default(),
             log,
         };
-        let checked = Checked { config, given, tables, security, http, peer, newest_type, notes };
-        if let Some(addr) = checked.peer.literal() {
-            checked.check_token(&addr)?;
-        }
+        let checked =
+            Checked { config, given, tables, security, http, peer, newest_type, lag, notes };
+        checked.peer.literal().map_or(Ok(()), |addr| checked.check_token(&addr))?;
         Ok(checked)
     }
 }
@@ -156,7 +158,7 @@ impl Checked {
             log_format: Some(config.log_format),
             log: Some(config.log.clone()),
         };
-        let mut tables = self.tables.clone();
+        let mut tables = Tables { ready: ReadyTable::of(self.lag), ..self.tables.clone() };
         if let Some(security) = &self.security {
             tables.tls = security.plan().effective();
         }
@@ -346,6 +348,7 @@ mod tests {
         assert_eq!(complaint(|s| s.data_dir = Some("".into())).key, "data_dir");
         assert_eq!(complaint(|s| s.name = Some("n9".into())).key, "initial_members");
         assert_eq!(complaint(|s| s.heartbeat_ms = Some(150)).key, "election_min_ms");
+        assert_eq!(complaint(|s| s.election_min_ms = Some(300_001)).key, "election_min_ms");
         assert_eq!(complaint(|s| s.heartbeat_ms = Some(0)).key, "heartbeat_ms");
         assert_eq!(complaint(|s| s.election_max_ms = Some(150)).key, "election_max_ms");
         assert_eq!(complaint(|s| s.snapshot_entries = Some(0)).key, "snapshot_entries");

@@ -20,7 +20,9 @@ pub(crate) use file::File;
 pub use limits::Timing;
 pub(crate) use settings::KEYS;
 pub use settings::Settings;
-pub use tables::{ClientCerts, Plaintext, Ports, Tables, TlsTable, TracesTable, UpgradeTable};
+pub use tables::{
+    ClientCerts, Plaintext, Ports, ReadyTable, Tables, TlsTable, TracesTable, UpgradeTable,
+};
 
 use crate::peer::PeerAddress;
 use crate::peer::auth::Token;

@@ -4,9 +4,11 @@
 //! The keys of the first release are a struct that others build by hand, so it must not grow. A new table is a
 //! struct here, a field of [`Tables`], and a line in `tables!`.
 
+use super::limits::at_least;
 use super::{ConfigError, wrong};
 use crate::node::levels::TYPE_OF_FIRST_RELEASE;
 use clap::{Args, ValueEnum};
+use holdfast_consensus::replica::Lag;
 use holdfast_fsm::command::kind;
 use serde::de::{Error, MapAccess};
 use serde::{Deserialize, Serialize};
@@ -29,6 +31,60 @@ pub struct Tables {
     #[command(flatten)]
     #[serde(skip_serializing_if = "UpgradeTable::is_empty")]
     pub upgrade: UpgradeTable,
+    /// When a node counts as ready.
+    #[command(flatten)]
+    #[serde(skip_serializing_if = "ReadyTable::is_empty")]
+    pub ready: ReadyTable,
+}
+
+/// `[ready]`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Args)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct ReadyTable {
+    /// Not ready while more committed entries than these are not applied here [default: 10000]
+    #[arg(
+        id = "ready_lag_entries",
+        long = "ready-lag-entries",
+        env = "HOLDFAST_READY_LAG_ENTRIES",
+        value_name = "N"
+    )]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lag_entries: Option<u64>,
+    /// Not ready while a committed entry waits longer than this to be applied here [default: 3000]
+    #[arg(
+        id = "ready_lag_ms",
+        long = "ready-lag-ms",
+        env = "HOLDFAST_READY_LAG_MS",
+        value_name = "MS"
+    )]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lag_ms: Option<u64>,
+}
+
+const LAG_MS_MAX: u64 = 86_400_000;
+
+impl ReadyTable {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// How far a node may fall behind.
+    pub(super) fn lag(&self) -> Result<Lag, ConfigError> {
+        let usual = Lag::default();
+        let entries = at_least("ready.lag_entries", self.lag_entries, usual.entries, 1)?;
+        let millis = at_least("ready.lag_ms", self.lag_ms, usual.time / 1000, 1)?;
+        if millis > LAG_MS_MAX {
+            let problem = format!("{millis} is above a day; give {LAG_MS_MAX} at most");
+            return Err(wrong("ready.lag_ms", problem));
+        }
+        Ok(Lag { entries, time: millis * 1000 })
+    }
+
+    /// The table that says this.
+    pub(super) const fn of(lag: Lag) -> Self {
+        Self { lag_entries: Some(lag.entries), lag_ms: Some(lag.time / 1000) }
+    }
 }
 
 /// `[upgrade]`.
@@ -228,6 +284,7 @@ tables!(
     tls TlsTable: cert key ca client_ca client_certs ports plaintext;
     traces TracesTable: endpoint one_in;
     upgrade UpgradeTable: entry_types;
+    ready ReadyTable: lag_entries lag_ms;
 );
 
 /// Table and key behind the name that a variable or flag has for them: `tls_cert`.
@@ -263,6 +320,15 @@ mod tests {
             let (table, key) = key_of(flat).expect("known");
             assert_eq!(format!("{table}_{key}"), flat);
         }
+    }
+
+    #[test]
+    fn a_bound_on_the_lag_is_what_was_given_or_refused() {
+        let lag = |lag_entries, lag_ms| ReadyTable { lag_entries, lag_ms }.lag().map_err(|e| e.key);
+        assert_eq!(lag(None, None), Ok(Lag::default()));
+        assert_eq!(lag(Some(5), Some(20)), Ok(Lag { entries: 5, time: 20_000 }));
+        assert_eq!(lag(Some(0), None), Err("ready.lag_entries".to_owned()));
+        assert_eq!(lag(None, Some(u64::MAX)), Err("ready.lag_ms".to_owned()));
     }
 
     #[test]

@@ -28,13 +28,13 @@ mod wish;
 pub(crate) use history::{Change, History, Missing};
 pub use members::{Fulfilment, Hindrance};
 pub(crate) use runtime::bounce;
-pub use start::{NodeError, Running, start, start_as, start_with};
+pub use start::{NodeError, Running, start, start_as, start_with, start_within};
 pub(crate) use start::{close, plan_text, replica_config};
 pub use state::{Phase, Published};
 pub use wish::{Unfulfilled, Wish};
 
 use crate::auth::Auth;
-use crate::clock;
+use crate::clock::{self, Moment};
 use crate::config::Config;
 use crate::group::Groups;
 use crate::metrics::Metrics;
@@ -55,7 +55,7 @@ pub(crate) use reply::Outbox;
 use reply::Reply;
 use state::State;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
@@ -140,8 +140,8 @@ pub struct Node {
     request_prefix: u64,
     requests: AtomicU64,
     report: RwLock<Arc<Report>>,
-    /// When the last barrier that was passed began; zero before the first one.
-    current_at: AtomicU64,
+    /// When the last barrier that was passed began.
+    current_at: Mutex<Option<Moment>>,
     log_clock: expiry::LogClock,
     /// Told when somebody asks the node to stop.
     stopping: Notify,
@@ -246,10 +246,11 @@ impl Node {
 
     /// Waits until this replica has applied everything that was committed before the call.
     pub async fn barrier(&self, within: Duration) -> Outcome {
-        let begun = clock::now();
+        let begun = Some(Moment::now());
         let outcome = self.call(0, Call::Barrier, within).await;
         if matches!(outcome, Outcome::Ready { .. }) {
-            self.current_at.fetch_max(begun, Ordering::Relaxed);
+            let mut current_at = self.current_at.lock().unwrap_or_else(PoisonError::into_inner);
+            *current_at = begun.max(*current_at);
         }
         outcome
     }
@@ -258,9 +259,8 @@ impl Node {
     /// of a barrier: what a leader sent may have lain in a buffer for minutes before it was read.
     #[must_use]
     pub fn is_younger_than(&self, age: Duration) -> bool {
-        let current_at = self.current_at.load(Ordering::Relaxed);
-        let age = u64::try_from(age.as_micros()).unwrap_or(u64::MAX);
-        current_at > 0 && clock::now().saturating_sub(current_at) <= age
+        let current_at = *self.current_at.lock().unwrap_or_else(PoisonError::into_inner);
+        current_at.is_some_and(|at| Moment::now().since(at) <= age)
     }
 
     /// Hands leadership to this member, if this node leads.

@@ -25,7 +25,7 @@ use crate::tls::{self, Security};
 use crate::vital::vital;
 use holdfast_consensus::fault::{LogFault, StopReason};
 use holdfast_consensus::handshake::{Hello, PROTOCOL_VERSION};
-use holdfast_consensus::replica::ReplicaConfig;
+use holdfast_consensus::replica::{Lag, ReplicaConfig};
 use holdfast_consensus::testimony::Past;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership, Term};
@@ -40,7 +40,7 @@ use holdfast_log::home::hold;
 use holdfast_log::{HomeError, HomeOptions, Identity, LogOptions, RealDisk};
 use std::io;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, OnceLock, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, RwLock};
 use std::thread::JoinHandle;
 use thiserror::Error;
 use tokio::net::TcpListener;
@@ -173,6 +173,20 @@ pub fn start_as(
     peer_listener: TcpListener,
     newest_type: u16,
 ) -> Result<Running, NodeError> {
+    start_within(config, security, peer_listener, newest_type, Lag::default())
+}
+
+/// As [`start_as`], of a node that is ready only while it is no further behind its leader than this.
+///
+/// # Errors
+/// As [`start`].
+pub fn start_within(
+    config: Config,
+    security: Option<Arc<Security>>,
+    peer_listener: TcpListener,
+    newest_type: u16,
+    lag: Lag,
+) -> Result<Running, NodeError> {
     // Looks whether the directory is new, before anything is made there.
     let auth = Auth::new(&config, security.is_some()).map_err(NodeError::Random)?;
     let disk = RealDisk::create(&config.data_dir).map_err(|error| {
@@ -182,12 +196,7 @@ pub fn start_as(
     let (inbox, inputs) = inbox();
     let metrics = Arc::new(Metrics::default());
     let disk = disk.watched(Arc::clone(&metrics) as Arc<dyn Watch>);
-    let to_core = inbox.clone();
-    let deliver: Deliver = Arc::new(move |event| {
-        if to_core.send(Input::Peer(event)).is_err() {
-            tracing::debug!("a peer spoke after the core loop had ended");
-        }
-    });
+    let deliver = to_core(inbox.clone());
     let remembered = remembered::read(&config.data_dir);
     let moved = remembered.is_none();
     let memory = remembered.clone().unwrap_or_default();
@@ -213,7 +222,7 @@ pub fn start_as(
         request_prefix: clock::random_u64().map_err(NodeError::Random)?,
         requests: AtomicU64::new(0),
         report: RwLock::default(),
-        current_at: AtomicU64::new(0),
+        current_at: Mutex::default(),
         log_clock: expiry::LogClock::default(),
         stopping: Notify::new(),
         groups: Groups::default(),
@@ -225,7 +234,7 @@ pub fn start_as(
     begin_tasks(&node);
     let (ending, ended) = oneshot::channel();
     let handle = tokio::runtime::Handle::current();
-    let core = Core { node: Arc::clone(&node), inbox, view, handle, disk, moved };
+    let core = Core { node: Arc::clone(&node), inbox, view, handle, disk, moved, lag };
     let thread = std::thread::Builder::new()
         .name("holdfast-core".into())
         .spawn(move || {
@@ -236,6 +245,15 @@ pub fn start_as(
         })
         .map_err(NodeError::Thread)?;
     Ok(Running { node, ended, thread })
+}
+
+/// Hands what peers say to the core loop.
+fn to_core(inbox: Sender) -> Deliver {
+    Arc::new(move |event| {
+        if inbox.send(Input::Peer(event)).is_err() {
+            tracing::debug!("a peer spoke after the core loop had ended");
+        }
+    })
 }
 
 /// What a node does all the time, beside its core loop.
@@ -353,6 +371,7 @@ struct Core {
     disk: RealDisk,
     /// The data directory is not known to be where it was.
     moved: bool,
+    lag: Lag,
 }
 
 impl Core {
@@ -398,7 +417,8 @@ impl Core {
         report_plan(&member.plan);
         let plane = open_plane(&member, node)?;
         // The lock keeps the directory ours until this function returns.
-        let Member { lock: _lock, log, store: mut machine, replica, .. } = member;
+        let Member { lock: _lock, log, store: mut machine, mut replica, .. } = member;
+        replica.allow_lag(self.lag);
         machine.act_as(node.levels.newest);
         let past = Past::of(&log.recovered());
         warn_of_new_volume(&plane, log.recovered().last);
