@@ -283,6 +283,11 @@ impl Node {
         self.process().is_some_and(|process| process.held)
     }
 
+    /// True if it is held, or has refused to start over damage: nothing can be asked of it any more.
+    pub(crate) fn takes_no_part(&self) -> bool {
+        self.is_held() || self.refused.is_some()
+    }
+
     /// The process, if it runs a replica.
     #[must_use]
     pub fn process(&self) -> Option<&Process> {

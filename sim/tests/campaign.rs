@@ -125,3 +125,12 @@ fn a_log_that_somebody_took_for_that_of_another_group_is_noticed() {
         assert!(noticed.evidence.contains(part), "{part}: {noticed}");
     }
 }
+
+/// A member is removed while the run breaks a minority for good, so the others have a majority without the one
+/// that is held. That one follows no leader, and nobody waits for it.
+#[test]
+fn a_held_member_does_not_keep_a_majority_from_agreeing() {
+    let run = run_seed(63920, Profile::Default, false);
+    assert!(run.summary.marks.contains("event-held"), "the seed has no held member any more");
+    assert_eq!((run.violation, run.summary.excused), (None, 0));
+}

@@ -129,7 +129,7 @@ impl World {
             if self.lingers(at) {
                 return Ok(false);
             }
-            if node.is_held() || node.refused.is_some() || !self.belongs(at) {
+            if node.takes_no_part() || !self.belongs(at) {
                 continue;
             }
             let Some(process) = node.process() else { return Ok(false) };

@@ -180,7 +180,7 @@ impl World {
     fn core_agrees(&self, goal: Index) -> bool {
         let mut leaders: Vec<MemberId> = Vec::new();
         for (at, node) in self.nodes.iter().enumerate() {
-            if self.liveness.broken(at).is_some() || !self.belongs(at) {
+            if self.liveness.broken(at).is_some() || node.takes_no_part() || !self.belongs(at) {
                 continue;
             }
             let Some(process) = node.process() else { return false };
@@ -205,13 +205,13 @@ impl World {
         self.heal();
     }
 
-    /// The node that a client turns to: none that is held, which says that it is not ready, in the first
-    /// mode one of the majority, and once faults are over a member.
+    /// The node that a client turns to: none that is held or starts no more, in the first mode
+    /// one of the majority, and once faults are over a member.
     pub(super) fn served_by(&self, picked: usize) -> usize {
         let all = self.nodes.len();
         let healthy = (0..all).map(|n| (picked + n) % all);
         let serves = |n: &usize| {
-            let broken = self.liveness.broken(*n).is_some() || self.nodes[*n].is_held();
+            let broken = self.liveness.broken(*n).is_some() || self.nodes[*n].takes_no_part();
             !broken && (self.phase == Phase::Active || self.belongs(*n))
         };
         healthy.into_iter().find(serves).unwrap_or(picked)
@@ -267,7 +267,7 @@ impl World {
             name: node.name.clone(),
             // A process that is down without being kept down is about to start.
             runs: !node.kept_down && !node.paused,
-            held: node.is_held() || node.refused.is_some(),
+            held: node.takes_no_part(),
             has_space: self.liveness.broken(at) != Some(Broken::Full),
             holds: node.ground.holds(committed),
             keeps: keeps(&node.ground, committed.index),

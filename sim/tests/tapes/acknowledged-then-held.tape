@@ -823,8 +823,3 @@ boot n4 2: member=9731507196699589294 seed=820448115514298080
 dial n4>n2 3: after=3999
 dial n4>n3 3: after=4632
 dial n4>n5 2: after=4646
-# A calm try goes to n1, which starts no more: these go elsewhere.
-try c1 60: at=2
-try c4 60: at=2
-try c5 60: at=2
-try c6 60: at=2
