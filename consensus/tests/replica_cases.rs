@@ -531,6 +531,22 @@ fn a_hand_over_that_does_not_come_about_is_answered() {
     assert_eq!(world.leader(), Some(leader), "it goes on");
 }
 
+#[test]
+fn leadership_is_not_handed_to_a_voter_without_space() {
+    let mut world = cluster(3);
+    let leader = world.leader().expect("a leader");
+    let full = other_than(leader);
+    world.members[full].log.set_full(true);
+    write(&mut world, leader, 60);
+    pass(&mut world, SECOND);
+    assert!(world.status(full).no_space.is_some());
+    let term = world.status(leader).hard.term;
+    world.call(leader, Call::Transfer { to: MemberId(full as u64 + 1) });
+    assert_eq!(world.answered, Some(Outcome::NotCommitted(Refusal::DiskFull)));
+    pass(&mut world, SECOND);
+    assert_eq!((world.leader(), world.status(leader).hard.term), (Some(leader), term));
+}
+
 /// Writes that come while leadership moves wait for the new leader, at whatever member they came.
 #[test]
 fn a_planned_hand_over_refuses_no_write() {

@@ -315,6 +315,10 @@ impl Core {
 
     /// Gives up leadership within the term.
     pub(crate) fn step_down(&mut self, why: StepDown) {
+        // The others hear nothing of a stalled disk, and would wait for an election timeout and for the lease.
+        if let (StepDown::WriteStalled, Role::Leader(leader)) = (why, &self.role) {
+            leader.ask_fittest(&mut self.shared);
+        }
         self.leave_leadership(why, None);
         self.shared.set_leader(None);
         self.become_follower();

@@ -121,6 +121,12 @@ impl Core {
         leader.transfer.as_ref().map(|transfer| transfer.to)
     }
 
+    /// True if `to` would hand leadership back at once: it has said that it has no space, and this leader has some.
+    pub(crate) fn would_hand_back(&self, to: MemberId) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        !self.shared.low && leader.peers.get(&to).is_some_and(|peer| peer.low)
+    }
+
     /// Whom this member would hand leadership to if it stopped now; `None` if it does not lead, or
     /// if no other voter answers.
     #[must_use]

@@ -419,6 +419,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         if !self.core.membership().1.voters.contains(&to) {
             return self.complete(id, Outcome::NotCommitted(Refusal::NotVoter));
         }
+        if self.core.would_hand_back(to) {
+            return self.complete(id, Outcome::NotCommitted(Refusal::DiskFull));
+        }
         if self.core.heir().is_some_and(|heir| heir != to) {
             return self.complete(id, Outcome::NotCommitted(Refusal::Busy));
         }

@@ -322,3 +322,26 @@ fn a_leader_with_a_stalled_disk_steps_down() {
     assert!(events(&out).contains(&Event::SteppedDown { term: Term(5), why }));
     assert_eq!(rig.core.role(), RoleKind::Follower);
 }
+
+/// It is asked with what it holds, which may be less than the leader has in memory.
+#[test]
+fn a_leader_with_a_stalled_disk_asks_the_voter_that_holds_most_to_take_over() {
+    for (ahead, behind) in [(B, C), (C, B)] {
+        let mut rig = Rig::leader(3, 5, &[(4, 1)]);
+        rig.deliver(ahead, ack(5, 1, (5, 2)));
+        rig.propose(1..3);
+        let mut out = Vec::new();
+        for _ in 0..80 {
+            rig.deliver(ahead, ack(5, 1, (5, 3)));
+            rig.deliver(behind, ack(5, 1, (5, 2)));
+            out.extend(rig.after(25_000));
+        }
+        let asked = out.iter().filter_map(|effect| match effect {
+            Effect::Send { to, message: Message::TimeoutNow { last, .. }, .. } => {
+                Some((*to, *last))
+            }
+            _ => None,
+        });
+        assert_eq!(asked.collect::<Vec<_>>(), [(ahead, LogId::new(5, 3))]);
+    }
+}
