@@ -139,3 +139,25 @@ fn random_clusters_change_their_members_and_heal() {
     assert!(ended > 200, "joint phases end: {ended}");
     assert!(left > 20, "leaders leave with a change: {left}");
 }
+
+/// Only progress depends on time (dissertation 3.9): the world checks safety after every step.
+#[test]
+fn a_leader_is_steady_only_while_messages_are_much_faster_than_the_election_timeout() {
+    let term = |world: &World| {
+        let leader = world.nodes[&world.leader()?].core.as_ref()?;
+        Some(leader.hard().term)
+    };
+    let mut world = World::new(3, 0, 1, config);
+    // There and back takes longer than the longest timeout.
+    world.faults.delay = (200_000, 250_000);
+    world.begin();
+    world.run(5_000_000);
+    assert_eq!((term(&world), world.ghost.last_committed()), (None, Index(0)));
+    // A tenth of the shortest one.
+    world.faults.delay = (5_000, 7_500);
+    world.run(2_000_000);
+    let (first, committed) = (term(&world).expect("a leader"), world.ghost.last_committed());
+    world.run(5_000_000);
+    assert_eq!(term(&world), Some(first));
+    assert!(world.ghost.last_committed() > committed);
+}

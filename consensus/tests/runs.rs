@@ -37,20 +37,34 @@ macro_rules! runs {
 }
 
 runs! {
+    catch_up_rounds
     change_after_election
+    close_timeouts
     direct_switch
     election_restriction
+    failure_while_adding
+    figure_12
+    figure_6
     figure_7
     figure_8
+    figure_9
     joint_consensus
+    leader_dies
     leader_removed
     leadership_transfer
+    lease
+    lease_in_joint_phase
+    many_new_servers
     new_server
+    only_what_differs
     pre_vote
     read_index
     removed_server
+    repeated_command
     split_vote
     stale_leader
+    terms
+    transfer_given_up
     two_voters
 }
 
@@ -75,6 +89,12 @@ fn a_wrong_expectation_fails_with_its_place_and_what_is_there_instead() {
         ("s2 refuses s1", "found instead: votes for"),
         ("s1 answers the read", "s1 was asked for no read"),
         ("s1's entry 3 reaches s2", "on its way from s1 to s2 is entry 2"),
+        ("s1's entry 2 is x", "found instead: no command"),
+        ("s1's snapshot ends with entry 1 of term 1", "found instead: no snapshot"),
+        ("s1 takes a snapshot up to entry 2", "s1 has no such committed entry"),
+        ("the oldest entry sent to s2 is 1", "found instead: 2"),
+        ("the run begins anew", "this run expects nothing"),
+        ("10001 ms pass", "no run waits for more than 10000 ms"),
         ("s4 crashes", "s4 does not run"),
         ("s1 refuses the client: not the leader", "found instead: nothing of the kind"),
         ("safety is broken: s1 and s2 both lead t2", "found instead: nothing of the kind"),
@@ -107,6 +127,13 @@ fn a_run_that_leaves_out_a_refusal_fails() {
     assert_eq!(failure("s2 appends x"), format!("a.run:3: the run has to end with: {said}"));
     let vague = failure("s2 appends x\ns2 refuses");
     assert!(vague.ends_with(said), "{vague}");
+}
+
+#[test]
+fn a_restart_in_a_run_ends_no_promise() {
+    let restart = "s1 s2 s3 promise 900 ms\ns1 s2 s3 crash\ns2 s3 restart\ns2 is elected by s3\n";
+    let why = failure(&format!("{restart}everything is delivered\nentry 2 is committed"));
+    assert!(why.ends_with("the last committed entry is 0"), "{why}");
 }
 
 #[test]

@@ -40,7 +40,7 @@ impl<'a> Known<'a> {
 }
 
 /// Names of the functions behind `#[test]`, `#[tokio::test]` and the like.
-fn tests(source: &Source) -> BTreeSet<&str> {
+pub(super) fn tests(source: &Source) -> BTreeSet<&str> {
     let attributes = source.attributes().into_iter().map(|attribute| attribute.span);
     let marks = attributes.filter(|span| {
         let text = source.code[span.clone()].strip_prefix("#[").unwrap_or_default();

@@ -1,5 +1,6 @@
 //! The page about the runs of the papers shows every run, and the tests that its tables name exist.
 
+use super::behaviours::tests;
 use super::{root, workspace};
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,18 +20,10 @@ fn runs() -> BTreeSet<String> {
     names.filter_map(|name| Some(name.strip_suffix(".run")?.to_owned())).collect()
 }
 
-/// Names of the functions right behind a `#[test]`.
-fn tests(source: &str) -> Vec<String> {
-    let behind = source.split("#[test]").skip(1);
-    let name =
-        |text: &str| Some(text.trim_start().strip_prefix("fn ")?.split_once('(')?.0.to_owned());
-    behind.filter_map(name).collect()
-}
-
-/// The last cell of every row of the tables behind the heading, as the names in it.
-fn named(page: &str) -> Vec<Vec<String>> {
-    let (_, tables) =
-        page.split_once("\n## Rules and their tests\n").expect("the heading is there");
+/// The last cell of every row of the tables under the heading, as the names in it.
+fn named(page: &str, heading: &str) -> Vec<Vec<String>> {
+    let (_, rest) = page.split_once(&format!("\n## {heading}\n")).expect("the heading is there");
+    let tables = rest.split("\n## ").next().unwrap_or_default();
     let rows = tables.lines().filter(|line| line.starts_with("| ") && !line.ends_with("| tests |"));
     let names = |row: &str| {
         let cell = row.trim_end_matches([' ', '|']).rsplit(" | ").next().unwrap_or_default();
@@ -53,10 +46,11 @@ fn every_run_is_played_and_shown() {
 }
 
 #[test]
-fn every_rule_of_the_papers_names_tests_that_exist() {
+fn every_rule_and_figure_of_the_papers_names_tests_that_exist() {
     let mut known = runs();
-    known.extend(workspace().iter().flat_map(|source| tests(&source.text)));
-    let rules = named(&text(PAGE));
+    known.extend(workspace().iter().flat_map(|source| tests(source)).map(str::to_owned));
+    let (page, headings) = (text(PAGE), ["The figures", "Rules and their tests"]);
+    let rules: Vec<_> = headings.iter().flat_map(|heading| named(&page, heading)).collect();
     assert!(rules.len() > 30, "only {} rules were found: the test looks elsewhere", rules.len());
     for names in rules {
         assert!(!names.is_empty(), "a rule without a test");
@@ -67,10 +61,8 @@ fn every_rule_of_the_papers_names_tests_that_exist() {
 }
 
 #[test]
-fn only_test_functions_count_as_tests() {
-    let source = concat!("#[te", "st]\nfn a() {}\nfn b() {}\n#[te", "st]\nfn c() {}");
-    assert_eq!(tests(source), ["a", "c"]);
+fn the_names_of_a_row_are_those_of_its_last_cell() {
     let page =
-        "\n## Rules and their tests\n| rule | tests |\n|---|---|\n| `x` | `a`, `b` |\n| y | |\n";
-    assert_eq!(named(page), [vec!["a".to_owned(), "b".to_owned()], vec![]]);
+        "\n## R\n| rule | tests |\n|---|---|\n| `x` | `a`, `b` |\n| y | |\n\n## S\n| z | `c` |\n";
+    assert_eq!(named(page, "R"), [vec!["a".to_owned(), "b".to_owned()], vec![]]);
 }

@@ -4,6 +4,8 @@
 //! leader. A disk is as fast as the member, and every message carries one entry at most. After each
 //! step the invariants of the core are checked, and what an observer of all members knows.
 
+mod clocks;
+
 use super::names::{in_names, name};
 use crate::scenario::{Ghost, Stable, Write, change};
 use holdfast_consensus::core::Core;
@@ -11,7 +13,7 @@ use holdfast_consensus::entries::Entries;
 use holdfast_consensus::event::{Event, RoleKind};
 use holdfast_consensus::invariant::{self, Before};
 use holdfast_consensus::io::{CoreConfig, Effect, Input};
-use holdfast_consensus::message::Message;
+use holdfast_consensus::message::{Message, TransferState};
 use holdfast_consensus::types::*;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -26,6 +28,8 @@ struct Node {
     now: Micros,
     /// How often it took a role, the same one again included.
     roles: u64,
+    /// What it promises its leaders.
+    promise: Micros,
 }
 
 #[derive(Clone)]
@@ -41,7 +45,10 @@ impl Flying {
         match &self.message {
             Message::Vote { pre: true, .. } => "pre-vote request".into(),
             Message::Vote { .. } => "vote request".into(),
-            Message::VoteReply { .. } | Message::AppendReply { .. } => "answer".into(),
+            Message::VoteReply { .. }
+            | Message::AppendReply { .. }
+            | Message::SnapshotAck { .. } => "answer".into(),
+            Message::SnapshotOffer { .. } => "snapshot".into(),
             Message::TimeoutNow { .. } => "call to campaign".into(),
             Message::Append { entries, .. } => match entries.first() {
                 Some(first) => format!("entry {}", first.index.0),
@@ -76,6 +83,8 @@ pub(super) struct Cluster {
     ghost: Ghost,
     /// The last answer of a member to another one.
     verdicts: BTreeMap<(MemberId, MemberId), &'static str>,
+    /// The lowest index of all entries that were sent to a member.
+    pub(super) oldest_sent: BTreeMap<MemberId, Index>,
     /// The last read that a member was asked for, and whether it was answered.
     reads: BTreeMap<MemberId, (Ticket, bool)>,
     tickets: u64,
@@ -86,7 +95,7 @@ pub(super) struct Cluster {
 impl Cluster {
     /// Adds a member that starts from this disk.
     pub(super) fn add(&mut self, id: MemberId, stable: Stable) -> Result<(), String> {
-        let node = Node { core: None, stable, now: SECOND, roles: 0 };
+        let node = Node { core: None, stable, now: SECOND, roles: 0, promise: 0 };
         if self.nodes.insert(id, node).is_some() {
             return Err(format!("{} starts twice", name(id)));
         }
@@ -118,8 +127,31 @@ impl Cluster {
         }
         // One entry a message, so that a run can let one through and not the next.
         let config = CoreConfig { append_bytes: 1, ..CoreConfig::new(id) };
-        node.core = Some(Core::new(config, id.0, node.stable.recover(), node.now));
+        let core = node.core.insert(Core::new(config, id.0, node.stable.recover(), node.now));
+        if node.promise > 0 {
+            core.has_promised(node.promise);
+            core.promise(node.promise);
+        }
         Ok(())
+    }
+
+    pub(super) fn promise(&mut self, id: MemberId, length: Micros) -> Result<(), String> {
+        self.node(id)?.promise = length;
+        self.act(id, |core, _, _| core.promise(length))
+    }
+
+    /// Puts a snapshot in the place of the entries up to this one.
+    pub(super) fn snapshot(&mut self, id: MemberId, index: Index) -> Result<(), String> {
+        let core = self.core(id)?;
+        let term = core.term_at(index).filter(|_| (core.first()..=core.commit()).contains(&index));
+        let term = term.ok_or_else(|| format!("{} has no such committed entry", name(id)))?;
+        let stable = &mut self.node(id)?.stable;
+        let (meta, first) = (stable.label(LogId { term, index }), index.next());
+        stable.publish(&meta);
+        stable.floor = index;
+        stable.compact(first);
+        self.step(id, Input::Snapshotted { meta })?;
+        self.step(id, Input::Compacted { first })
     }
 
     /// What was on its way from and to a member is lost with its connections.
@@ -187,6 +219,20 @@ impl Cluster {
                 self.node(id)?.stable.carry_out(&Write::Persist(persist));
                 return Ok(Some(Input::Persisted { through }));
             }
+            Effect::Reset { seq, meta, last } => {
+                self.node(id)?.stable.carry_out(&Write::Reset { seq, meta, last });
+                return Ok(Some(Input::Persisted { through: seq }));
+            }
+            Effect::Ship { transfer, to, term, meta } => {
+                self.send(id, to, Message::SnapshotOffer { term, transfer, meta });
+            }
+            // The offer is the whole snapshot: no run has a state that takes time to send.
+            Effect::Expect { transfer, from, term, meta } => {
+                self.node(id)?.stable.publish(&meta);
+                let (next, state) = (meta.bytes, TransferState::Done);
+                self.send(id, from, Message::SnapshotAck { term, transfer, next, state });
+                return Ok(Some(Input::SnapshotReceived { meta }));
+            }
             Effect::Fetch { fetch, from, to, max_bytes, .. } => {
                 let entries = self.stable(id)?.read(from, to, max_bytes);
                 return Ok(Some(Input::Fetched { fetch, entries }));
@@ -203,7 +249,10 @@ impl Cluster {
             Effect::Observe(Event::Dropped { reason }) if reason.starts_with("transfer") => {
                 self.refused(id, reason);
             }
-            Effect::Observe(_) | Effect::Accepted { .. } | Effect::Lost { .. } => {}
+            Effect::Observe(_)
+            | Effect::Accepted { .. }
+            | Effect::Lost { .. }
+            | Effect::StopShip { .. } => {}
             Effect::Stop(why) => {
                 self.demand(Err(format!("{} stops: {why}", name(id))));
             }
@@ -232,6 +281,12 @@ impl Cluster {
         if let Some(verdict) = verdict(&message) {
             self.verdicts.insert((from, to), verdict);
         }
+        if let Message::Append { entries, .. } = &message
+            && let Some(first) = entries.first()
+        {
+            let oldest = self.oldest_sent.entry(to).or_insert(first.index);
+            *oldest = first.index.min(*oldest);
+        }
         let runs = self.nodes.get(&to).is_some_and(|node| node.core.is_some());
         if runs && !self.cut.contains(&(from, to)) {
             self.flying.push_back(Flying { from, to, message });
@@ -247,6 +302,10 @@ impl Cluster {
         let Some(Flying { from, to, message }) = self.flying.remove(at) else {
             return Err("nothing is on its way".into());
         };
+        if let Message::SnapshotAck { transfer, state, .. } = message {
+            let ok = state == TransferState::Done;
+            return self.step(to, Input::TransferEnded { transfer, ok });
+        }
         self.step(to, Input::Message { from, message })
     }
 
@@ -289,53 +348,6 @@ impl Cluster {
         } else {
             self.cut.remove(&(from, to));
         }
-    }
-
-    /// Lets the clock of a member run to the next moment that it waits for; false if there is none.
-    fn wake(&mut self, id: MemberId) -> Result<bool, String> {
-        let Some(at) = self.core(id)?.next_deadline() else { return Ok(false) };
-        let node = self.node(id)?;
-        node.now = node.now.max(at);
-        self.step(id, Input::Wake)?;
-        Ok(true)
-    }
-
-    /// Lets the clock of a member run until it has waited in vain in its role.
-    pub(super) fn time_out(&mut self, id: MemberId) -> Result<(), String> {
-        let before = self.node(id)?.roles;
-        for _ in 0..100 {
-            if !self.wake(id)? || self.node(id)?.roles > before {
-                return Ok(());
-            }
-        }
-        Err(format!("{} does not time out", name(id)))
-    }
-
-    /// Lets the clock of a follower run to just before its timeout: it hears no leader any more.
-    pub(super) fn miss_leader(&mut self, id: MemberId) -> Result<(), String> {
-        let core = self.core(id)?;
-        if let (RoleKind::Follower, Some(_), Some(at)) =
-            (core.role(), core.leader(), core.next_deadline())
-        {
-            let node = self.node(id)?;
-            node.now = node.now.max(at - 1);
-        }
-        Ok(())
-    }
-
-    /// Lets the clock of a leader run until it has sent heartbeats.
-    pub(super) fn beat(&mut self, id: MemberId) -> Result<(), String> {
-        if self.core(id)?.role() != RoleKind::Leader {
-            return Err(format!("{} does not lead", name(id)));
-        }
-        let rounds = |cluster: &Self| cluster.flying.iter().filter(|m| m.from == id).count();
-        let before = rounds(self);
-        for _ in 0..10 {
-            if !self.wake(id)? || rounds(self) > before {
-                break;
-            }
-        }
-        Ok(())
     }
 
     /// Lets a member campaign and talk with these voters alone, until it leads. It may first have to learn
@@ -407,7 +419,11 @@ impl Cluster {
         let ticket = self.ticket();
         self.ghost.read_asked(ticket);
         self.reads.insert(id, (ticket, false));
-        let deadline = self.node(id)?.now + 100 * SECOND;
+        let now = self.node(id)?.now;
+        if let Some(index) = self.core(id)?.leased(now) {
+            return self.effect(id, Effect::ReadAt { ticket, index }).map(drop);
+        }
+        let deadline = now + 100 * SECOND;
         self.step(id, Input::ReadIndex { ticket, deadline })
     }
 

@@ -21,6 +21,12 @@ pub(super) fn number(word: &str) -> Result<u64, String> {
     word.parse().map_err(|_| format!("{word:?} is no number"))
 }
 
+/// The time that a number of milliseconds is.
+pub(super) fn millis(word: &str) -> Result<Micros, String> {
+    let short = Some(number(word)?).filter(|millis| *millis <= 10_000);
+    short.map(|millis| millis * 1_000).ok_or_else(|| "no run waits for more than 10000 ms".into())
+}
+
 /// A text of the core, with members called as in the run.
 pub(super) fn in_names(text: &str) -> String {
     (1..=9).map(MemberId).fold(text.to_owned(), |text, id| text.replace(&id.to_string(), &name(id)))

@@ -1,7 +1,7 @@
 //! What the sentences of a run do.
 
 use super::cluster::Cluster;
-use super::names::{configuration, described, member, members, name, number};
+use super::names::{configuration, described, member, members, millis, name, number};
 use crate::scenario::Stable;
 use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::types::*;
@@ -67,6 +67,11 @@ impl Play {
             ["back", "to", "moment", moment] => {
                 let then = self.moments.get(*moment);
                 *cluster = then.ok_or_else(|| format!("no moment is called {moment}"))?.clone();
+                Ok(())
+            }
+            ["the", "run", "begins", "anew"] => {
+                self.end()?;
+                *self = Self::default();
                 Ok(())
             }
             words => {
@@ -172,6 +177,16 @@ fn happen(cluster: &mut Cluster, words: &[&str]) -> Option<Done> {
         }
         [who, "replicates", "entry", index, "to", others @ ..] => both(member(who), number(index))
             .and_then(|(id, index)| all(others, &mut |to| cluster.replicate(id, to, Index(index)))),
+        [span, "ms", "pass" | "passes"] => millis(span).and_then(|span| cluster.pass(span, false)),
+        [span, "ms", "pass" | "passes", "while", "messages", "flow"] => {
+            millis(span).and_then(|span| cluster.pass(span, true))
+        }
+        [who @ .., "promises" | "promise", span, "ms"] => {
+            millis(span).and_then(|span| all(who, &mut |id| cluster.promise(id, span)))
+        }
+        [who, "takes", "a", "snapshot", "up", "to", "entry", index] => {
+            both(member(who), number(index)).and_then(|(id, at)| cluster.snapshot(id, Index(at)))
+        }
         [who, "appends", command] => member(who).and_then(|id| cluster.propose(id, command)),
         [who, "is", "asked", "to", "read"] => member(who).and_then(|id| cluster.read(id)),
         [who, "is", "asked", "to", "hand", "over", "to", heir] => {
@@ -209,10 +224,24 @@ fn travel(cluster: &mut Cluster, words: &[&str]) -> Option<Done> {
         [who, "is", "back"] => apart(cluster, who, false),
         ["messages", "from", from, "to", to, "are", "lost"] => link(cluster, from, to, true),
         ["messages", "from", from, "to", to, "arrive", "again"] => link(cluster, from, to, false),
+        ["messages", "between", sides @ .., "are", "lost"] => part(cluster, sides),
         [from, "'s", kind @ .., "reaches", to] => both(member(from), member(to))
             .and_then(|(from, to)| cluster.deliver(from, to, &kind.join(" "))),
         _ => return None,
     })
+}
+
+/// Parts the members before the word "and" from those behind it.
+fn part(cluster: &mut Cluster, sides: &[&str]) -> Done {
+    let and = sides.iter().position(|word| *word == "and").ok_or("\"between\" needs an \"and\"")?;
+    let others = members(&sides[and + 1..])?;
+    for one in members(&sides[..and])? {
+        for other in &others {
+            cluster.cut(one, *other, true);
+            cluster.cut(*other, one, true);
+        }
+    }
+    Ok(())
 }
 
 fn both<A, B>(a: Result<A, String>, b: Result<B, String>) -> Result<(A, B), String> {
@@ -235,6 +264,11 @@ fn hold(cluster: &Cluster, words: &[&str]) -> Option<Done> {
             log(cluster, id, terms).map_err(|found| format!("{}: {found}", name(id)))
         }),
         [who, "'s", "log", "is", terms @ ..] => member(who).and_then(|id| log(cluster, id, terms)),
+        [who, "'s", "entry", index, "is", wanted] => command(cluster, who, index, wanted),
+        [who, "'s", "snapshot", "ends", "with", wanted @ ..] => snapshot(cluster, who, wanted),
+        ["the", "oldest", "entry", "sent", "to", who, "is", index] => member(who).and_then(|id| {
+            expect(index, &cluster.oldest_sent.get(&id).map_or("none".into(), |i| i.0.to_string()))
+        }),
         [who, "'s", "configuration", "is", wanted @ ..] => member(who)
             .and_then(|id| expect(&wanted.join(" "), &described(cluster.core(id)?.membership().1))),
         [who, "answers", "the", "read"] => read(cluster, who, true),
@@ -276,6 +310,20 @@ fn log(cluster: &Cluster, id: MemberId, terms: &[&str]) -> Done {
     let entries = &cluster.stable(id)?.entries;
     let found: Vec<_> = entries.iter().map(|entry| entry.id.term.0.to_string()).collect();
     expect(&terms.join(" "), &found.join(" "))
+}
+
+fn command(cluster: &Cluster, who: &str, index: &str, wanted: &str) -> Done {
+    let (entries, index) = (&cluster.stable(member(who)?)?.entries, Index(number(index)?));
+    match entries.iter().find(|entry| entry.id.index == index).map(|entry| &entry.body) {
+        Some(Body::Command(found)) => expect(wanted, &String::from_utf8_lossy(found)),
+        _ => Err("found instead: no command".into()),
+    }
+}
+
+fn snapshot(cluster: &Cluster, who: &str, wanted: &[&str]) -> Done {
+    let last = cluster.stable(member(who)?)?.snapshot.as_ref().map(|meta| meta.last);
+    let found = last.map(|last| format!("entry {} of term {}", last.index.0, last.term.0));
+    expect(&wanted.join(" "), found.as_deref().unwrap_or("no snapshot"))
 }
 
 fn read(cluster: &Cluster, who: &str, wanted: bool) -> Done {

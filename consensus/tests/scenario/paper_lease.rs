@@ -1,6 +1,9 @@
 //! Lease reads: what a member promises its leader, and what the leader makes of it.
 
+use super::membership::{all_from, begin, in_force, leader_of};
 use super::rig::*;
+use crate::world::of;
+use holdfast_consensus::entries::Entries;
 use holdfast_consensus::io::{Effect, Input};
 use holdfast_consensus::message::Message;
 use holdfast_consensus::types::*;
@@ -171,4 +174,123 @@ fn a_new_leader_counts_itself_when_its_own_promise_is_over() {
     rig.now = until;
     let out = rig.step(Input::Wake);
     assert!(out.iter().any(|e| matches!(e, Effect::Commit { through } if *through == at)));
+}
+
+/// A leader of this configuration, with i2 committed, to which nobody has promised anything yet.
+fn leader_among(voters: &[u64], learners: &[u64]) -> Rig {
+    let mut rig = leader_of(voters, learners, &[&voters[1..], learners].concat());
+    rig.core.promise(LENGTH);
+    rig
+}
+
+/// These members answer the next heartbeat with a promise, and with no entry that is new.
+fn promised_by(rig: &mut Rig, peers: &[MemberId]) {
+    let out = rig.after(50_000);
+    for peer in peers {
+        let round = appends(&out, *peer).last().expect("a heartbeat").0;
+        rig.deliver(*peer, promising(5, round, (5, 2)));
+    }
+}
+
+/// The next leader may count by the old voters alone or by the new ones alone.
+#[test]
+fn in_the_joint_phase_a_lease_needs_promises_of_both_majorities() {
+    for (peers, leased) in [(&[D, E][..], None), (&[B], None), (&[B, D], Some(Index(2)))] {
+        let mut rig = leader_among(&[1, 2, 3], &[4, 5]);
+        begin(&mut rig, &[1, 2, 3, 4, 5], &[]);
+        promised_by(&mut rig, peers);
+        assert_eq!(in_force(&rig), (3, vec![1, 2, 3, 4, 5], vec![1, 2, 3]));
+        assert_eq!(rig.core.leased(rig.now), leased, "promised by {peers:?}");
+    }
+}
+
+#[test]
+fn a_lease_rests_while_it_needs_a_newcomer_that_has_promised_nothing() {
+    let mut rig = leader_among(&[1, 2, 3], &[4]);
+    promised_by(&mut rig, &[B]);
+    assert_eq!(rig.core.leased(rig.now), Some(Index(2)));
+    begin(&mut rig, &[1, 2, 3, 4], &[]);
+    assert_eq!(rig.core.leased(rig.now), None, "from the entry on, committed or not");
+    all_from(&mut rig, &[2, 4]);
+    rig.sync();
+    all_from(&mut rig, &[2, 4]);
+    assert_eq!((rig.core.commit(), rig.core.leased(rig.now)), (Index(4), None));
+    promised_by(&mut rig, &[D]);
+    assert_eq!(rig.core.leased(rig.now), Some(Index(4)));
+}
+
+/// A learner is bound by its promise like anybody else, so that counts once it votes.
+#[test]
+fn a_lease_lasts_through_a_change_and_no_longer_for_it() {
+    let mut rig = leader_among(&[1, 2, 3], &[4]);
+    promised_by(&mut rig, &[B, D]);
+    let until = rig.now + COUNTED;
+    rig.now += 10_000;
+    begin(&mut rig, &[1, 2, 4], &[]);
+    for commit in [2, 3, 4] {
+        assert_eq!(rig.core.leased(until - 1), Some(Index(commit)));
+        assert_eq!(rig.core.leased(until), None);
+        all_from(&mut rig, &[2, 4]);
+        rig.sync();
+    }
+    // Of the last configuration n4 alone is enough.
+    let mut rig = leader_among(&[1, 2, 3], &[4]);
+    promised_by(&mut rig, &[D]);
+    begin(&mut rig, &[1, 2, 4], &[]);
+    assert_eq!(rig.core.leased(rig.now), None);
+    all_from(&mut rig, &[2, 4]);
+    assert_eq!(rig.core.leased(rig.now), Some(Index(3)));
+}
+
+#[test]
+fn the_promise_of_a_removed_member_counts_no_more() {
+    let mut rig = leader_among(&[1, 2, 3], &[]);
+    promised_by(&mut rig, &[C]);
+    let late = appends(&rig.after(50_000), C).last().expect("a heartbeat").0;
+    assert_eq!(rig.core.leased(rig.now), Some(Index(2)));
+    begin(&mut rig, &[1, 2], &[]);
+    assert_eq!(rig.core.leased(rig.now), None);
+    all_from(&mut rig, &[2]);
+    assert_eq!(in_force(&rig), (4, vec![1, 2], vec![]));
+    rig.deliver(C, promising(5, late, (5, 2)));
+    assert_eq!(rig.core.leased(rig.now), None);
+    promised_by(&mut rig, &[B]);
+    assert_eq!(rig.core.leased(rig.now), Some(Index(3)));
+}
+
+#[test]
+fn a_leader_that_removes_itself_is_no_part_of_its_lease_and_ends_it_when_it_goes() {
+    let mut rig = leader_among(&[1, 2, 3, 4], &[]);
+    begin(&mut rig, &[2, 3, 4], &[]);
+    all_from(&mut rig, &[2, 3]);
+    rig.sync();
+    assert_eq!(in_force(&rig), (4, vec![2, 3, 4], vec![]));
+    promised_by(&mut rig, &[B]);
+    assert_eq!(rig.core.leased(rig.now), None, "n3 and n4 are a majority");
+    promised_by(&mut rig, &[C]);
+    assert_eq!(rig.core.leased(rig.now), Some(Index(3)));
+    let mut out = all_from(&mut rig, &[2, 3]);
+    out.extend(rig.step(Input::Wake));
+    assert!(sent(&out).iter().any(|(_, m)| matches!(m, Message::TimeoutNow { .. })));
+    assert_eq!(rig.core.leased(rig.now), None, "the votes for its heir free everybody");
+}
+
+/// The leader may still be reading: it leads on until it knows that it is out.
+#[test]
+fn a_promise_binds_also_when_its_leader_is_no_member_any_more() {
+    let mut rig = bound();
+    let until = rig.now + LENGTH;
+    let without = Entry { body: Body::Membership(of(&[1, 3], &[]).into()), ..entry(5, 3) };
+    let mut removal = append(5, 2, (5, 2), 2, &[]);
+    if let Message::Append { entries, .. } = &mut removal {
+        *entries = Entries::new(vec![without]).expect("one entry is in order");
+    }
+    rig.deliver(B, removal);
+    rig.sync();
+    assert_eq!(in_force(&rig), (3, vec![1, 3], vec![]));
+    rig.now += 1_000;
+    rig.deliver(C, first_append(6, (5, 3), &[(6, 4)]));
+    assert_eq!(acks(&rig.sync()), [(5, 3)]);
+    rig.now = until;
+    assert_eq!(acks(&rig.step(Input::Wake)), [(6, 4)]);
 }

@@ -12,7 +12,7 @@ use holdfast_consensus::types::*;
 const SECOND: Micros = 1_000_000;
 
 /// These peers durably hold all that the leader holds.
-fn all_from(rig: &mut Rig, peers: &[u64]) -> Vec<Effect> {
+pub(super) fn all_from(rig: &mut Rig, peers: &[u64]) -> Vec<Effect> {
     let (term, index) = (rig.core.last().term.0, rig.core.last().index.0);
     peers
         .iter()
@@ -22,7 +22,7 @@ fn all_from(rig: &mut Rig, peers: &[u64]) -> Vec<Effect> {
 
 /// This member leads term 5 as the first of `voters` and has committed i2, the first entry of the term;
 /// only `answering` have said anything.
-fn leader_of(voters: &[u64], learners: &[u64], answering: &[u64]) -> Rig {
+pub(super) fn leader_of(voters: &[u64], learners: &[u64], answering: &[u64]) -> Rig {
     let config = CoreConfig::new(ME);
     let before = recovered(in_term(4), &of(voters, learners), &[(4, 1)]);
     let mut rig = Rig::with(config, before);
@@ -46,7 +46,7 @@ fn ask_change(rig: &mut Rig, change: &Change) -> (Result<LogId, ChangeRefusal>, 
 }
 
 /// Begins a change, which is durable here afterwards and nowhere else.
-fn begin(rig: &mut Rig, voters: &[u64], learners: &[u64]) -> Vec<Effect> {
+pub(super) fn begin(rig: &mut Rig, voters: &[u64], learners: &[u64]) -> Vec<Effect> {
     let (place, mut out) = ask_change(rig, &change(&of(voters, learners)));
     assert_eq!(place, Ok(rig.core.last()));
     out.extend(rig.sync());
@@ -61,7 +61,7 @@ fn refusal(rig: &mut Rig, voters: &[u64], learners: &[u64]) -> ChangeRefusal {
 }
 
 /// Index, voters and outgoing voters of the configuration in force.
-fn in_force(rig: &Rig) -> (u64, Vec<u64>, Vec<u64>) {
+pub(super) fn in_force(rig: &Rig) -> (u64, Vec<u64>, Vec<u64>) {
     let (at, membership) = rig.core.membership();
     let ids = |members: &[MemberId]| members.iter().map(|m| m.0).collect();
     (at.0, ids(&membership.voters), ids(&membership.outgoing))

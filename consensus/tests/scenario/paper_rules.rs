@@ -2,7 +2,8 @@
 
 use super::rig::*;
 use holdfast_consensus::event::RoleKind;
-use holdfast_consensus::io::CoreConfig;
+use holdfast_consensus::fault::Refusal;
+use holdfast_consensus::io::{CoreConfig, Effect};
 use holdfast_consensus::message::Conflict;
 use holdfast_consensus::types::*;
 
@@ -86,4 +87,29 @@ fn a_leader_and_a_granted_vote_start_the_election_clock_anew() {
     }
     let (before, after, _) = later(ask(5, false, (3, 1), false));
     assert_eq!(after, before);
+}
+
+/// Two members that name each other would send a client to and fro (dissertation 6.2).
+#[test]
+fn a_follower_forgets_its_leader_when_it_campaigns_or_the_term_changes() {
+    let named = |rig: &mut Rig| {
+        rig.propose(1..2).into_iter().find_map(|effect| match effect {
+            Effect::Refused { why: Refusal::NotLeader { hint }, .. } => Some(hint),
+            _ => None,
+        })
+    };
+    for campaigns in [true, false] {
+        let mut rig = Rig::follower(3, 5, &[(4, 1)]);
+        rig.deliver(B, append(5, 1, (4, 1), 0, &[]));
+        assert_eq!(named(&mut rig), Some(Some(B)));
+        let (role, term) = if campaigns {
+            rig.expire();
+            (RoleKind::PreCandidate, Term(5))
+        } else {
+            rig.deliver(C, ask(6, false, (4, 1), true));
+            (RoleKind::Follower, Term(6))
+        };
+        assert_eq!(named(&mut rig), Some(None));
+        assert_eq!((rig.core.role(), rig.core.hard().term), (role, term));
+    }
 }
