@@ -32,6 +32,7 @@ mod plane;
 mod readiness;
 mod released;
 mod released_data;
+mod replacing;
 mod retries;
 mod states;
 mod strangers;

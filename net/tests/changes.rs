@@ -6,6 +6,7 @@ use crate::common::{
 use rustix::process::Signal;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -15,21 +16,28 @@ use std::time::{Duration, Instant};
 const NODES: u16 = 5;
 
 /// Nodes that know the address of the first one and nothing else.
-struct Cluster {
+pub(crate) struct Cluster {
     dir: PathBuf,
     /// HTTP ports, then those for peers.
-    port: u16,
+    pub(crate) port: u16,
     /// How far the ports for peers have moved.
     moved: u16,
+    /// What every node is started with.
+    flags: &'static [&'static str],
     nodes: Vec<Option<Process>>,
 }
 
 impl Cluster {
     /// A cluster of one.
-    fn of_one(dir: &Path) -> Self {
+    pub(crate) fn of_one(dir: &Path) -> Self {
+        Self::with_flags(dir, &[])
+    }
+
+    /// The same, whose nodes are all started with these flags.
+    pub(crate) fn with_flags(dir: &Path, flags: &'static [&'static str]) -> Self {
         let nodes = (0..NODES).map(|_| None).collect();
         let mut cluster =
-            Self { dir: dir.to_owned(), port: free_ports(3 * NODES), moved: 0, nodes };
+            Self { dir: dir.to_owned(), port: free_ports(3 * NODES), moved: 0, flags, nodes };
         cluster.start(0, &["--cluster-state", "new"]);
         cluster.is_ready(0);
         cluster
@@ -43,7 +51,7 @@ impl Cluster {
         format!("127.0.0.1:{}", self.port + NODES + self.moved + node)
     }
 
-    fn grow_to_three(&mut self) {
+    pub(crate) fn grow_to_three(&mut self) {
         for node in [1, 2] {
             self.start(node, &[]);
             self.cluster(0, &["join", &Self::name(node)]);
@@ -56,44 +64,72 @@ impl Cluster {
         self.moved += NODES;
     }
 
-    fn stop(&mut self, node: u16) {
+    pub(crate) fn node(&self, node: u16) -> &Process {
+        self.nodes[usize::from(node)].as_ref().expect("it was started")
+    }
+
+    /// Stops a node in good order.
+    pub(crate) fn stop(&mut self, node: u16) {
         let mut process = self.nodes[usize::from(node)].take().expect("it was started");
         kill(process.pid(), Signal::TERM);
         assert_eq!(process.ended(), Some(0), "{}", process.text());
     }
 
-    fn start(&mut self, node: u16, more: &[&str]) {
+    /// Kills a node on the spot.
+    pub(crate) fn kill(&mut self, node: u16) {
+        drop(self.nodes[usize::from(node)].take().expect("it was started"));
+    }
+
+    pub(crate) fn start(&mut self, node: u16, more: &[&str]) {
         self.start_with(node, &format!("n1={}", self.peer(0)), more);
     }
 
     fn start_with(&mut self, node: u16, members: &str, more: &[&str]) {
-        let name = Self::name(node);
-        let mut command = binary();
-        command.args(["serve", "--name", &name, "--data-dir"]).arg(self.dir.join(&name));
+        self.launch(node, binary(), &Self::name(node), members, more);
+    }
+
+    /// Starts `program` under this name, with the directory and the addresses of `node`.
+    pub(crate) fn start_as(&mut self, node: u16, program: Command, name: &str, more: &[&str]) {
+        self.launch(node, program, name, &format!("n1={}", self.peer(0)), more);
+    }
+
+    fn launch(
+        &mut self,
+        node: u16,
+        mut command: Command,
+        name: &str,
+        members: &str,
+        more: &[&str],
+    ) {
+        command.args(["serve", "--name", name, "--data-dir"]).arg(self.dir.join(Self::name(node)));
         command.args(["--http-addr", &format!("127.0.0.1:{}", self.port + node)]);
         command.args(["--peer-addr", &self.peer(node)]);
-        command.args(["--initial-members", members]).args(more);
+        command.args(["--initial-members", members]).args(self.flags).args(more);
         self.nodes[usize::from(node)] = Some(Process::start(command));
     }
 
-    fn is_ready(&self, node: u16) {
+    pub(crate) fn is_ready(&self, node: u16) {
         eventually(&format!("n{} is ready", node + 1), || {
             let port = self.port + node;
             listens(port).then(|| http(port, "GET", "/readyz", b"")).filter(|said| said.0 == 200)
         });
     }
 
-    /// Runs `holdfast cluster` against some node.
-    fn cluster(&self, ask: u16, args: &[&str]) -> Value {
+    /// Runs `holdfast` against some node.
+    pub(crate) fn run(&self, ask: u16, args: &[&str]) -> Output {
         let endpoint = format!("http://127.0.0.1:{}", self.port + ask);
-        let args = [&["cluster"], args, &["--endpoint", &endpoint, "--timeout", "60", "--json"]];
-        let output = holdfast(&args.concat());
+        holdfast(&[args, &["--endpoint", &endpoint]].concat())
+    }
+
+    /// Runs `holdfast cluster` against some node.
+    pub(crate) fn cluster(&self, ask: u16, args: &[&str]) -> Value {
+        let output = self.run(ask, &[&["cluster"], args, &["--timeout", "60", "--json"]].concat());
         assert!(output.status.success(), "{args:?}: {}", stderr(&output));
         serde_json::from_slice(&output.stdout).expect("JSON on standard output")
     }
 
     /// Name and role of each member, as any node tells.
-    fn roles(&self, ask: u16) -> Vec<(String, String)> {
+    pub(crate) fn roles(&self, ask: u16) -> Vec<(String, String)> {
         let said = self.cluster(ask, &["status"]);
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let members = said["members"].as_array().expect("members").iter();
@@ -102,13 +138,13 @@ impl Cluster {
         roles
     }
 
-    fn voters(&self, ask: u16) -> Vec<String> {
+    pub(crate) fn voters(&self, ask: u16) -> Vec<String> {
         let voters = self.roles(ask).into_iter().filter(|(_, role)| role == "voter");
         voters.map(|(name, _)| name).collect()
     }
 
     /// The node ends by itself, in good order, and says why.
-    fn has_left(&mut self, node: u16) {
+    pub(crate) fn has_left(&mut self, node: u16) {
         let mut process = self.nodes[usize::from(node)].take().expect("it was started");
         assert_eq!(process.ended(), Some(0), "{}", process.text());
         assert!(process.text().contains("was removed from the cluster"), "{}", process.text());
@@ -169,11 +205,16 @@ impl Writer {
         for (step, longest) in gaps {
             println!("{longest:>12.3?}  longest time without an acknowledged write: {step}");
         }
+        Self::finds(port, count);
+        count
+    }
+
+    /// Demands the first `count` writes of a node.
+    fn finds(port: u16, count: u32) {
         for key in 0..count {
             let path = format!("/v1/kv/w{key}?level=linearizable");
-            assert_eq!(http(port, "GET", &path, b"").0, 200, "w{key} of {count}");
+            assert_eq!(http(port, "GET", &path, b""), (200, "x".to_owned()), "w{key} of {count}");
         }
-        count
     }
 }
 
@@ -274,11 +315,13 @@ fn a_cluster_whose_addresses_have_all_changed_needs_the_new_one_of_a_single_memb
         writer.during(&format!("{name} takes leadership"));
         cluster.cluster(1, &["transfer", name]);
     }
-    assert!(writer.end(cluster.port) > 0);
+    let written = writer.end(cluster.port);
+    assert!(written > 0);
     (0..3).for_each(|node| cluster.stop(node));
     cluster.move_all();
     (0..3).for_each(|node| cluster.start(node, &[]));
     (0..3).for_each(|node| cluster.is_ready(node));
+    (0..3).for_each(|node| Writer::finds(cluster.port + node, written));
     // The two others have found each other through it.
     std::thread::sleep(Duration::from_millis(500));
     cluster.stop(0);
@@ -294,7 +337,7 @@ fn a_lost_member_of_a_cluster_that_never_changed_is_replaced_after_a_restart_of_
     let dir = tempfile::tempdir().expect("a directory");
     let nodes = (0..NODES).map(|_| None).collect();
     let port = free_ports(3 * NODES);
-    let mut cluster = Cluster { dir: dir.path().to_owned(), port, moved: 0, nodes };
+    let mut cluster = Cluster { dir: dir.path().to_owned(), port, moved: 0, flags: &[], nodes };
     let list: Vec<_> =
         (0..3).map(|n| format!("{}={}", Cluster::name(n), cluster.peer(n))).collect();
     let list = list.join(",");
@@ -373,12 +416,17 @@ fn a_directory_from_an_older_copy_is_recognised_and_one_that_was_moved_is_not_he
         let (status, why) = listens(port).then(|| http(port, "GET", "/readyz", b""))?;
         (status == 503 && why.contains("others remember more")).then_some(())
     });
+    // Its namesake on another machine could not be reached beside it.
+    cluster.start_as(3, binary(), "n3", &[]);
+    eventually("the operator is told to stop it", || {
+        let said = stderr(&cluster.run(0, &["cluster", "replace", "n3", "--timeout", "3"]));
+        assert_eq!(cluster.roles(0).len(), 3, "nothing has begun: {said}");
+        (said.contains("n3 still runs") && said.trim_end().ends_with("stop it first")).then_some(())
+    });
     cluster.stop(2);
-    std::fs::remove_dir_all(&data).expect("removed");
-    cluster.start(2, &[]);
     cluster.cluster(0, &["replace", "n3"]);
-    cluster.is_ready(2);
-    assert!(writer.end(cluster.port + 2) > 0);
+    cluster.is_ready(3);
+    assert!(writer.end(cluster.port + 3) > 0);
 }
 
 #[test]

@@ -9,6 +9,7 @@ use super::{ClientArgs, Failure, print_line};
 use crate::auth::records::Strangers;
 use crate::client::{Answer, escape};
 use crate::config::check_name;
+use crate::node::second_voter;
 use crate::stderr::say;
 use clap::Subcommand;
 use hyper::{Method, StatusCode};
@@ -17,6 +18,8 @@ use std::time::{Duration, Instant};
 
 /// How long one request waits, so that a person hears what is waited for.
 pub(super) const LOOK: Duration = Duration::from_secs(1);
+/// How long it may take to find out whether there is something to warn of.
+const WARN_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Subcommand)]
 pub(super) enum ClusterCommand {
@@ -37,28 +40,28 @@ pub(super) enum ClusterCommand {
     },
     /// Let a learner vote
     Promote {
-        /// Its name
+        /// Its name or member id
         name: String,
         #[command(flatten)]
         client: ClientArgs,
     },
     /// Let a member go; it hands leadership over, learns that it has left, and stops
     Leave {
-        /// Its name
+        /// Its name or member id
         name: String,
         #[command(flatten)]
         client: ClientArgs,
     },
     /// Take a member out that is lost for good
     Forget {
-        /// Its name
+        /// Its name or member id
         name: String,
         #[command(flatten)]
         client: ClientArgs,
     },
     /// Give the place of a member that is lost for good to an empty node
     Replace {
-        /// Name of the member
+        /// Name or id of the member
         name: String,
         /// Name of the empty node [default: the same]
         #[arg(long, value_name = "NAME")]
@@ -68,7 +71,7 @@ pub(super) enum ClusterCommand {
     },
     /// Hand leadership to a member
     Transfer {
-        /// Its name
+        /// Its name or member id
         name: String,
         #[command(flatten)]
         client: ClientArgs,
@@ -132,10 +135,10 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
     check_name("NAME", name).map_err(|e| Failure::usage(e.to_string()))?;
     let path =
         format!("/v1/members/{}/{verb}?timeout_ms={}{query}", escape(name), LOOK.as_millis());
-    if verb == "leave" {
-        warn_of_partitions(&client, name).await;
+    if let Some(warning) = warning(&command, name).await {
+        say(warning);
     }
-    let (answer, waited) = until_done(&client, &path).await?;
+    let (answer, waited) = repeat(&client, &path, what_stands).await?;
     let said = answer.json();
     // A slip of the pen must not read like a success.
     let goes = matches!(verb, "leave" | "forget" | "replace");
@@ -144,7 +147,7 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
     let names: Vec<&str> = members.iter().filter_map(|member| member["name"].as_str()).collect();
     if client.json {
         print_line(&String::from_utf8_lossy(&answer.body));
-    } else if idle && names.contains(&name.as_str()) {
+    } else if idle && members.iter().any(|member| is_called(member, name)) {
         print_line(&format!("{name} is there, and nobody waits to replace it"));
     } else if idle {
         print_line(&format!("no member is called {name}; the members are {}", names.join(", ")));
@@ -154,44 +157,106 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Says what stays behind with a member that leaves, if that is known: it goes all the same.
-async fn warn_of_partitions(client: &ClientArgs, name: &str) {
-    let soon = ClientArgs { timeout: client.timeout.min(LOOK.as_secs_f64()), ..client.clone() };
-    let Ok(answer) = ask(&soon, Ask::get("/v1/nodes")).await else { return };
-    let nodes = answer.json()["nodes"].as_array().cloned().unwrap_or_default();
-    let node = nodes.iter().find(|node| node["name"] == name && node["member"] == true);
-    if let Some(count) = node.and_then(|node| node["partitions"].as_u64()).filter(|n| *n > 0) {
-        say(format_args!(
-            "{name} owns {count} partitions, which stay assigned to it; `holdfast node drain {name}` moves them to \
-             others first"
-        ));
+fn is_called(member: &Value, word: &str) -> bool {
+    member["name"] == word || member["member"] == word
+}
+
+/// The list under `key` of an answer, if one comes soon.
+async fn glance(client: &ClientArgs, path: &str, key: &str) -> Option<Vec<Value>> {
+    let timeout = client.timeout.min(WARN_WITHIN.as_secs_f64());
+    let answer = ask(&ClientArgs { timeout, ..client.clone() }, Ask::get(path)).await.ok()?;
+    answer.json()[key].as_array().cloned()
+}
+
+/// What an operator should hear before this command begins, if that is known: it is carried out all the same.
+async fn warning(command: &ClusterCommand, word: &str) -> Option<String> {
+    use ClusterCommand::{Forget, Join, Leave, Promote, Replace};
+    let client = command.client();
+    if matches!(command, Join { learner: true, .. } | ClusterCommand::Transfer { .. }) {
+        return None;
     }
+    let members = glance(client, "/v1/members", "members").await?;
+    if matches!(command, Join { .. } | Promote { .. }) {
+        let voters: Vec<_> = members.iter().filter(|member| member["role"] == "voter").collect();
+        return matches!(voters[..], [only] if !is_called(only, word)).then(|| second_voter(word));
+    }
+    let name = members.iter().find(|member| is_called(member, word))?["name"].as_str()?;
+    let is_shared = members.iter().filter(|member| member["name"] == name).count() > 1;
+    let lost = format!(
+        "`holdfast node drain {name} --lost` lets others begin them anew, without their records"
+    );
+    let fate = match command {
+        Replace { with, .. } if with.as_ref().is_none_or(|with| with == name) => {
+            format!("stay with its folder `data`; unless the new node has that, {lost}")
+        }
+        // The name stays, and what it owns.
+        Leave { .. } | Forget { .. } if is_shared => return None,
+        Leave { .. } => {
+            format!("stay assigned to it; `holdfast node drain {name}` moves them to others first")
+        }
+        _ => format!("stay assigned to it; {lost}"),
+    };
+    let nodes = glance(client, "/v1/nodes", "nodes").await?;
+    let count = nodes.iter().find(|node| node["name"] == name)?["partitions"].as_u64()?;
+    (count > 0).then(|| format!("{name} owns {count} partitions, which {fate}"))
+}
+
+/// The last words on a change of the members whose time is up. No further step begins unless somebody asks.
+fn what_stands(why: &str, said: &Value) -> String {
+    let stands = said["stands"].as_str().map(|stands| format!(" There are {stands}."));
+    let stands = stands.unwrap_or_default();
+    if said["refused"] == true {
+        return format!("not done.{stands} Refused: {why}");
+    }
+    format!(
+        "not done yet: {why}.{stands} The same command goes on from there (--timeout changes how long it waits)"
+    )
+}
+
+/// Asks again until partitions have moved, and says whether they had not at first.
+pub(super) async fn until_done(client: &ClientArgs, path: &str) -> Result<(Answer, bool), Failure> {
+    let goes_on = |why: &str, _: &Value| {
+        format!(
+            "not done yet: {why}. What has begun goes on; the same command waits for it again (--timeout changes how long)"
+        )
+    };
+    repeat(client, path, goes_on).await
 }
 
 /// Asks again until it is done, and says whether it was not at first. To repeat a wish does no harm, so a node
-/// that does not answer does not matter.
-pub(super) async fn until_done(client: &ClientArgs, path: &str) -> Result<(Answer, bool), Failure> {
+/// that does not answer does not matter. `late` makes the last words of what was waited for and of the last answer.
+async fn repeat(
+    client: &ClientArgs,
+    path: &str,
+    late: fn(&str, &Value) -> String,
+) -> Result<(Answer, bool), Failure> {
     let until = Instant::now() + client.timeout()?;
-    let mut told = None;
+    let (mut told, mut said) = (None::<String>, Value::Null);
     loop {
         let left = until.saturating_duration_since(Instant::now());
         let asking = ClientArgs { timeout: left.as_secs_f64().max(0.001), ..client.clone() };
         let request = Ask { method: Method::POST, path, body: bytes::Bytes::new() };
-        let why = match ask(&asking, request).await {
-            Ok(answer) if answer.status != StatusCode::ACCEPTED => {
+        let why = match (ask(&asking, request).await, &told) {
+            (Ok(answer), _) if answer.status != StatusCode::ACCEPTED => {
                 return Ok((expect_success(answer)?, told.is_some()));
             }
-            Ok(answer) => answer.json()["waits_for"].as_str().unwrap_or_default().to_owned(),
+            (Ok(answer), _) => {
+                said = answer.json();
+                said["waits_for"].as_str().unwrap_or_default().to_owned()
+            }
             // A last try that had no time left says less than what was waited for.
-            Err(failure) if failure.answer.as_ref().is_some_and(|a| a["may_commit"] == true) => {
+            (Err(_), Some(why)) if left < LOOK => {
+                return Err(Failure::environment(late(why, &said)));
+            }
+            (Err(failure), _)
+                if failure.answer.as_ref().is_some_and(|a| a["may_commit"] == true) =>
+            {
                 told.clone().unwrap_or(failure.message)
             }
-            Err(failure) => return Err(failure),
+            (Err(failure), _) => return Err(failure),
         };
         if Instant::now() >= until {
-            return Err(Failure::environment(format!(
-                "not done yet: {why}. What has begun goes on; the same command waits for it again (--timeout changes how long)"
-            )));
+            return Err(Failure::environment(late(&why, &said)));
         }
         if told.as_ref() != Some(&why) {
             say(&why);
@@ -255,6 +320,13 @@ fn render(said: &Value) -> String {
             whole.push_str(&format!("\n\n{name} is held, and counts for no majority: {why}"));
         }
     }
+    // Members come in the order of their names.
+    for pair in list("members").windows(2).filter(|pair| pair[0]["name"] == pair[1]["name"]) {
+        let name = text(&pair[0]["name"]);
+        whole.push_str(&format!(
+            "\n\nthe replacement of {name} is half done; `holdfast cluster replace {name}` goes on with it"
+        ));
+    }
     for empty in list("waiting") {
         let name = text(&empty["name"]);
         let taken = list("members").iter().any(|member| member["name"] == name.as_str());
@@ -295,5 +367,7 @@ mod tests {
             "{text}"
         );
         assert!(!text.contains("under way") && !text.contains("nobody leads"), "{text}");
+        let half = render(&json!({ "members": [member("n1"), member("n2"), member("n2")] }));
+        assert!(half.contains("of n2 is half done") && !text.contains("half done"), "{half}");
     }
 }

@@ -5,7 +5,7 @@ use super::{ApiError, deadline, refuse_if_out};
 use crate::auth::members::vouch;
 use crate::client;
 use crate::config::check_name;
-use crate::node::{Fulfilment, Node, Wish};
+use crate::node::{Fulfilment, Node, Wish, senior};
 use crate::plane::assign::is_new_leader;
 use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -15,6 +15,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, http};
 use holdfast_consensus::event::RoleKind;
+use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::{ClusterId, MemberId};
@@ -61,6 +62,13 @@ fn leader(node: &Node) -> Option<String> {
     let leader = published.replica.as_ref()?.leader.filter(|leader| *leader != node.member())?;
     let met = node.peers().acquaintances().remove(&leader)?;
     Some(met.hello.http).filter(|http| !http.is_empty())
+}
+
+/// The name of the leader, if it runs a build from before members could change.
+fn older_leader(node: &Node) -> Option<String> {
+    let leader = node.published().replica.as_ref()?.leader?;
+    let met = node.peers().acquaintances().remove(&leader)?;
+    (!met.understands.follows_changes()).then_some(met.hello.name)
 }
 
 /// Lets the leader answer. `None` if none is known that this node could ask.
@@ -214,6 +222,11 @@ pub(super) async fn change(
         "lead" => None,
         verb => Some(wish(verb, &name, &query).ok_or_else(ApiError::no_route)?),
     };
+    if let Some(older) = older_leader(&node) {
+        return Err(unavailable(format!(
+            "{older} leads, and runs a build that knows no such command: upgrade it first"
+        )));
+    }
     if !query.passed
         && let Some(answer) = pass_on(&node, http::Method::POST, &uri, within + GRACE).await
     {
@@ -237,7 +250,12 @@ fn answer(node: &Node, fulfilment: Fulfilment) -> Result<Response, ApiError> {
             Ok(Json(said).into_response())
         }
         Fulfilment::Waits(why) => {
-            let said = json!({ "done": false, "waits_for": why.to_string() });
+            let said = json!({
+                "done": false,
+                "waits_for": why.to_string(),
+                "refused": why.is_refusal(),
+                "stands": node.members_told(),
+            });
             Ok((StatusCode::ACCEPTED, Json(said)).into_response())
         }
         Fulfilment::Refused(why) => {
@@ -251,26 +269,30 @@ fn answer(node: &Node, fulfilment: Fulfilment) -> Result<Response, ApiError> {
 async fn lead(node: &Node, name: &str, within: Duration) -> Result<Response, ApiError> {
     let published = node.published();
     let replica = published.replica.as_ref().ok_or_else(|| no_leader(node))?;
-    let named = replica.membership.names.iter().find(|(_, n)| *n == name);
-    let Some((to, _)) = named else {
-        let members = replica.membership.names.values().map(String::as_str).collect::<Vec<_>>();
-        let why = format!("{name} is no member; the members are {}", members.join(", "));
-        return Err(ApiError::new(StatusCode::NOT_FOUND, "not_found", why));
-    };
-    if replica.leader != Some(*to) {
+    let to = senior(name, &replica.membership)
+        .map_err(|why| ApiError::new(StatusCode::NOT_FOUND, "not_found", why.to_string()))?;
+    let name = replica.membership.name_of(to);
+    if replica.leader != Some(to) {
         if replica.leader != Some(node.member()) {
             return Err(no_leader(node));
         }
         // Writes wait while leadership is on its way.
         let within_reach = 1000 * node.config().timing.election_max_ms;
-        let peer = replica.peers.iter().find(|peer| peer.member == *to);
+        let peer = replica.peers.iter().find(|peer| peer.member == to);
         if peer.and_then(|peer| peer.silent).is_none_or(|silent| silent > within_reach) {
             return Err(unavailable(format!(
                 "{name} does not answer now, and cannot take leadership"
             )));
         }
-        match node.transfer(*to, within).await {
+        match node.transfer(to, within).await {
             Outcome::Ready { .. } | Outcome::Committed { .. } => {}
+            Outcome::NotCommitted(Refusal::DiskFull) => {
+                let why = format!(
+                    "{name} is low on disk space, and would hand leadership back at once: free some there first"
+                );
+                let full = ApiError::new(StatusCode::INSUFFICIENT_STORAGE, "disk_full", why);
+                return Err(full.with("may_commit", false));
+            }
             other => return Err(ApiError::from_outcome(other, false, &node.published())),
         }
     }

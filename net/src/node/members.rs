@@ -1,12 +1,13 @@
 //! Changing who belongs to the cluster, on the node that leads it.
 
 use super::runtime::Runtime;
-use super::wish::{Known, Unfulfilled, Wish, patience};
+use super::wish::{Known, Unfulfilled, Wish, patience, second_voter};
 use super::{Input, Node};
 use crate::clock;
 use holdfast_consensus::change::{ChangeRefusal, next_step};
+use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::{Index, MemberId, Membership, Micros};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use thiserror::Error;
 use tokio::sync::oneshot;
@@ -17,32 +18,52 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// Whoever asks again within this time has wished so all the while.
 const AGAIN_WITHIN: Micros = 5_000_000;
 
-/// The last wish that is still to be fulfilled, and when somebody asked for it first and last.
+/// The subject of the warning that two voters survive the loss of neither.
+const SECOND_VOTER: &str = "second voter";
+
+/// What is remembered of a wish from one step to the next, and from one request to the next.
+#[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
+struct Course {
+    /// When somebody first wished so.
+    since: Micros,
+    /// A change has begun for it.
+    changed: bool,
+    /// The member that it takes out, once a change has begun.
+    goes: Option<MemberId>,
+}
+
+/// The wishes that are still to be fulfilled, and when somebody asked for each last.
 #[derive(Debug, Default)]
-pub(super) struct Wished(Mutex<Option<(Wish, Micros, Micros)>>);
+pub(super) struct Wished(Mutex<Vec<(Wish, Course, Micros)>>);
 
 impl Wished {
-    /// Since when somebody wishes so.
-    fn since(&self, wish: &Wish, now: Micros) -> Micros {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let first = match &*last {
-            Some((same, first, at)) if same == wish && now < at + AGAIN_WITHIN => *first,
-            _ => now,
-        };
-        *last = Some((wish.clone(), first, now));
-        first
+    fn all(&self) -> MutexGuard<'_, Vec<(Wish, Course, Micros)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn over(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    /// How far this wish has come.
+    fn course(&self, wish: &Wish, now: Micros) -> Course {
+        let mut all = self.all();
+        all.retain(|(_, _, at)| now < at + AGAIN_WITHIN);
+        let known = all.iter().find(|(same, ..)| same == wish);
+        known.map_or(Course { since: now, ..Course::default() }, |(_, course, _)| *course)
+    }
+
+    fn keep(&self, wish: &Wish, course: Course, now: Micros) {
+        let mut all = self.all();
+        all.retain(|(same, ..)| same != wish);
+        all.push((wish.clone(), course, now));
+    }
+
+    fn over(&self, wish: &Wish) {
+        self.all().retain(|(same, ..)| same != wish);
     }
 }
 
 /// A wish on its way to the core loop.
 pub(crate) struct Asked {
     wish: Wish,
-    /// When somebody first wished so.
-    since: Micros,
+    course: Course,
     /// The newest entry type that the store has applied. The core loop sends the heartbeats, and reads no store.
     used_type: u16,
     reply: oneshot::Sender<Result<Stage, Hindrance>>,
@@ -53,8 +74,8 @@ pub(crate) struct Asked {
 pub(super) enum Stage {
     /// It is fulfilled by the configuration of this entry, which is committed.
     Fulfilled(Index),
-    /// A change on the way to it has begun.
-    Begun,
+    /// A change on the way to it has begun; the member that will be gone in the end.
+    Begun(Option<MemberId>),
 }
 
 /// Why a wish does not get on.
@@ -69,6 +90,16 @@ pub enum Hindrance {
     /// A change is under way.
     #[error("a change of the members is under way")]
     UnderWay,
+    /// The learner that is to vote still fetches the log.
+    #[error("{name} has not caught up with the log yet: it is {entries} entries behind{note}")]
+    Behind {
+        /// Its name.
+        name: String,
+        /// Entries of the leader's log that it is not known to hold.
+        entries: u64,
+        /// Why that number may stand still, as the end of the sentence; else empty.
+        note: &'static str,
+    },
 }
 
 impl Hindrance {
@@ -77,7 +108,7 @@ impl Hindrance {
     pub fn may_pass(&self) -> bool {
         match self {
             Self::Wish(why) => why.may_pass(),
-            Self::UnderWay => true,
+            Self::UnderWay | Self::Behind { .. } => true,
             Self::Change(why) => matches!(
                 why,
                 ChangeRefusal::JustElected
@@ -87,6 +118,35 @@ impl Hindrance {
                     | ChangeRefusal::OlderMember { .. }
             ),
         }
+    }
+
+    /// True if the next step is refused, and not merely yet to come: somebody has to start, stop or upgrade a node.
+    #[must_use]
+    pub fn is_refusal(&self) -> bool {
+        !matches!(
+            self,
+            Self::UnderWay
+                | Self::Behind { .. }
+                | Self::Wish(Unfulfilled::Unsure { .. })
+                | Self::Change(ChangeRefusal::JustElected | ChangeRefusal::UnderWay { .. })
+        )
+    }
+
+    /// A refusal of the change to `next`, with how far behind the learner is if that is the reason.
+    fn of(why: ChangeRefusal, next: &Membership, leader: &ReplicaStatus, patience: Micros) -> Self {
+        let ChangeRefusal::Behind { member: name } = &why else { return why.into() };
+        let mut learners = leader.peers.iter().filter(|p| !leader.membership.is_voter(p.member));
+        let Some(peer) = learners.find(|peer| next.is_voter(peer.member)) else {
+            return why.into();
+        };
+        let note = match (peer.silent, peer.state) {
+            (None, _) => ", and has yet to answer",
+            (Some(silent), _) if silent > patience => ", and does not answer",
+            (_, "snapshot") => ", and gets a snapshot",
+            _ => "",
+        };
+        let entries = leader.last.index.0.saturating_sub(peer.match_index.0);
+        Self::Behind { name: name.clone(), entries, note }
     }
 }
 
@@ -109,36 +169,41 @@ pub enum Fulfilment {
 }
 
 impl Node {
-    /// Changes the members, step by step, until the wish is fulfilled or the time is up. What has begun ends by
-    /// itself under whoever leads; to wish the same again is harmless, and goes on where it stopped.
+    /// Changes the members, step by step, until the wish is fulfilled or the time is up. A step that has begun ends
+    /// by itself under whoever leads, and no further one begins: to wish the same again is harmless, and goes on there.
     pub async fn fulfil(&self, wish: Wish, within: Duration) -> Fulfilment {
-        let since = self.wished.since(&wish, clock::now());
-        let end = self.pursue(wish, since, within).await;
+        let end = self.pursue(&wish, within).await;
         if !matches!(end, Fulfilment::Waits(_)) {
-            self.wished.over();
+            self.wished.over(&wish);
         }
         end
     }
 
-    async fn pursue(&self, wish: Wish, since: Micros, within: Duration) -> Fulfilment {
+    /// Who votes and who follows, in words.
+    pub(crate) fn members_told(&self) -> Option<String> {
+        self.published().replica.as_ref().map(|replica| told(&replica.membership))
+    }
+
+    async fn pursue(&self, wish: &Wish, within: Duration) -> Fulfilment {
         let until = Instant::now() + within;
-        let mut changed = false;
+        let mut course = self.wished.course(wish, clock::now());
         loop {
             let used_type = self.newest_type().await;
             let (reply, answer) = oneshot::channel();
-            let asked = Box::new(Asked { wish: wish.clone(), since, used_type, reply });
+            let asked = Box::new(Asked { wish: wish.clone(), course, used_type, reply });
             let stage = match self.inbox.send(Input::Members(asked)) {
                 Ok(()) => answer.await.ok(),
                 Err(_) => None,
             };
+            let changed = course.changed;
             let hindrance = match stage {
                 Some(Ok(Stage::Fulfilled(at))) => return Fulfilment::Done { at, changed },
-                Some(Ok(Stage::Begun)) => {
-                    changed = true;
+                Some(Ok(Stage::Begun(goes))) => {
+                    course = Course { changed: true, goes, ..course };
                     Hindrance::UnderWay
                 }
                 Some(Err(Hindrance::Change(ChangeRefusal::NotLeader { hint }))) => {
-                    match self.own_removal(&wish) {
+                    match self.own_removal(wish) {
                         Some(Some(at)) => return Fulfilment::Done { at, changed: true },
                         // It has led its own removal, and hears in a moment that it is out.
                         Some(None) if changed => Hindrance::UnderWay,
@@ -149,12 +214,13 @@ impl Node {
                 Some(Err(why)) => return Fulfilment::Refused(why),
                 // The core loop has ended.
                 None => {
-                    return match self.own_removal(&wish).flatten() {
+                    return match self.own_removal(wish).flatten() {
                         Some(at) => Fulfilment::Done { at, changed: true },
                         None => Fulfilment::NotLeader(None),
                     };
                 }
             };
+            self.wished.keep(wish, course, clock::now());
             if Instant::now() + LOOK_EVERY >= until {
                 return Fulfilment::Waits(hindrance);
             }
@@ -181,7 +247,8 @@ impl Node {
 
     /// If the wish is that this very node leaves: the entry that made it so, once this node knows of it.
     fn own_removal(&self, wish: &Wish) -> Option<Option<Index>> {
-        let is_own = matches!(wish, Wish::Leave { name, .. } if *name == self.config.name);
+        let is_me = |name: &String| *name == self.config.name || *name == self.member().to_string();
+        let is_own = matches!(wish, Wish::Leave { name, lost: false } if is_me(name));
         is_own.then(|| self.peers.removal().map(|(at, _)| at))
     }
 }
@@ -225,7 +292,7 @@ impl Runtime {
     }
 
     fn next_stage(&mut self, now: Micros, asked: &Asked) -> Result<Stage, Hindrance> {
-        let Asked { wish, since, used_type, .. } = asked;
+        let Asked { wish, course, used_type, .. } = asked;
         let status = self.replica.status(now);
         let (at, from) = self.replica.core().membership();
         let (at, from) = (at, from.clone());
@@ -237,17 +304,25 @@ impl Runtime {
             return Err(Hindrance::UnderWay);
         }
         let led_for = self.leads_since.map_or(0, |since| now.saturating_sub(since));
-        let patience = (patience(self.election_max_ms), led_for);
-        let age = now.saturating_sub(*since);
-        let known =
-            Known { used_type: *used_type, ..Known::of(&status.peers, &self.peers, patience, age) };
+        let patience = patience(self.election_max_ms);
+        let age = now.saturating_sub(course.since);
+        let known = Known::of(&status.peers, &self.peers, (patience, led_for), age);
+        let known = Known { used_type: *used_type, goes: course.goes, ..known };
         let goal = wish.fulfilled(&from, &known)?;
         if goal == from {
+            self.said.over(SECOND_VOTER);
             return Ok(Stage::Fulfilled(at));
         }
-        let next = next_step(&from, &goal);
-        self.begin_change(now, &known.change((at, &from), next, &goal))?;
-        Ok(Stage::Begun)
+        if let ([only], [a, b]) = (from.voters.as_slice(), goal.voters.as_slice()) {
+            let warning = second_voter(&goal.name_of(if a == only { *b } else { *a }));
+            if self.said.is_news(SECOND_VOTER, &warning) {
+                tracing::warn!("{warning}");
+            }
+        }
+        let change = known.change((at, &from), next_step(&from, &goal), &goal);
+        let begun = self.begin_change(now, &change);
+        begun.map_err(|why| Hindrance::of(why, &change.to, &status, patience))?;
+        Ok(Stage::Begun(from.names.into_keys().find(|member| !goal.names.contains_key(member))))
     }
 }
 
@@ -259,12 +334,17 @@ mod tests {
     fn a_wish_that_is_repeated_is_as_old_as_its_first_utterance_until_it_is_over() {
         let wish = |name: &str| Wish::Leave { name: name.to_owned(), lost: true };
         let wished = Wished::default();
-        assert_eq!(wished.since(&wish("n2"), 10), 10);
-        assert_eq!(wished.since(&wish("n2"), 1_000_000), 10);
-        assert_eq!(wished.since(&wish("n2"), 5_999_999), 10);
-        assert_eq!(wished.since(&wish("n3"), 6_000_000), 6_000_000, "another one");
-        assert_eq!(wished.since(&wish("n3"), 11_000_000), 11_000_000, "asked for anew");
-        wished.over();
-        assert_eq!(wished.since(&wish("n3"), 11_000_001), 11_000_001);
+        let since = |name, now| {
+            let course = wished.course(&wish(name), now);
+            wished.keep(&wish(name), course, now);
+            course.since
+        };
+        assert_eq!(since("n2", 10), 10);
+        assert_eq!(since("n2", 1_000_000), 10);
+        assert_eq!(since("n3", 2_000_000), 2_000_000, "another one");
+        assert_eq!(since("n2", 5_999_999), 10);
+        assert_eq!(since("n3", 7_000_000), 7_000_000, "asked for anew");
+        wished.over(&wish("n3"));
+        assert_eq!((since("n3", 7_000_001), since("n2", 7_000_001)), (7_000_001, 10));
     }
 }

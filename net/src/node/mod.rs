@@ -7,6 +7,7 @@ mod history;
 mod inbox;
 mod lanes;
 mod lease;
+mod leaving;
 pub(crate) mod levels;
 mod members;
 mod milestones;
@@ -32,6 +33,7 @@ pub use start::{NodeError, Running, start, start_as, start_with, start_within};
 pub(crate) use start::{close, plan_text, replica_config};
 pub use state::{Phase, Published};
 pub use wish::{Unfulfilled, Wish};
+pub(crate) use wish::{second_voter, senior};
 
 use crate::auth::Auth;
 use crate::clock::{self, Moment};

@@ -3,6 +3,7 @@
 //! Only by a hand-over, never in an election: whoever can lead does so at once, and gives way later.
 
 use super::{Node, ReplicaStatus};
+use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::replica::PeerStatus;
 use holdfast_consensus::{Index, MemberId, Membership, Micros};
@@ -12,17 +13,47 @@ use std::time::{Duration, Instant};
 const STEADY: u32 = 3;
 /// Who has not answered for this long does not keep up.
 const SILENT: Micros = 1_000_000;
-/// The pause between two hand-overs doubles up to this. A member with a full or slow disk gives leadership back
+/// The pause between two hand-overs doubles up to this. A member with a slow disk gives leadership back
 /// each time.
 const PAUSE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(600));
 /// How long a hand-over is waited for.
 const WITHIN: Duration = Duration::from_secs(5);
+
+/// Who is to lead, as of the last look at the rules.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Preferred {
+    names: Vec<String>,
+    /// What was committed then.
+    commit: Index,
+}
+
+impl Preferred {
+    /// The preferred voters that hold what was committed at the last look and have answered within `lately`, the
+    /// most preferred first.
+    pub(super) fn keeping_up(
+        &self,
+        members: &Membership,
+        peers: &[PeerStatus],
+        lately: Micros,
+    ) -> Vec<MemberId> {
+        let keeps_up = |peer: &&PeerStatus| {
+            members.voters.contains(&peer.member)
+                && peer.match_index >= self.commit
+                && peer.silent.is_some_and(|silent| silent < lately)
+        };
+        let fit = || peers.iter().filter(keeps_up).map(|peer| peer.member);
+        let bearer = |name: &String| fit().find(|member| members.name_of(*member) == *name);
+        self.names.iter().filter_map(bearer).collect()
+    }
+}
 
 /// What this node has seen of preferred members.
 #[derive(Debug, Default)]
 pub(super) struct Preference {
     /// What was committed at the last look.
     commit: Index,
+    /// Who had no space when its turn came. It has another when all others have had theirs.
+    full: Vec<MemberId>,
     /// Who has kept up, at how many looks.
     steady: Option<(MemberId, u32)>,
     /// The last hand-over, and the pause behind it.
@@ -33,13 +64,26 @@ impl Preference {
     /// Hands leadership over, if this node leads and one of these names should.
     pub(super) async fn follow(&mut self, node: &Node, names: &[String], replica: &ReplicaStatus) {
         let fit = self.fittest(names, replica.member, &replica.membership, &replica.peers);
+        if fit.is_none() {
+            self.full.clear();
+        }
         self.commit = replica.commit;
+        node.state.set_preferred(Preferred { names: names.to_vec(), commit: replica.commit });
+        // A leader without space would not be refused an heir without space, and finds one with some by itself.
+        let fit = fit.filter(|_| replica.no_space.is_none());
         let Some(to) = self.due(fit, Instant::now()) else { return };
         let name = replica.membership.name_of(to);
-        tracing::info!("hands leadership to {name}, which the rules of the cluster prefer");
-        if let Outcome::NotCommitted(why) | Outcome::Unknown(why) = node.transfer(to, WITHIN).await
-        {
-            tracing::warn!("{name} did not take leadership: {why}; it is tried again later");
+        match node.transfer(to, WITHIN).await {
+            Outcome::NotCommitted(Refusal::DiskFull) => {
+                tracing::warn!("{name} is preferred as leader, and is low on disk space");
+                self.full.push(to);
+            }
+            Outcome::NotCommitted(why) | Outcome::Unknown(why) => {
+                tracing::warn!("{name} did not take leadership: {why}; it is tried again later");
+            }
+            _ => {
+                tracing::info!("handed leadership to {name}, which the rules of the cluster prefer")
+            }
         }
     }
 
@@ -54,13 +98,9 @@ impl Preference {
         if names.contains(&members.name_of(me)) || !members.outgoing.is_empty() {
             return None;
         }
-        let keeps_up = |peer: &&PeerStatus| {
-            members.voters.contains(&peer.member)
-                && peer.match_index >= self.commit
-                && peer.silent.is_some_and(|silent| silent < SILENT)
-        };
-        let fit = || peers.iter().filter(keeps_up).map(|peer| peer.member);
-        names.iter().find_map(|name| fit().find(|member| members.name_of(*member) == *name))
+        let preferred = Preferred { names: names.to_vec(), commit: self.commit };
+        let mut fit = preferred.keeping_up(members, peers, SILENT).into_iter();
+        fit.find(|member| !self.full.contains(member))
     }
 
     /// Whom to hand over to now, after a look that found this one fit.

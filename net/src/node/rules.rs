@@ -23,6 +23,8 @@ pub(crate) const SILENCE_MIN: u64 = 60;
 /// Members are lost one by one. What takes several within this time is a fault of the network, of the power, or
 /// of a script that empties directories.
 const APART: Duration = Duration::from_secs(3600);
+/// The record of a replacement that takes longer is written anew.
+const CURRENT: Duration = Duration::from_secs(60);
 
 /// How long a key may take to be replaced.
 const WITHIN: Duration = Duration::from_secs(10);
@@ -131,18 +133,9 @@ impl LastReplaced {
         Ok(())
     }
 
-    /// True if the record names this member.
-    pub(super) fn names(&self, member: MemberId) -> bool {
-        let last =
-            self.held.as_ref().and_then(|held| serde_json::from_slice::<Replaced>(held).ok());
-        last.is_some_and(|last| last.member == member.0)
-    }
-
-    /// True if this member may be replaced without anybody asking for it: not twice within an hour. What has
-    /// begun goes on. A record that nobody can read counts as one of this moment.
-    pub(super) fn allows(&self, member: MemberId) -> bool {
-        let Some(held) = &self.held else { return true };
-        let Ok(last) = serde_json::from_slice::<Replaced>(held) else { return false };
+    /// Whom the record names, and how long ago it was written; `None` if there is none that can be read.
+    fn last(&self) -> Option<(MemberId, Duration)> {
+        let last: Replaced = serde_json::from_slice(self.held.as_ref()?).ok()?;
         // Clocks differ, and jump: where this process was there, it counts by itself.
         let wall = clock::wall_millis();
         // What a clock has dated into the future counts from the first look on.
@@ -151,7 +144,19 @@ impl LastReplaced {
             || Duration::from_millis(wall.saturating_sub(last.at_ms)),
             |since| since.elapsed(),
         );
-        last.member == member.0 || ago >= APART
+        Some((MemberId(last.member), ago))
+    }
+
+    /// True if the record says that this member is being replaced now. An older one is of an attempt that came to
+    /// nothing, and the hour must not count from that.
+    pub(super) fn names(&self, member: MemberId) -> bool {
+        self.last().is_some_and(|(last, ago)| last == member && ago < CURRENT)
+    }
+
+    /// True if this member may be replaced without anybody asking for it: not twice within an hour. What has
+    /// begun goes on. A record that nobody can read counts as one of this moment.
+    pub(super) fn allows(&self, member: MemberId) -> bool {
+        self.held.is_none() || self.last().is_some_and(|(last, ago)| last == member || ago >= APART)
     }
 }
 
@@ -171,6 +176,7 @@ mod tests {
         let recent = last(1, APART / 2);
         assert!(recent.allows(MemberId(1)) && !recent.allows(MemberId(2)));
         assert!(last(1, APART).allows(MemberId(2)));
+        assert!(last(1, CURRENT / 2).names(MemberId(1)) && !recent.names(MemberId(1)));
         // A clock that runs ahead proves nothing to who saw it happen.
         let seen = LastReplaced { seen: Some(Instant::now()), ..last(1, 2 * APART) };
         assert!(!seen.allows(MemberId(2)));

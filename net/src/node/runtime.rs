@@ -2,6 +2,7 @@
 
 use super::inbox::Inbox;
 use super::lanes::Lanes;
+use super::leaving::Leaving;
 use super::milestones::{Came, Milestones};
 use super::probation::with_remedy;
 use super::reply::{Outbox, Reply};
@@ -37,14 +38,6 @@ const REFRESH: Micros = 1_000_000;
 const CHANGE_WITHIN: Micros = 60_000_000;
 /// Longest sleep, so that a clock that jumped over a suspend is noticed.
 const NAP: Duration = Duration::from_secs(1);
-
-/// A node that was asked to stop and first gives up what others wait for.
-struct Leaving {
-    /// Names the handover of leadership, while it is under way.
-    transfer: Option<Ticket>,
-    /// It stops at this time whatever is still open.
-    until: Micros,
-}
 
 /// A call that waits for its outcome.
 struct Waiting {
@@ -128,9 +121,6 @@ pub(super) struct Runtime {
     published_at: Micros,
     /// A change that nobody should wait for, such as a new role.
     urgent: bool,
-    /// The longest time that a stop may take to hand leadership over and to let callers have
-    /// their answers: two election timeouts.
-    handover: Micros,
     pub(super) election_max_ms: u64,
 }
 
@@ -174,7 +164,6 @@ impl Runtime {
             dirty: None,
             published_at: 0,
             urgent: true,
-            handover: 2 * 1000 * node.config.timing.election_max_ms,
             election_max_ms: node.config.timing.election_max_ms,
         }
     }
@@ -198,6 +187,7 @@ impl Runtime {
             self.step_burst(now);
             now = clock::now();
             self.wake_if_due(now);
+            self.hand_over(now);
             if idle {
                 self.refresh_if_idle(now);
             }
@@ -232,42 +222,42 @@ impl Runtime {
             return Some(End::Asked);
         }
         let leaving = self.leaving.as_ref()?;
-        let done = leaving.transfer.is_none() && self.waiting.is_empty();
+        let done = leaving.is_over() && self.waiting.is_empty();
         (done || now >= leaving.until).then_some(End::Asked)
     }
 
-    /// Somebody asked to stop: a leader first hands leadership to a voter that holds as much as it
-    /// does, so that the cluster is not without one for an election timeout, and callers get
-    /// their answers. False if asked a second time: then it ends at once.
+    /// Somebody asked to stop: a leader first hands over, and callers get their answers. False if asked a second
+    /// time: then it ends at once.
     fn leave(&mut self, now: Micros) -> bool {
         if self.leaving.is_some() {
             return false;
         }
-        let until = now + self.handover;
-        self.leaving = Some(Leaving { transfer: None, until });
+        self.leaving = Some(Leaving::new(now, 1000 * self.election_max_ms));
         self.state.update(|p| p.phase = Phase::Stopping);
         // Whoever waits for a leader is better off elsewhere.
         let mut out = Vec::new();
         self.replica.refuse_leaderless(&mut out);
         out.into_iter().for_each(|effect| self.carry_out(effect));
         self.wake_connections();
-        let core = self.replica.core();
-        let Some(to) = core.successor() else { return true };
-        tracing::info!("hands leadership to {}", core.membership().1.name_of(to));
-        let ticket = self.next_ticket;
-        self.next_ticket = ticket.next();
-        if let Some(leaving) = &mut self.leaving {
-            leaving.transfer = Some(ticket);
-        }
-        let call = Call::Transfer { to };
-        self.step(now, ReplicaInput::Call { ticket, call, deadline: until });
         true
+    }
+
+    /// Takes the next step of the hand-over before a stop, if one is due.
+    fn hand_over(&mut self, now: Micros) {
+        let is_due = |leaving: &&mut Leaving| leaving.look_at().is_some_and(|at| at <= now);
+        let Some(leaving) = self.leaving.as_mut().filter(is_due) else { return };
+        let (ticket, deadline) = (self.next_ticket, leaving.until);
+        let (status, fittest) = (self.replica.status(now), self.replica.core().successor());
+        if let Some(to) = leaving.look((now, ticket), &status, &self.state.preferred(), fittest) {
+            self.next_ticket = ticket.next();
+            self.step(now, ReplicaInput::Call { ticket, call: Call::Transfer { to }, deadline });
+        }
     }
 
     /// How long the loop may sleep.
     fn nap(&self, now: Micros) -> Duration {
         let publish_at = self.dirty.map(|since| since + PUBLISH_WITHIN);
-        let leave_at = self.leaving.as_ref().map(|leaving| leaving.until);
+        let leave_at = self.leaving.as_ref().map(|l| l.look_at().unwrap_or(l.until).min(l.until));
         let wakes = [self.replica.next_deadline(), publish_at, leave_at];
         let until = wakes.into_iter().flatten().min();
         until.map_or(NAP, |t| Duration::from_micros(t.saturating_sub(now)).min(NAP))
@@ -395,16 +385,8 @@ impl Runtime {
     }
 
     fn answer(&mut self, ticket: Ticket, outcome: Outcome) {
-        if let Some(leaving) = &mut self.leaving
-            && leaving.transfer == Some(ticket)
-        {
-            leaving.transfer = None;
-            return match outcome {
-                Outcome::NotCommitted(why) | Outcome::Unknown(why) => {
-                    tracing::info!("leadership was not handed over: {why}");
-                }
-                _ => tracing::info!("leadership was handed over"),
-            };
+        if self.leaving.as_mut().is_some_and(|l| l.answered(self.now, ticket, &outcome)) {
+            return;
         }
         let Some(waiting) = self.waiting.remove(&ticket) else { return };
         if !self.serves {

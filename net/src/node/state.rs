@@ -1,6 +1,7 @@
 //! What the node publishes of itself: written by the core loop, read by anybody at any time
 //! without entering it.
 
+use super::preferred::Preferred;
 use holdfast_consensus::Micros;
 use holdfast_consensus::replica::ReplicaStatus;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -75,6 +76,8 @@ pub(crate) struct State {
     published: RwLock<Arc<Published>>,
     /// Why nobody knows whether the state held here is right, if that is so.
     dispute: RwLock<Option<String>>,
+    /// For the core loop, which needs it when it stops and reads no store.
+    preferred: RwLock<Preferred>,
 }
 
 impl State {
@@ -85,7 +88,11 @@ impl State {
             caught_up: false,
             leads_since: None,
         };
-        Self { published: RwLock::new(Arc::new(first)), dispute: RwLock::default() }
+        Self {
+            published: RwLock::new(Arc::new(first)),
+            dispute: RwLock::default(),
+            preferred: RwLock::default(),
+        }
     }
 
     pub(crate) fn get(&self) -> Arc<Published> {
@@ -96,6 +103,14 @@ impl State {
         let mut next = (*self.get()).clone();
         change(&mut next);
         *self.published.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
+    }
+
+    pub(super) fn preferred(&self) -> Preferred {
+        self.preferred.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(super) fn set_preferred(&self, preferred: Preferred) {
+        *self.preferred.write().unwrap_or_else(PoisonError::into_inner) = preferred;
     }
 
     pub(super) fn dispute(&self) -> Option<String> {

@@ -2,15 +2,13 @@
 //! the cluster allow it.
 //!
 //! Level-triggered: each look goes by the members and nodes that there are, so a change that one leader began
-//! goes on under the next.
+//! goes on under the next. What the rules do not allow waits for an operator, also if one has begun it.
 
 use super::members::Fulfilment;
 use super::preferred::Preference;
-use super::rules::{
-    Joining, LastReplaced, REPLACED_KEY, Replaced, Rules, SILENCE_MIN, replace_key,
-};
+use super::rules::{Joining, LastReplaced, REPLACED_KEY, Replaced, Rules, replace_key};
 use super::state::Phase;
-use super::wish::Wish;
+use super::wish::{Wish, senior};
 use super::{Node, ReplicaStatus};
 use crate::said::Said;
 use holdfast_consensus::event::RoleKind;
@@ -36,7 +34,7 @@ struct Scene<'a> {
     waiting: &'a [String],
     /// How long this member has not answered the leader.
     silent: &'a dyn Fn(MemberId) -> Duration,
-    /// Whether this member may be replaced as far as others were before it.
+    /// Whether this member may be replaced as far as others were before it, and its process has ended.
     allows: &'a dyn Fn(MemberId) -> bool,
 }
 
@@ -62,16 +60,6 @@ impl Rules {
             let bears = members.names.iter().filter(|(_, n)| *n == name);
             bears.map(|(member, _)| *member).collect::<Vec<_>>()
         };
-        let gone = |member: &MemberId| (scene.silent)(*member) >= Duration::from_secs(SILENCE_MIN);
-        // A name that two members bear is being passed on, unless the first one has come back.
-        let passed_on = |name: &&String| {
-            let namesakes = named(name);
-            let old = namesakes.iter().find(|member| members.voters.contains(member));
-            namesakes.len() > 1 && old.map_or_else(|| namesakes.iter().any(gone), gone)
-        };
-        if let Some(name) = members.names.values().find(passed_on) {
-            return Task::of(Wish::Replace { name: name.clone(), by: name.clone() });
-        }
         // Who joins while a voter is away would raise the majority that is needed, and not the number of those
         // that are there.
         let is_there = |member: &MemberId| (scene.silent)(*member) < AWAY;
@@ -80,8 +68,10 @@ impl Rules {
             && members.voters.iter().all(is_there);
         let only = |name: &&String| scene.waiting.iter().filter(|n| n == name).count() == 1;
         let waiting = || scene.waiting.iter().filter(only);
-        let lost = waiting().find_map(|name| {
-            let member = named(name).into_iter().next()?;
+        // A name that two members bear is being passed on.
+        let passed_on = members.names.values().filter(|name| named(name).len() > 1);
+        let lost = passed_on.chain(waiting()).find_map(|name| {
+            let member = senior(name, members).ok()?;
             self.is_lost(member, scene).then_some((name, member))
         });
         if let Some((name, member)) = lost {
@@ -137,7 +127,9 @@ pub(super) async fn run(node: Arc<Node>) {
         let (_, since) = *leads.insert(
             leads.filter(|(led, _)| *led == term).unwrap_or_else(|| (term, Instant::now())),
         );
-        let Some(task) = rules.and_then(|rules| task(&node, &rules, replica, &last, since, &said))
+        let led_for = since.elapsed();
+        let Some(task) =
+            rules.and_then(|rules| task(&node, &rules, replica, &last, led_for, &said))
         else {
             continue;
         };
@@ -162,7 +154,7 @@ fn task(
     rules: &Rules,
     replica: &ReplicaStatus,
     last: &LastReplaced,
-    leads_since: Instant,
+    led_for: Duration,
     said: &Said,
 ) -> Option<Task> {
     let membership = &replica.membership;
@@ -180,24 +172,29 @@ fn task(
         met.connections > 0 && !membership.names.contains_key(member) && is_empty(&met.hello)
     });
     let waiting: Vec<_> = waits.map(|(_, met)| met.hello.name.clone()).collect();
-    let led_for = leads_since.elapsed();
+    let is_up = |member| met.get(&member).is_some_and(|met| met.connections > 0);
     let silent = |member: MemberId| {
         let peer = replica.peers.iter().find(|peer| peer.member == member);
         let Some(peer) = peer else { return Duration::ZERO };
         let silent = peer.silent.map_or(led_for, Duration::from_micros).min(led_for);
         // A connection that broke tells sooner than silence.
-        let is_up = met.get(&member).is_some_and(|met| met.connections > 0);
-        if is_up { silent } else { silent.max(AWAY) }
+        if is_up(member) { silent } else { silent.max(AWAY) }
     };
     let allows = |member| {
-        let may = last.allows(member);
         let name = membership.name_of(member);
-        if !may && said.is_due("rules", &name) {
-            tracing::warn!(
+        let why = match (last.allows(member), is_up(member)) {
+            (true, false) => return true,
+            (true, true) => {
+                format!("{name} takes no part, and is not replaced while it runs: stop it")
+            }
+            (false, _) => format!(
                 "{name} is lost, and another member was replaced within the last hour: this one waits, or for `holdfast cluster replace {name}`"
-            );
+            ),
+        };
+        if said.is_due("not replaced", &why) {
+            tracing::warn!("{why}");
         }
-        may
+        false
     };
     rules.task(&Scene { membership, waiting: &waiting, silent: &silent, allows: &allows })
 }
@@ -241,6 +238,10 @@ async fn note(node: &Node, member: MemberId, last: &LastReplaced) -> bool {
     let Ok(value) = serde_json::to_vec(&Replaced::now(member)) else { return false };
     replace_key(node, REPLACED_KEY.to_owned(), last.held.clone(), value).await
 }
+
+#[cfg(test)]
+#[path = "tend_tests.rs"]
+mod whole_nodes;
 
 #[cfg(test)]
 mod tests {
@@ -307,12 +308,17 @@ mod tests {
     fn a_lost_member_is_replaced_by_the_empty_node_of_its_name_and_that_goes_on_under_any_leader() {
         let rules = Rules { join: Joining::Ask, replace_after_s: Some(60), ..Rules::default() };
         let wish = Wish::Replace { name: "n3".into(), by: "n3".into() };
-        let task = Some(Task { wish: wish.clone(), lost: Some(LOST) });
+        let task = Some(Task { wish, lost: Some(LOST) });
         assert_eq!(done(&rules, &three(), &["n3"], true), task);
         let mut half = three();
         half.names.insert(MemberId(9), "n3".into());
         half.learners.push(MemberId(9));
-        assert_eq!(done(&Rules::default(), &half, &[], false), Task::of(wish));
+        assert_eq!(done(&rules, &half, &[], true), task);
+        // Half a replacement is no licence for the rest: the member may have come back since, and be restarting.
+        assert_eq!(done(&rules, &half, &[], false), None, "another was replaced just now");
+        for replace_after_s in [None, Some(3601)] {
+            assert_eq!(done(&Rules { replace_after_s, ..rules.clone() }, &half, &[], true), None);
+        }
         // The other one is there again: nobody has allowed that it goes.
         let back = |_| Duration::ZERO;
         let scene = Scene { membership: &half, waiting: &[], silent: &back, allows: &|_| true };

@@ -9,7 +9,7 @@ use holdfast_consensus::{ClusterId, Index, MemberId, Membership, Micros};
 use std::collections::BTreeMap;
 use thiserror::Error;
 
-/// What is wanted.
+/// What is wanted. Where a member is named, its id does as well.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wish {
     /// The empty node of this name is to be a member.
@@ -69,6 +69,27 @@ pub enum Unfulfilled {
         /// The other.
         second: MemberId,
     },
+    /// A replacement is half done, and the name does not say which of the two is meant, or both would vote.
+    #[error(
+        "two members are called {name}, {bearers}: `holdfast cluster replace {name}` ends that, and so does \
+         `holdfast cluster leave` with the id of one"
+    )]
+    Namesakes {
+        /// The name.
+        name: String,
+        /// Role and id of each.
+        bearers: String,
+    },
+    /// The member takes no part, being held or stuck, but it is connected. Members are dialled by name.
+    #[error(
+        "{name} still runs, at {http}, and the node that is to take its name cannot be reached beside it: stop it first"
+    )]
+    StillRuns {
+        /// Its name.
+        name: String,
+        /// The address of its API.
+        http: String,
+    },
     /// The node would stop at an entry that the cluster has used.
     #[error(
         "{name} runs build {build}, which does not know entries of type {kind}, and this cluster has used them: install \
@@ -123,7 +144,7 @@ impl Unfulfilled {
     /// True if it may pass by itself: a node is still to be started, or to end.
     #[must_use]
     pub fn may_pass(&self) -> bool {
-        matches!(self, Self::NobodyWaits { .. } | Self::Unsure { .. })
+        matches!(self, Self::NobodyWaits { .. } | Self::Unsure { .. } | Self::StillRuns { .. })
     }
 }
 
@@ -138,6 +159,8 @@ pub(super) struct Known {
     pub(super) heard: Vec<MemberId>,
     /// The newest entry type that the cluster has used.
     pub(super) used_type: u16,
+    /// The member that an earlier step of this wish was to take out. Its name may mean another by now.
+    pub(super) goes: Option<MemberId>,
 }
 
 impl Known {
@@ -161,7 +184,13 @@ impl Known {
             answering: who(&lately),
             heard: who(&|peer| is_there(peer.silent, age, patience)),
             used_type: 0,
+            goes: None,
         }
+    }
+
+    /// The members that may be meant as the one that goes.
+    fn going(&self, word: &str, from: &Membership) -> Vec<MemberId> {
+        self.goes.map_or_else(|| meant(word, from), |member| vec![member])
     }
 
     /// The empty node of this name that waits to be taken in.
@@ -237,12 +266,57 @@ fn is_there(silent: Option<Micros>, age: Micros, patience: Micros) -> bool {
     silent.is_some_and(|silent| silent.saturating_add(patience) <= age)
 }
 
-fn member(name: &str, from: &Membership) -> Result<MemberId, Unfulfilled> {
-    let mut named = from.names.iter().filter(|(_, n)| *n == name).map(|(member, _)| *member);
-    named.next().ok_or_else(|| {
+fn bearers(name: &str, from: &Membership) -> Vec<MemberId> {
+    from.names.iter().filter(|(_, n)| *n == name).map(|(member, _)| *member).collect()
+}
+
+/// The members that bear this name, or else the one that has this id.
+fn meant(word: &str, from: &Membership) -> Vec<MemberId> {
+    match bearers(word, from) {
+        none if none.is_empty() => {
+            from.names.keys().copied().filter(|member| member.to_string() == word).collect()
+        }
+        some => some,
+    }
+}
+
+/// True if this is how a member id is written.
+fn is_id(word: &str) -> bool {
+    u64::from_str_radix(word, 16).is_ok_and(|id| MemberId(id).to_string() == word)
+}
+
+/// The member of this name or id. Of two with one name it is the one that votes: the other is to take its place.
+pub(crate) fn senior(word: &str, from: &Membership) -> Result<MemberId, Unfulfilled> {
+    senior_of(&meant(word, from), from).ok_or_else(|| {
         let members = from.names.values().map(String::as_str).collect::<Vec<_>>().join(", ");
-        Unfulfilled::NoMember { name: name.to_owned(), members }
+        Unfulfilled::NoMember { name: word.to_owned(), members }
     })
+}
+
+fn senior_of(some: &[MemberId], from: &Membership) -> Option<MemberId> {
+    some.iter().find(|member| from.voters.contains(member)).or(some.first()).copied()
+}
+
+/// The member of this name or id, unless another one has its name.
+fn sole(word: &str, from: &Membership) -> Result<MemberId, Unfulfilled> {
+    let member = senior(word, from)?;
+    let name = from.name_of(member);
+    if bearers(&name, from).len() > 1 { Err(namesakes(&name, from)) } else { Ok(member) }
+}
+
+fn namesakes(name: &str, from: &Membership) -> Unfulfilled {
+    let told = |member: MemberId| {
+        format!("the {} {member}", if from.is_voter(member) { "voter" } else { "learner" })
+    };
+    let bearers: Vec<_> = bearers(name, from).into_iter().map(told).collect();
+    Unfulfilled::Namesakes { name: name.to_owned(), bearers: bearers.join(" and ") }
+}
+
+/// What is said before the only voter gets a second one.
+pub(crate) fn second_voter(name: &str) -> String {
+    format!(
+        "once {name} votes there are two voters, and the loss of either blocks the cluster: add a third one soon"
+    )
 }
 
 /// Puts members into a list that is kept in order.
@@ -260,16 +334,20 @@ impl Wish {
         known: &Known,
     ) -> Result<Membership, Unfulfilled> {
         let mut to = from.clone();
+        if known.goes.is_some_and(|member| !from.names.contains_key(&member)) {
+            return Ok(to);
+        }
         match self {
             Self::Join { name, votes } => {
-                let member = match member(name, from) {
+                let member = match sole(name, from) {
                     Ok(member) if known.waiting(name, from).is_ok() && !known.answers(member) => {
                         return Err(Unfulfilled::NameTaken { name: name.clone() });
                     }
                     Ok(member) => member,
-                    Err(_) => known.waiting(name, from)?,
+                    Err(Unfulfilled::NoMember { .. }) => known.waiting(name, from)?,
+                    Err(why) => return Err(why),
                 };
-                to.names.insert(member, name.clone());
+                to.names.entry(member).or_insert_with(|| name.clone());
                 if *votes {
                     to.learners.retain(|m| *m != member);
                     add(&mut to.voters, member);
@@ -278,18 +356,19 @@ impl Wish {
                 }
             }
             Self::Promote { name } => {
-                let member = member(name, from)?;
+                let member = sole(name, from)?;
                 to.learners.retain(|m| *m != member);
                 add(&mut to.voters, member);
             }
             Self::Leave { name, lost } => {
-                // Whoever has gone already has left. Of two with one name it is the one that is not there, or that
-                // does not vote yet.
-                let named = || from.names.iter().filter(|(_, n)| *n == name).map(|(m, _)| *m);
-                let away = named().find(|member| !known.answers(*member));
-                let follows = || named().find(|member| from.learners.contains(member));
-                let Some(member) = away.or_else(follows).or_else(|| named().next()) else {
-                    return Ok(to);
+                let going = known.going(name, from);
+                let away: Vec<_> = going.iter().filter(|member| !known.answers(**member)).collect();
+                let member = match (going.as_slice(), away.as_slice()) {
+                    // Whoever has gone already has left.
+                    ([], _) => return Ok(to),
+                    ([only], _) => *only,
+                    (_, [silent]) if *lost => **silent,
+                    _ => return Err(namesakes(name, from)),
                 };
                 if *lost {
                     known.is_lost(member, name)?;
@@ -313,22 +392,14 @@ fn remove(from: &mut Membership, member: MemberId) {
 
 /// Half-way the new node follows and does not vote yet: then both are members, maybe of one name.
 fn replace(to: &mut Membership, name: &str, by: &str, known: &Known) -> Result<(), Unfulfilled> {
-    let named = |n: &str| -> Vec<MemberId> {
-        to.names.iter().filter(|(_, name)| *name == n).map(|(member, _)| *member).collect()
-    };
-    let old = match named(name).as_slice() {
+    let Some(old) = senior_of(&known.going(name, to), to) else {
         // Done, unless there never was one.
-        [] if !named(by).is_empty() => return Ok(()),
-        [] => return member(name, to).map(drop),
-        [only] => *only,
-        several => {
-            let votes = |member: &&MemberId| to.voters.contains(*member);
-            let gone = |member: &&MemberId| !known.answers(**member);
-            let first = several.iter().find(votes).or(several.iter().find(gone));
-            *first.unwrap_or(&several[0])
-        }
+        let is_done = is_id(name) || !meant(by, to).is_empty();
+        return if is_done { Ok(()) } else { senior(name, to).map(drop) };
     };
-    let new = match named(by).into_iter().find(|member| *member != old) {
+    let old_name = to.name_of(old);
+    let (name, by) = (old_name.as_str(), if by == name { old_name.as_str() } else { by });
+    let new = match meant(by, to).into_iter().find(|member| *member != old) {
         Some(new) => Ok(new),
         None => known.waiting(by, to),
     };
@@ -340,12 +411,15 @@ fn replace(to: &mut Membership, name: &str, by: &str, known: &Known) -> Result<(
         (_, Err(why)) | (Err(why), _) => return Err(why),
         (Ok(new), Ok(())) => new,
     };
-    if by != name && to.voters.contains(&new) {
+    let votes = to.voters.contains(&old);
+    if to.voters.contains(&new) && (by != name || !votes) {
         return Err(Unfulfilled::HasPlace { name: name.to_owned(), by: by.to_owned() });
     }
-    let votes = to.voters.contains(&old);
     remove(to, old);
-    to.names.insert(new, by.to_owned());
+    let keeps_name = to.names.entry(new).or_insert_with(|| by.to_owned()) == name;
+    if let Some(met) = known.met.get(&old).filter(|met| keeps_name && met.connections > 0) {
+        return Err(Unfulfilled::StillRuns { name: name.to_owned(), http: met.hello.http.clone() });
+    }
     if votes {
         to.learners.retain(|m| *m != new);
         add(&mut to.voters, new);
@@ -379,6 +453,7 @@ mod tests {
             answering: vec![MemberId(2)],
             heard: Vec::new(),
             used_type: 0,
+            goes: None,
         };
         (from, known)
     }
@@ -463,6 +538,37 @@ mod tests {
             leave("n1", false).fulfilled(&one, &known),
             Err(Unfulfilled::LastVoter { .. })
         ));
+    }
+
+    #[test]
+    fn of_two_members_with_one_name_only_the_one_that_is_meant_goes() {
+        // The id of the learner is the lower one.
+        let (mut half, mut known) = three(&[]);
+        half.names.insert(MemberId(2), "n3".into());
+        (half.voters, half.learners) = (vec![MemberId(1), LOST], vec![MemberId(2)]);
+        known.heard.push(MemberId(2));
+        assert_eq!(senior("n3", &half), Ok(LOST));
+        let (name, id) = (|| "n3".to_owned(), |id| MemberId(id).to_string());
+        for unclear in [
+            Wish::Leave { name: name(), lost: false },
+            Wish::Join { name: name(), votes: true },
+            Wish::Promote { name: id(2) },
+        ] {
+            let why = unclear.fulfilled(&half, &known);
+            assert!(matches!(why, Err(Unfulfilled::Namesakes { .. })), "{unclear:?}: {why:?}");
+        }
+        for (wish, left) in [
+            (Wish::Leave { name: id(2), lost: false }, (vec![1, 3], 0)),
+            (Wish::Leave { name: name(), lost: true }, (vec![1], 1)),
+            (Wish::Replace { name: id(3), by: id(3) }, (vec![1, 2], 0)),
+        ] {
+            known.goes = None;
+            let goal = wish.fulfilled(&half, &known).expect("it is clear who is meant");
+            assert_eq!((voters(&goal), goal.learners.len()), left, "{wish:?}");
+            assert_eq!(goal.names.values().collect::<Vec<_>>(), ["n1", "n3"]);
+            known.goes = half.names.keys().copied().find(|m| !goal.names.contains_key(m));
+            assert_eq!(wish.fulfilled(&goal, &known).as_ref(), Ok(&goal), "{wish:?} is done");
+        }
     }
 
     #[test]

@@ -1,0 +1,267 @@
+//! The commands of `holdfast cluster` where a change is half done, refused or repeated, and who leads after a stop.
+
+use crate::changes::Cluster;
+use crate::common::{binary, eventually, http, kill, metric, stderr, stdout};
+use crate::released::{self, Trio};
+use rustix::process::Signal;
+use serde_json::Value;
+use std::path::Path;
+use std::process::{Command, Output};
+
+fn three(dir: &Path) -> Cluster {
+    let mut cluster = Cluster::of_one(dir);
+    cluster.grow_to_three();
+    cluster
+}
+
+fn member(cluster: &Cluster, name: &str, role: &str) -> Value {
+    let said = cluster.cluster(0, &["status"]);
+    let mut members = said["members"].as_array().expect("members").iter();
+    let found = members.find(|member| member["name"] == name && member["role"] == role);
+    found.unwrap_or_else(|| panic!("{name} is no {role}: {said}")).clone()
+}
+
+fn id(member: &Value) -> &str {
+    member["member"].as_str().expect("an id")
+}
+
+fn leads(cluster: &Cluster, node: u16) -> bool {
+    metric(cluster.port + node, "holdfast_is_leader") == 1
+}
+
+/// Waits until the leader has not heard this member for longer than it counts anybody as there.
+fn is_missed(cluster: &Cluster, name: &str) {
+    eventually("it is missed", || {
+        let silent = member(cluster, name, "voter")["silent_ms"].as_u64();
+        silent.is_none_or(|ms| ms > 1500).then_some(())
+    });
+}
+
+/// The last line of a command that failed with this status.
+fn last_words(output: &Output, status: i32) -> String {
+    assert_eq!(output.status.code(), Some(status), "{}{}", stdout(output), stderr(output));
+    stderr(output).lines().last().unwrap_or_default().to_owned()
+}
+
+/// Gives an order twice to whichever of the first two nodes does not lead: only the first changes something.
+/// Returns what that one said on standard error.
+fn twice(cluster: &Cluster, order: &[&str]) -> String {
+    let [first, _] = [true, false].map(|changes| {
+        let args = [&["cluster"], order, &["--json", "--timeout", "60"]].concat();
+        let output = cluster.run(u16::from(leads(cluster, 0)), &args);
+        assert!(output.status.success(), "{order:?}: {}", stderr(&output));
+        let said: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+        assert!(said["done"] == true && said["changed"] == changes, "{order:?}: {said}");
+        stderr(&output)
+    });
+    first
+}
+
+#[test]
+fn half_way_through_a_replacement_no_command_takes_one_namesake_for_the_other() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut cluster = three(dir.path());
+    cluster.kill(2);
+    cluster.start_as(3, binary(), "n3", &[]);
+    eventually("the empty node waits", || {
+        (cluster.cluster(0, &["status"])["waiting"][0]["name"] == "n3").then_some(())
+    });
+    // It is taken in, and never catches up.
+    kill(cluster.node(3).pid(), Signal::STOP);
+    let replace = || cluster.run(1, &["cluster", "replace", "n3", "--timeout", "3"]);
+    let said = eventually("it follows", || {
+        let said = last_words(&replace(), 3);
+        said.contains("has not caught up").then_some(said)
+    });
+    let (old, new) = (member(&cluster, "n3", "voter"), member(&cluster, "n3", "learner"));
+    for verb in ["leave", "forget", "promote"] {
+        let why = last_words(&cluster.run(1, &["cluster", verb, "n3"]), 1);
+        assert!(why.contains(id(&old)) && why.contains(id(&new)), "{verb}: {why}");
+    }
+    assert!(said.contains("entries behind"), "{said}");
+    assert!(said.contains("voters n1, n2, n3; learners n3. The same command goes on"), "{said}");
+    kill(cluster.node(3).pid(), Signal::CONT);
+    eventually("it answers", || (member(&cluster, "n3", "learner")["behind"] == 0).then_some(()));
+    // Only one of the two can be meant now.
+    cluster.cluster(1, &["forget", "n3"]);
+    assert_eq!(cluster.voters(0), ["n1", "n2"]);
+    for verb in ["promote", "transfer", "leave"] {
+        cluster.cluster(1, &[verb, id(&new)]);
+    }
+    cluster.has_left(3);
+    assert_eq!(cluster.roles(0).len(), 2);
+}
+
+#[test]
+fn every_order_may_be_given_twice_to_a_follower_and_one_without_a_majority_is_refused() {
+    const EITHER: &str = "the loss of either";
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut cluster = Cluster::of_one(dir.path());
+    cluster.start(1, &[]);
+    let said = stderr(&cluster.run(0, &["cluster", "join", "n2", "--learner", "--timeout", "60"]));
+    assert!(!said.contains(EITHER), "{said}");
+    cluster.is_ready(1);
+    let second_voter = twice(&cluster, &["promote", "n2"]);
+    let log = cluster.node(0).text();
+    cluster.start(2, &[]);
+    twice(&cluster, &["join", "n3", "--learner"]);
+    assert_eq!(cluster.voters(0), ["n1", "n2"]);
+    assert!(!twice(&cluster, &["promote", "n3"]).contains(EITHER));
+    cluster.kill(2);
+    is_missed(&cluster, "n3");
+    let why = last_words(&cluster.run(1, &["cluster", "leave", "n2", "--timeout", "4"]), 3);
+    assert!(why.contains("no majority") && why.ends_with("silent: n3"), "{why}");
+    cluster.start(3, &[]);
+    twice(&cluster, &["replace", "n3", "--with", "n4"]);
+    assert_eq!(cluster.voters(0), ["n1", "n2", "n4"]);
+    cluster.kill(3);
+    twice(&cluster, &["forget", "n4"]);
+    assert_eq!(cluster.roles(1).len(), 2);
+    assert!(
+        second_voter.lines().next().is_some_and(|line| line.contains(EITHER)),
+        "{second_voter}"
+    );
+    let (warned, voted) = (log.find(EITHER), log.find("members: voters n1, n2"));
+    assert!(warned.is_some() && voted.is_none_or(|voted| warned < Some(voted)), "{log}");
+}
+
+#[test]
+fn a_change_is_refused_beside_a_node_of_the_release_whoever_leads() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let Some(program) = released::program(dir.path()) else { return };
+    let mut trio = Trio::over(dir.path());
+    for (node, program) in (0..).zip([binary(), binary(), released::command(&program)]) {
+        trio.start(node, program, &["--cluster-state", "new"]);
+    }
+    trio.all_ready();
+    let endpoint = format!("http://127.0.0.1:{}", trio.port);
+    let run = |args: &[&str]| {
+        let mut command = binary();
+        command.arg("cluster").args(args).args(["--endpoint", &endpoint, "--timeout", "3"]);
+        command.output().expect("it runs")
+    };
+    let release_leads = |trio: &Trio| metric(trio.port + 2, "holdfast_is_leader") == 1;
+    while release_leads(&trio) {
+        trio.stop(2);
+        trio.start(2, released::command(&program), &[]);
+        trio.all_ready();
+    }
+    let why = last_words(&run(&["leave", "n2"]), 3);
+    assert!(why.contains("n3 runs a build") && why.ends_with("upgrade or start it first"), "{why}");
+    eventually("the release leads", || {
+        (run(&["transfer", "n3"]).status.success() || release_leads(&trio)).then_some(())
+    });
+    let why = last_words(&run(&["leave", "n2"]), 3);
+    assert!(why.contains("n3 leads, and runs a build"), "{why}");
+}
+
+/// The partitions of a topic, once all of them have an owner.
+fn placed(cluster: &Cluster, topic: &str) -> Vec<Value> {
+    eventually("owners", || {
+        let output = cluster.run(0, &["partition", "list", topic, "--json", "--linearizable"]);
+        let said: Value = serde_json::from_slice(&output.stdout).ok()?;
+        let rows = said["partitions"].as_array()?.clone();
+        (rows.len() == 6 && rows.iter().all(|row| row["node"].is_string())).then_some(rows)
+    })
+}
+
+fn create(cluster: &Cluster, topic: &str) -> Vec<Value> {
+    let output = cluster.run(0, &["topic", "create", topic, "--partitions", "6"]);
+    assert!(output.status.success(), "{}", stderr(&output));
+    placed(cluster, topic)
+}
+
+#[test]
+fn partitions_do_not_move_because_of_a_replacement_and_the_operator_hears_what_is_stranded() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut cluster = three(dir.path());
+    let before = create(&cluster, "orders");
+    assert_eq!(before.iter().filter(|row| row["node"] == "n3").count(), 2, "{before:?}");
+    let home = dir.path().join("n3");
+    let copies = || {
+        let all = std::fs::read_dir(home.join("data/topics")).into_iter().flatten().flatten();
+        all.filter(|copy| copy.file_name().to_string_lossy().ends_with("-orders")).count()
+    };
+    eventually("its copies", || (copies() == 2).then_some(()));
+    let mut warnings = Vec::new();
+    for (round, keeps_data) in [("kept", true), ("lost", false)] {
+        cluster.kill(2);
+        let aside = dir.path().join(round);
+        std::fs::rename(&home, &aside).expect("moved");
+        if keeps_data {
+            std::fs::create_dir(&home).expect("made");
+            std::fs::rename(aside.join("data"), home.join("data")).expect("moved");
+        }
+        cluster.start(2, &[]);
+        let output = cluster.run(1, &["cluster", "replace", "n3", "--timeout", "60"]);
+        assert!(output.status.success(), "{}", stderr(&output));
+        warnings.push(stderr(&output));
+        cluster.is_ready(2);
+        // Once the new node holds a later topic, both the leader and the node have looked at the placements.
+        assert!(create(&cluster, round).iter().any(|row| row["node"] == "n3"));
+        eventually("the node has its partitions", || {
+            let (_, status) = http(cluster.port + 2, "GET", "/v1/status?scope=local", b"");
+            let live = serde_json::from_str::<Value>(&status).ok()?["data"]["live"].as_u64()?;
+            (live > if keeps_data { 2 } else { 0 }).then_some(())
+        });
+        assert_eq!(placed(&cluster, "orders"), before, "{round}");
+        assert_eq!(copies(), if keeps_data { 2 } else { 0 }, "{round}");
+    }
+    cluster.kill(2);
+    warnings.push(stderr(&cluster.run(1, &["cluster", "forget", "n3", "--timeout", "60"])));
+    assert_eq!(cluster.voters(0), ["n1", "n2"]);
+    assert_eq!(placed(&cluster, "orders"), before);
+    for said in warnings {
+        assert!(said.contains("n3 owns") && said.contains("node drain n3 --lost"), "{said}");
+    }
+}
+
+#[test]
+fn a_leader_that_is_stopped_during_a_hand_over_in_vain_hands_over_to_another() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut cluster = Cluster::with_flags(dir.path(), &["--election-min-ms", "1000"]);
+    cluster.grow_to_three();
+    cluster.cluster(0, &["transfer", "n1"]);
+    kill(cluster.node(2).pid(), Signal::STOP);
+    // The caller gives up, and the hand-over goes on for an election timeout.
+    let (status, body) = http(cluster.port, "POST", "/v1/members/n3/lead?timeout_ms=300", b"");
+    assert!(status == 503 && !body.contains("does not answer now"), "{status} {body}");
+    kill(cluster.node(0).pid(), Signal::TERM);
+    cluster.node(0).wait_for_line("n2 takes over", |line| line.contains("was handed over"));
+}
+
+#[test]
+fn leadership_goes_to_a_preferred_member_with_space_also_at_a_stop() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut cluster = three(dir.path());
+    // A limit on the length of files stands for a full disk.
+    let mut limited = Command::new("sh");
+    limited.args(["-c", "trap '' XFSZ; ulimit -f 4096; exec \"$0\" \"$@\""]);
+    limited.arg(binary().get_program());
+    cluster.start_as(3, limited, "n4", &["--segment-bytes", "262144"]);
+    cluster.cluster(0, &["join", "n4"]);
+    let mut keys = 0..;
+    eventually("n4 has no space", || {
+        let path = format!("/v1/kv/k{}", keys.next()?);
+        assert_eq!(http(cluster.port, "PUT", &path, &vec![b'x'; 50_000]).0, 200);
+        (metric(cluster.port + 3, "holdfast_disk_full") == 1).then_some(())
+    });
+    let why = eventually("the leader knows", || {
+        let why = stderr(&cluster.run(1, &["cluster", "transfer", "n4", "--timeout", "2"]));
+        why.contains("disk_full").then_some(why)
+    });
+    // Of two that hold as much, the one with the higher id would be chosen.
+    let mut others = [(1, "n2"), (2, "n3")];
+    others.sort_by_key(|(_, name)| id(&member(&cluster, name, "voter")).to_owned());
+    let [(_, heir), (_, other)] = others;
+    cluster.cluster(0, &["transfer", other]);
+    cluster.cluster(0, &["rules", "--prefer-leaders", &format!("n4,n1,{heir}")]);
+    eventually("n1 leads", || leads(&cluster, 0).then_some(()));
+    let before = cluster.node(0).lines().len();
+    kill(cluster.node(0).pid(), Signal::TERM);
+    cluster.node(0).wait_for_line("it hands over", |line| line.contains("was handed over"));
+    let log = cluster.node(0).lines()[before..].join("\n");
+    let chosen = log.rsplit("hands leadership to ").next().expect("some text");
+    assert!(chosen.starts_with(heir), "not to {heir}: {log}");
+    assert!(why.contains("n4 is low on disk space"), "{why}");
+}
