@@ -124,12 +124,18 @@ impl Mixed {
         Process::start(bench)
     }
 
+    /// A put that is carried out again behind its answer spoils the ledger. One that was carried out before as
+    /// well leaves no trace there, but a swap then misses the value that it expects.
+    fn swaps(&self) -> Process {
+        let mut bench = binary();
+        let args = ["bench", "--op", "swap", "--clients", "2", "--seconds", "600", "--json"];
+        bench.args(self.trio.args(&args)).args(["--timeout", "5"]);
+        Process::start(bench)
+    }
+
     /// Ends the load, and demands every acknowledged write of every node, in the words of both versions.
-    fn nothing_is_lost(&self, mut load: Process, ledger: &str) {
-        kill(load.pid(), Signal::TERM);
-        assert_eq!(load.ended(), Some(0), "{}", load.text());
-        let told = load.wait_for_line("a report", |line| line.starts_with('{'));
-        let told: Value = serde_json::from_str(&told).expect("JSON");
+    fn nothing_is_lost(&self, load: Process, ledger: &str) {
+        let told = report(load);
         assert!(told["ops"].as_u64() > Some(100), "{told}");
         eprintln!("{} writes, longest gap {} ms", told["ops"], told["longest_gap_ms"]);
         for version in [Today, Released] {
@@ -147,6 +153,14 @@ impl Mixed {
             (state(1)? == first && state(2)? == first).then_some(())
         });
     }
+}
+
+/// Ends a load, which must have found nothing wrong, and returns what it tells.
+fn report(mut load: Process) -> Value {
+    kill(load.pid(), Signal::TERM);
+    assert_eq!(load.ended(), Some(0), "{}", load.text());
+    let told = load.wait_for_line("a report", |line| line.starts_with('{'));
+    serde_json::from_str(&told).expect("JSON")
 }
 
 /// What a cluster with one node that differs goes through, until all run today's version.
@@ -191,7 +205,7 @@ fn a_cluster_of_the_release_is_upgraded_and_grows_to_five_under_load() {
     let ledger = dir.path().join("acked");
     let ledger = ledger.to_str().expect("UTF-8");
     let mut mixed = Mixed::form(dir.path(), program, [Released; 3]);
-    let load = mixed.load(binary(), ledger);
+    let (load, swaps) = (mixed.load(binary(), ledger), mixed.swaps());
     (0..3).for_each(|node| mixed.replace(node, Today));
     let ports = common::free_ports(4);
     let first = format!("n1=127.0.0.1:{}", mixed.trio.port + 3);
@@ -214,6 +228,8 @@ fn a_cluster_of_the_release_is_upgraded_and_grows_to_five_under_load() {
     }
     let (_, members) = http(mixed.trio.port, "GET", "/v1/members", b"");
     assert_eq!(members.matches("\"role\":\"voter\"").count(), 5, "{members}");
+    let swapped = report(swaps);
+    assert!(swapped["missed"] == 0 && swapped["ops"].as_u64() > Some(20), "{swapped}");
     mixed.nothing_is_lost(load, ledger);
 }
 
