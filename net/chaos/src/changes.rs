@@ -9,34 +9,49 @@ use std::time::Duration;
 pub(crate) const NODES: usize = 5;
 /// About as long as the longest step: the longer one looks, the longer the gap that the machine alone makes.
 const CALM: Duration = Duration::from_secs(2);
+/// The step that all others are compared with.
+const HAND_OVER: &str = "leadership round the ring";
+const ALL_AT_ONCE: &str = "new ports, all at once";
+const WIPED_LEADER: &str = "replace a wiped leader";
 
-/// Grows from one node to five, moves leadership, gives everybody new ports, replaces a node whose directory
-/// was wiped, and shrinks to one again.
+/// Grows from one node to five, moves leadership, gives everybody new ports in two ways, replaces nodes whose
+/// directories were wiped, and shrinks to one again.
 pub(crate) async fn all(runner: &mut Runner) -> Result<(), Failure> {
+    runner.report.compare_with(HAND_OVER);
+    runner.report.excuse(ALL_AT_ONCE, "all nodes were stopped");
+    runner.report.excuse(WIPED_LEADER, "the leader was killed");
     for node in 1..NODES {
         runner.world.join(node).await?;
         let sizes = if node < 3 { "1 to 3" } else { "3 to 5" };
         runner.ended(&format!("grow from {sizes}"), &format!("{} has joined", name(node))).await?;
     }
+    runner.leased().await?;
     tokio::time::sleep(CALM).await;
     runner.ended("nothing, for comparison", "nothing has changed").await?;
     for node in (0..NODES).map(|node| (node + 1) % NODES) {
-        runner.world.cluster.wish(node, "transfer").await?;
-        runner.ended("leadership round the ring", &format!("{} leads", name(node))).await?;
+        hand_over(runner, node).await?;
     }
     runner.world.restart_all(true).await?;
-    runner.ended("new ports for all", "all have other ports").await?;
-    for node in [2, 0] {
+    runner.ended("new ports, one by one", "all have other ports").await?;
+    runner.world.move_all().await?;
+    runner.ended(ALL_AT_ONCE, "all were stopped, and have other ports").await?;
+    hand_over(runner, 0).await?;
+    for (node, step) in [(2, "replace a wiped follower"), (0, WIPED_LEADER)] {
         runner.world.replace(node).await?;
-        let what = format!("{} was wiped, and is replaced", name(node));
-        runner.ended("replace a wiped node", &what).await?;
+        runner.ended(step, &format!("{} was wiped, and is replaced", name(node))).await?;
     }
     for node in 0..NODES - 1 {
         // The one that goes leads.
-        runner.world.cluster.wish(node, "transfer").await?;
+        hand_over(runner, node).await?;
         runner.world.leave(node).await?;
         let sizes = if node < 2 { "5 to 3" } else { "3 to 1" };
         runner.ended(&format!("shrink from {sizes}"), &format!("{} has left", name(node))).await?;
     }
     Ok(())
+}
+
+/// A step of its own, so that its gap is not laid at the door of the next one.
+async fn hand_over(runner: &mut Runner, to: usize) -> Result<(), Failure> {
+    runner.world.cluster.wish(to, "transfer").await?;
+    runner.ended(HAND_OVER, &format!("{} leads", name(to))).await
 }

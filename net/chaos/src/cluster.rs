@@ -21,6 +21,8 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// How long a single question waits.
 const QUESTION: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(25);
+/// Those for clients and for peers, and where they move to: another run may have come that far.
+const PORTS: [u16; 6] = [7600, 7601, 7602, 7700, 7701, 7702];
 
 /// Where each node serves clients; the clients look here before each call.
 #[derive(Clone)]
@@ -52,6 +54,8 @@ pub(crate) struct Setup {
     pub(crate) shim: Option<Shim>,
     /// More arguments for every node.
     pub(crate) with: Vec<String>,
+    /// The length of the lease by which leaders read, as `holdfast cluster rules` takes it.
+    pub(crate) lease: Option<String>,
 }
 
 struct Node {
@@ -71,7 +75,7 @@ pub(crate) struct Cluster {
 fn loopback(nodes: usize) -> Result<Vec<Ipv4Addr>, Failure> {
     let hosts = |net: u8| (1..=u8::MAX).take(nodes).map(move |n| Ipv4Addr::new(127, 77, net, n));
     let free = |net: &u8| {
-        hosts(*net).all(|ip| [7600, 7700].iter().all(|port| TcpListener::bind((ip, *port)).is_ok()))
+        hosts(*net).all(|ip| PORTS.iter().all(|port| TcpListener::bind((ip, *port)).is_ok()))
     };
     let net = (0..=u8::MAX).find(free);
     let net =
@@ -272,11 +276,27 @@ impl Cluster {
         Ok(begun.elapsed())
     }
 
-    /// Runs `holdfast cluster` against the nodes that run, beginning with another one than `about`.
+    /// Asks for a change of one member.
     pub(crate) async fn wish(&self, about: usize, verb: &str) -> Result<(), Failure> {
-        let (name, nodes) = (network::name(about), self.nodes.len());
+        self.order(about, &[verb, &network::name(about)]).await
+    }
+
+    /// True if a node leads and answers linearizable reads alone.
+    pub(crate) async fn has_lease(&self) -> bool {
+        for node in (0..self.nodes.len()).filter(|node| self.runs(*node)) {
+            let said = self.get(node, "/metrics").await.map(|said| said.body).unwrap_or_default();
+            if String::from_utf8_lossy(&said).lines().any(|line| line == "holdfast_lease 1") {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Runs `holdfast cluster` against the nodes that run, beginning with another one than `about`.
+    pub(crate) async fn order(&self, about: usize, words: &[&str]) -> Result<(), Failure> {
+        let nodes = self.nodes.len();
         let mut asked = command(&self.setup.program.to_string_lossy());
-        asked.args(["cluster", verb, &name, "--timeout", "60"]);
+        asked.arg("cluster").args(words).args(["--timeout", "60"]);
         let others = (1..=nodes).map(|next| (about + next) % nodes).filter(|node| self.runs(*node));
         for node in others {
             asked.args(["--endpoint", &format!("http://{}", self.endpoints.of(node))]);
@@ -284,12 +304,13 @@ impl Cluster {
         let output = asked.output().await;
         let output =
             output.map_err(|e| Failure::Environment(format!("no `holdfast cluster`: {e}")))?;
-        match output.status.success() {
-            true => Ok(()),
-            false => Err(Failure::Found(format!(
-                "`holdfast cluster {verb} {name}` failed: {}",
-                String::from_utf8_lossy(&output.stderr).trim()
-            ))),
+        let said = String::from_utf8_lossy(&output.stderr);
+        let why = format!("`holdfast cluster {}` failed: {}", words.join(" "), said.trim());
+        match output.status.code() {
+            Some(0) => Ok(()),
+            // It has refused its arguments, which says nothing against the nodes.
+            Some(2) if words.first() == Some(&"rules") => Err(Failure::Usage(why)),
+            _ => Err(Failure::Found(why)),
         }
     }
 

@@ -177,6 +177,18 @@ impl World {
         Ok(())
     }
 
+    /// Stops all nodes in good order, and starts them with other ports when none runs any more.
+    pub(crate) async fn move_all(&mut self) -> Result<(), Failure> {
+        for node in 0..self.nodes() {
+            self.cluster.signal(node, Signal::TERM)?;
+        }
+        for node in 0..self.nodes() {
+            self.cluster.left(node).await?;
+        }
+        (0..self.nodes()).for_each(|node| self.cluster.move_ports(node));
+        (0..self.nodes()).try_for_each(|node| self.cluster.start(node, &[]))
+    }
+
     /// A member goes in good order and ends by itself.
     pub(crate) async fn leave(&mut self, victim: usize) -> Result<(), Failure> {
         self.cluster.wish(victim, "leave").await?;

@@ -81,6 +81,9 @@ struct Common {
     /// One more argument for `holdfast serve` on every node; repeat it for more
     #[arg(long = "with", value_name = "ARG", allow_hyphen_values = true)]
     with: Vec<String>,
+    /// Let leaders answer linearizable reads by a lease of this length, such as 200ms
+    #[arg(long, value_name = "DURATION")]
+    lease_reads: Option<String>,
     /// Print one JSON object to standard output
     #[arg(long)]
     json: bool,
@@ -106,7 +109,7 @@ struct RunArgs {
     #[arg(long, value_enum, value_delimiter = ',')]
     faults: Vec<Kind>,
     /// Begin with this older build, and upgrade one node after the other
-    #[arg(long, value_name = "PATH")]
+    #[arg(long, value_name = "PATH", conflicts_with = "lease_reads")]
     older: Option<PathBuf>,
     /// Make the nodes lie, to see that it is noticed: the exit status must be 1
     #[arg(long, value_enum)]
@@ -239,6 +242,7 @@ async fn run(command: &Command, dir: &Path) -> Result<(), Failure> {
         loopback: common.loopback,
         shim,
         with: common.with.clone(),
+        lease: common.lease_reads.clone(),
     };
     let mut load = Load { rate: command.rate(), seed: 1, lie: false };
     let mut members = 1;
@@ -267,6 +271,7 @@ async fn run(command: &Command, dir: &Path) -> Result<(), Failure> {
 
 /// One fault after the other until the time is up.
 async fn faults(runner: &mut Runner, args: &RunArgs, kinds: &[Kind]) -> Result<(), Failure> {
+    runner.leased().await?;
     if args.lie == Some(Lie::OldCopies) {
         return lies::old_copies(runner).await;
     }

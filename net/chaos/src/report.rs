@@ -20,6 +20,10 @@ struct Row {
 pub(crate) struct Report {
     names: Vec<String>,
     rows: BTreeMap<String, Row>,
+    /// The planned hand-overs, if the gaps of other steps are compared with theirs.
+    hand_over: Option<&'static str>,
+    /// Steps that cannot do without a longer gap, and why.
+    excuses: BTreeMap<&'static str, &'static str>,
 }
 
 fn ms(time: Duration) -> u64 {
@@ -43,21 +47,52 @@ impl Report {
         }
     }
 
+    /// Says of each step whether its gap was above that of this one. It is told, and decides nothing: a busy
+    /// machine makes gaps of its own.
+    pub(crate) fn compare_with(&mut self, hand_over: &'static str) {
+        self.hand_over = Some(hand_over);
+    }
+
+    /// This step may have a longer gap.
+    pub(crate) fn excuse(&mut self, step: &'static str, why: &'static str) {
+        self.excuses.insert(step, why);
+    }
+
+    /// `None` as long as there was no hand-over to compare with.
+    fn is_above(&self, row: &Row) -> Option<bool> {
+        let hand_over = self.rows.get(self.hand_over?)?;
+        Some(ms(row.window.gap) > ms(hand_over.window.gap))
+    }
+
+    /// The same in words, as the last column.
+    fn verdict(&self, name: &str, row: &Row) -> String {
+        match (self.is_above(row), self.excuses.get(name)) {
+            (None, _) => String::new(),
+            _ if self.hand_over == Some(name) => "  -".to_owned(),
+            (Some(false), _) => "  no".to_owned(),
+            (Some(true), None) => "  YES".to_owned(),
+            (Some(true), Some(why)) => format!("  excused: {why}"),
+        }
+    }
+
     fn rows(&self) -> impl Iterator<Item = (&String, &Row)> {
         self.names.iter().filter_map(|name| Some((name, self.rows.get(name)?)))
     }
 
     /// For people.
     pub(crate) fn table(&self) -> String {
+        let compared = self.rows().any(|(_, row)| self.is_above(row).is_some());
+        let last = if compared { "  ABOVE A HAND-OVER" } else { "" };
         let mut text = format!(
-            "{:<28}{:>6}{:>14}{:>12}{:>9}{:>9}{:>9}\n",
+            "{:<28}{:>6}{:>14}{:>12}{:>9}{:>9}{:>9}{last}\n",
             "STEP", "TIMES", "LONGEST GAP", "WELL AFTER", "WRITES", "READS", "UNKNOWN"
         );
-        for (name, Row { times, window, recovery }) in self.rows() {
+        for (name, row) in self.rows() {
+            let (Row { times, window, recovery }, verdict) = (row, self.verdict(name, row));
             let (gap, after) = (format!("{} ms", ms(window.gap)), format!("{} ms", ms(*recovery)));
             let Window { writes, reads, unknown, .. } = window;
             text += &format!(
-                "{name:<28}{times:>6}{gap:>14}{after:>12}{writes:>9}{reads:>9}{unknown:>9}\n"
+                "{name:<28}{times:>6}{gap:>14}{after:>12}{writes:>9}{reads:>9}{unknown:>9}{verdict}\n"
             );
         }
         text
@@ -70,6 +105,8 @@ impl Report {
                 "step": name,
                 "times": row.times,
                 "longest_gap_ms": ms(row.window.gap),
+                "above_hand_over": self.is_above(row),
+                "excused": self.excuses.get(name.as_str()),
                 "well_after_ms": ms(row.recovery),
                 "writes": row.window.writes,
                 "reads": row.window.reads,
@@ -99,5 +136,25 @@ mod tests {
         assert_eq!(words, ["pause", "3", "700", "ms", "70", "ms", "15", "0", "0"]);
         let told = &report.json()[0];
         assert_eq!((&told["longest_gap_ms"], &told["step"]), (&json!(700), &json!("pause")));
+        assert!(told["above_hand_over"].is_null(), "there was none: {told}");
+    }
+
+    #[test]
+    fn each_gap_is_compared_with_the_longest_of_the_hand_overs() {
+        let mut report = Report::default();
+        report.compare_with("ring");
+        report.excuse("kill", "it led");
+        let gaps = [("grow", 55), ("ring", 55), ("ring", 20), ("shrink", 56), ("kill", 900)];
+        for (step, gap) in gaps {
+            let window = Window { gap: Duration::from_millis(gap), ..Window::default() };
+            report.add(step, window, Duration::ZERO);
+        }
+        let table = report.table();
+        let last: Vec<_> = table.lines().filter_map(|line| line.rsplit("  ").next()).collect();
+        assert_eq!(last, ["ABOVE A HAND-OVER", "no", "-", "YES", "excused: it led"]);
+        let told = report.json();
+        let of = |step: usize| json!([told[step]["above_hand_over"], told[step]["excused"]]);
+        assert_eq!([of(0), of(2)], [json!([false, null]), json!([true, null])]);
+        assert_eq!(of(3), json!([true, "it led"]));
     }
 }

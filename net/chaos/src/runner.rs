@@ -70,6 +70,9 @@ impl Runner {
             cluster.start(node, &["--cluster-state", "new", "--initial-members", &list])?;
         }
         cluster.well().await?;
+        if let Some(length) = &cluster.setup.lease {
+            cluster.order(0, &["rules", "--lease-reads", length]).await?;
+        }
         let shared = Arc::new(Shared {
             registers: Registers::default(),
             gauge: Gauge::default(),
@@ -108,6 +111,22 @@ impl Runner {
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
+        Ok(())
+    }
+
+    /// If leaders are to read by a lease, waits until one does: else the run would prove nothing about that.
+    pub(crate) async fn leased(&self) -> Result<(), Failure> {
+        let (cluster, until) = (&self.world.cluster, Instant::now() + PATIENCE);
+        if cluster.setup.lease.is_none() {
+            return Ok(());
+        }
+        while !cluster.has_lease().await {
+            if Instant::now() > until {
+                return Err(Failure::Found(format!("no leader has a lease after {PATIENCE:?}")));
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        self.say("the leader reads by a lease");
         Ok(())
     }
 
