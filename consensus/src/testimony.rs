@@ -88,6 +88,9 @@ impl Past {
     /// compared with what the directory held at the beginning of this one. What they remember of this one, or of
     /// one that this directory knows nothing of, may include what was said since: it cannot go beyond what is there
     /// `now`.
+    ///
+    /// A later start than this one proves nothing by its number: it may be that of a stale copy, which was started
+    /// more often than the directory that lacks nothing.
     #[must_use]
     pub fn forgotten(&self, told: &[Testimony], now: (HardState, LogId)) -> Option<String> {
         let what = told.iter().find_map(|told| match told.boot < self.boot {
@@ -95,6 +98,39 @@ impl Past {
             false => told.forgotten(&now.0, now.1),
         })?;
         Some(format!("{FORGOTTEN}: {what}"))
+    }
+
+    /// As [`Past::forgotten`], of a member that has taken part since its start, and has named no entry beyond
+    /// `highest` to anybody meanwhile ([`acknowledged`], and its hellos).
+    ///
+    /// A higher term then excuses no entry that this start has never had: the member could still help elect a leader
+    /// that lacks it. Once it has a later entry, its log is that of a later leader, and nothing is left to prevent.
+    #[must_use]
+    pub fn forgotten_since(
+        &self,
+        told: &[Testimony],
+        now: (HardState, LogId),
+        highest: LogId,
+    ) -> Option<String> {
+        let had = self.last.max(now.1).max(highest);
+        self.forgotten(told, now).or_else(|| {
+            // What it acknowledged in a term before that of its start may have been replaced before the start.
+            let mut since = told.iter().filter(|told| told.term >= self.hard.term);
+            let Testimony { term, acked, .. } = since.find(|told| told.acked > had)?;
+            Some(format!(
+                "{FORGOTTEN}: it had acknowledged entry {acked} in {term}, and its directory knows only {}",
+                now.1
+            ))
+        })
+    }
+}
+
+/// The entry that a message acknowledges, if it does.
+#[must_use]
+pub const fn acknowledged(message: &Message) -> Option<LogId> {
+    match message {
+        Message::AppendReply { result: Ok(acked), .. } => Some(*acked),
+        _ => None,
     }
 }
 
@@ -243,5 +279,28 @@ mod tests {
         );
         assert!(!forgotten(3, 7, later) && !forgotten(4, 7, later), "it said so itself");
         assert!(forgotten(4, 8, later));
+    }
+
+    #[test]
+    fn a_higher_term_excuses_no_entry_that_this_start_has_never_had() {
+        let past = Past { boot: 3, hard: hard(5, None), last: LogId::new(4, 9) };
+        let (none, now) = (LogId::default(), (hard(7, None), LogId::new(4, 9)));
+        let told = |boot, term, acked| {
+            [Testimony { of: OF, boot, term: Term(term), voted_for: MemberId(0), acked }]
+        };
+        for boot in [3, 4] {
+            let late = told(boot, 5, LogId::new(5, 10));
+            assert_eq!(past.forgotten(&late, now), None, "the term hides it");
+            let why = past.forgotten_since(&late, now, none).expect("it never had that entry");
+            assert!(why.starts_with(FORGOTTEN) && why.contains("acknowledged"), "{why}");
+            let replaced = past.forgotten_since(&late, now, LogId::new(5, 10));
+            assert_eq!(replaced, None, "it said so itself, and a later leader cut its log");
+            let caught_up = (hard(7, None), LogId::new(7, 10));
+            assert_eq!(past.forgotten_since(&late, caught_up, none), None);
+            let before = told(boot, 4, LogId::new(4, 12));
+            assert_eq!(past.forgotten_since(&before, now, none), None, "cut before the start");
+        }
+        let stale_copy = told(9, 5, LogId::new(4, 9));
+        assert_eq!(past.forgotten_since(&stale_copy, now, none), None, "it was started more often");
     }
 }

@@ -315,6 +315,8 @@ fn a_hello_of_protocol_2_says_where_members_are_dialled_and_nonsense_refuses_nob
         others: vec![("n2".to_owned(), "10.0.0.2:7700".to_owned())],
         settled: Index(258),
         testimonies: vec![told],
+        process: 7,
+        in_groups: vec![(9, told)],
     };
     let bytes = wire::encode_introduction(&hello(2), &said).expect("a small value");
     let plain = wire::encode_hello(&hello(2), &said.understands).expect("a small value");
@@ -326,6 +328,9 @@ fn a_hello_of_protocol_2_says_where_members_are_dialled_and_nonsense_refuses_nob
         b"n2=10.0.0.2:7700",
         &[9, 0, 48, 0, 0, 0, 0, 0, 0, 0],
         &[2, 1, 6, 3, 4, 5].map(u64::to_le_bytes).concat(),
+        &[18, 0, 8, 0, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0],
+        &[19, 0, 56, 0, 0, 0, 0, 0, 0, 0],
+        &[9, 2, 1, 6, 3, 4, 5].map(u64::to_le_bytes).concat(),
     ];
     assert_eq!(bytes[plain.len()..], fields.concat());
     assert_eq!(wire::decode_introduction(2, &bytes), Ok((hello(2), said.clone())));

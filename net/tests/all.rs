@@ -14,6 +14,7 @@ mod contract;
 mod damage;
 mod disaster;
 mod disks;
+mod evidence;
 mod groups;
 mod hostile;
 mod http2;

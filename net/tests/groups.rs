@@ -2,7 +2,7 @@
 
 #[path = "../examples/groups.rs"]
 #[expect(dead_code, reason = "the example's `main` is for people")]
-mod example;
+pub(crate) mod example;
 
 use crate::common::{PATIENCE, Process, eventually, http, kill};
 use example::{Tally, add, open, open_all, start, stop};
@@ -21,7 +21,7 @@ use std::time::Duration;
 /// Names the directory to the process that is to be killed.
 const DIR: &str = "GROUPS_OF_A_TEST";
 
-fn run(test: impl Future<Output = ()>) {
+pub(crate) fn run(test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async { tokio::time::timeout(PATIENCE, test).await.expect("in time") });
     runtime.shutdown_background();

@@ -38,6 +38,10 @@ mod field {
     pub(super) const TESTIMONIES: u16 = 9;
     pub(super) const GROUPS: u16 = 16;
     pub(super) const STATES: u16 = 17;
+    /// A `u64`, little-endian.
+    pub(super) const PROCESS: u16 = 18;
+    /// Of each member of a further group the number of that group, a `u64`, and six more as in `TESTIMONIES`.
+    pub(super) const IN_GROUPS: u16 = 19;
 }
 
 /// What a member says beside its hello, from protocol 2 on.
@@ -54,6 +58,15 @@ pub struct Introduction {
     pub settled: Index,
     /// What it remembers of other members.
     pub testimonies: Vec<Testimony>,
+    /// A random number of its process, which tells two starts of copies of one directory apart; zero if it has none.
+    pub process: u64,
+    /// What it remembers of the members of further groups, each with the number of its group.
+    pub in_groups: Vec<(u64, Testimony)>,
+}
+
+impl Introduction {
+    /// Most members of further groups that one hello tells of.
+    pub const IN_GROUPS_MAX: usize = 512;
 }
 
 impl Default for Introduction {
@@ -65,6 +78,8 @@ impl Default for Introduction {
             others: Vec::new(),
             settled: Index(0),
             testimonies: Vec::new(),
+            process: 0,
+            in_groups: Vec::new(),
         }
     }
 }
@@ -88,7 +103,8 @@ pub fn encode_introduction(hello: &Hello, said: &Introduction) -> Result<Vec<u8>
     if hello.protocol <= PROTOCOL_VERSION {
         return Ok(bytes);
     }
-    let Introduction { understands, addresses, others, settled, testimonies } = said;
+    let Introduction { understands, addresses, others, settled, testimonies, process, in_groups } =
+        said;
     let numbers = [
         (field::MESSAGE, understands.message),
         (field::OUTCOME, understands.outcome),
@@ -121,6 +137,14 @@ pub fn encode_introduction(hello: &Hello, said: &Introduction) -> Result<Vec<u8>
     }
     if understands.states > 0 {
         fields.push((field::STATES, understands.states.to_le_bytes().to_vec()));
+    }
+    if *process > 0 {
+        fields.push((field::PROCESS, process.to_le_bytes().to_vec()));
+    }
+    if !in_groups.is_empty() {
+        let told = in_groups.iter().take(Introduction::IN_GROUPS_MAX);
+        let told = told.flat_map(|(group, told)| [*group].into_iter().chain(numbers_of(told)));
+        fields.push((field::IN_GROUPS, told.flat_map(u64::to_le_bytes).collect()));
     }
     bytes.extend(codec::encode("fields of a hello", &fields)?);
     Ok(bytes)
@@ -172,6 +196,14 @@ pub fn decode_introduction(
                 said.settled = Index(u64::from_le_bytes(number_in(value)?));
                 continue;
             }
+            field::PROCESS => {
+                said.process = u64::from_le_bytes(number_in(value)?);
+                continue;
+            }
+            field::IN_GROUPS => {
+                said.in_groups = of_groups_in(value)?;
+                continue;
+            }
             _ => continue,
         };
         *newest = u16::from_le_bytes(number_in(value)?);
@@ -187,27 +219,29 @@ fn numbers_of(told: &Testimony) -> [u64; TOLD] {
     [of.0, *boot, term.0, voted_for.0, acked.term.0, acked.index.0]
 }
 
+fn testimony_in(bytes: &[u8]) -> Result<Testimony, CodecError> {
+    let mut numbers = [0; TOLD];
+    if bytes.len() != 8 * TOLD {
+        return Err(malformed("a number of another length"));
+    }
+    for (number, bytes) in numbers.iter_mut().zip(bytes.chunks(8)) {
+        *number = u64::from_le_bytes(number_in(bytes)?);
+    }
+    let [of, boot, term, voted_for, acked_term, acked] = numbers;
+    let (of, voted_for) = (MemberId(of), MemberId(voted_for));
+    Ok(Testimony { of, boot, term: Term(term), voted_for, acked: LogId::new(acked_term, acked) })
+}
+
 fn testimonies_in(value: &[u8]) -> Result<Vec<Testimony>, CodecError> {
-    let told = value.chunks(8 * TOLD).take(OTHERS_MAX);
+    value.chunks(8 * TOLD).take(OTHERS_MAX).map(testimony_in).collect()
+}
+
+fn of_groups_in(value: &[u8]) -> Result<Vec<(u64, Testimony)>, CodecError> {
     let one = |bytes: &[u8]| {
-        let mut numbers = [0; TOLD];
-        if bytes.len() != 8 * TOLD {
-            return Err(malformed("a number of another length"));
-        }
-        for (number, bytes) in numbers.iter_mut().zip(bytes.chunks(8)) {
-            *number = u64::from_le_bytes(number_in(bytes)?);
-        }
-        let [of, boot, term, voted_for, acked_term, acked] = numbers;
-        let acked = LogId::new(acked_term, acked);
-        Ok(Testimony {
-            of: MemberId(of),
-            boot,
-            term: Term(term),
-            voted_for: MemberId(voted_for),
-            acked,
-        })
+        let (group, told) = bytes.split_at(bytes.len().min(8));
+        Ok((u64::from_le_bytes(number_in(group)?), testimony_in(told)?))
     };
-    told.map(one).collect()
+    value.chunks(8 + 8 * TOLD).take(Introduction::IN_GROUPS_MAX).map(one).collect()
 }
 
 fn number_in<const N: usize>(value: &[u8]) -> Result<[u8; N], CodecError> {

@@ -15,6 +15,7 @@
 //! group that is idle has no thread. Group 0 keeps the threads that it always had.
 
 mod founding;
+mod probation;
 mod registry;
 mod runtime;
 mod scrub;
@@ -174,7 +175,9 @@ impl<M: StateMachine> Group<M> {
     /// which the names `lock`, `identity`, `formed`, `held`, `log` and `snap` are taken.
     ///
     /// The first time this returns once all voters of the metadata group have called it and the group is founded; on
-    /// a node that comes later, at once. After a restart it needs nobody. Drop the future to give up waiting.
+    /// a node that comes later, at once. After a restart it hears the other nodes, for an election timeout at most; if
+    /// they remember more of this member than its directory, it is held, and its status says so. Drop the future to
+    /// give up waiting.
     ///
     /// # Errors
     /// [`GroupError`]; what cannot be used is as it was.

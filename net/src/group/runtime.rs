@@ -1,6 +1,7 @@
 //! The loop of one group: a task that owns its replica, gives it inputs and carries out its effects.
 
 use super::GroupStatus;
+use super::probation::Account;
 use super::start::{Opened, Seat};
 use crate::clock;
 use crate::node::{RealLog, bounce, close};
@@ -15,6 +16,8 @@ use holdfast_consensus::message::Outcome;
 use holdfast_consensus::replica::Replica;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{Membership, Micros, Ticket};
+use holdfast_log::RealDisk;
+use holdfast_log::home::hold;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,6 +76,11 @@ pub(super) struct Runtime<M: StateMachine> {
     /// It was asked to stop, and does so at this time whatever is still open.
     leaving: Option<Micros>,
     port: Arc<Port>,
+    disk: RealDisk,
+    /// `None` of a member that is held already.
+    account: Option<Account>,
+    /// What it has forgotten of its own past, if others have proved that meanwhile.
+    forgotten: Option<String>,
     /// Given back before the seat: whoever opens the group again finds the directory free.
     _lock: Box<dyn Send + Sync>,
     seat: Seat,
@@ -84,10 +92,11 @@ impl<M: StateMachine> Runtime<M> {
         port: Arc<Port>,
         opened: Opened<M>,
     ) -> (Self, watch::Receiver<Arc<GroupStatus>>) {
-        let Opened { replica, log, machine, lock, first_ticket } = opened;
+        let Opened { replica, log, machine, lock, first_ticket, disk, account } = opened;
         let first =
             GroupStatus { group: seat.group, replica: replica.status(clock::now()), stopped: None };
-        port.follow(&first.replica.membership);
+        seat.node.peers().follow_in(&port, &first.replica.membership);
+        let account = first.replica.held.is_none().then_some(account);
         let (status, seen) = watch::channel(Arc::new(first));
         let runtime = Self {
             replica,
@@ -102,6 +111,9 @@ impl<M: StateMachine> Runtime<M> {
             stopped: None,
             leaving: None,
             port,
+            disk,
+            account,
+            forgotten: None,
             _lock: lock,
             seat,
         };
@@ -112,6 +124,7 @@ impl<M: StateMachine> Runtime<M> {
     pub(super) async fn run(mut self, mut inputs: mpsc::UnboundedReceiver<Input>) {
         let mut stopping = self.seat.node.groups().stopping();
         let mut taken = Vec::new();
+        self.hear_witnesses();
         self.burst.push(ReplicaInput::Wake);
         self.step();
         while !self.is_over() {
@@ -161,8 +174,9 @@ impl<M: StateMachine> Runtime<M> {
                 self.burst.extend(bounce(to, *message));
             }
             Input::Peer(PeerEvent::Reset(peer)) => self.burst.push(ReplicaInput::PeerReset(peer)),
-            // Those are told of group 0.
-            Input::Peer(PeerEvent::Hello(_) | PeerEvent::Gone(_)) => {}
+            Input::Peer(PeerEvent::Hello(_)) => self.hear_witnesses(),
+            // That is told to group 0.
+            Input::Peer(PeerEvent::Gone(_)) => {}
             Input::Call { call, deadline, waiting } => {
                 let ticket = self.ticket();
                 self.waiting.insert(ticket, waiting);
@@ -171,6 +185,16 @@ impl<M: StateMachine> Runtime<M> {
             Input::Damaged(fault) => self.burst.push(ReplicaInput::Damaged(fault)),
             Input::Members(to) => self.change(&to),
             Input::Stop => self.leave(),
+        }
+    }
+
+    /// Stops if somebody remembers more of this member than it can answer for.
+    fn hear_witnesses(&mut self) {
+        let (told, core) = (self.port.told(), self.replica.core());
+        let now = (core.hard(), core.last());
+        if let Some(why) = self.account.and_then(|account| account.forgotten(&told, now)) {
+            self.stopped.get_or_insert(StopReason::NeedsOperator(why.clone()));
+            self.forgotten.get_or_insert(why);
         }
     }
 
@@ -203,6 +227,9 @@ impl<M: StateMachine> Runtime<M> {
         for effect in effects {
             match effect {
                 ReplicaEffect::Send { to, message, lane } => {
+                    if let Some(account) = &mut self.account {
+                        account.says(&message);
+                    }
                     let sent = self.seat.node.peers().send_in(&self.port, to, message, lane);
                     if let Err(unsent) = sent {
                         self.burst.extend(bounce(to, *unsent));
@@ -226,7 +253,9 @@ impl<M: StateMachine> Runtime<M> {
             Event::Role { role: RoleKind::Leader, term } => {
                 tracing::info!(group, "leads group {group} in {term}");
             }
-            Event::Membership { .. } => self.port.follow(self.replica.core().membership().1),
+            Event::Membership { .. } => {
+                self.seat.node.peers().follow_in(&self.port, self.replica.core().membership().1);
+            }
             Event::Role { .. } | Event::Leader { .. } => {}
             _ => return,
         }
@@ -322,6 +351,12 @@ impl<M: StateMachine> Runtime<M> {
         self.carry_out(out);
         while let Some(done) = self.jobs.join_next().await {
             self.end_job(done);
+        }
+        if let Some(why) = self.forgotten.take() {
+            let disk = self.disk.clone();
+            if let Ok(Err(e)) = tokio::task::spawn_blocking(move || hold(&disk, &why)).await {
+                tracing::error!(group, "group {group} is not held at its next start: {e}");
+            }
         }
         let replica = self.replica.status(clock::now());
         let whole = self.stopped.is_none() && replica.held.is_none();

@@ -1,6 +1,7 @@
 //! Opening a group: its directory, its founding, its replica.
 
 use super::founding::{Founded, Here, fresh_epoch, read, replace};
+use super::probation::{self, Account};
 use super::runtime::{Input, Runtime};
 use super::{CALL_BYTES, Group, GroupError, scrub, tend};
 use crate::clock;
@@ -53,6 +54,8 @@ pub(super) struct Opened<M: StateMachine> {
     /// Keeps other processes out of the directory.
     pub(super) lock: Box<dyn Send + Sync>,
     pub(super) first_ticket: Ticket,
+    pub(super) disk: RealDisk,
+    pub(super) account: Account,
 }
 
 /// Runs what waits for the disk where it holds up nobody.
@@ -84,8 +87,8 @@ pub(super) async fn start<M: StateMachine, E: Display>(
         move || open_home(&dir, group, &options)
     })
     .await?;
-    let home = if home.is_formed() { home } else { form(node, group, &dir, home).await? };
-    let place = place(node, group, &dir, home.identity())?;
+    let (mut home, place) = enter(node, group, &dir, home).await?;
+    let account = Account::of(node, group, &home.log().recovered());
     let config = replica_config(node.config(), place.member);
     let seed = clock::random_u64().map_err(GroupError::Random)?;
     let opened = blocking(group, move || {
@@ -96,7 +99,7 @@ pub(super) async fn start<M: StateMachine, E: Display>(
         let replica = replica.map_err(GroupError::Replica)?;
         // Tickets are unique across restarts: a late answer must not be taken for one of this process.
         let first_ticket = Ticket((log.recovered().boot << 40) + 1);
-        Ok(Opened { replica, log, machine, lock, first_ticket })
+        Ok(Opened { replica, log, machine, lock, first_ticket, disk, account })
     })
     .await?;
     let (inputs, taken) = mpsc::unbounded_channel();
@@ -121,7 +124,28 @@ pub(super) async fn start<M: StateMachine, E: Display>(
     Ok(Group { number: group, node: Arc::clone(node), view, inputs, status, room })
 }
 
-/// Waits until group 0 runs here: it has then shown that the data directory is the one that its peers remember.
+/// Becomes a member, or shows that this is the directory that the others remember.
+async fn enter(
+    node: &Arc<Node>,
+    group: u64,
+    dir: &Path,
+    home: Home<RealDisk>,
+) -> Result<(Home<RealDisk>, Place), GroupError> {
+    // Whoever becomes a member only now has no past.
+    let was_member = home.is_formed();
+    let mut home = if was_member { home } else { form(node, group, dir, home).await? };
+    let place = place(node, group, dir, home.identity())?;
+    let recovered = home.log().recovered();
+    if was_member && let Some(why) = probation::serve(node, place, &recovered).await {
+        tracing::error!(group, "this member of group {group} is held: {why}");
+        let dir = dir.to_path_buf();
+        let hold = move || home.hold(&why).map(|()| (home, place)).map_err(|e| of_home(&dir, e));
+        return blocking(group, hold).await;
+    }
+    Ok((home, place))
+}
+
+/// Waits until group 0 runs here: a node that is held takes part in no group.
 async fn node_runs(node: &Node, group: u64) -> Result<(), GroupError> {
     let mut stopping = node.groups().stopping();
     loop {

@@ -3,8 +3,8 @@
 //!
 //! It waits for every other voter, and for an election timeout at most: a member that is away must not keep the
 //! others from having a leader. A directory that was copied or moved has to have more patience. What somebody
-//! remembers who comes later is compared as well ([`Past::forgotten`]); the member then stops at once, and is held
-//! from its next start on.
+//! remembers who comes later is compared as well ([`Past::forgotten_since`]); the member then stops at once, and is
+//! held from its next start on.
 //!
 //! Keeps: whoever is known to have forgotten a promise neither votes, campaigns nor acknowledges. So no term has
 //! two votes of one member, and no majority lacks an entry that it had acknowledged.

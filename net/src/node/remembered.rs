@@ -2,13 +2,15 @@
 //! node finds them again after `initial_members` was left out, and knows one that comes back with less.
 //!
 //! Addresses are hints and prove nothing; who is there is decided by the handshake. A directory without the file
-//! opens, and builds that do not know it leave it alone. A copy of the file is void: whoever starts a copy of a
-//! directory must not reach the members of the first one by surprise, so the file names its own inode.
+//! opens, and builds that do not know it leave it alone. The addresses in a copy of the file are void: whoever starts a
+//! copy of a directory must not reach the members of the first one by surprise, so the file names its own inode. What
+//! members promised stays true wherever the file goes, within the cluster and the recovery epoch that it names.
 
 use super::Node;
 use super::state::Phase;
 use crate::peer::{PeerAddress, Peers};
 use crate::said::Said;
+use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::testimony::Testimony;
 use holdfast_consensus::{LogId, MemberId, Term};
 use std::fmt::Write as _;
@@ -26,7 +28,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// What peers acknowledge is written down this often.
 const WRITE_EVERY: Duration = Duration::from_secs(10);
 /// More than any cluster has.
-const BYTES_MAX: u64 = 64 << 10;
+const BYTES_MAX: u64 = 256 << 10;
 
 /// What is kept between two starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,26 +36,71 @@ pub(super) struct Memory {
     /// Where others were last met.
     pub(super) addresses: Vec<PeerAddress>,
     /// What they had promised: one that comes back with less is recognised.
-    pub(super) testimonies: Vec<Testimony>,
+    testimonies: Vec<Testimony>,
+    /// The same of the members of further groups.
+    in_groups: Vec<(u64, Testimony)>,
+    /// In which cluster and recovery epoch; earlier builds did not say.
+    history: Option<String>,
+}
+
+fn history(me: &Hello) -> String {
+    format!("{} {}", me.cluster, me.epoch)
 }
 
 impl Memory {
     fn of(peers: &Peers) -> Self {
-        Self { addresses: peers.last_known(), testimonies: peers.memories() }
+        Self {
+            addresses: peers.last_known(),
+            testimonies: peers.memories(),
+            in_groups: peers.memories_in_groups(),
+            history: Some(history(&peers.me())),
+        }
+    }
+
+    /// All testimonies, each with its group.
+    fn told(&self) -> impl Iterator<Item = (u64, Testimony)> {
+        self.testimonies.iter().map(|told| (0, *told)).chain(self.in_groups.iter().copied())
     }
 
     /// True if this is worth writing down at once: acknowledgements come all the time.
     fn is_news_to(&self, written: &Self) -> bool {
-        let promised = |memory: &Self| {
-            let terms = memory.testimonies.iter().map(|told| (told.of, told.term, told.voted_for));
-            terms.collect::<Vec<_>>()
-        };
-        self.addresses != written.addresses || promised(self) != promised(written)
+        let promised =
+            |(group, told): (u64, Testimony)| (group, told.of, told.term, told.voted_for);
+        (&self.addresses, &self.history) != (&written.addresses, &written.history)
+            || !self.told().map(promised).eq(written.told().map(promised))
     }
 }
 
-/// What was remembered; `None` if there is no such file, or if it is a copy. Then the directory may be one, too.
-pub(super) fn read(dir: &Path) -> Option<Memory> {
+/// What a start finds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Found {
+    /// There is no such file, or it is a copy. Then the directory may be one, too.
+    pub(super) moved: bool,
+    pub(super) memory: Memory,
+}
+
+impl Found {
+    /// True if the promises were made in the history of this member.
+    fn is_of(&self, me: &Hello) -> bool {
+        self.memory.history.as_ref().map_or(!self.moved, |named| *named == history(me))
+    }
+
+    /// Goes on with what others had promised, once the transport knows which member it speaks for.
+    pub(super) fn recall(&self, peers: &Peers) {
+        if self.is_of(&peers.me()) {
+            peers.remember(&self.memory.testimonies);
+            peers.remember_in_groups(&self.memory.in_groups);
+        }
+    }
+
+    /// What needs no writing down any more.
+    pub(super) fn written(&self) -> Option<Memory> {
+        (!self.moved).then(|| self.memory.clone())
+    }
+}
+
+/// What was remembered.
+pub(super) fn read(dir: &Path) -> Found {
     let path = dir.join(FILE);
     let read = || -> io::Result<(u64, String)> {
         let about = fs::metadata(&path)?;
@@ -63,32 +110,41 @@ pub(super) fn read(dir: &Path) -> Option<Memory> {
         Ok((about.ino(), fs::read_to_string(&path)?))
     };
     match read() {
-        Ok((inode, text)) => parse(inode, &text),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => None,
+        Ok((inode, text)) => return parse(inode, &text),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => {}
         Err(e) => {
             tracing::warn!(
                 "{}: {e}; it is not needed while initial_members lists all",
                 path.display()
             );
-            None
         }
     }
+    Found { moved: true, memory: Memory::default() }
 }
 
-fn parse(inode: u64, text: &str) -> Option<Memory> {
+fn parse(inode: u64, text: &str) -> Found {
     let own = format!("inode={inode}");
-    if !text.lines().any(|line| line == own) {
+    let moved = !text.lines().any(|line| line == own);
+    if moved {
         tracing::info!(
             "the addresses of peers in this data directory are those of a copy, and are not used"
         );
-        return None;
     }
     let entry = |line: &str| {
-        let (name, address) = line.split_once(" is at ")?;
+        let (name, address) = line.split_once(" is at ").filter(|_| !moved)?;
         Some(PeerAddress { name: name.to_owned(), address: address.to_owned() })
     };
-    let testimonies = text.lines().filter_map(testimony).collect();
-    Some(Memory { addresses: text.lines().filter_map(entry).collect(), testimonies })
+    let in_group = |line: &str| {
+        let (group, told) = line.strip_prefix("group ")?.split_once(' ')?;
+        Some((group.parse().ok()?, testimony(told)?))
+    };
+    let memory = Memory {
+        addresses: text.lines().filter_map(entry).collect(),
+        testimonies: text.lines().filter_map(testimony).collect(),
+        in_groups: text.lines().filter_map(in_group).collect(),
+        history: text.lines().find_map(|line| line.strip_prefix("history=")).map(str::to_owned),
+    };
+    Found { moved, memory }
 }
 
 /// `member 2 in start 3 had term 5 vote 1 entry 4 9`, in decimal.
@@ -126,14 +182,16 @@ fn render(inode: u64, memory: &Memory) -> String {
     let mut text = format!(
         "# Where the other members were last met, and what they had promised. It may be removed.\ninode={inode}\n"
     );
+    text.extend(memory.history.iter().map(|history| format!("history={history}\n")));
     for PeerAddress { name, address } in &memory.addresses {
         // Writing to a string cannot fail.
         if writeln!(text, "{name} is at {address}").is_err() {}
     }
-    for Testimony { of, boot, term, voted_for, acked } in &memory.testimonies {
+    for (group, Testimony { of, boot, term, voted_for, acked }) in memory.told() {
+        let group = if group == 0 { String::new() } else { format!("group {group} ") };
         let (of, vote, in_term, at) = (of.0, voted_for.0, acked.term.0, acked.index.0);
         let line = format!(
-            "member {of} in start {boot} had term {} vote {vote} entry {in_term} {at}\n",
+            "{group}member {of} in start {boot} had term {} vote {vote} entry {in_term} {at}\n",
             term.0
         );
         text.push_str(&line);
@@ -143,22 +201,28 @@ fn render(inode: u64, memory: &Memory) -> String {
 
 /// Replaces the file whole: a crash leaves the old one or the new one.
 fn write(dir: &Path, memory: &Memory) -> io::Result<()> {
-    // The node's end may come while the keeper writes.
-    static ONE: Mutex<()> = Mutex::new(());
-    let _one = ONE.lock().unwrap_or_else(PoisonError::into_inner);
     let fresh = dir.join(FRESH);
     let mut file = File::create(&fresh)?;
     let inode = file.metadata()?.ino();
     file.write_all(render(inode, memory).as_bytes())?;
     file.sync_all()?;
-    fs::rename(fresh, dir.join(FILE))
+    fs::rename(fresh, dir.join(FILE))?;
+    File::open(dir)?.sync_all()
+}
+
+/// Writes down what is remembered now, and returns it.
+fn write_down(node: &Node) -> io::Result<Memory> {
+    // The node's end may come while the keeper writes: whoever writes last has looked last.
+    static ONE: Mutex<()> = Mutex::new(());
+    let _one = ONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let memory = Memory::of(&node.peers);
+    write(&node.config.data_dir, &memory).map(|()| memory)
 }
 
 /// An orderly end: what the last moments brought is not lost.
 pub(super) fn at_end(node: &Node) {
-    let (dir, memory) = (&node.config.data_dir, Memory::of(&node.peers));
-    if read(dir).as_ref() != Some(&memory)
-        && let Err(e) = write(dir, &memory)
+    if read(&node.config.data_dir).written() != Some(Memory::of(&node.peers))
+        && let Err(e) = write_down(node)
     {
         tracing::warn!("the addresses of the peers could not be written down: {e}");
     }
@@ -185,10 +249,10 @@ pub(super) async fn keep(node: Arc<Node>, mut written: Option<Memory>) {
             continue;
         }
         written_at = Instant::now();
-        let (dir, next) = (node.config.data_dir.clone(), memory.clone());
-        let done = tokio::task::spawn_blocking(move || write(&dir, &next)).await;
+        let keeper = Arc::clone(&node);
+        let done = tokio::task::spawn_blocking(move || write_down(&keeper)).await;
         match done {
-            Ok(Ok(())) => written = Some(memory),
+            Ok(Ok(memory)) => written = Some(memory),
             Ok(Err(e)) if said.is_due(SUBJECT, &e.to_string()) => {
                 tracing::warn!("the addresses of the peers could not be written down: {e}");
             }
@@ -201,34 +265,60 @@ pub(super) async fn keep(node: Arc<Node>, mut written: Option<Memory>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::peer::acquaintance;
 
     fn known(port: u16) -> Memory {
         let at = |name: &str| PeerAddress { name: name.into(), address: format!("h:{port}") };
         let (of, boot, term) = (MemberId(u64::MAX), 3, Term(5));
         let told = Testimony { of, boot, term, voted_for: MemberId(1), acked: LogId::new(4, 9) };
-        Memory { addresses: vec![at("n2"), at("n3")], testimonies: vec![told] }
+        Memory {
+            addresses: vec![at("n2"), at("n3")],
+            testimonies: vec![told],
+            in_groups: vec![(7, told)],
+            history: Some(history(&member(9, 0))),
+        }
+    }
+
+    fn member(cluster: u128, epoch: u64) -> Hello {
+        Hello { epoch, ..acquaintance("n1", 1, cluster).hello }
+    }
+
+    fn nothing() -> Found {
+        Found { moved: true, memory: Memory::default() }
     }
 
     #[test]
-    fn addresses_are_read_again_and_those_of_a_copy_are_not() {
+    fn all_is_read_again_and_of_a_copy_all_but_the_addresses() {
         let dir = tempfile::tempdir().expect("a directory");
-        assert_eq!(read(dir.path()), None, "an older directory has none");
+        assert_eq!(read(dir.path()), nothing(), "an older directory has none");
         for port in [1, 2] {
             write(dir.path(), &known(port)).expect("written");
-            assert_eq!(read(dir.path()), Some(known(port)));
+            assert_eq!(read(dir.path()), Found { moved: false, memory: known(port) });
         }
         let copy = tempfile::tempdir().expect("a directory");
         fs::copy(dir.path().join(FILE), copy.path().join(FILE)).expect("copied");
-        assert_eq!(read(copy.path()), None);
+        let memory = Memory { addresses: Vec::new(), ..known(2) };
+        assert_eq!(read(copy.path()), Found { moved: true, memory });
+    }
+
+    #[test]
+    fn promises_count_in_the_history_in_which_they_were_made() {
+        for moved in [false, true] {
+            let found = Found { moved, memory: known(1) };
+            assert!(found.is_of(&member(9, 0)));
+            assert!(!found.is_of(&member(8, 0)) && !found.is_of(&member(9, 1)));
+            let unnamed = Found { moved, memory: Memory { history: None, ..known(1) } };
+            assert_eq!(unnamed.is_of(&member(9, 0)), !moved, "as an earlier build wrote it");
+        }
     }
 
     #[test]
     fn a_file_that_is_none_keeps_nobody_from_starting() {
         let dir = tempfile::tempdir().expect("a directory");
         fs::write(dir.path().join(FILE), [0xff, 0, 7]).expect("written");
-        assert_eq!(read(dir.path()), None);
+        assert_eq!(read(dir.path()), nothing());
         fs::remove_file(dir.path().join(FILE)).expect("removed");
         fs::create_dir(dir.path().join(FILE)).expect("made");
-        assert_eq!(read(dir.path()), None);
+        assert_eq!(read(dir.path()), nothing());
     }
 }

@@ -203,8 +203,8 @@ impl Runtime {
         if status.held.is_some() {
             return;
         }
-        if let Some(why) = self.past.1.forgotten(&told, (status.hard, status.last)).map(with_remedy)
-        {
+        let (now, highest) = ((status.hard, status.last), self.peers.highest());
+        if let Some(why) = self.past.1.forgotten_since(&told, now, highest).map(with_remedy) {
             self.stopped.get_or_insert(StopReason::NeedsOperator(why.clone()));
             self.forgotten.get_or_insert(why);
         }

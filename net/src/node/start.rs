@@ -198,11 +198,9 @@ pub fn start_within(
     let disk = disk.watched(Arc::clone(&metrics) as Arc<dyn Watch>);
     let deliver = to_core(inbox.clone());
     let remembered = remembered::read(&config.data_dir);
-    let moved = remembered.is_none();
-    let memory = remembered.clone().unwrap_or_default();
-    let setup = Setup { security: security.clone(), ..setup(&config, memory.addresses) };
+    let addresses = remembered.memory.addresses.clone();
+    let setup = Setup { security: security.clone(), ..setup(&config, addresses) };
     let peers = Peers::new(nobody(&config, newest_type), setup, Arc::clone(&metrics), deliver);
-    peers.remember(&memory.testimonies);
     let view = Arc::new(OnceLock::new());
     if let Some(security) = &security {
         vital("certificates", tls::watch(Arc::clone(security), Arc::clone(&metrics)));
@@ -229,12 +227,12 @@ pub fn start_within(
         levels: Levels::new(newest_type),
         wished: Wished::default(),
     });
-    vital("memory of addresses", remembered::keep(Arc::clone(&node), remembered));
+    vital("memory of addresses", remembered::keep(Arc::clone(&node), remembered.written()));
     vital("promises to leaders", lease::run(Arc::clone(&node), disk.clone()));
     begin_tasks(&node);
     let (ending, ended) = oneshot::channel();
     let handle = tokio::runtime::Handle::current();
-    let core = Core { node: Arc::clone(&node), inbox, view, handle, disk, moved, lag };
+    let core = Core { node: Arc::clone(&node), inbox, view, handle, disk, remembered, lag };
     let thread = std::thread::Builder::new()
         .name("holdfast-core".into())
         .spawn(move || {
@@ -369,8 +367,7 @@ struct Core {
     view: Arc<OnceLock<View>>,
     handle: tokio::runtime::Handle,
     disk: RealDisk,
-    /// The data directory is not known to be where it was.
-    moved: bool,
+    remembered: remembered::Found,
     lag: Lag,
 }
 
@@ -386,6 +383,7 @@ impl Core {
         refuse_newer(&self.disk, directory.identity(), newest_type).inspect_err(stopped)?;
         let me = hello(&self.node.config, newest_type, &mut directory);
         self.node.peers.present(false, |hello| *hello = me);
+        self.remembered.recall(&self.node.peers);
         self.node.peers.begin(listener);
         let end = self.run_replica(directory, inputs);
         if let Err(error) = &end {
@@ -402,12 +400,12 @@ impl Core {
     ) -> Result<(), NodeError> {
         let node = &self.node;
         // Whoever becomes a member only now has no past.
-        let was_member = directory.is_formed();
+        let (was_member, moved) = (directory.is_formed(), self.remembered.moved);
         if !form(&mut directory, node, &inputs)? {
             return Ok(());
         }
         if was_member
-            && !serve_probation(&mut directory, &node.config, &node.peers, &inputs, self.moved)?
+            && !serve_probation(&mut directory, &node.config, &node.peers, &inputs, moved)?
         {
             return Ok(());
         }

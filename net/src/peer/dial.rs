@@ -8,6 +8,7 @@ use super::fault::PeerFault;
 use super::remote::Peer;
 use super::session::{self, Met, Standing};
 use super::socket::{TAKEN_WITHIN, prepare};
+use super::twins::Process;
 use super::{PeerEvent, Shared, has_cluster};
 use crate::address::HostPort;
 use crate::clock;
@@ -42,6 +43,15 @@ enum End {
     WasUp(MemberId, Duration),
     /// It waited for one side to get a cluster, and ended.
     Waited,
+}
+
+/// Where a peer is dialled.
+#[derive(Copy, Clone)]
+pub(super) struct Way<'a> {
+    /// HOST:PORT.
+    pub(super) address: &'a str,
+    /// What that is taken to mean; `None` for whatever it means now.
+    pub(super) at: Option<SocketAddr>,
 }
 
 /// Dials for ever while the peer is wanted, with a pause that grows while nobody answers.
@@ -115,10 +125,14 @@ fn longest(shared: &Shared, fault: &PeerFault) -> Duration {
 
 /// Connects to one of the addresses behind a name: each has its own time, since one that is dead must not
 /// use up that of the others.
-async fn connect(shared: &Shared, peer: &Peer, address: &str) -> Result<TcpStream, PeerFault> {
+async fn connect(shared: &Shared, peer: &Peer, way: Way<'_>) -> Result<TcpStream, PeerFault> {
     let within = shared.setup.pace.connect;
     let mut fault = PeerFault::NoAddress;
-    for address in peer.names.resolve(address, within).await? {
+    let addresses = match way.at {
+        Some(at) => vec![at],
+        None => peer.names.resolve(way.address, within).await?,
+    };
+    for address in addresses {
         match timeout(within, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => {
                 prepare(&stream)?;
@@ -143,17 +157,17 @@ fn millis(time: Duration) -> u64 {
 pub(super) async fn open(
     shared: &Shared,
     peer: &Peer,
-    address: &str,
+    way: Way<'_>,
     lane: SendLane,
 ) -> Result<(Stream, SocketAddr, Met), PeerFault> {
     loop {
         let mut papers = shared.papers();
         papers.me.protocol = peer.protocol();
         let protocol = papers.me.protocol;
-        let stream = connect(shared, peer, address).await?;
+        let stream = connect(shared, peer, way).await?;
         let source = stream.peer_addr()?;
         let handshake = async {
-            let mut stream = protect(shared, peer, address, stream).await?;
+            let mut stream = protect(shared, peer, way, stream).await?;
             let met = session::dialer(&mut stream, papers, lane.into()).await;
             met.map(|met| (stream, met)).map_err(|fault| explained(shared, fault))
         };
@@ -175,23 +189,39 @@ pub(super) async fn open(
             };
         }
         return Err(PeerFault::WrongName {
-            address: address.to_owned(),
+            address: way.address.to_owned(),
             found: met.peer.name,
             wanted: peer.name.clone(),
         });
     }
 }
 
+/// As [`open`], of a connection that is to carry messages: not with a second process of a member.
+pub(super) async fn reach(
+    shared: &Shared,
+    peer: &Peer,
+    address: &str,
+    lane: SendLane,
+) -> Result<(Stream, SocketAddr, Met), PeerFault> {
+    let (stream, source, met) = open(shared, peer, Way { address, at: None }, lane).await?;
+    if met.standing == Standing::Admitted
+        && let Some(refusal) = shared.twin_of(Process::of(&met.peer, &met.said), Some(source)).await
+    {
+        return Err(PeerFault::Refused(refusal));
+    }
+    Ok((stream, source, met))
+}
+
 /// Begins TLS, if this node has any. A peer that has none yet is dialled without, where that is allowed.
 async fn protect(
     shared: &Shared,
     peer: &Peer,
-    address: &str,
+    way: Way<'_>,
     stream: TcpStream,
 ) -> Result<Stream, PeerFault> {
     let security = shared.setup.security.as_ref().filter(|security| security.plan().peers());
     let Some(security) = security else { return Ok(Stream::Plain(stream)) };
-    let host = HostPort::parse(address).map_or_else(|_| address.to_owned(), |at| at.host);
+    let host = HostPort::parse(way.address).map_or_else(|_| way.address.to_owned(), |at| at.host);
     let subject = format!("{} (TLS)", peer.name);
     match security.dial_peer(&host, &peer.name, stream).await {
         Ok(stream) => {
@@ -199,7 +229,7 @@ async fn protect(
             Ok(stream)
         }
         Err(e) if security.may_be_plain(&e) => {
-            let stream = connect(shared, peer, address).await?;
+            let stream = connect(shared, peer, way).await?;
             let text = format!("peer {} speaks no TLS yet: it is sent plain text", peer.name);
             if shared.said.is_news(&subject, &text) {
                 tracing::warn!(peer = %peer.name, "{text}");
@@ -225,7 +255,7 @@ async fn connection(
     lane: SendLane,
     generation: &mut watch::Receiver<u64>,
 ) -> End {
-    let (stream, source, met) = match open(shared, peer, address, lane).await {
+    let (stream, source, met) = match reach(shared, peer, address, lane).await {
         Ok(opened) => opened,
         Err(fault) => return End::Never(fault),
     };
@@ -236,6 +266,7 @@ async fn connection(
     }
     shared.said.over(&peer.name);
     shared.note_build(hello);
+    let mut link = shared.processes.link(&met, Some(source));
     let _presence = shared.arrived(&met);
     let (reading, writing) = stream.into_split();
     match met.standing {
@@ -263,6 +294,7 @@ async fn connection(
                 () = closed(reading) => {}
                 _ = generation.changed() => {}
                 _ = wanted.wait_for(|wanted| !*wanted) => {}
+                () = link.displaced() => {}
                 // The next hello says where that one is now. What is urgent need not wait for it.
                 _ = moves.changed(), if lane == SendLane::Bulk => {}
                 // Found on the other lane: both take the same way.

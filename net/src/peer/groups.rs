@@ -6,13 +6,15 @@
 //! member id on a node of that name.
 
 use super::fault::PeerFault;
+use super::in_groups::about;
 use super::queue::weight;
 use super::remote::Peer;
-use super::{Deliver, PeerEvent, Peers, Shared};
+use super::{Deliver, PEERS_MAX, PeerEvent, Peers, Shared};
 use bytes::BytesMut;
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::{Message, SendLane};
+use holdfast_consensus::testimony::Testimony;
 use holdfast_consensus::wire::{Frame, FrameKind, decode_message, put_frame};
 use holdfast_consensus::{ClusterId, MemberId, Membership};
 use std::collections::{BTreeMap, VecDeque};
@@ -39,6 +41,8 @@ pub(crate) struct Port {
     /// On which node each member is.
     nodes: RwLock<BTreeMap<MemberId, String>>,
     rooms: [Arc<Semaphore>; 2],
+    /// What others remember of this member, until the group has taken it.
+    told: Mutex<Vec<Testimony>>,
 }
 
 /// A member of a group: its cluster, recovery epoch, group and id.
@@ -62,13 +66,37 @@ impl Port {
         let Place { cluster, epoch, group, member } = place;
         let room = || Arc::new(Semaphore::new(ROOM_BYTES));
         let (nodes, rooms) = (RwLock::default(), [room(), room()]);
-        Arc::new(Self { group, cluster, epoch, member, deliver, nodes, rooms })
+        Arc::new(Self {
+            group,
+            cluster,
+            epoch,
+            member,
+            deliver,
+            nodes,
+            rooms,
+            told: Mutex::default(),
+        })
     }
 
     /// The members are these, on the nodes of those names.
-    pub(crate) fn follow(&self, membership: &Membership) {
+    fn follow(&self, membership: &Membership) {
         let mut nodes = self.nodes.write().unwrap_or_else(PoisonError::into_inner);
         nodes.extend(membership.names.iter().map(|(member, name)| (*member, name.clone())));
+    }
+
+    /// What others remember of this member, and was not taken yet.
+    pub(crate) fn told(&self) -> Vec<Testimony> {
+        std::mem::take(&mut *self.told.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Keeps that for the group. True if there is anything to take.
+    fn tell(&self, more: impl IntoIterator<Item = Testimony>) -> bool {
+        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        told.extend(more);
+        // The latest are as good as all of them.
+        let surplus = told.len().saturating_sub(PEERS_MAX);
+        told.drain(..surplus);
+        !told.is_empty()
     }
 
     fn node_of(&self, member: MemberId) -> Option<String> {
@@ -232,6 +260,19 @@ impl Ports {
         self.0.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
     }
 
+    fn all(&self) -> Vec<Arc<Port>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).values().map(Arc::clone).collect()
+    }
+
+    /// Gives each group what a peer remembers of its member here, ahead of any message on that connection.
+    pub(super) fn tell(&self, peer: &Hello, told: &[(u64, Testimony)]) {
+        for port in self.all() {
+            if port.tell(about((port.group, port.member), told)) {
+                (port.deliver)(PeerEvent::Hello(Box::new(peer.clone())));
+            }
+        }
+    }
+
     /// Hands the message of another group to it. What does not belong there is dropped and counted: this node
     /// may not run that group, or not yet, and the connection carries others.
     pub(super) fn take(
@@ -252,6 +293,7 @@ impl Ports {
             return Ok(());
         }
         let message = Box::new(decode_message(body)?);
+        shared.in_groups.heard(port.group, port.member, (frame.from, peer.boot), &message);
         let bytes = u32::try_from(body.len().max(1)).unwrap_or(u32::MAX);
         let room = Arc::clone(&port.rooms[lane_number(lane)]);
         let Ok(permit) = room.try_acquire_many_owned(bytes) else {
@@ -264,11 +306,7 @@ impl Ports {
 
     /// The process of a node is gone: evidence for an early pre-vote in each group.
     pub(super) fn reset(&self, node: &str) {
-        let ports: Vec<_> = {
-            let ports = self.0.read().unwrap_or_else(PoisonError::into_inner);
-            ports.values().map(Arc::clone).collect()
-        };
-        for port in ports {
+        for port in self.all() {
             let nodes = port.nodes.read().unwrap_or_else(PoisonError::into_inner).clone();
             for (member, _) in nodes.iter().filter(|(_, name)| *name == node) {
                 (port.deliver)(PeerEvent::Reset(*member));
@@ -289,9 +327,18 @@ impl Peers {
     pub(crate) fn open_port(&self, port: &Arc<Port>) {
         let mut ports = self.shared.groups.0.write().unwrap_or_else(PoisonError::into_inner);
         ports.insert(port.group, Arc::clone(port));
+        drop(ports);
+        // A hello may have come while the group was opened.
+        port.tell(self.shared.in_groups.of(port.group, port.member));
     }
 
-    /// Ceases to.
+    /// As [`Peers::follow`], of another group.
+    pub(crate) fn follow_in(&self, port: &Port, membership: &Membership) {
+        port.follow(membership);
+        self.shared.in_groups.follow(port.group, membership);
+    }
+
+    /// Ceases to serve a group.
     pub(crate) fn close_port(&self, port: &Port) {
         let mut ports = self.shared.groups.0.write().unwrap_or_else(PoisonError::into_inner);
         ports.remove(&port.group);

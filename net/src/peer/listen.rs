@@ -86,7 +86,7 @@ async fn connection(
             &mut stream,
             token,
             || shared.papers(),
-            |comer| shared.twin_of(comer),
+            |comer| shared.twin_of(comer, None),
         )
         .await;
         Ok::<_, PeerFault>((stream, met.map_err(named)?))
@@ -95,6 +95,7 @@ async fn connection(
     let (mut stream, met) = met.map_err(|_| too_late(HANDSHAKE_WITHIN))??;
     drop(place);
     subject.clone_from(&met.peer.name);
+    let mut link = shared.processes.link(&met, None);
     let presence = shared.arrived(&met);
     let Met { me, peer: hello, said, standing, lane } = met;
     // A member is dialled back, whether or not anybody listed it; not one whose name has passed on.
@@ -125,6 +126,7 @@ async fn connection(
             other => other,
         },
         _ = generation.changed() => Ok(()),
+        () = link.displaced() => Ok(()),
         () = shared.outdated(standing, hello.member) => Ok(()),
     }
 }

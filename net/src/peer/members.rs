@@ -70,11 +70,6 @@ impl Acquaintances {
         }
     }
 
-    /// What a member said of itself, if a connection with it is up.
-    pub(super) fn connected(&self, member: MemberId) -> Option<&Hello> {
-        self.0.get(&member).filter(|met| met.connections > 0).map(|met| &met.hello)
-    }
-
     /// The latest start of a member.
     pub(super) fn boot(&self, member: MemberId) -> Option<u64> {
         self.0.get(&member).map(|met| met.hello.boot)
@@ -155,6 +150,9 @@ impl Shared {
         if !has_cluster(me) || met.standing != Standing::Admitted {
             return;
         }
+        // First into the memory: a group that opens meanwhile finds it there.
+        self.in_groups.learn(&said.in_groups);
+        self.groups.tell(peer, &said.in_groups);
         let mut witness = self.witness();
         // The first release says a term that need not be durable.
         if peer.protocol > PROTOCOL_VERSION {

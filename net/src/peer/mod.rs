@@ -13,6 +13,7 @@ pub mod envelope;
 pub mod fault;
 pub mod frames;
 pub(crate) mod groups;
+mod in_groups;
 mod listen;
 mod members;
 pub mod pace;
@@ -32,6 +33,7 @@ pub(crate) use members::tests::acquaintance;
 pub use members::{Acquaintance, Configured};
 pub use table::Seen;
 
+use crate::clock;
 use crate::metrics::Metrics;
 use crate::said::Said;
 use crate::tls::Security;
@@ -41,9 +43,9 @@ use fault::PeerFault;
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::{Message, SendLane};
-use holdfast_consensus::testimony::{Testimony, Witness};
+use holdfast_consensus::testimony::{Testimony, Witness, acknowledged};
 use holdfast_consensus::wire::Introduction;
-use holdfast_consensus::{ClusterId, Index, MemberId, Membership};
+use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership};
 use members::Acquaintances;
 use pace::Pace;
 use queue::Pushed;
@@ -133,6 +135,13 @@ struct Shared {
     witness: Mutex<Witness>,
     /// What others remember of this node, until the core loop has taken it.
     told: Mutex<Vec<Testimony>>,
+    /// The highest entry that this process has named to anybody as one that it holds.
+    highest: Mutex<LogId>,
+    /// What this node remembers of the members of further groups.
+    in_groups: in_groups::InGroups,
+    /// The random number of this process.
+    process: u64,
+    processes: twins::Processes,
     /// True once nobody takes what is received any more.
     deaf: watch::Sender<bool>,
     setup: Setup,
@@ -160,6 +169,16 @@ impl Shared {
         self.witness.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn highest(&self) -> MutexGuard<'_, LogId> {
+        self.highest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Others are about to hear that this member holds that entry.
+    fn names(&self, entry: LogId) {
+        let mut highest = self.highest();
+        *highest = entry.max(*highest);
+    }
+
     fn papers(&self) -> Papers<'_> {
         let (me, configured) = self.card();
         let others = self.last_known().into_iter().map(|at| (at.name, at.address)).collect();
@@ -169,6 +188,8 @@ impl Shared {
             others,
             settled: if configured.committed { configured.at } else { Index(0) },
             testimonies: self.witness().all().copied().collect(),
+            process: self.process,
+            in_groups: self.in_groups.all(),
         };
         Papers { token: self.setup.token.as_ref(), me, said }
     }
@@ -260,6 +281,10 @@ impl Peers {
     /// runtime.
     #[must_use]
     pub fn new(me: Hello, setup: Setup, metrics: Arc<Metrics>, deliver: Deliver) -> Self {
+        let process = clock::random_u64().unwrap_or_else(|e| {
+            tracing::warn!("no random number by which peers tell this process from a clone: {e}");
+            0
+        });
         let shared = Shared {
             me: RwLock::new((me, Configured::default())),
             generation: watch::Sender::new(0),
@@ -270,6 +295,10 @@ impl Peers {
             acquaintances: RwLock::default(),
             witness: Mutex::default(),
             told: Mutex::default(),
+            highest: Mutex::default(),
+            in_groups: in_groups::InGroups::default(),
+            process,
+            processes: twins::Processes::default(),
             deaf: watch::Sender::new(false),
             setup,
             peers: RwLock::default(),
@@ -324,6 +353,9 @@ impl Peers {
     /// # Errors
     /// The message, if the queue is full or nobody is connected.
     pub fn send(&self, to: MemberId, message: Message, lane: SendLane) -> Result<(), Box<Message>> {
+        if let Some(entry) = acknowledged(&message) {
+            self.shared.names(entry);
+        }
         let routes = self.shared.routes.read().unwrap_or_else(PoisonError::into_inner);
         let pushed = match routes.get(&to) {
             Some(peer) => peer.outbox(lane).push(message),
@@ -352,6 +384,7 @@ impl Peers {
     pub fn present_member(&self, configured: Configured, change: impl FnOnce(&mut Hello)) {
         let mut me = self.shared.me.write().unwrap_or_else(PoisonError::into_inner);
         change(&mut me.0);
+        self.shared.names(me.0.durable);
         let is_news = me.1 != configured;
         me.1 = configured;
         drop(me);
@@ -394,6 +427,11 @@ impl Peers {
     #[must_use]
     pub fn told(&self) -> Vec<Testimony> {
         std::mem::take(&mut *self.shared.told.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// The highest entry that this process has named to anybody as one that it holds.
+    pub(crate) fn highest(&self) -> LogId {
+        *self.shared.highest()
     }
 
     /// Why this node is no member any more, once a peer has proved it, and the entry that made it so.

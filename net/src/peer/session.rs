@@ -7,6 +7,7 @@ use super::auth::{Nonces, Side, Token, fresh_nonce, prove, verify};
 use super::envelope::{Envelope, Verdict, WireLane};
 use super::fault::PeerFault;
 use super::frames::{read_envelope, write_envelope};
+use super::twins::Process;
 use holdfast_consensus::handshake::{Hello, HelloRefusal, NEWEST_PROTOCOL, admit, speaks};
 use holdfast_consensus::wire::{Introduction, decode_introduction, encode_introduction};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -125,7 +126,7 @@ pub(super) async fn listener<
     stream: &mut S,
     token: Option<&Token>,
     papers: impl Fn() -> Papers<'a>,
-    objection: impl FnOnce(Hello) -> F,
+    objection: impl FnOnce(Process) -> F,
 ) -> Result<Met, PeerFault> {
     let (protocol, dialer) = match read_envelope(stream).await? {
         Envelope::Open { protocol, nonce } if speaks(protocol) => (protocol, nonce),
@@ -159,7 +160,9 @@ pub(super) async fn listener<
     };
     let me = papers.me;
     let judged = match judge(&me, &peer) {
-        Ok(Standing::Admitted) => objection(peer.clone()).await.map_or(Ok(Standing::Admitted), Err),
+        Ok(Standing::Admitted) => {
+            objection(Process::of(&peer, &said)).await.map_or(Ok(Standing::Admitted), Err)
+        }
         other => other,
     };
     let standing = match judged {

@@ -1,0 +1,56 @@
+//! Before a member of a further group takes part again it hears what the other nodes remember of it, as that of
+//! group 0 does: for an election timeout at most, and whoever comes later as well.
+//!
+//! Keeps: whoever is known to have forgotten a promise in a group neither votes, campaigns nor acknowledges there. Its
+//! node and its other groups go on.
+
+use crate::node::Node;
+use crate::peer::groups::Place;
+use holdfast_consensus::message::Message;
+use holdfast_consensus::testimony::{Past, Testimony, acknowledged};
+use holdfast_consensus::{HardState, LogId, Recovered};
+use holdfast_log::home::group_dir;
+use std::time::Duration;
+
+/// What a member can answer for: what its directory held when the group was opened, and what it has said since.
+#[derive(Copy, Clone)]
+pub(super) struct Account {
+    group: u64,
+    past: Past,
+    highest: LogId,
+}
+
+impl Account {
+    pub(super) fn of(node: &Node, group: u64, recovered: &Recovered) -> Self {
+        let mut past = Past::of(recovered);
+        // Others know the starts of the node, and not those of its groups.
+        past.boot = node.peers().me().boot;
+        Self { group, past, highest: LogId::default() }
+    }
+
+    /// The member sends this.
+    pub(super) fn says(&mut self, message: &Message) {
+        self.highest = acknowledged(message).unwrap_or_default().max(self.highest);
+    }
+
+    /// Why the member is to be held, with what to do about it.
+    pub(super) fn forgotten(&self, told: &[Testimony], now: (HardState, LogId)) -> Option<String> {
+        let why = self.past.forgotten_since(told, now, self.highest)?;
+        Some(format!(
+            "{why}. The folder `{}` is an older copy, or its disk has lost what it had synced. Stop the group on this \
+             node, and put the folder back as it was last. If that is not to be had, remove it: the member comes back \
+             empty, and the others take it in",
+            group_dir(self.group)
+        ))
+    }
+}
+
+/// Hears the other nodes. Why the member is to be held, if it is.
+pub(super) async fn serve(node: &Node, place: Place, recovered: &Recovered) -> Option<String> {
+    if recovered.held.is_some() {
+        return None;
+    }
+    let within = Duration::from_millis(node.config().timing.election_max_ms);
+    let told = node.peers().ask_about(place, within).await;
+    Account::of(node, place.group, recovered).forgotten(&told, (recovered.hard, recovered.last))
+}

@@ -1,0 +1,306 @@
+//! Identity by evidence: directories that were put back or cloned, and what others remember of them. Real nodes and
+//! transports in one process, with real disks and sockets.
+
+use crate::common::PATIENCE;
+use crate::groups::example::{Tally, add, open, open_all, start, stop};
+use crate::groups::run;
+use holdfast_consensus::handshake::{Hello, PROTOCOL_VERSION};
+use holdfast_consensus::message::{Message, SendLane};
+use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership, Term};
+use holdfast_net::config::{MemberEntry, Settings};
+use holdfast_net::group::Group;
+use holdfast_net::node::{self, Running};
+use holdfast_net::peer::{PeerAddress, Peers};
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+
+const FORGOTTEN: &str = "others remember more";
+
+async fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+    let found = async {
+        loop {
+            match attempt() {
+                Some(value) => return value,
+                None => tokio::time::sleep(Duration::from_millis(10)).await,
+            }
+        }
+    };
+    tokio::time::timeout(PATIENCE / 2, found).await.expect(what)
+}
+
+/// As `cp -a` would, and with other inodes.
+fn copy(from: &Path, to: &Path) {
+    fs::create_dir_all(to).expect("made");
+    for entry in fs::read_dir(from).expect("a directory") {
+        let entry = entry.expect("an entry");
+        let (kind, to) = (entry.file_type().expect("a type"), to.join(entry.file_name()));
+        match kind.is_dir() {
+            true => copy(&entry.path(), &to),
+            false => drop(fs::copy(entry.path(), to).expect("copied")),
+        }
+    }
+}
+
+fn put_back(backup: &Path, dir: &Path) {
+    fs::remove_dir_all(dir).expect("removed");
+    copy(backup, dir);
+}
+
+/// Places for three nodes that are started one by one.
+async fn places() -> (Vec<MemberEntry>, [TcpListener; 3]) {
+    let bound = async || TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let listeners = [bound().await, bound().await, bound().await];
+    let entry = |(at, number): (&TcpListener, u8)| {
+        format!("n{number}={}", at.local_addr().expect("bound")).parse().expect("a member")
+    };
+    (listeners.iter().zip(1..).map(entry).collect(), listeners)
+}
+
+fn start_one(root: &Path, members: &[MemberEntry], node: usize, listener: TcpListener) -> Running {
+    let settings = Settings {
+        name: Some(members[node].name.clone()),
+        data_dir: Some(root.join(&members[node].name)),
+        peer_addr: Some(members[node].peer.clone()),
+        initial_members: Some(members.to_vec()),
+        ..Settings::default()
+    };
+    node::start(settings.validate().expect("sound"), listener).expect("it starts")
+}
+
+/// A transport without a node, which dials these and nobody else.
+fn transport(me: &Hello, listener: TcpListener, dials: &[&MemberEntry]) -> Peers {
+    let at = |m: &&MemberEntry| PeerAddress { name: m.name.clone(), address: m.peer.clone() };
+    let me = Hello { membership: Membership::default(), ..me.clone() };
+    let dials = dials.iter().map(at).collect();
+    Peers::start(listener, me, dials, None, Arc::default(), Arc::new(|_| {}))
+}
+
+async fn all_ready(nodes: &[Running]) {
+    let ready = |running: &Running| running.node.published().not_ready().is_none();
+    until("all are ready", || nodes.iter().all(ready).then_some(())).await;
+}
+
+/// The index of the last entry that a directory remembers to be acknowledged by a member.
+fn written(dir: &Path, member: MemberId) -> Option<u64> {
+    let text = fs::read_to_string(dir.join("peers")).ok()?;
+    let line = text.lines().find(|line| line.starts_with(&format!("member {} ", member.0)))?;
+    line.rsplit(' ').next()?.parse().ok()
+}
+
+#[test]
+fn a_stale_copy_is_recognised_although_every_directory_was_moved() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (old, new) = (dir.path().join("old"), dir.path().join("new"));
+    run(async {
+        let nodes = start(&old).await.expect("three nodes");
+        all_ready(&nodes).await;
+        stop(nodes).await.expect("an orderly end");
+    });
+    copy(&old.join("n3"), &new.join("n3"));
+    run(async {
+        let nodes = start(&old).await.expect("three nodes");
+        all_ready(&nodes).await;
+        // The founding of a group is a few entries more, and no new term.
+        open_all(&nodes, 1).await.expect("group 1");
+        let n3 = nodes[2].node.member();
+        let last = nodes[2].node.published().replica.as_ref().expect("it runs").last.index;
+        let heard = |running: &Running| {
+            let memories = running.node.peers().memories();
+            memories.iter().any(|told| told.of == n3 && told.acked.index >= last)
+        };
+        let witness = until("somebody has heard n3", || nodes[..2].iter().position(heard)).await;
+        stop(nodes).await.expect("an orderly end");
+        let kept = written(&old.join(format!("n{}", witness + 1)), n3);
+        assert!(kept >= Some(last.0), "an orderly end writes down the last moments: {kept:?}");
+    });
+    for name in ["n1", "n2"] {
+        copy(&old.join(name), &new.join(name));
+    }
+    run(async {
+        let nodes = start(&new).await.expect("three nodes");
+        until("n3 is held", || {
+            let why = nodes[2].node.published().not_ready();
+            why.expect("it takes part with less than it had").contains(FORGOTTEN).then_some(())
+        })
+        .await;
+        all_ready(&nodes[..2]).await;
+    });
+}
+
+/// Why a group is held, or has stopped to be held.
+async fn found_out(group: &Group<Tally>) -> String {
+    until("the group is found out", || {
+        let status = group.status();
+        let why = status.not_ready().expect("it takes part with less than it had");
+        why.contains(FORGOTTEN).then(|| why.to_owned())
+    })
+    .await
+}
+
+/// Copies the directory of group 1 on n3, which then acknowledges more, and stops.
+async fn outdate(root: &Path, nodes: &[Running]) -> Vec<Group<Tally>> {
+    let groups = open_all(nodes, 1).await.expect("group 1");
+    add(&groups[2], 1).await.expect("it works");
+    groups[2].stop().await;
+    copy(&root.join("n3/groups/1"), &root.join("backup"));
+    let again = open(&nodes[2].node, 1).await.expect("it lacks nothing");
+    add(&again, 1).await.expect("and takes part");
+    // One that is not needed for a majority may have said nothing yet.
+    groups[1].stop().await;
+    while add(&again, 0).await.is_err() {}
+    again.stop().await;
+    groups
+}
+
+#[test]
+fn a_further_group_that_is_put_back_is_held_until_its_directory_is_removed() {
+    let root = tempfile::tempdir().expect("a directory");
+    let (root, dir) = (root.path(), root.path().join("n3/groups/1"));
+    run(async {
+        let nodes = start(root).await.expect("three nodes");
+        outdate(root, &nodes).await;
+        put_back(&root.join("backup"), &dir);
+        let stale = open(&nodes[2].node, 1).await.expect("to be held is a state");
+        let why = found_out(&stale).await;
+        assert!(why.contains("groups/1"), "the remedy names the folder: {why}");
+        all_ready(&nodes).await;
+        stale.stop().await;
+        fs::remove_dir_all(&dir).expect("removed");
+        let _second = open(&nodes[1].node, 1).await.expect("it lacks nothing");
+        let fresh = open(&nodes[2].node, 1).await.expect("an empty member");
+        assert_eq!(add(&fresh, 1).await.expect("it is taken in"), 3);
+        stop(nodes).await.expect("an orderly end");
+    });
+}
+
+#[test]
+fn a_further_group_is_found_out_by_a_node_that_starts_later_and_does_not_run_it() {
+    let root = tempfile::tempdir().expect("a directory");
+    let root = root.path();
+    run(async {
+        let nodes = start(root).await.expect("three nodes");
+        outdate(root, &nodes).await;
+        stop(nodes).await.expect("an orderly end");
+    });
+    put_back(&root.join("backup"), &root.join("n3/groups/1"));
+    // It may hold what the others have told n3 of itself.
+    fs::remove_file(root.join("n3/peers")).expect("removed");
+    run(async {
+        let (members, [first, _, third]) = places().await;
+        let n3 = start_one(root, &members, 2, third);
+        let stale = open(&n3.node, 1).await.expect("nobody contradicts it");
+        assert_eq!(stale.status().replica.held, None);
+        let _n1 = start_one(root, &members, 0, first);
+        found_out(&stale).await;
+        assert!(stale.status().stopped.is_some());
+        // It says why a moment before its directory is free.
+        let again = loop {
+            match open(&n3.node, 1).await {
+                Ok(again) => break again,
+                Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
+            }
+        };
+        assert!(again.status().replica.held.is_some() && root.join("n3/groups/1/held").exists());
+    });
+}
+
+#[test]
+fn a_late_witness_is_heard_by_a_member_that_has_reached_a_higher_term() {
+    let root = tempfile::tempdir().expect("a directory");
+    let mut hellos = Vec::new();
+    run(async {
+        let nodes = start(root.path()).await.expect("three nodes");
+        all_ready(&nodes).await;
+        hellos.extend(nodes.iter().map(|running| running.node.peers().me()));
+        stop(nodes).await.expect("an orderly end");
+    });
+    run(async {
+        let (members, [first, second, third]) = places().await;
+        let candidate = transport(&hellos[1], second, &[&members[0]]);
+        let witness = transport(&hellos[2], third, &[&members[0]]);
+        let n1 = start_one(root.path(), &members, 0, first);
+        let (node, id) = (Arc::clone(&n1.node), hellos[0].member);
+        // With its volume it introduces itself for the last time.
+        let before = until("the witness has met it", || {
+            let met = witness.acquaintances().remove(&id)?;
+            (met.hello.volume > 0 && met.connections == 4).then_some(met.hello)
+        })
+        .await;
+        let (term, last) = (Term(before.term.0 + 1), before.durable);
+        until("its term rises", || {
+            let vote = Message::Vote { term, pre: false, last, transfer: false };
+            drop(candidate.send(id, vote, SendLane::Urgent));
+            (node.peers().me().term == term).then_some(())
+        })
+        .await;
+        // What the start that was rolled back had acknowledged.
+        let (term, result) = (before.term, Ok(LogId::new(before.term.0, last.index.0 + 5)));
+        let acked = Message::AppendReply { term, round: 1, result, promise: 0, low: false };
+        witness.witness(hellos[2].member, id, &acked);
+        witness.present(true, |_| {});
+        until("it stops", || node.published().not_ready().filter(|why| why.contains(FORGOTTEN)))
+            .await;
+        assert!(n1.join().await.is_err() && root.path().join("n1/held").exists());
+    });
+}
+
+/// As a clone of one image says it: the same start, the same URL.
+fn clone_of(name: &str, member: u64) -> Hello {
+    Hello {
+        protocol: PROTOCOL_VERSION,
+        name: name.into(),
+        member: MemberId(member),
+        cluster: ClusterId(7),
+        epoch: 1,
+        group: 0,
+        boot: 2,
+        term: Term(1),
+        durable: LogId::default(),
+        commit: Index(0),
+        forming: None,
+        membership: Membership::default(),
+        http: format!("http://{name}.example:7600"),
+        build: String::new(),
+        newest_type: 0,
+        volume: 0,
+    }
+}
+
+async fn is_kept_out(twin: &Peers) {
+    let refused = || twin.missed().iter().any(|why| why.contains("n2 runs already")).then_some(());
+    until("the clone is kept out", refused).await;
+}
+
+async fn has_connections(peers: &Peers, count: usize) {
+    let met = || peers.acquaintances().values().any(|met| met.connections == count).then_some(());
+    until("they are connected", met).await;
+}
+
+#[test]
+fn a_clone_that_says_all_that_its_member_says_is_refused() {
+    run(async {
+        let (members, [first, second, third]) = places().await;
+        let _n1 = transport(&clone_of("n1", 1), first, &[&members[1]]);
+        let member = transport(&clone_of("n2", 2), second, &[&members[0]]);
+        has_connections(&member, 4).await;
+        is_kept_out(&transport(&clone_of("n2", 2), third, &[&members[0]])).await;
+        has_connections(&member, 4).await;
+    });
+}
+
+#[test]
+fn a_clone_that_came_first_is_put_out_once_its_member_is_dialled() {
+    run(async {
+        let (members, [first, second, third]) = places().await;
+        let _n1 = transport(&clone_of("n1", 1), first, &[&members[1]]);
+        let twin = transport(&clone_of("n2", 2), third, &[&members[0]]);
+        has_connections(&twin, 2).await;
+        // It dials nobody, so no listener ever sees it.
+        let member = transport(&clone_of("n2", 2), second, &[]);
+        is_kept_out(&twin).await;
+        has_connections(&member, 2).await;
+    });
+}
