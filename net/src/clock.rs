@@ -2,6 +2,7 @@
 
 use holdfast_consensus::Micros;
 use rustix::time::{ClockId, clock_gettime};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Microseconds of `CLOCK_BOOTTIME`: never goes back and counts suspend, so that a machine that slept
@@ -15,21 +16,47 @@ pub fn now() -> Micros {
 }
 
 /// A point in time by two clocks. After the pause of a virtual machine only the wall clock is set right.
-#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Moment {
     boot: Micros,
-    wall: SystemTime,
+    /// Since 1970.
+    wall: Micros,
 }
 
 impl Moment {
     pub(crate) fn now() -> Self {
-        Self { boot: now(), wall: SystemTime::now() }
+        let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        Self { boot: now(), wall: u64::try_from(wall.as_micros()).unwrap_or(u64::MAX) }
     }
 
     /// The longer of the two times since an earlier moment. A wall clock that was set back says nothing.
     pub(crate) fn since(self, earlier: Self) -> Duration {
-        let boot = Duration::from_micros(self.boot.saturating_sub(earlier.boot));
-        boot.max(self.wall.duration_since(earlier.wall).unwrap_or_default())
+        let boot = self.boot.saturating_sub(earlier.boot);
+        Duration::from_micros(boot.max(self.wall.saturating_sub(earlier.wall)))
+    }
+}
+
+/// The latest of the moments that were noted, without a lock. Its two halves may be those of two such moments:
+/// the time since is then that of the older one at most, and that of the newer one at least.
+#[derive(Debug, Default)]
+pub(crate) struct Latest {
+    /// Zero until the first one.
+    boot: AtomicU64,
+    wall: AtomicU64,
+}
+
+impl Latest {
+    pub(crate) fn note(&self, moment: Moment) {
+        // The wall clock may have been set back, so the other one says which is later.
+        if moment.boot > self.boot.load(Ordering::Acquire) {
+            self.wall.store(moment.wall, Ordering::Release);
+            self.boot.fetch_max(moment.boot, Ordering::AcqRel);
+        }
+    }
+
+    pub(crate) fn get(&self) -> Option<Moment> {
+        let boot = self.boot.load(Ordering::Acquire);
+        (boot != 0).then(|| Moment { boot, wall: self.wall.load(Ordering::Acquire) })
     }
 }
 
@@ -67,11 +94,24 @@ pub fn random_u64() -> std::io::Result<u64> {
 mod tests {
     use super::*;
 
+    const fn at(boot: u64, wall: u64) -> Moment {
+        Moment { boot: boot * 1_000_000, wall: wall * 1_000_000 }
+    }
+
+    #[test]
+    fn the_latest_moment_is_that_of_the_clock_that_never_goes_back() {
+        let latest = Latest::default();
+        assert_eq!(latest.get(), None);
+        latest.note(at(10, 100));
+        latest.note(at(9, 99));
+        assert_eq!(latest.get(), Some(at(10, 100)), "one that began earlier has ended later");
+        latest.note(at(11, 40));
+        assert_eq!(latest.get(), Some(at(11, 40)), "set back");
+    }
+
     #[test]
     fn a_pause_that_only_the_wall_clock_has_seen_counts() {
         let seconds = Duration::from_secs;
-        let at =
-            |boot: u64, wall| Moment { boot: boot * 1_000_000, wall: UNIX_EPOCH + seconds(wall) };
         assert_eq!(at(11, 700).since(at(10, 100)), seconds(600));
         assert_eq!(at(15, 40).since(at(10, 100)), seconds(5), "set back");
     }

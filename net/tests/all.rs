@@ -1,6 +1,7 @@
 //! The tests of the node and its tools, in one binary: what they share is compiled once.
 #![forbid(unsafe_code)]
 
+mod ages;
 mod bad_input;
 mod binary;
 mod broker;

@@ -69,6 +69,18 @@ pub struct Credentials {
 #[derive(Clone)]
 pub struct Client(Arc<Inner>);
 
+/// What was read, and from which state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Reading {
+    /// What was found.
+    pub found: Found,
+    /// The last entry applied in that state.
+    pub applied: u64,
+    /// That state holds all that was committed so long before the call. `None` if the node cannot tell.
+    pub age: Option<Duration>,
+}
+
 /// What a write did.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Written {
@@ -185,7 +197,7 @@ impl Client {
     /// # Errors
     /// [`Error`], but never [`Error::Unknown`].
     pub async fn get(&self, key: impl Into<Bytes>, level: Level) -> Result<Option<Value>, Error> {
-        match self.read(level, Query::Key(key.into())).await?.1 {
+        match self.read(level, Query::Key(key.into())).await?.found {
             Found::Key(value) => Ok(value),
             other => Err(strange(&other)),
         }
@@ -204,7 +216,7 @@ impl Client {
         level: Level,
     ) -> Result<Vec<(Bytes, Value)>, Error> {
         let query = Query::Keys { prefix: prefix.into(), after, limit };
-        match self.read(level, query).await?.1 {
+        match self.read(level, query).await?.found {
             Found::Keys(keys) => Ok(keys),
             other => Err(strange(&other)),
         }
@@ -292,7 +304,7 @@ impl Client {
         name: &str,
         level: Level,
     ) -> Result<Option<(Topic, Vec<Partition>)>, Error> {
-        match self.read(level, Query::Topic(name.to_owned())).await?.1 {
+        match self.read(level, Query::Topic(name.to_owned())).await?.found {
             Found::Topic(topic) => Ok(topic),
             other => Err(strange(&other)),
         }
@@ -308,7 +320,7 @@ impl Client {
         limit: u32,
         level: Level,
     ) -> Result<Vec<Topic>, Error> {
-        match self.read(level, Query::Topics { after, limit }).await?.1 {
+        match self.read(level, Query::Topics { after, limit }).await?.found {
             Found::Topics(topics) => Ok(topics),
             other => Err(strange(&other)),
         }
@@ -319,7 +331,7 @@ impl Client {
     /// # Errors
     /// As [`Client::get`].
     pub async fn members(&self) -> Result<Vec<Member>, Error> {
-        match self.read(Level::Local, Query::Members).await?.1 {
+        match self.read(Level::Local, Query::Members).await?.found {
             Found::Members(members) => Ok(members),
             other => Err(strange(&other)),
         }
@@ -337,17 +349,23 @@ impl Client {
         self.0.options.timeout
     }
 
-    /// Reads, and returns the index of the state that was read with what was found. A read has no effect, so it
-    /// is tried again whatever became of it.
-    async fn read(&self, level: Level, query: Query) -> Result<(u64, Found), Error> {
+    /// Reads anything, and tells index and age of the state with it. A read has no effect, so it is tried again
+    /// whatever became of it.
+    ///
+    /// # Errors
+    /// As [`Client::get`]. A node that is older than [`Level::MaxAgeMs`] refuses it with `invalid_argument`.
+    pub async fn read(&self, level: Level, query: Query) -> Result<Reading, Error> {
         let to = match level {
-            Level::Local => To::Nearest,
+            Level::Local | Level::MaxAgeMs(_) => To::Nearest,
             Level::Linearizable => To::Leader,
         };
         query.validate().map_err(|rule| Error::Invalid(rule.to_string()))?;
         let ask = Ask::Read(level, query);
         match self.ask(to, &ask, Instant::now() + self.timeout(), true).await?.0 {
-            Said::Found { applied, found } => Ok((applied, found)),
+            Said::Found { applied, age_ms, found } => {
+                let age = age_ms.map(|age| Duration::from_millis(age.into()));
+                Ok(Reading { found, applied, age })
+            }
             _ => Err(Error::Invalid("the node answered a read with something else".into())),
         }
     }

@@ -30,9 +30,9 @@ mod session;
 pub mod stream;
 pub mod tls;
 
-pub use client::{Client, Credentials, Options};
+pub use client::{Client, Credentials, Options, Reading};
 pub use holdfast_command::{Answer, Command, CreateTopic, Current, DeleteTopic, Rule};
-pub use protocol::{Level, Member, Partition, Topic, Value};
+pub use protocol::{Found, Level, Member, Partition, Query, Topic, Value};
 pub use session::Session;
 
 /// Why a call has no result.

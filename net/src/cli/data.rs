@@ -440,6 +440,7 @@ async fn get(key: &str, client: &ClientArgs, read: &ReadArgs) -> Result<(), Fail
             "modified": answer.number(MODIFIED),
             "ttl_ms": answer.number(TTL),
             "applied": answer.number(crate::http::APPLIED),
+            "age_ms": answer.number(crate::http::AGE),
         });
         print_line(&body.to_string());
         return Ok(());

@@ -36,6 +36,11 @@ impl ApiError {
         self
     }
 
+    /// True if it has this field.
+    pub(super) fn has(&self, key: &str) -> bool {
+        self.extra.contains_key(key)
+    }
+
     /// Code, sentence, and whether a write may take effect all the same: what another protocol passes on.
     pub(crate) fn said(&self) -> (&'static str, &str, bool) {
         (self.code, &self.message, self.extra.get("may_commit") == Some(&Value::Bool(true)))

@@ -1,7 +1,7 @@
 //! `GET /v1/export`: the whole state of this node at one moment, while writes go on.
 
 use super::connection::TAKEN_WITHIN;
-use super::{APPLIED, ApiError, Level, number_header, view};
+use super::{ApiError, Level, view};
 use crate::node::Node;
 use axum::body::Body;
 use axum::extract::rejection::QueryRejection;
@@ -39,7 +39,7 @@ pub(super) async fn export(
     let Query(query) = query?;
     let place = PLACES.try_acquire().map_err(|_| ApiError::busy())?;
     let level = query.level.unwrap_or(Level::Linearizable);
-    let view = view(&node, level, None, query.timeout_ms).await?;
+    let (view, age) = view(&node, level, None, query.timeout_ms).await?;
     let image = tokio::task::spawn_blocking(move || view.image()).await;
     let image = image.map_err(|e| ApiError::internal(e.to_string()))??;
     let applied = image.applied().index;
@@ -55,8 +55,7 @@ pub(super) async fn export(
         }
     });
     let kind = (CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-    let headers = [kind, number_header(APPLIED, applied.0)];
-    Ok((headers, Body::from_stream(parts)).into_response())
+    Ok(([kind], age.headers(applied.0), Body::from_stream(parts)).into_response())
 }
 
 /// Gives the parts of an image to a client, and `None` behind the last one. Who leaves them lying gives image and

@@ -5,7 +5,7 @@ use super::intake::{unescaped, whole};
 use super::once::{IdempotencyKey, first_answer, keep, write_once};
 use super::preconditions::{Preconditions, tag};
 use super::{
-    APPLIED, ApiError, Level, MODIFIED, TTL, deadline, hex, number_header, reading, txn,
+    ApiError, Level, MODIFIED, TTL, deadline, hex, newest_view, number_header, reading, txn,
     unexpected, unhex, view, write,
 };
 use crate::auth::grants::{Access, Subject};
@@ -113,7 +113,7 @@ pub(super) async fn list(
     let limit = query.limit.unwrap_or(PAGE).min(PAGE);
     let caller = caller()?;
     caller.must(Access::Read, Subject::Keys(query.prefix.as_bytes()))?;
-    let view = view(&node, query.level, query.max_age_ms, query.timeout_ms).await?;
+    let (view, age) = view(&node, query.level, query.max_age_ms, query.timeout_ms).await?;
     let (found, more) = reading(&view, move |view| {
         let (prefix, hidden) = (query.prefix.as_bytes(), caller.hidden());
         let after = query.after.as_deref().map(str::as_bytes);
@@ -138,7 +138,7 @@ pub(super) async fn list(
         "next": last.filter(|_| more).map(text),
         "applied": found.applied.0,
     });
-    Ok(([number_header(APPLIED, found.applied.0)], Json(body)))
+    Ok((age.headers(found.applied.0), Json(body)))
 }
 
 pub(super) async fn read(
@@ -147,13 +147,13 @@ pub(super) async fn read(
     query: Result<Query<ReadQuery>, QueryRejection>,
 ) -> Result<impl IntoResponse, ApiError> {
     let (key, Query(query)) = (key_of(&uri)?, query?);
-    let view = view(&node, query.level, query.max_age_ms, query.timeout_ms).await?;
+    let (view, age) = view(&node, query.level, query.max_age_ms, query.timeout_ms).await?;
     let bytes = Bytes::from(key.clone());
     let found = reading(&view, move |view| view.kv_living(&bytes)).await??;
     let applied = found.applied.0;
     let Living { held, over_at, now } =
-        found.value.ok_or_else(|| not_found(&key).with("applied", applied))?;
-    let headers = [number_header(APPLIED, applied), number_header(MODIFIED, held.modified)];
+        found.value.ok_or_else(|| age.told_with(not_found(&key).with("applied", applied)))?;
+    let headers = (age.headers(applied), [number_header(MODIFIED, held.modified)]);
     let left = over_at.map(|over_at| over_at.saturating_sub(node.log_time(now)).div_ceil(1000));
     let left = left.map(|left| [number_header(TTL, left)]);
     let kind = "application/octet-stream".to_owned();
@@ -298,7 +298,7 @@ async fn put_if(
         u64::try_from(left.as_millis()).ok()
     };
     loop {
-        let view = view(node, Level::Linearizable, None, left()).await?;
+        let view = newest_view(node, left()).await?;
         let wanted = key.clone();
         let read = move |view: &View| {
             let before = manner.ticket.map(|ticket| view.once(ticket)).transpose()?;

@@ -4,9 +4,11 @@
 //! `Holdfast-Modified`; a `PUT` takes the raw body, and `?expected=TEXT`, `?expected_hex=` or `?absent=true` compare
 //! first. `GET /v1/status?scope=local` shows the node that is asked alone.
 //!
-//! Every read carries `Holdfast-Applied`, the index of the state that it was read from.
+//! Every read carries `Holdfast-Applied`, the index of the state that it was read from, and `Holdfast-Age-Ms`,
+//! how old that may be.
 //! `?level=linearizable` confirms leadership first. `?timeout_ms=` bounds a write or such a read.
 
+mod age;
 mod alter;
 mod batch;
 mod binary;
@@ -46,6 +48,7 @@ pub use server::Server;
 pub use status::{ClusterStatus, LocalStatus, MemberStatus, PeerView};
 
 use crate::node::{Node, Phase, Published};
+use age::Age;
 use axum::Router;
 use axum::http::{HeaderName, HeaderValue};
 use axum::routing::any;
@@ -60,6 +63,9 @@ use tokio::sync::Semaphore;
 
 /// Header with the applied index of the state that an answer was read from.
 pub const APPLIED: &str = "holdfast-applied";
+/// Header with the age of that state: it holds all that was committed so many milliseconds before the read began. A
+/// node that knows no such time sends none.
+pub const AGE: &str = "holdfast-age-ms";
 /// Header with the index of the entry that wrote a value.
 pub const MODIFIED: &str = "holdfast-modified";
 /// Header with what a key has left of its time to live, in milliseconds. One that lives for good has none.
@@ -171,23 +177,29 @@ fn why_out(published: &Published) -> Option<String> {
     Some(format!("this member is held: {held}; ask another"))
 }
 
-/// The view to read from, fresh enough for `level`, and not older than this if an age is given.
+/// The view to read from, fresh enough for `level` and not older than this if an age is given, and its age.
 async fn view(
     node: &Node,
     level: Level,
     max_age_ms: Option<u64>,
     timeout_ms: Option<u64>,
-) -> Result<View, ApiError> {
-    let is_old = |age| !node.is_younger_than(Duration::from_millis(age));
-    let prove = level == Level::Linearizable || max_age_ms.is_some_and(is_old);
-    if prove {
-        refuse_if_out(node)?;
-        match node.barrier(deadline(node, timeout_ms)).await {
-            Outcome::Ready { .. } => {}
-            other => return Err(ApiError::from_outcome(other, false, &node.published())),
+) -> Result<(View, Age), ApiError> {
+    if level == Level::Local {
+        let age = Age::local(node);
+        if max_age_ms.is_none_or(|most| age.is_within(most)) {
+            return Ok((open_view(node, false)?, age));
         }
     }
-    open_view(node, prove)
+    Ok((newest_view(node, timeout_ms).await?, Age::PROVED))
+}
+
+/// The view, once it holds all that was committed before the call.
+async fn newest_view(node: &Node, timeout_ms: Option<u64>) -> Result<View, ApiError> {
+    refuse_if_out(node)?;
+    match node.barrier(deadline(node, timeout_ms)).await {
+        Outcome::Ready { .. } => open_view(node, true),
+        other => Err(ApiError::from_outcome(other, false, &node.published())),
+    }
 }
 
 /// The view, if local reads may be served, or leadership was `proved` for this one.

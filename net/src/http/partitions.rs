@@ -3,7 +3,7 @@
 
 use super::guard::caller;
 use super::members::{GRACE, at_leader, unavailable};
-use super::{APPLIED, ApiError, Level, deadline, number_header, unexpected, view, write};
+use super::{ApiError, Level, deadline, newest_view, unexpected, view, write};
 use crate::auth::grants::{Access, Subject};
 use crate::clock;
 use crate::node::Node;
@@ -123,7 +123,7 @@ pub(super) async fn list(
         return Err(ApiError::invalid("limit must be at least 1"));
     }
     let begin = query.begin()?;
-    let view = view(&node, query.level, query.max_age_ms, query.timeout_ms).await?;
+    let (view, age) = view(&node, query.level, query.max_age_ms, query.timeout_ms).await?;
     let (me, data_dir, caller) = (me(&node), node.config().data_dir.clone(), caller()?);
     // It may read every placement, and directories: not on a thread that serves others.
     let read = move || {
@@ -135,7 +135,7 @@ pub(super) async fn list(
     let mut page = read.map_err(|e| ApiError::internal(format!("the list failed: {e}")))??;
     page["told_by"] = node.config().name.clone().into();
     let applied = page["applied"].as_u64().unwrap_or_default();
-    Ok(([number_header(APPLIED, applied)], Json(page)))
+    Ok((age.headers(applied), Json(page)))
 }
 
 fn page(
@@ -190,7 +190,7 @@ async fn placement(
     rules::topic_name(&topic).map_err(ApiError::broken)?;
     let bad = |_| ApiError::invalid(format!("{number:?} is no number of a partition"));
     let number: u32 = number.parse().map_err(bad)?;
-    let view = view(node, Level::Linearizable, None, timeout_ms).await?;
+    let view = newest_view(node, timeout_ms).await?;
     find(&view, &topic, number).await
 }
 

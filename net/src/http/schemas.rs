@@ -7,7 +7,7 @@ use super::once::IdempotencyKey;
 use super::preconditions::Preconditions;
 use super::topic_entry::{TopicWrite, refused};
 use super::topics::{ReadQuery, unseen};
-use super::{APPLIED, ApiError, number_header, reading, view};
+use super::{Age, ApiError, number_header, reading, view};
 use crate::auth::grants::Access;
 use crate::auth::topics::may;
 use crate::node::Node;
@@ -129,7 +129,7 @@ pub(super) async fn list(
         return Err(ApiError::invalid("limit must be at least 1"));
     }
     let limit = query.limit.unwrap_or(PAGE).min(PAGE);
-    let view = view(&node, query.level, query.max_age_ms, query.timeout_ms).await?;
+    let (view, age) = view(&node, query.level, query.max_age_ms, query.timeout_ms).await?;
     let (wanted, after) = (name.clone(), query.after.unwrap_or(0));
     let read = move |view: &View| {
         let found = view.schemas(&wanted, after, limit)?;
@@ -137,7 +137,7 @@ pub(super) async fn list(
         Ok::<_, ReadError>((found, latest))
     };
     let (found, latest) = reading(&view, read).await??;
-    let (applied, schemas) = shown(&name, found)?;
+    let (applied, schemas) = shown(&name, found).map_err(|why| age.told_with(why))?;
     // A page may also end early, at its limit of bytes.
     let last = schemas.last().map(|schema| schema.version);
     let next = last.filter(|last| latest.is_some_and(|latest| *last < latest));
@@ -147,7 +147,7 @@ pub(super) async fn list(
         |s: &Schema| json!({ "version": s.version, "bytes": s.document.len(), "added": s.added });
     let schemas: Vec<_> = schemas.iter().map(render).collect();
     let body = json!({ "schemas": schemas, "next": next, "applied": applied });
-    Ok(([number_header(APPLIED, applied)], Json(body)))
+    Ok((age.headers(applied), Json(body)))
 }
 
 /// The version that a path names; `None` for the latest.
@@ -164,18 +164,18 @@ async fn find(
     node: &Node,
     (name, wanted): (String, String),
     query: ReadQuery,
-) -> Result<(u64, Schema), ApiError> {
+) -> Result<(u64, Age, Schema), ApiError> {
     let version = version(&wanted)?;
-    let view = view(node, query.level, query.max_age_ms, query.timeout_ms).await?;
+    let (view, age) = view(node, query.level, query.max_age_ms, query.timeout_ms).await?;
     let topic = name.clone();
     let found = reading(&view, move |view| view.schema(&topic, version)).await??;
-    let (applied, schema) = shown(&name, found)?;
+    let (applied, schema) = shown(&name, found).map_err(|why| age.told_with(why))?;
     let missing = || {
         let why =
             format!("topic {name} has no schema {wanted} in the state that this node has applied");
         ApiError::new(StatusCode::NOT_FOUND, "schema_not_found", why).with("applied", applied)
     };
-    Ok((applied, schema.ok_or_else(missing)?))
+    Ok((applied, age, schema.ok_or_else(|| age.told_with(missing()))?))
 }
 
 pub(super) async fn read(
@@ -184,8 +184,8 @@ pub(super) async fn read(
     query: Result<Query<ReadQuery>, QueryRejection>,
 ) -> Result<impl IntoResponse, ApiError> {
     let (Path(path), Query(query)) = (path?, query?);
-    let (applied, schema) = find(&node, path, query).await?;
-    let headers = [number_header(APPLIED, applied), number_header(VERSION, schema.version.into())];
+    let (applied, age, schema) = find(&node, path, query).await?;
+    let headers = (age.headers(applied), [number_header(VERSION, schema.version.into())]);
     Ok(([(CONTENT_TYPE, "application/schema+json")], headers, schema.document))
 }
 
@@ -196,7 +196,7 @@ pub(super) async fn check(
     body: Body,
 ) -> Result<impl IntoResponse, ApiError> {
     let (Path(path), Query(query)) = (path?, query?);
-    let (applied, found) = find(&node, path, query).await?;
+    let (applied, age, found) = find(&node, path, query).await?;
     let document = parsed("the document", &json_body(body).await?)?;
     let misfit = schema::check(parsed("the schema", &found.document)?, Some(document)).await?;
     let mut answer = json!({ "fits": misfit.is_none(), "schema": found.version });
@@ -204,5 +204,5 @@ pub(super) async fn check(
         answer["at"] = misfit.at.into();
         answer["why"] = misfit.why.into();
     }
-    Ok(([number_header(APPLIED, applied)], Json(answer)))
+    Ok((age.headers(applied), Json(answer)))
 }

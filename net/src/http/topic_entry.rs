@@ -7,7 +7,7 @@ use super::guard::call;
 use super::once::{carry_out, first_answer, settled, write_once};
 use super::preconditions::Preconditions;
 use super::topics::{tag_of, unseen};
-use super::{ApiError, Level, deadline, reading, submit, view};
+use super::{ApiError, deadline, newest_view, reading, submit};
 use crate::auth::caller::Caller;
 use crate::auth::grants::{Access, Subject};
 use crate::auth::topics::may;
@@ -101,7 +101,7 @@ async fn newest(
     ticket: Option<Ticket>,
     until: Instant,
 ) -> Result<Newest, ApiError> {
-    let view = view(node, Level::Linearizable, None, left(until)).await?;
+    let view = newest_view(node, left(until)).await?;
     let wanted = name.to_owned();
     let read = move |view: &View| {
         let before = ticket.map(|ticket| view.once(ticket)).transpose()?;

@@ -7,7 +7,7 @@ use super::kv::DeleteQuery;
 use super::once::{IdempotencyKey, write_once};
 use super::preconditions::{Preconditions, TagNamesOnly};
 use super::topic_entry::delete_once;
-use super::{APPLIED, ApiError, Level, number_header, reading, unexpected, view};
+use super::{ApiError, Level, reading, unexpected, view};
 use crate::auth::caller::Caller;
 use crate::auth::grants::{Access, Subject};
 use crate::auth::records::Unread;
@@ -177,7 +177,7 @@ pub(super) async fn list(
         return Err(ApiError::invalid("limit must be at least 1"));
     }
     let limit = query.limit.unwrap_or(PAGE).min(PAGE);
-    let view = view(&node, query.level, query.max_age_ms, query.timeout_ms).await?;
+    let (view, age) = view(&node, query.level, query.max_age_ms, query.timeout_ms).await?;
     let caller = caller()?;
     let read = move |view: &View| {
         let may = |topic: &WholeTopic| may(topic, &caller, Access::Read);
@@ -191,7 +191,7 @@ pub(super) async fn list(
     let next = found.value.last().filter(|_| full).map(|(t, _)| t.topic.stamp.name.clone());
     let topics: Vec<_> = found.value.iter().map(render).collect();
     let body = json!({ "topics": topics, "next": next, "applied": found.applied.0 });
-    Ok(([number_header(APPLIED, found.applied.0)], Json(body)))
+    Ok((age.headers(found.applied.0), Json(body)))
 }
 
 /// Owners of the first [`PAGE`] partitions of exactly this incarnation; a partition that has none
@@ -289,7 +289,7 @@ pub(super) async fn describe(
 ) -> Result<impl IntoResponse, ApiError> {
     let (Path(name), Query(query)) = (path?, query?);
     rules::topic_name(&name).map_err(ApiError::broken)?;
-    let view = view(&node, query.level, query.max_age_ms, query.timeout_ms).await?;
+    let (view, age) = view(&node, query.level, query.max_age_ms, query.timeout_ms).await?;
     let (wanted, caller) = (name.clone(), caller()?);
     let is_shown = Arc::clone(&caller);
     let read = move |view: &View| {
@@ -302,13 +302,12 @@ pub(super) async fn describe(
         Ok::<_, Unread>((applied, Some(((topic, owner), owners))))
     };
     let (applied, found) = reading(&view, read).await??;
-    let unseen = || unseen(&caller, Access::Read, &name, applied.0);
+    let unseen = || age.told_with(unseen(&caller, Access::Read, &name, applied.0));
     let (shown, owners) = found.ok_or_else(unseen)?;
     let mut body = render(&shown);
     body["owners"] = owners.into();
     let tag = [(ETAG, tag_of(&shown.0))];
-    let applied = [number_header(APPLIED, applied.0)];
-    Ok((Extension(TagNamesOnly), tag, applied, Json(body)))
+    Ok((Extension(TagNamesOnly), tag, age.headers(applied.0), Json(body)))
 }
 
 pub(super) async fn delete(

@@ -1,5 +1,6 @@
 //! One running node: the core loop, its lanes, its peers, and the handle that the HTTP API holds.
 
+mod age;
 mod compared;
 mod expiry;
 mod forming;
@@ -57,7 +58,7 @@ pub(crate) use reply::Outbox;
 use reply::Reply;
 use state::State;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
@@ -142,8 +143,7 @@ pub struct Node {
     request_prefix: u64,
     requests: AtomicU64,
     report: RwLock<Arc<Report>>,
-    /// When the last barrier that was passed began.
-    current_at: Mutex<Option<Moment>>,
+    currency: age::Currency,
     log_clock: expiry::LogClock,
     /// Told when somebody asks the node to stop.
     stopping: Notify,
@@ -248,21 +248,10 @@ impl Node {
 
     /// Waits until this replica has applied everything that was committed before the call.
     pub async fn barrier(&self, within: Duration) -> Outcome {
-        let begun = Some(Moment::now());
+        let begun = Moment::now();
         let outcome = self.call(0, Call::Barrier, within).await;
-        if matches!(outcome, Outcome::Ready { .. }) {
-            let mut current_at = self.current_at.lock().unwrap_or_else(PoisonError::into_inner);
-            *current_at = begun.max(*current_at);
-        }
+        self.note_barrier(begun, &outcome);
         outcome
-    }
-
-    /// True if this replica certainly holds all that was committed this long ago. It counts from the beginning
-    /// of a barrier: what a leader sent may have lain in a buffer for minutes before it was read.
-    #[must_use]
-    pub fn is_younger_than(&self, age: Duration) -> bool {
-        let current_at = *self.current_at.lock().unwrap_or_else(PoisonError::into_inner);
-        current_at.is_some_and(|at| Moment::now().since(at) <= age)
     }
 
     /// Hands leadership to this member, if this node leads.
@@ -277,6 +266,11 @@ impl Node {
     }
 
     async fn call(&self, bytes: usize, call: Call, within: Duration) -> Outcome {
+        self.call_timed(bytes, call, within, true).await
+    }
+
+    /// `timed` if it is to be among the times of calls.
+    async fn call_timed(&self, bytes: usize, call: Call, within: Duration, timed: bool) -> Outcome {
         let begun = clock::now();
         let weight = u32::try_from(bytes + CALL_OVERHEAD).unwrap_or(u32::MAX);
         let Ok(permit) = Arc::clone(&self.calls).try_acquire_many_owned(weight) else {
@@ -305,7 +299,9 @@ impl Node {
         if let Some(followed) = followed {
             followed.end(&outcome);
         }
-        self.metrics.calls.note(clock::now().saturating_sub(begun));
+        if timed {
+            self.metrics.calls.note(clock::now().saturating_sub(begun));
+        }
         let late = matches!(
             outcome,
             Outcome::Unknown(Refusal::Deadline) | Outcome::NotCommitted(Refusal::Deadline)

@@ -11,7 +11,7 @@ use super::runtime::{End, Runtime};
 use super::scrub::Scrubber;
 use super::state::{Phase, State};
 use super::walk::Walker;
-use super::{BURST_BYTES, CALL_BYTES, Input, Node, compared, expiry, lease, remembered, tend};
+use super::{BURST_BYTES, CALL_BYTES, Input, Node, age, compared, expiry, lease, remembered, tend};
 use crate::auth::{self, Auth};
 use crate::clock;
 use crate::config::{Config, Timing};
@@ -40,7 +40,7 @@ use holdfast_log::home::hold;
 use holdfast_log::{HomeError, HomeOptions, Identity, LogOptions, RealDisk};
 use std::io;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, OnceLock, RwLock};
+use std::sync::{Arc, OnceLock, RwLock};
 use std::thread::JoinHandle;
 use thiserror::Error;
 use tokio::net::TcpListener;
@@ -220,7 +220,7 @@ pub fn start_within(
         request_prefix: clock::random_u64().map_err(NodeError::Random)?,
         requests: AtomicU64::new(0),
         report: RwLock::default(),
-        current_at: Mutex::default(),
+        currency: age::Currency::default(),
         log_clock: expiry::LogClock::default(),
         stopping: Notify::new(),
         groups: Groups::default(),
@@ -261,6 +261,7 @@ fn begin_tasks(node: &Arc<Node>) {
     vital("partitions that come", takeover::run(Arc::clone(node)));
     vital("members that come by themselves", tend::run(Arc::clone(node)));
     vital("keys whose time is over", expiry::run(Arc::clone(node)));
+    vital("the age of local reads", age::run(Arc::clone(node)));
     vital("the way into this node", auth::run(Arc::clone(node)));
 }
 

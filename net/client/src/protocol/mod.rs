@@ -7,7 +7,7 @@
 //! |---|---|---|---|
 //! | 0 | 4 | its number, chosen by the client | the number of the request |
 //! | 4 | 1 | what is asked ([`Ask`]) | what is said ([`Said`]) |
-//! | 5 | 4 | how long the client waits, in milliseconds | zero |
+//! | 5 | 4 | how long the client waits, in milliseconds | of what was found: its age in milliseconds plus one; else zero |
 //! | 9 | 4 | length of the rest | length of the rest |
 //! | 13 | | the rest | the rest |
 //!
@@ -139,6 +139,8 @@ pub enum Said {
     Found {
         /// The last entry applied in the state that it was read from.
         applied: u64,
+        /// That state holds all that was committed so many milliseconds before the read came, if the node can tell.
+        age_ms: Option<u32>,
         /// What was found.
         found: Found,
     },
@@ -176,6 +178,7 @@ mod kind {
     pub(super) const WRITE: u8 = 1;
     pub(super) const READ_LOCAL: u8 = 2;
     pub(super) const READ_LINEARIZABLE: u8 = 3;
+    pub(super) const READ_MAX_AGE: u8 = 4;
     pub(super) const WRITTEN: u8 = 1;
     pub(super) const FOUND: u8 = 2;
     pub(super) const REFUSED: u8 = 3;
@@ -227,11 +230,12 @@ impl Outgoing {
         match ask {
             Ask::Write(command) => self.item(*id, kind::WRITE, *within_ms, &[command])?,
             Ask::Read(level, query) => {
-                let kind = match level {
-                    Level::Local => kind::READ_LOCAL,
-                    Level::Linearizable => kind::READ_LINEARIZABLE,
+                let (kind, most): (u8, &[u8]) = match level {
+                    Level::Local => (kind::READ_LOCAL, &[]),
+                    Level::Linearizable => (kind::READ_LINEARIZABLE, &[]),
+                    Level::MaxAgeMs(most) => (kind::READ_MAX_AGE, &most.to_le_bytes()),
                 };
-                self.item(*id, kind, *within_ms, &[&codec::encode("query", query)?])?;
+                self.item(*id, kind, *within_ms, &[most, &codec::encode("query", query)?])?;
             }
             Ask::Unknown => return Err(FrameError::Malformed("a request that says nothing")),
         }
@@ -247,9 +251,11 @@ impl Outgoing {
             Said::Written { index, answer } => {
                 self.item(id, kind::WRITTEN, 0, &[&index.to_le_bytes(), answer])
             }
-            Said::Found { applied, found } => {
+            Said::Found { applied, age_ms, found } => {
                 let found = codec::encode("found", found)?;
-                self.item(id, kind::FOUND, 0, &[&applied.to_le_bytes(), &found])
+                // Older nodes send zero here, and older clients do not look.
+                let age = age_ms.and_then(|age| age.checked_add(1)).unwrap_or(0);
+                self.item(id, kind::FOUND, age, &[&applied.to_le_bytes(), &found])
             }
             Said::Refused(refused) => {
                 self.item(id, kind::REFUSED, 0, &[&codec::encode("refusal", refused)?])
@@ -261,13 +267,7 @@ impl Outgoing {
         }
     }
 
-    fn item(
-        &mut self,
-        id: u32,
-        kind: u8,
-        within_ms: u32,
-        parts: &[&[u8]],
-    ) -> Result<(), FrameError> {
+    fn item(&mut self, id: u32, kind: u8, time_ms: u32, parts: &[&[u8]]) -> Result<(), FrameError> {
         let len: usize = parts.iter().map(|part| part.len()).sum();
         // Together with what a frame may hold before it is full.
         if len > FRAME_BODY_MAX - 2 * FRAME_FULL {
@@ -287,7 +287,7 @@ impl Outgoing {
         self.buffer.reserve(ITEM_HEADER + len);
         self.buffer.put_u32_le(id);
         self.buffer.put_u8(kind);
-        self.buffer.put_u32_le(within_ms);
+        self.buffer.put_u32_le(time_ms);
         self.buffer.put_u32_le(u32::try_from(len).expect("below the length of a frame"));
         parts.iter().for_each(|part| self.buffer.put_slice(part));
         Ok(())
@@ -326,13 +326,17 @@ fn next(body: &mut Bytes) -> Result<Option<(u32, u8, u32, Bytes)>, FrameError> {
 pub fn requests(mut body: Bytes) -> Result<Vec<Request>, FrameError> {
     let mut requests = Vec::new();
     while let Some((id, kind, within_ms, rest)) = next(&mut body)? {
-        let read = |level| match codec::decode("query", &rest) {
+        let read = |level, query: &[u8]| match codec::decode("query", query) {
             Ok(query) => Ask::Read(level, query),
             Err(_) => Ask::Unknown,
         };
         let ask = match kind {
-            kind::READ_LOCAL => read(Level::Local),
-            kind::READ_LINEARIZABLE => read(Level::Linearizable),
+            kind::READ_LOCAL => read(Level::Local, &rest),
+            kind::READ_LINEARIZABLE => read(Level::Linearizable, &rest),
+            kind::READ_MAX_AGE => match rest.split_first_chunk() {
+                Some((most, query)) => read(Level::MaxAgeMs(u64::from_le_bytes(*most)), query),
+                None => Ask::Unknown,
+            },
             kind::WRITE => Ask::Write(rest),
             _ => Ask::Unknown,
         };
@@ -350,7 +354,7 @@ pub fn requests(mut body: Bytes) -> Result<Vec<Request>, FrameError> {
 /// [`FrameError`]; the connection must then be closed.
 pub fn replies(mut body: Bytes) -> Result<Vec<Reply>, FrameError> {
     let mut replies = Vec::new();
-    while let Some((id, kind, _, mut rest)) = next(&mut body)? {
+    while let Some((id, kind, time_ms, mut rest)) = next(&mut body)? {
         let number = |rest: &mut Bytes| match rest.len() {
             8.. => Ok(rest.get_u64_le()),
             _ => Err(FrameError::Malformed("a reply without its index")),
@@ -359,7 +363,8 @@ pub fn replies(mut body: Bytes) -> Result<Vec<Reply>, FrameError> {
             kind::WRITTEN => Said::Written { index: number(&mut rest)?, answer: rest },
             kind::FOUND => {
                 let applied = number(&mut rest)?;
-                Said::Found { applied, found: codec::decode("found", &rest)? }
+                let age_ms = time_ms.checked_sub(1);
+                Said::Found { applied, age_ms, found: codec::decode("found", &rest)? }
             }
             kind::REFUSED => Said::Refused(codec::decode("refusal", &rest)?),
             kind::LEADER => Said::Leader(Term(number(&mut rest)?), MemberId(number(&mut rest)?)),
@@ -420,6 +425,7 @@ mod tests {
             Ask::Write("command".into()),
             Ask::Read(Level::Local, Query::Key("k".into())),
             Ask::Read(Level::Linearizable, Query::Topics { after: Some("t".into()), limit: 9 }),
+            Ask::Read(Level::MaxAgeMs(500), Query::Key("k".into())),
         ];
         let sent: Vec<_> =
             (1..).zip(asks).map(|(id, ask)| Request { id, within_ms: id * 10, ask }).collect();
@@ -430,7 +436,8 @@ mod tests {
         let refused = Refused { may_commit: true, code: "busy".into(), message: "later".into() };
         let said = [
             Said::Written { index: 7, answer: "answer".into() },
-            Said::Found { applied: 8, found: Found::Key(None) },
+            Said::Found { applied: 8, age_ms: None, found: Found::Key(None) },
+            Said::Found { applied: 8, age_ms: Some(0), found: Found::Key(None) },
             Said::Refused(refused),
             Said::Leader(Term(2), MemberId(3)),
             Said::Leaving,
@@ -463,7 +470,7 @@ mod tests {
         let refused = Refused { may_commit: true, code: "busy".into(), message: "m".into() };
         for (id, said) in [
             (1, Said::Written { index: 7, answer: "ab".into() }),
-            (2, Said::Found { applied: 8, found: Found::Key(Some(value)) }),
+            (2, Said::Found { applied: 8, age_ms: None, found: Found::Key(Some(value)) }),
             (3, Said::Refused(refused)),
             (0, Said::Leader(Term(2), MemberId(3))),
             (0, Said::Leaving),
@@ -478,6 +485,28 @@ mod tests {
              6275737901000000000000006d00000000040000000010000000020000000000000003000000000000000000\
              0000050000000000000000"
         );
+    }
+
+    /// An older node refuses a kind that it does not know, and an older client skips the field with the age.
+    #[test]
+    fn a_bound_is_a_kind_of_its_own_and_an_age_moves_no_byte() {
+        let mut out = Outgoing::new(Identity::default());
+        let ask = Ask::Read(Level::MaxAgeMs(258), Query::Members);
+        out.request(&Request { id: 1, within_ms: 0, ask }).expect("small");
+        let bounded = body(&out.take(BytesMut::new()));
+        assert_eq!((bounded[4], &bounded[13..]), (4, &[2, 1, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0][..]));
+        let short = Bytes::from_static(&[1, 0, 0, 0, 4, 0, 0, 0, 0, 1, 0, 0, 0, 9]);
+        assert_eq!(requests(short), Ok(vec![Request { id: 1, within_ms: 0, ask: Ask::Unknown }]));
+
+        let mut found = |age_ms| {
+            let said = Said::Found { applied: 8, age_ms, found: Found::Key(None) };
+            out.reply(1, &said).expect("small");
+            body(&out.take(BytesMut::new())).to_vec()
+        };
+        let mut without = found(None);
+        assert_eq!(found(Some(u32::MAX)), without, "too old to be told");
+        without[5] = 21;
+        assert_eq!(found(Some(20)), without);
     }
 
     #[test]

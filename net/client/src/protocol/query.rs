@@ -13,6 +13,9 @@ pub enum Level {
     Local,
     /// Everything that was committed before the call.
     Linearizable,
+    /// Everything that was committed so many milliseconds before the call. The node that is asked answers alone if
+    /// it can tell that it holds as much, and else asks the leader first.
+    MaxAgeMs(u64),
 }
 
 /// What is read.

@@ -6,11 +6,11 @@
 mod queries;
 
 use super::connection::{Pulse, READ_WITHIN, Socket};
-use super::{ApiError, LONGEST, open_view, reading, refuse_if_out};
+use super::{Age, ApiError, LONGEST, open_view, reading, refuse_if_out};
 use crate::auth::Shown;
 use crate::auth::audit::{Deed, outcome, told};
 use crate::auth::caller::{Caller, Origin};
-use crate::clock;
+use crate::clock::{self, Moment};
 use crate::node::{Node, NumberedCall, Outbox};
 use bytes::{Bytes, BytesMut};
 use holdfast_client::protocol::{
@@ -67,6 +67,14 @@ const FOR_CLIENTS: [u16; 7] = [
 /// Reads with the numbers of their requests.
 type Reads = Vec<(u32, Query)>;
 
+/// What a read that may be made rests on.
+#[derive(Copy, Clone)]
+struct Basis {
+    /// Leadership was proved for it.
+    proved: bool,
+    age: Age,
+}
+
 /// What reader and writer of a connection share.
 struct Connection {
     node: Arc<Node>,
@@ -93,9 +101,9 @@ struct Waiting {
     /// Answers that nothing was needed for.
     answers: Vec<(u32, Said)>,
     /// Reads that may be made now, in their order.
-    reads: VecDeque<(u32, Level, Query)>,
-    /// Reads that wait for a proof of leadership, by the number of its call.
-    unproved: HashMap<u64, Reads>,
+    reads: VecDeque<(u32, Basis, Query)>,
+    /// Reads that wait for a proof of leadership, by the number of its call, and when that was asked for.
+    unproved: HashMap<u64, (Moment, Reads)>,
     /// Proofs that were asked for.
     proofs: u64,
 }
@@ -246,11 +254,7 @@ impl Connection {
         let (mut calls, mut proved, mut longest) = (Vec::new(), Reads::new(), Duration::ZERO);
         let (mut answers, mut reads) = (Vec::new(), Vec::new());
         let out = refuse_if_out(&self.node);
-        let waits = |request: &Request| !matches!(request.ask, Ask::Read(Level::Local, _));
-        let patience = match requests.iter().any(waits) {
-            true => self.within(0),
-            false => Duration::ZERO,
-        };
+        let patience = self.patience(&requests);
         let admitted = self.node.auth().admit(&self.node, &self.shown, self.from, patience);
         let caller = match admitted.await {
             Ok(caller) => caller,
@@ -262,6 +266,7 @@ impl Connection {
             }
         };
         lock(&self.caller).clone_from(&caller);
+        let mut age = None;
         for Request { id, within_ms, ask } in requests {
             let within = self.within(within_ms);
             let refused = match ask {
@@ -277,13 +282,13 @@ impl Connection {
                 }
                 Ask::Read(level, query) => match self.query(&caller, &query) {
                     Err(why) => why,
-                    Ok(()) if level == Level::Local => {
-                        reads.push((id, level, query));
-                        continue;
-                    }
                     Ok(()) => {
-                        longest = longest.max(within);
-                        proved.push((id, query));
+                        if let Some(basis) = self.without_proof(level, &mut age) {
+                            reads.push((id, basis, query));
+                        } else {
+                            longest = longest.max(within);
+                            proved.push((id, query));
+                        }
                         continue;
                     }
                 },
@@ -310,6 +315,23 @@ impl Connection {
         }
     }
 
+    /// How long these may wait until the node knows who calls.
+    fn patience(&self, requests: &[Request]) -> Duration {
+        let waits = |request: &Request| !matches!(request.ask, Ask::Read(Level::Local, _));
+        if requests.iter().any(waits) { self.within(0) } else { Duration::ZERO }
+    }
+
+    /// `None` if a read needs a proof of leadership. The age is looked up once for all reads of a frame.
+    fn without_proof(&self, level: Level, age: &mut Option<Age>) -> Option<Basis> {
+        let mut local = || *age.get_or_insert_with(|| Age::local(&self.node));
+        let age = match level {
+            Level::Local => Some(local()),
+            Level::MaxAgeMs(most) => Some(local()).filter(|age| age.is_within(most)),
+            Level::Linearizable => None,
+        };
+        age.map(|age| Basis { proved: false, age })
+    }
+
     fn within(&self, within_ms: u32) -> Duration {
         match within_ms {
             0 => self.node.config().write_timeout,
@@ -322,7 +344,7 @@ impl Connection {
         let mut waiting = self.waiting();
         waiting.proofs += 1;
         let number = PROOFS + waiting.proofs;
-        waiting.unproved.insert(number, reads);
+        waiting.unproved.insert(number, (Moment::now(), reads));
         NumberedCall { number, call: Call::Barrier, within }
     }
 
@@ -463,9 +485,11 @@ impl Connection {
     /// Leadership was proved, or not: the reads that waited for it can be made, or are refused.
     fn proved(&self, number: u64, outcome: Outcome) {
         let mut waiting = self.waiting();
-        let reads = waiting.unproved.remove(&number).unwrap_or_default();
+        let Some((begun, reads)) = waiting.unproved.remove(&number) else { return };
+        self.node.note_barrier(begun, &outcome);
         if let Outcome::Ready { .. } = outcome {
-            let reads = reads.into_iter().map(|(id, query)| (id, Level::Linearizable, query));
+            let basis = Basis { proved: true, age: Age::PROVED };
+            let reads = reads.into_iter().map(|(id, query)| (id, basis, query));
             return waiting.reads.extend(reads);
         }
         let why = refusal(&ApiError::from_outcome(outcome, false, &self.node.published()));
@@ -473,20 +497,21 @@ impl Connection {
     }
 
     /// Makes reads, all on the same thread, until the answers are large; the rest goes back to its place.
-    async fn read_some(&self, mut reads: VecDeque<(u32, Level, Query)>) -> Vec<(u32, Said)> {
-        let Some((first, level, _)) = reads.front() else { return Vec::new() };
-        let (first, level) = (*first, *level);
+    async fn read_some(&self, mut reads: VecDeque<(u32, Basis, Query)>) -> Vec<(u32, Said)> {
+        let Some((first, basis, _)) = reads.front() else { return Vec::new() };
+        let (first, proved) = (*first, basis.proved);
         if let Some((id, _, Query::Members)) = reads.front() {
-            let answer = (*id, Said::Found { applied: 0, found: queries::members(&self.node) });
+            let found = queries::members(&self.node);
+            let answer = (*id, Said::Found { applied: 0, age_ms: None, found });
             reads.pop_front();
             self.put_back(reads);
             return vec![answer];
         }
-        let view = match open_view(&self.node, level == Level::Linearizable) {
+        let view = match open_view(&self.node, proved) {
             Ok(view) => view,
             Err(why) => {
                 let (refused, rest) =
-                    reads.into_iter().partition::<VecDeque<_>, _>(|r| r.1 == level);
+                    reads.into_iter().partition::<VecDeque<_>, _>(|r| r.1.proved == proved);
                 self.put_back(rest);
                 return refused.into_iter().map(|(id, ..)| (id, refusal(&why))).collect();
             }
@@ -495,16 +520,17 @@ impl Connection {
         let some = move |view: &View| {
             let (mut answers, mut bytes) = (Vec::with_capacity(reads.len()), 0);
             let begun = Instant::now();
-            while let Some((id, wanted, query)) = reads.pop_front() {
+            while let Some((id, basis, query)) = reads.pop_front() {
                 let late = begun.elapsed() > READ_FOR && !answers.is_empty();
-                if wanted != level || bytes > READ_BYTES || late || query == Query::Members {
-                    reads.push_front((id, wanted, query));
+                if basis.proved != proved || bytes > READ_BYTES || late || query == Query::Members {
+                    reads.push_front((id, basis, query));
                     break;
                 }
                 let said = match queries::read(view, &caller, &query) {
                     Ok((applied, found)) => {
                         bytes += queries::weight(&found);
-                        Said::Found { applied, found }
+                        let age_ms = basis.age.0.and_then(|age| u32::try_from(age).ok());
+                        Said::Found { applied, age_ms, found }
                     }
                     Err(e) => refusal(&e.into()),
                 };
@@ -522,7 +548,7 @@ impl Connection {
         }
     }
 
-    fn put_back(&self, rest: VecDeque<(u32, Level, Query)>) {
+    fn put_back(&self, rest: VecDeque<(u32, Basis, Query)>) {
         if !rest.is_empty() {
             let mut waiting = self.waiting();
             rest.into_iter().rev().for_each(|read| waiting.reads.push_front(read));

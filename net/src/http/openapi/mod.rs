@@ -5,6 +5,7 @@ mod answers;
 mod shapes;
 
 use super::routes::{ROUTES, Right, Route};
+use super::{AGE, APPLIED};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use bytes::Bytes;
@@ -81,10 +82,29 @@ fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
         }
         operation["requestBody"] = json!({ "required": true, "content": body });
     }
+    if is_read(&operation) {
+        operation["responses"][shape.status.to_string()]["headers"] = headers_of_reads();
+    }
     if route.right == Right::Open {
         operation["security"] = json!([]);
     }
     operation
+}
+
+/// True of what reads the state, as fresh as its caller wants it.
+fn is_read(operation: &Value) -> bool {
+    let mut parameters = operation["parameters"].as_array().into_iter().flatten();
+    parameters.any(|parameter| parameter["name"] == "level")
+}
+
+fn headers_of_reads() -> Value {
+    let schema = json!({ "type": "integer", "minimum": 0 });
+    let age = "The state holds all that was acknowledged so many milliseconds before the read began; absent if \
+               the node knows no such time";
+    json!({
+        APPLIED: { "description": "The index of the state that was read", "required": true, "schema": schema },
+        AGE: { "description": age, "schema": schema },
+    })
 }
 
 /// A name for clients that are generated: `get_v1_topics_name`.
@@ -161,6 +181,14 @@ mod tests {
                 assert!(parameter["in"] == "path" || parameter["description"] != "", "{of}");
             }
         }
+    }
+
+    #[test]
+    fn reads_name_the_headers_that_tell_of_their_state() {
+        let key = &made()["paths"]["/v1/kv/{key}"];
+        let headers = |method: &str| &key[method]["responses"]["200"]["headers"];
+        assert!(headers("get")[APPLIED].is_object() && headers("get")[AGE].is_object(), "{key}");
+        assert!(headers("put").is_null(), "{key}");
     }
 
     #[test]

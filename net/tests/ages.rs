@@ -1,0 +1,113 @@
+//! How old a local read may be, as its node tells it: never younger than it is.
+
+use crate::common::{Dev, eventually, http, json, kill};
+use holdfast_client::{Client, Error, Found, Level, Options, Query};
+use rustix::process::Signal;
+use serde_json::Value;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+
+/// The age that a read over HTTP is answered with.
+fn age(port: u16, path: &str) -> Option<Duration> {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
+    write!(stream, "GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").expect("sent");
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).expect("the node answers");
+    let age = answer.lines().find_map(|line| line.strip_prefix("holdfast-age-ms: "))?;
+    Some(Duration::from_millis(age.parse().expect("a number")))
+}
+
+/// Waits until reads show that their node has proved itself since this was called.
+fn is_renewed(age: impl Fn() -> Option<Duration>) {
+    let begun = Instant::now();
+    eventually("the age is renewed", || {
+        let since = begun.elapsed();
+        age().filter(|age| *age < since)
+    });
+}
+
+/// Lets what the leader sends lie in the buffers of a follower, and kills all others before it reads that.
+/// Returns a time since which nothing that the follower sent was answered.
+fn dam(dev: &Dev, follower: u16) -> Instant {
+    let status = dev.status();
+    let pid = |node: u16| status["members"][usize::from(node)]["pid"].as_u64().expect("a process");
+    let others = [(follower + 1) % 3, (follower + 2) % 3];
+    kill(pid(follower), Signal::STOP);
+    eventually("the others write", || {
+        (http(dev.http + others[0], "PUT", "/v1/kv/colour", b"red").0 == 200).then_some(())
+    });
+    std::thread::sleep(Duration::from_millis(100));
+    let dammed = Instant::now();
+    std::thread::sleep(Duration::from_millis(400));
+    others.into_iter().for_each(|node| kill(pid(node), Signal::KILL));
+    kill(pid(follower), Signal::CONT);
+    dammed
+}
+
+#[test]
+fn local_reads_tell_an_age_that_late_appends_do_not_shorten() {
+    const KEY: &str = "/v1/kv/colour";
+    let dir = tempfile::tempdir().expect("a directory");
+    let dev = Dev::start(dir.path(), 3, &[]);
+    let follower = (dev.leader().2 + 1) % 3;
+    let (port, url) = (dev.http + follower, dev.url(follower));
+    assert_eq!(http(port, "PUT", KEY, b"blue").0, 200);
+    dev.json(&["topic", "create", "orders", "--json"]);
+
+    is_renewed(|| age(port, KEY));
+    is_renewed(|| age(port, KEY));
+    assert_eq!(age(port, "/v1/kv/colour?level=linearizable"), Some(Duration::ZERO));
+    let bounded = age(port, "/v1/kv/colour?max_age_ms=20").expect("an age");
+    assert!(bounded <= Duration::from_millis(20), "{bounded:?}");
+    let topic = ["/v1/topics", "/v1/topics/orders", "/v1/topics/orders/schemas"];
+    for path in topic.into_iter().chain(["/v1/kv", "/v1/partitions"]) {
+        assert!(age(port, path).is_some(), "{path}");
+    }
+    // That something is not there is as old as the rest.
+    for path in ["/v1/kv/none", "/v1/topics/none", "/v1/topics/orders/schemas/1"] {
+        let said: Value = serde_json::from_str(&http(port, "GET", path, b"").1).expect("JSON");
+        assert!(said["age_ms"].is_u64(), "{path}: {said}");
+    }
+    let got = json(&["kv", "get", "colour", "--json", "--endpoint", &url]);
+    assert!(got["age_ms"].is_u64(), "{got}");
+
+    let dammed = dam(&dev, follower);
+    for _ in 0..5 {
+        let least = dammed.elapsed();
+        let told = age(port, KEY).expect("an age");
+        assert!(told >= least, "{told:?} after {least:?} without an answer");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+#[test]
+fn the_client_tells_the_age_of_a_read_and_keeps_to_a_bound() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dev = Dev::start(dir.path(), 3, &[]);
+    let follower = (dev.leader().2 + 1) % 3;
+    let runtime = tokio::runtime::Runtime::new().expect("threads");
+    let _inside = runtime.enter();
+    let client = |seconds| {
+        let options = Options { timeout: Duration::from_secs(seconds), ..Options::default() };
+        Client::with([dev.url(follower)], options).expect("an endpoint")
+    };
+    let (patient, hasty) = (client(20), client(1));
+    let read = |by: &Client, level| runtime.block_on(by.read(level, Query::Key("colour".into())));
+    let age = |level| read(&patient, level).expect("read").age;
+
+    is_renewed(|| age(Level::Local));
+    let index = runtime.block_on(patient.put("colour", "blue")).expect("stored");
+    let newest = read(&patient, Level::MaxAgeMs(0)).expect("read");
+    assert!(matches!(&newest.found, Found::Key(Some(held)) if held.bytes == "blue"), "{newest:?}");
+    assert!(newest.applied >= index && newest.age == Some(Duration::ZERO), "{newest:?}");
+
+    let dammed = dam(&dev, follower);
+    for level in [Level::Local, Level::MaxAgeMs(3_600_000)] {
+        let least = dammed.elapsed();
+        let told = age(level).expect("an age");
+        assert!(told >= least, "{level:?}: {told:?} after {least:?} without an answer");
+    }
+    let old = read(&hasty, Level::MaxAgeMs(400));
+    assert!(matches!(old, Err(Error::Refused { .. } | Error::Unreachable(_))), "{old:?}");
+}
