@@ -71,6 +71,15 @@ fn leaders_that_read_by_their_lease_read_nothing_old_under_every_fault() {
     assert!(totals.marks.contains_key("acknowledgement-kept-back"), "nobody had to wait");
 }
 
+#[test]
+fn leases_hold_while_members_come_and_go() {
+    let first = CHANGES | LEASES;
+    let totals = campaign::run(first..first + 8, Profile::Default, 2, &|_, _| {});
+    assert_eq!(totals.failed, [], "a property did not hold");
+    assert!(totals.sum.faults.of(Fault::Changed) > 8, "members hardly ever changed");
+    assert!(totals.marks.contains_key("acknowledgement-kept-back"), "nobody had to wait");
+}
+
 /// Each of these went wrong once, in the product or in what judges it.
 #[test]
 fn what_went_wrong_while_members_came_and_went_does_so_no_more() {

@@ -19,6 +19,9 @@ Free(step) == step /\ UNCHANGED left
 (* Every configuration of these members.                                   *)
 Wanted == {Conf(v, {}, l) : v \in SUBSET Member, l \in SUBSET Member}
 
+(* Those of a single voter: no quorum of the founders need meet it.        *)
+OneVoter == {Conf({m}, {}, {}) : m \in Member}
+
 Begin == Init /\ left = [entries |-> Entries, changes |-> Changes, crashes |-> Crashes]
 
 (* True if something was not written yet.                                  *)
@@ -65,6 +68,14 @@ Next ==
             \/ Spend("crashes") /\ Crash(m)
 
 Spec == Begin /\ [][Next]_<<vars, left>>
+
+(* The first election has one candidate, and the second begins only once   *)
+(* its winner has begun a change: others are left to the model without     *)
+(* changes.                                                                *)
+ElectsInAChange ==
+    /\ Cardinality({ask.by : ask \in {ask \in asked : ask.term = 2}}
+                   \union {m \in Member : term[m] = 2 /\ vote[m] = m}) <= 1
+    /\ newest > 2 => left["changes"] = 0
 
 (* Members are alike, but for what they hold to begin with.                *)
 Keeps(p, some) == {p[m] : m \in some} = some

@@ -10,7 +10,4 @@ HalfIsEnough(some, all) == 2 * Cardinality(some \intersect all) >= Cardinality(a
 
 (* In the joint phase only the new voters are asked.                       *)
 NewVotersAlone(c, some) == IsMajority(some, c.voters)
-
-(* Changes that show it soonest.                                           *)
-OneVoter == {Conf({m}, {}, {}) : m \in Member}
 ===============================================================================

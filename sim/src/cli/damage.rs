@@ -1,6 +1,6 @@
 //! `damage`: a directory is damaged on purpose.
 
-use super::{ENVIRONMENT, FAILED, parse_count, print};
+use super::{ENVIRONMENT, FAILED, USAGE, parse_count, print};
 use clap::Args;
 use holdfast_log::{Disk, RealDisk};
 use holdfast_sim::damage::{Change, DamageError, Step, Wish, plan};
@@ -9,8 +9,6 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-/// Exit status of a command that asks for nothing.
-const USAGE: u8 = 2;
 /// What a running node holds locked.
 const LOCK: &str = "lock";
 

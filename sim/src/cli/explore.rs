@@ -1,14 +1,11 @@
 //! `explore`: exhaustive search in a small scope.
 
-use super::{FAILED, print};
+use super::{FAILED, USAGE, print};
 use clap::Args;
 use holdfast_sim::explore::{self, Bounds, Changes, Report};
 use serde_json::json;
 use std::process::ExitCode;
 use std::time::Instant;
-
-/// Exit status of flags that contradict one another.
-const USAGE: u8 = 2;
 
 /// Visit every state of a small cluster within bounds.
 #[derive(Args)]

@@ -21,6 +21,8 @@ use std::process::ExitCode;
 
 /// Exit status of a check that failed.
 pub(crate) const FAILED: u8 = 1;
+/// Exit status of a command line that makes no sense.
+const USAGE: u8 = 2;
 /// Exit status if the environment does not do its part (a file, standard output).
 pub(crate) const ENVIRONMENT: u8 = 3;
 
@@ -72,6 +74,17 @@ pub(crate) fn seconds(micros: u64) -> f64 {
     micros as f64 / 1e6
 }
 
+/// Refuses `--changes` for worlds whose members never change: a campaign must not seem to show what it left out.
+pub(crate) fn may_change(changes: bool, profile: Profile, groups: usize) -> Result<(), ExitCode> {
+    if changes && (profile != Profile::Default || groups > 1) {
+        eprintln!(
+            "members change only in the profile `default` with one group: leave --changes out"
+        );
+        return Err(ExitCode::from(USAGE));
+    }
+    Ok(())
+}
+
 /// Writes to standard output, or reports why not.
 pub(crate) fn print(text: &str) -> Result<(), ExitCode> {
     std::io::stdout().write_all(text.as_bytes()).map_err(|e| {
@@ -94,6 +107,15 @@ pub(crate) fn write_file(path: &str, text: &str) -> Result<(), ExitCode> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn changes_are_refused_where_none_would_be_played() {
+        assert!(may_change(true, Profile::Default, 1).is_ok());
+        assert!(may_change(false, Profile::Load, 2).is_ok());
+        for (profile, groups) in [(Profile::Load, 1), (Profile::Calm, 1), (Profile::Default, 2)] {
+            assert_eq!(may_change(true, profile, groups), Err(ExitCode::from(2)));
+        }
+    }
 
     #[test]
     fn seeds_and_counts_that_make_no_sense_are_answered_with_what_does() {

@@ -27,6 +27,7 @@ pub(crate) struct Run {
     #[arg(long, default_value = "default", value_parser = parse_profile)]
     profile: Profile,
     /// Members come and go in every run, and not in one of four. The seed that is printed says so itself.
+    /// Only with the profile `default` and one group.
     #[arg(long)]
     changes: bool,
     /// Leaders answer reads by lease. The seed that is printed says so itself.
@@ -78,6 +79,9 @@ impl Run {
     }
 
     pub(crate) fn execute(self) -> ExitCode {
+        if let Err(code) = super::may_change(self.changes, self.profile, self.groups) {
+            return code;
+        }
         let begun = Instant::now();
         let progress = Progress::new(self.seeds.end - self.seeds.start);
         let show = |done, failed| progress.show(done, failed);

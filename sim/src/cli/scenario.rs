@@ -3,7 +3,7 @@
 use super::run::Progress;
 use super::source::parse_mode;
 use super::trace::write_recording;
-use super::{FAILED, parse_count, parse_seeds, print, seconds};
+use super::{FAILED, USAGE, parse_count, parse_seeds, print, seconds};
 use clap::{Args, Subcommand};
 use holdfast_sim::broker::Mode;
 use holdfast_sim::scenario::{self, Report, Scenario};
@@ -14,9 +14,6 @@ use std::sync::Mutex;
 use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
-
-/// Exit status of a command line that names nothing.
-const USAGE: u8 = 2;
 
 /// List or run scenarios.
 #[derive(Args)]

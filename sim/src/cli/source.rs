@@ -1,6 +1,6 @@
 //! What a command replays or shrinks: a seed or the file of a tape.
 
-use super::{ENVIRONMENT, parse_profile};
+use super::{ENVIRONMENT, USAGE, parse_profile};
 use clap::Args;
 use holdfast_sim::broker::Mode;
 use holdfast_sim::campaign::Source;
@@ -8,9 +8,6 @@ use holdfast_sim::profile::Profile;
 use holdfast_sim::scenario;
 use holdfast_sim::tape::{Play, Tape};
 use std::process::ExitCode;
-
-/// Exit status of a command that makes no sense.
-const USAGE: u8 = 2;
 
 /// What the seed or the tape is of.
 #[derive(Args)]

@@ -16,7 +16,7 @@ use crate::node;
 use crate::trace::What;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::Message;
-use holdfast_consensus::testimony::{Past, Testimony, Witness};
+use holdfast_consensus::testimony::{Past, Testimony, Witness, acknowledged};
 use holdfast_consensus::traits::LogStore;
 use holdfast_consensus::{LogId, MemberId, Recovered, Term};
 use holdfast_log::MemDisk;
@@ -37,6 +37,8 @@ pub(super) struct Memory {
     witness: Witness,
     /// What its directory held at the last start.
     past: Past,
+    /// The highest entry that it has named to others since.
+    highest: LogId,
     /// The checker's own account of the running process: the latest term and entry that each member has promised it.
     promised: BTreeMap<MemberId, (Term, LogId)>,
     backup: Option<Files>,
@@ -45,7 +47,12 @@ pub(super) struct Memory {
 impl Memory {
     pub(super) fn starts(&mut self, recovered: &Recovered) {
         self.past = Past::of(recovered);
+        self.highest = LogId::default();
         self.promised.clear();
+    }
+
+    fn names(&mut self, entry: LogId) {
+        self.highest = self.highest.max(entry);
     }
 
     fn of(&self, member: MemberId) -> impl Iterator<Item = Testimony> {
@@ -58,6 +65,7 @@ impl World {
     pub(super) fn witness(&mut self, node: usize, from: MemberId, message: &Message) {
         let Some(&sender) = self.members.get(&from) else { return };
         let boot = self.memories[sender].past.boot;
+        self.memories[sender].names(acknowledged(message).unwrap_or_default());
         let memory = &mut self.memories[node];
         memory.witness.heard(self.nodes[node].member, (from, boot), message);
         let promise = match *message {
@@ -73,6 +81,7 @@ impl World {
 
     /// A member hears in a handshake what a peer remembers. Whoever runs and is not held has forgotten nothing.
     pub(super) fn hears_memories(&mut self, node: usize, peer: usize, said: &Hello) -> Verdict {
+        self.memories[peer].names(said.durable);
         let n = &self.nodes[node];
         let (mine, others): (Vec<Testimony>, Vec<Testimony>) =
             self.memories[peer].witness.all().partition(|told| told.of == n.member);
@@ -81,7 +90,8 @@ impl World {
         others.iter().for_each(|told| memory.witness.learn(told));
         let Some(process) = n.process().filter(|process| !process.held) else { return Ok(()) };
         let core = process.replica.core();
-        memory.past.forgotten(&mine, (core.hard(), core.last())).map_or(Ok(()), |why| {
+        let now = (core.hard(), core.last());
+        memory.past.forgotten_since(&mine, now, memory.highest).map_or(Ok(()), |why| {
             let what = format!("{} has its own directory, and {} says: {why}", n.name, said.name);
             Err(Violation::new(PROPERTY, what))
         })
@@ -119,10 +129,8 @@ impl World {
         self.change_disk(node, self.nodes[node].disk.files());
     }
 
-    /// What was remembered of others is void in a copy.
     fn change_disk(&mut self, node: usize, files: Files) {
         self.nodes[node].disk = self.nodes[node].disk.with_files(files);
-        self.memories[node].witness = Witness::default();
     }
 
     /// The backup of a member is started: in its place, or beside it. True if it is held; else it is thrown away.
@@ -141,6 +149,8 @@ impl World {
             self.crash(node, true);
         }
         self.change_disk(node, copy.files());
+        // What it has heard of others since the backup is gone too.
+        self.memories[node].witness = Witness::default();
         let n = &mut self.nodes[node];
         n.ground = std::mem::take(&mut n.ground).gone();
         (n.damaged, n.sick, n.kept_down) = (true, true, false);

@@ -12,6 +12,7 @@ use holdfast_sim::choices::CHANGES;
 use holdfast_sim::profile::Profile;
 use holdfast_sim::trace::steps::Step;
 use holdfast_sim::trace::tla;
+use std::collections::BTreeSet;
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -24,7 +25,7 @@ use tlc::{Found, Tlc};
 const NO_JAR: &str = "TLC is needed: get tla2tools.jar from https://github.com/tlaplus/tlaplus/releases and give its path with --jar";
 
 /// Models that must hold.
-const RIGHT: [&str; 3] = ["Elections", "Crashes", "Joins"];
+const RIGHT: [&str; 4] = ["Elections", "Crashes", "Joins", "Joint"];
 /// Models with a mistake, and the invariant that it breaks.
 const WRONG: [(&str, &str); 2] =
     [("WrongHalf", "ElectionSafety"), ("WrongJoint", "LeaderCompleteness")];
@@ -60,6 +61,9 @@ type Unclear<T> = Result<T, String>;
 
 impl Tla {
     pub(crate) fn execute(self) -> ExitCode {
+        if let Err(code) = super::may_change(self.changes, self.profile, 1) {
+            return code;
+        }
         let Some(jar) = self.jar.as_deref().and_then(archive) else {
             eprintln!("{NO_JAR}");
             return ExitCode::from(ENVIRONMENT);
@@ -93,7 +97,7 @@ impl Tla {
     /// Holds the runs against the specification, and one with a lie in it.
     fn runs(&self, tlc: &Tlc) -> Unclear<bool> {
         let begun = Instant::now();
-        let (mut refused, mut explained, mut cut) = (0, 0, 0);
+        let (mut refused, mut explained, mut joint, mut cut) = (0, 0, 0, 0);
         let mut lie = None;
         for seed in self.seeds.clone() {
             let seed = if self.changes { seed | CHANGES } else { seed };
@@ -103,6 +107,7 @@ impl Tla {
             cut += u64::from(steps.is_cut() && some.len() == steps.all().len());
             let found = explain(tlc, &format!("Run{seed}"), some)?;
             explained += found.explained;
+            joint += joint_phases(some.iter().take(found.explained));
             if let Some(step) = some.get(found.explained) {
                 refused += 1;
                 let number = found.explained + 1;
@@ -112,10 +117,17 @@ impl Tla {
             lie = lie.or_else(|| vote_twice(some));
         }
         let (runs, seconds) = (self.seeds.end - self.seeds.start, begun.elapsed().as_secs_f64());
-        let counts = format!("{refused} refused, {explained} steps explained");
+        let counts =
+            format!("{refused} refused, {explained} steps explained, with {joint} joint phases");
         say(&format!("{runs} runs in {seconds:.0} s: {counts}; {cut} end at a damaged disk"))?;
         Ok(sees_lie(tlc, lie)? && refused == 0)
     }
+}
+
+/// At how many places of the log some member had a joint configuration in force.
+fn joint_phases<'a>(steps: impl Iterator<Item = &'a Step>) -> usize {
+    let joint = steps.map(|step| &step.configuration).filter(|(_, of)| !of.outgoing.is_empty());
+    joint.map(|(at, _)| at).collect::<BTreeSet<_>>().len()
 }
 
 /// True if a run with a lie in it is refused where the lie shows.

@@ -5,13 +5,14 @@ use std::path::PathBuf;
 use std::process::Command;
 
 /// The specification: its modules, and the settings of what TLC does with them.
-const FILES: [(&str, &str); 10] = [
+const FILES: [(&str, &str); 11] = [
     ("Holdfast.tla", include_str!("../../../tla/Holdfast.tla")),
     ("Model.tla", include_str!("../../../tla/Model.tla")),
     ("Wrong.tla", include_str!("../../../tla/Wrong.tla")),
     ("Trace.tla", include_str!("../../../tla/Trace.tla")),
     ("Elections.cfg", include_str!("../../../tla/Elections.cfg")),
     ("Joins.cfg", include_str!("../../../tla/Joins.cfg")),
+    ("Joint.cfg", include_str!("../../../tla/Joint.cfg")),
     ("Crashes.cfg", include_str!("../../../tla/Crashes.cfg")),
     ("WrongHalf.cfg", include_str!("../../../tla/WrongHalf.cfg")),
     ("WrongJoint.cfg", include_str!("../../../tla/WrongJoint.cfg")),
