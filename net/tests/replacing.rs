@@ -125,6 +125,43 @@ fn every_order_may_be_given_twice_to_a_follower_and_one_without_a_majority_is_re
     assert!(warned.is_some() && voted.is_none_or(|voted| warned < Some(voted)), "{log}");
 }
 
+/// Its unit file still says that it is to found a cluster of one, as on its first day.
+#[test]
+fn a_founder_that_is_wiped_founds_no_second_cluster_beside_the_one_that_has_grown() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut cluster = three(dir.path());
+    assert_eq!(http(cluster.port, "PUT", "/v1/kv/colour", b"blue").0, 200);
+    cluster.kill(0);
+    std::fs::remove_dir_all(dir.path().join("n1")).expect("removed");
+    cluster.start(0, &["--cluster-state", "new"]);
+    let said = eventually("it decides", || {
+        let log = cluster.node(0).text();
+        (log.contains("founded cluster") || log.contains("under another member id")).then_some(log)
+    });
+    assert!(!said.contains("founded cluster"), "{said}");
+    cluster.cluster(1, &["replace", "n1"]);
+    cluster.is_ready(0);
+    let read = cluster.run(0, &["kv", "get", "colour", "--max-age", "0s"]);
+    assert_eq!(stdout(&read).trim(), "blue", "{}", stderr(&read));
+}
+
+#[test]
+fn an_order_that_has_changed_nothing_does_not_say_that_it_has() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = three(dir.path());
+    let follower = if leads(&cluster, 1) { "n3" } else { "n2" };
+    let said = |order: &[&str]| {
+        let output = cluster.run(0, &[&["cluster"], order, &["--timeout", "60"]].concat());
+        assert!(output.status.success(), "{order:?}: {}", stderr(&output));
+        stdout(&output)
+    };
+    let told = [said(&["replace", follower]), said(&["join", follower, "--learner"])];
+    assert!(
+        told[0].contains("nobody waits to replace it") && told[1].contains("votes"),
+        "{told:?}"
+    );
+}
+
 #[test]
 fn a_change_is_refused_beside_a_node_of_the_release_whoever_leads() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -14,6 +14,7 @@ use crate::stderr::say;
 use clap::Subcommand;
 use hyper::{Method, StatusCode};
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// How long one request waits, so that a person hears what is waited for.
@@ -135,26 +136,61 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
     check_name("NAME", name).map_err(|e| Failure::usage(e.to_string()))?;
     let path =
         format!("/v1/members/{}/{verb}?timeout_ms={}{query}", escape(name), LOOK.as_millis());
-    if let Some(warning) = warning(&command, name).await {
+    let before = match verb {
+        "lead" => None,
+        _ => glance(&client, "/v1/members", "members").await,
+    };
+    if let Some(warning) = warning(&command, name, before.as_deref().unwrap_or_default()).await {
         say(warning);
     }
     let (answer, waited) = repeat(&client, &path, what_stands).await?;
-    let said = answer.json();
-    // A slip of the pen must not read like a success.
-    let goes = matches!(verb, "leave" | "forget" | "replace");
-    let idle = goes && !waited && said["changed"] == false;
-    let members = said["members"].as_array().cloned().unwrap_or_default();
-    let names: Vec<&str> = members.iter().filter_map(|member| member["name"].as_str()).collect();
     if client.json {
         print_line(&String::from_utf8_lossy(&answer.body));
-    } else if idle && members.iter().any(|member| is_called(member, name)) {
-        print_line(&format!("{name} is there, and nobody waits to replace it"));
-    } else if idle {
-        print_line(&format!("no member is called {name}; the members are {}", names.join(", ")));
-    } else {
-        print_line(&format!("{name} {done}"));
+        return Ok(());
     }
+    let said = answer.json();
+    let members = said["members"].as_array().cloned().unwrap_or_default();
+    // A later leader does not know what an earlier one has changed.
+    let is_same = before.map_or(!waited, |before| ids(&before) == ids(&members));
+    let idle = is_same && said["changed"] == false;
+    let instead = otherwise(&command, name, &members, idle);
+    print_line(&instead.unwrap_or_else(|| format!("{name} {done}")));
     Ok(())
+}
+
+fn ids(members: &[Value]) -> BTreeSet<&str> {
+    members.iter().filter_map(|member| member["member"].as_str()).collect()
+}
+
+/// How things stand, if the usual last words would not be true: a slip of the pen must not read like a success.
+fn otherwise(
+    command: &ClusterCommand,
+    name: &str,
+    members: &[Value],
+    idle: bool,
+) -> Option<String> {
+    use ClusterCommand::{Forget, Join, Leave, Replace};
+    let role = |word| members.iter().find(|member| is_called(member, word))?["role"].as_str();
+    match command {
+        Join { learner: true, .. } if role(name) == Some("voter") => {
+            Some(format!("{name} votes already, and goes on so"))
+        }
+        Leave { .. } | Forget { .. } | Replace { .. } if idle => Some(if role(name).is_some() {
+            format!("{name} is there, and nobody waits to replace it")
+        } else {
+            let names: Vec<_> = members.iter().filter_map(|m| m["name"].as_str()).collect();
+            format!("no member is called {name}; the members are {}", names.join(", "))
+        }),
+        Replace { with, .. } => {
+            let new = with.as_deref().unwrap_or(name);
+            (role(new) == Some("learner")).then(|| {
+                format!(
+                    "{name} is replaced; {new} has no vote until `holdfast cluster promote {new}`"
+                )
+            })
+        }
+        _ => None,
+    }
 }
 
 fn is_called(member: &Value, word: &str) -> bool {
@@ -169,13 +205,12 @@ async fn glance(client: &ClientArgs, path: &str, key: &str) -> Option<Vec<Value>
 }
 
 /// What an operator should hear before this command begins, if that is known: it is carried out all the same.
-async fn warning(command: &ClusterCommand, word: &str) -> Option<String> {
+async fn warning(command: &ClusterCommand, word: &str, members: &[Value]) -> Option<String> {
     use ClusterCommand::{Forget, Join, Leave, Promote, Replace};
     let client = command.client();
     if matches!(command, Join { learner: true, .. } | ClusterCommand::Transfer { .. }) {
         return None;
     }
-    let members = glance(client, "/v1/members", "members").await?;
     if matches!(command, Join { .. } | Promote { .. }) {
         let voters: Vec<_> = members.iter().filter(|member| member["role"] == "voter").collect();
         return matches!(voters[..], [only] if !is_called(only, word)).then(|| second_voter(word));

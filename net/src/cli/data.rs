@@ -6,7 +6,7 @@ mod values;
 
 use super::ask::{Ask, ask, ask_if, expect_success};
 use super::show::table;
-use super::span::span;
+use super::span::{millis, span};
 use super::watch::watch;
 use super::{ClientArgs, Failure, print_line};
 use crate::client::{Answer, escape};
@@ -117,8 +117,8 @@ pub(super) struct ReadArgs {
     /// Confirm leadership first: see everything that was committed before the call
     #[arg(long)]
     linearizable: bool,
-    /// See everything that was committed so many milliseconds before the call
-    #[arg(long, value_name = "MS", conflicts_with = "linearizable")]
+    /// See everything that was committed so long before the call: 500ms, 2s; a bare number is milliseconds
+    #[arg(long, value_name = "TIME", conflicts_with = "linearizable", value_parser = millis)]
     max_age: Option<u64>,
 }
 

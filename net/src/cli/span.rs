@@ -19,9 +19,21 @@ pub(super) fn span(text: &str) -> Result<Duration, String> {
     number.checked_mul(millis).map(Duration::from_millis).ok_or_else(wrong)
 }
 
+/// The same in milliseconds, for which a bare number stands too.
+pub(super) fn millis(text: &str) -> Result<u64, String> {
+    let whole = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    text.parse().or_else(|_| span(text).map(whole))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn milliseconds_need_no_unit() {
+        assert_eq!(["500", "500ms", "2s"].map(millis), [Ok(500), Ok(500), Ok(2000)]);
+        assert!(millis("-1").is_err_and(|why| why.contains("500ms")));
+    }
 
     #[test]
     fn a_time_has_a_number_and_a_unit() {

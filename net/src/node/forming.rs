@@ -1,6 +1,7 @@
 //! Waiting to belong to a cluster: runs before there is a replica.
 
 use super::inbox::Inbox;
+use super::probation::ALONE;
 use super::state::{Phase, State};
 use super::{Input, Node, NodeError, reach};
 use crate::config::Config;
@@ -11,7 +12,7 @@ use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::{ClusterId, Membership};
 use holdfast_fsm::startup::Directory;
 use holdfast_log::RealDisk;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How often a node that waits looks whom it dials in vain.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -30,8 +31,14 @@ pub(super) fn form(
     let mut forming = Forming::new(&config.name, member, &config.forming());
     let mut step = forming.step();
     let said = Said::default();
+    // A founder without company has nobody to ask. If it has founded before and lost its directory, those who joined
+    // since still dial it, and it must not serve a second cluster at the address of theirs.
+    let is_alone = matches!(step, Step::Found { .. });
+    let listens_until = Instant::now() + if is_alone { ALONE } else { Duration::ZERO };
     loop {
+        let listens = listens_until.checked_duration_since(Instant::now());
         match step {
+            Step::Found { .. } if listens.is_some() => {}
             Step::Found { membership } => return found(directory, node, membership).map(|()| true),
             Step::Adopt { cluster, epoch } => {
                 let first = forming.first_configuration();
@@ -45,7 +52,7 @@ pub(super) fn form(
             Step::Refuse(text) => say(state, &said, text, !config.forming().is_empty()),
             Step::Stranger(text) => say(state, &said, text, true),
         }
-        step = match inbox.next(LOOK_EVERY) {
+        step = match inbox.next(listens.unwrap_or(LOOK_EVERY)) {
             Some(Input::Peer(PeerEvent::Hello(hello))) => forming.hello(&hello),
             Some(Input::Peer(PeerEvent::Gone(name))) => {
                 forming.gone(&name);

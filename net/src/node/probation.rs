@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 const MOVED: Duration = Duration::from_secs(3);
 /// How long one in a new place listens that knows of nobody else: longer than anybody pauses who dials it. It may
 /// be older than the others.
-const ALONE: Duration = Duration::from_secs(1);
+pub(super) const ALONE: Duration = Duration::from_secs(1);
 
 /// Why a member is held that has forgotten something, with what to do about it.
 pub(super) fn with_remedy(why: String) -> String {

@@ -411,6 +411,10 @@ fn replace(to: &mut Membership, name: &str, by: &str, known: &Known) -> Result<(
         (_, Err(why)) | (Err(why), _) => return Err(why),
         (Ok(new), Ok(())) => new,
     };
+    let its_name = to.name_of(new);
+    if bearers(&its_name, to).iter().any(|member| ![old, new].contains(member)) {
+        return Err(namesakes(&its_name, to));
+    }
     let votes = to.voters.contains(&old);
     if to.voters.contains(&new) && (by != name || !votes) {
         return Err(Unfulfilled::HasPlace { name: name.to_owned(), by: by.to_owned() });
@@ -491,6 +495,17 @@ mod tests {
             join("n4", true).fulfilled(&from, &known),
             Err(Unfulfilled::Ambiguous { .. })
         ));
+    }
+
+    #[test]
+    fn a_learner_that_waits_for_the_place_of_its_namesake_takes_no_other() {
+        let (mut half, known) = three(&[]);
+        half.names.insert(MemberId(0), "n2".into());
+        half.learners.push(MemberId(0));
+        for by in ["n2".to_owned(), MemberId(0).to_string()] {
+            let goal = Wish::Replace { name: "n3".into(), by }.fulfilled(&half, &known);
+            assert!(matches!(goal, Err(Unfulfilled::Namesakes { .. })), "{goal:?}");
+        }
     }
 
     #[test]

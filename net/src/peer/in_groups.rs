@@ -104,6 +104,8 @@ async fn ask(shared: Arc<Shared>, peer: Arc<Peer>) -> Vec<(u64, Testimony)> {
             let way = Way { address: &address, at: None };
             // Why it is not reached is said by whoever dials it all the time.
             if let Ok((_, _, met)) = dial::open(&shared, &peer, way, SendLane::Urgent).await {
+                // The peer has heard a hello now, which may replace what it remembered: it tells that only once.
+                drop(shared.arrived(&met));
                 return met.said.in_groups;
             }
         }
