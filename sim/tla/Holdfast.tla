@@ -87,8 +87,8 @@ End(l) == [term |-> TermAt(l, Len(l)), index |-> Len(l)]
 IsFresh(a, b) == a.term > b.term \/ (a.term = b.term /\ a.index >= b.index)
 
 -------------------------------------------------------------------------------
-(* The beginning. The founder alone holds the first entry, of term 1; a    *)
-(* model may leave out how it gets to the others.                          *)
+(* The beginning. The founder holds the first entry, of term 1, and so do  *)
+(* those who wrote it when they adopted its cluster.                       *)
 
 FirstTerm(m) == IF m \in Holders THEN 1 ELSE 0
 FirstLog(m) == IF m \in Holders THEN <<Entry(<<>>, 1, Conf(Founders, {}, {}))>> ELSE <<>>

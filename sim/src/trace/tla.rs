@@ -2,7 +2,7 @@
 
 use super::steps::Step;
 use holdfast_consensus::{MemberId, Membership};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Numbers for members, in the order in which they first appear, from one.
 #[derive(Default)]
@@ -31,7 +31,7 @@ impl Numbers {
 pub fn write(name: &str, steps: &[Step]) -> Option<String> {
     let founder = steps.iter().find(|step| !step.configuration.1.voters.is_empty())?;
     let mut numbers = Numbers::default();
-    let holder = numbers.of(founder.member);
+    let holders = numbers.set(&holders(steps));
     let founders = numbers.set(&founder.configuration.1.voters);
     // Each configuration is written once: a run has thousands of steps, and few of them.
     let mut configurations: Vec<String> = Vec::new();
@@ -50,11 +50,18 @@ pub fn write(name: &str, steps: &[Step]) -> Option<String> {
         configurations.map(|(number, text)| format!("C{number} == {text}\n")).collect();
     Some(format!(
         "---- MODULE {name} ----\nEXTENDS Trace\nRunMembers == 1..{}\nRunFounders == {founders}\n\
-         RunHolders == {{{holder}}}\n{}RunSteps == <<\n{}>>\n====\n",
+         RunHolders == {holders}\n{}RunSteps == <<\n{}>>\n====\n",
         numbers.0.len(),
         configurations.concat(),
         lines.join(",\n"),
     ))
+}
+
+/// Who has written the first entry before its first step: the founder, and those who adopt its cluster.
+fn holders(steps: &[Step]) -> Vec<MemberId> {
+    let mut seen = BTreeSet::new();
+    let first = steps.iter().filter(|step| seen.insert(step.member));
+    first.filter(|step| step.last.index.0 > 0).map(|step| step.member).collect()
 }
 
 /// A step as `Trace.tla` takes it.
@@ -91,5 +98,13 @@ mod tests {
         let first = "RunSteps == <<\nStep(1, TRUE, \"follower\", 1, 0, 1, <<<<1, 1>>>>, 0, 1, C0, ";
         assert!(text.contains(first), "the founder holds the first entry: {text}");
         assert!(text.contains("\"leader\", 2, 1, "), "somebody leads the first term: {text}");
+    }
+
+    #[test]
+    fn who_adopts_a_cluster_holds_its_first_entry_from_the_beginning() {
+        let told = |seed| write("Run", run_seed(seed, Profile::Calm, true).trace.steps().all());
+        let mut texts = (0..9).filter_map(told);
+        let several = texts.find(|text| !text.contains("RunFounders == {1}"));
+        assert!(several.expect("not all are of one node").contains("RunHolders == {1, 2"));
     }
 }
