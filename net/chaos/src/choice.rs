@@ -7,7 +7,7 @@ use crate::tools::find;
 use std::path::Path;
 
 /// The faults of a run.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Choice {
     pub(crate) kinds: Vec<Kind>,
     /// Those that this machine does not allow, and why.
@@ -35,7 +35,7 @@ fn lacking(kind: Kind, loopback: bool) -> Option<&'static str> {
 /// Those that were `wanted`, each of which must be possible; or all that are possible.
 pub(crate) fn choose(wanted: &[Kind], loopback: bool) -> Result<Choice, Failure> {
     let all = if wanted.is_empty() { Kind::usual() } else { wanted.to_vec() };
-    let mut choice = Choice { kinds: Vec::new(), left_out: Vec::new(), shim: false };
+    let mut choice = Choice::default();
     for kind in all {
         match lacking(kind, loopback) {
             None if kind == Kind::Upgrade => {

@@ -21,8 +21,8 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// How long a single question waits.
 const QUESTION: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(25);
-/// Those for clients and for peers, and where they move to: another run may have come that far.
-const PORTS: [u16; 6] = [7600, 7601, 7602, 7700, 7701, 7702];
+/// Those for clients and for peers, and where they move to in turn: another run may be at any of them.
+const PORTS: [[u16; 3]; 2] = [[7600, 7601, 7602], [7700, 7701, 7702]];
 
 /// Where each node serves clients; the clients look here before each call.
 #[derive(Clone)]
@@ -52,6 +52,8 @@ pub(crate) struct Setup {
     /// All on addresses of loopback, in the network of the machine.
     pub(crate) loopback: bool,
     pub(crate) shim: Option<Shim>,
+    /// What the shim of each node is told at first.
+    pub(crate) told: Told,
     /// More arguments for every node.
     pub(crate) with: Vec<String>,
     /// The length of the lease by which leaders read, as `holdfast cluster rules` takes it.
@@ -75,12 +77,21 @@ pub(crate) struct Cluster {
 fn loopback(nodes: usize) -> Result<Vec<Ipv4Addr>, Failure> {
     let hosts = |net: u8| (1..=u8::MAX).take(nodes).map(move |n| Ipv4Addr::new(127, 77, net, n));
     let free = |net: &u8| {
-        hosts(*net).all(|ip| PORTS.iter().all(|port| TcpListener::bind((ip, *port)).is_ok()))
+        let ports = PORTS.as_flattened();
+        hosts(*net).all(|ip| ports.iter().all(|port| TcpListener::bind((ip, *port)).is_ok()))
     };
     let net = (0..=u8::MAX).find(free);
     let net =
         net.ok_or_else(|| Failure::Environment("no free ports on 127.77.0.0/16".to_owned()))?;
     Ok(hosts(net).collect())
+}
+
+/// The same host with the next port of its kind, and after the last with the first again.
+fn moved(at: SocketAddr) -> SocketAddr {
+    let next = |ports: &[u16; 3]| {
+        ports.iter().position(|port| *port == at.port()).map(|now| ports[(now + 1) % ports.len()])
+    };
+    SocketAddr::new(at.ip(), PORTS.iter().find_map(next).expect("nodes have no other ports"))
 }
 
 impl Cluster {
@@ -106,7 +117,7 @@ impl Cluster {
             if !cluster.setup.loopback {
                 disk::mount(&disk).await?;
             }
-            Told::default().write(&cluster.told(node))?;
+            cluster.setup.told.write(&cluster.told(node))?;
         }
         Ok(cluster)
     }
@@ -170,9 +181,8 @@ impl Cluster {
     pub(crate) fn move_ports(&mut self, node: usize) {
         let mut all = self.endpoints.0.write().unwrap_or_else(PoisonError::into_inner);
         let at = all[node];
-        all[node] = SocketAddr::new(at.ip(), at.port() + 1);
-        let peer = self.nodes[node].peer;
-        self.nodes[node].peer = SocketAddr::new(peer.ip(), peer.port() + 1);
+        all[node] = moved(at);
+        self.nodes[node].peer = moved(self.nodes[node].peer);
     }
 
     /// From its next start on a node runs the executable under test.

@@ -61,7 +61,7 @@ enum Command {
     /// One fault after the other, drawn from a seed
     Run(RunArgs),
     /// Grow, shrink, replace, move and hand over leadership, and show the longest gap of each
-    Changes(Common),
+    Changes(ChangesArgs),
 }
 
 #[derive(Args, Clone)]
@@ -116,11 +116,23 @@ struct RunArgs {
     lie: Option<Lie>,
 }
 
+#[derive(Args, Clone)]
+struct ChangesArgs {
+    #[command(flatten)]
+    common: Common,
+    /// Go through all steps this often, and compare the medians of their gaps
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
+    rounds: u8,
+    /// Let each sync take so many milliseconds longer, as on a real disk
+    #[arg(long, value_name = "MS", default_value_t = 0)]
+    sync_ms: u8,
+}
+
 impl Command {
     fn common(&self) -> &Common {
         match self {
             Self::Run(args) => &args.common,
-            Self::Changes(common) => common,
+            Self::Changes(args) => &args.common,
         }
     }
 
@@ -136,7 +148,10 @@ impl Command {
     fn choose(&self) -> Result<Choice, Failure> {
         match self {
             Self::Run(args) => choose(&args.faults, args.common.loopback),
-            Self::Changes(common) => choose(&[], common.loopback),
+            Self::Changes(args) if args.sync_ms > 0 => {
+                choose(&[Kind::SlowDisk], args.common.loopback)
+            }
+            Self::Changes(_) => Ok(Choice::default()),
         }
     }
 }
@@ -241,20 +256,24 @@ async fn run(command: &Command, dir: &Path) -> Result<(), Failure> {
         nodes: changes::NODES,
         loopback: common.loopback,
         shim,
+        told: shim::Told::default(),
         with: common.with.clone(),
         lease: common.lease_reads.clone(),
     };
     let mut load = Load { rate: command.rate(), seed: 1, lie: false };
     let mut members = 1;
-    if let Command::Run(args) = command {
-        (members, setup.nodes) = (usize::from(args.nodes), usize::from(args.nodes));
-        setup.older = args.older.as_ref().map(absolute).transpose()?;
-        (load.seed, load.lie) = (args.seed, args.lie == Some(Lie::StaleReads));
+    match command {
+        Command::Run(args) => {
+            (members, setup.nodes) = (usize::from(args.nodes), usize::from(args.nodes));
+            setup.older = args.older.as_ref().map(absolute).transpose()?;
+            (load.seed, load.lie) = (args.seed, args.lie == Some(Lie::StaleReads));
+        }
+        Command::Changes(args) => setup.told.sync_us = i64::from(args.sync_ms) * 1000,
     }
     let mut runner = Runner::begin(setup, members, load).await?;
     let steps = match command {
         Command::Run(args) => faults(&mut runner, args, &kinds).await,
-        Command::Changes(_) => changes::all(&mut runner).await,
+        Command::Changes(args) => changes::all(&mut runner, args.rounds).await,
     };
     let done = match steps {
         Ok(()) => runner.finish().await,

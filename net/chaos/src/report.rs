@@ -13,6 +13,17 @@ struct Row {
     window: Window,
     /// The longest time that the nodes needed afterwards.
     recovery: Duration,
+    /// The longest gap of each round in which it came.
+    gaps: BTreeMap<usize, Duration>,
+}
+
+impl Row {
+    /// The longest gap of the middle round; of two in the middle the worse one.
+    fn median(&self) -> Duration {
+        let mut gaps: Vec<Duration> = self.gaps.values().copied().collect();
+        gaps.sort_unstable();
+        gaps.get(gaps.len() / 2).copied().unwrap_or_default()
+    }
 }
 
 /// The steps so far, in the order in which their kinds first came.
@@ -20,6 +31,8 @@ struct Row {
 pub(crate) struct Report {
     names: Vec<String>,
     rows: BTreeMap<String, Row>,
+    /// Rounds that are over.
+    rounds: usize,
     /// The planned hand-overs, if the gaps of other steps are compared with theirs.
     hand_over: Option<&'static str>,
     /// Steps that cannot do without a longer gap, and why.
@@ -39,6 +52,8 @@ impl Report {
         row.times += 1;
         row.recovery = row.recovery.max(recovery);
         row.window.gap = row.window.gap.max(window.gap);
+        let of_round = row.gaps.entry(self.rounds).or_default();
+        *of_round = window.gap.max(*of_round);
         row.window.writes += window.writes;
         row.window.reads += window.reads;
         row.window.unknown += window.unknown;
@@ -47,8 +62,13 @@ impl Report {
         }
     }
 
-    /// Says of each step whether its gap was above that of this one. It is told, and decides nothing: a busy
-    /// machine makes gaps of its own.
+    /// The steps come again.
+    pub(crate) const fn end_round(&mut self) {
+        self.rounds += 1;
+    }
+
+    /// Says of each step whether its gap was above that of this one, in the median of the rounds. It is told,
+    /// and decides nothing: a busy machine makes gaps of its own.
     pub(crate) fn compare_with(&mut self, hand_over: &'static str) {
         self.hand_over = Some(hand_over);
     }
@@ -61,7 +81,7 @@ impl Report {
     /// `None` as long as there was no hand-over to compare with.
     fn is_above(&self, row: &Row) -> Option<bool> {
         let hand_over = self.rows.get(self.hand_over?)?;
-        Some(ms(row.window.gap) > ms(hand_over.window.gap))
+        Some(ms(row.median()) > ms(hand_over.median()))
     }
 
     /// The same in words, as the last column.
@@ -83,16 +103,22 @@ impl Report {
     pub(crate) fn table(&self) -> String {
         let compared = self.rows().any(|(_, row)| self.is_above(row).is_some());
         let last = if compared { "  ABOVE A HAND-OVER" } else { "" };
+        let of_rounds = |text: &str| match self.rounds {
+            0 | 1 => String::new(),
+            _ => format!("{text:>18}"),
+        };
+        let median = of_rounds("MEDIAN OF ROUNDS");
         let mut text = format!(
-            "{:<28}{:>6}{:>14}{:>12}{:>9}{:>9}{:>9}{last}\n",
+            "{:<28}{:>6}{:>14}{median}{:>12}{:>9}{:>9}{:>9}{last}\n",
             "STEP", "TIMES", "LONGEST GAP", "WELL AFTER", "WRITES", "READS", "UNKNOWN"
         );
         for (name, row) in self.rows() {
-            let (Row { times, window, recovery }, verdict) = (row, self.verdict(name, row));
+            let (Row { times, window, recovery, .. }, verdict) = (row, self.verdict(name, row));
             let (gap, after) = (format!("{} ms", ms(window.gap)), format!("{} ms", ms(*recovery)));
+            let median = of_rounds(&format!("{} ms", ms(row.median())));
             let Window { writes, reads, unknown, .. } = window;
             text += &format!(
-                "{name:<28}{times:>6}{gap:>14}{after:>12}{writes:>9}{reads:>9}{unknown:>9}{verdict}\n"
+                "{name:<28}{times:>6}{gap:>14}{median}{after:>12}{writes:>9}{reads:>9}{unknown:>9}{verdict}\n"
             );
         }
         text
@@ -105,6 +131,7 @@ impl Report {
                 "step": name,
                 "times": row.times,
                 "longest_gap_ms": ms(row.window.gap),
+                "gaps_of_rounds_ms": row.gaps.values().copied().map(ms).collect::<Vec<_>>(),
                 "above_hand_over": self.is_above(row),
                 "excused": self.excuses.get(name.as_str()),
                 "well_after_ms": ms(row.recovery),
@@ -156,5 +183,25 @@ mod tests {
         let of = |step: usize| json!([told[step]["above_hand_over"], told[step]["excused"]]);
         assert_eq!([of(0), of(2)], [json!([false, null]), json!([true, null])]);
         assert_eq!(of(3), json!([true, "it led"]));
+    }
+
+    #[test]
+    fn one_bad_round_is_shown_and_decides_no_comparison() {
+        let mut report = Report::default();
+        report.compare_with("ring");
+        for gaps in [[30, 900, 31], [800, 20, 40], [30, 25, 31]] {
+            for (step, gap) in ["ring", "grow", "shrink"].into_iter().zip(gaps) {
+                for gap in [gap, 1].map(Duration::from_millis) {
+                    report.add(step, Window { gap, ..Window::default() }, Duration::ZERO);
+                }
+            }
+            report.end_round();
+        }
+        let table = report.table();
+        let words = |line: usize| table.lines().nth(line).map(str::split_whitespace);
+        let words = |line| words(line).into_iter().flatten().collect::<Vec<_>>().join(" ");
+        assert_eq!(words(2), "grow 6 900 ms 25 ms 0 ms 0 0 0 no");
+        assert_eq!(words(3), "shrink 6 40 ms 31 ms 0 ms 0 0 0 YES");
+        assert_eq!(report.json()[1]["gaps_of_rounds_ms"], json!([900, 20, 25]));
     }
 }
