@@ -194,14 +194,20 @@ impl Shared {
             let names = &me.membership.names;
             let is_out = configured.committed && !names.is_empty() && !names.contains_key(&member);
             if standing == Standing::Waiting || is_out {
-                // A leader that has led its own removal still hands over.
                 let until = Instant::now() + self.setup.pace.silent;
-                while self.leader.load(Ordering::Relaxed) == member.0 && Instant::now() < until {
+                while self.may_hand_over(standing, member) && Instant::now() < until {
                     tokio::time::sleep(HANDOVER_LOOK).await;
                 }
                 return;
             }
         }
+    }
+
+    /// True while a leader that has led its own removal hands over, or may have: until another one leads. It ends once
+    /// it is told, and who still follows it would take that for its death and campaign against its heir.
+    fn may_hand_over(&self, standing: Standing, member: MemberId) -> bool {
+        let leader = MemberId(self.leader.load(Ordering::Relaxed));
+        leader == member || standing == Standing::Admitted && leader == MemberId::default()
     }
 
     /// The peer of this name, which is dialled from now on if it was not.
@@ -265,7 +271,8 @@ impl Shared {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::peer::samples;
+    use crate::peer::{Pace, Peers, Setup, samples};
+    use tokio::time::timeout;
 
     /// Somebody who is connected now.
     pub(crate) fn acquaintance(name: &str, member: u64, cluster: u128) -> Acquaintance {
@@ -306,5 +313,25 @@ pub(super) mod tests {
         assert_eq!(namesake(&me, at(9, false), &old, Index(4)), None, "it may be replaced yet");
         assert_eq!(namesake(&me, at(9, true), &old, Index(12)), None, "it may know more");
         assert_eq!(namesake(&me, at(9, true), &new, Index(4)), None);
+    }
+
+    #[tokio::test]
+    async fn a_leader_that_was_removed_is_told_only_when_another_one_leads() {
+        let (gone, heir) = (MemberId(2), MemberId(3));
+        let pace = Pace { silent: Duration::from_secs(3600), ..Pace::default() };
+        let (me, setup) = (samples::hello("n1", 1, 7), Setup { pace, ..Setup::default() });
+        let peers = Peers::new(me, setup, Arc::default(), Arc::new(|_| {}));
+        let mut told = std::pin::pin!(peers.shared.outdated(Standing::Admitted, gone));
+        let mut is_told = async |within| timeout(within, &mut told).await.is_ok();
+        peers.led_by(Some(gone));
+        assert!(!is_told(HANDOVER_LOOK).await);
+        let rest = Membership::of_voters([(MemberId(1), "n1".into()), (heir, "n3".into())]);
+        let settled = Configured { at: Index(9), committed: true, named: Index(9) };
+        peers.present_member(settled, |me| me.membership = rest);
+        assert!(!is_told(4 * HANDOVER_LOOK).await, "it still hands over");
+        peers.led_by(None);
+        assert!(!is_told(4 * HANDOVER_LOOK).await, "its end would start a second campaign");
+        peers.led_by(Some(heir));
+        assert!(is_told(Duration::from_secs(60)).await);
     }
 }
