@@ -243,6 +243,13 @@ fn partitions_do_not_move_because_of_a_replacement_and_the_operator_hears_what_i
         });
         assert_eq!(placed(&cluster, "orders"), before, "{round}");
         assert_eq!(copies(), if keeps_data { 2 } else { 0 }, "{round}");
+        eventually("the list tells what is stranded", || {
+            let listed = String::from_utf8(cluster.run(1, &["node", "list"]).stdout).ok()?;
+            let n3 = listed.lines().find(|line| line.starts_with("n3"))?;
+            let told =
+                if keeps_data { n3.ends_with("ok") } else { n3.contains("has lost the disk") };
+            told.then_some(())
+        });
     }
     cluster.kill(2);
     warnings.push(stderr(&cluster.run(1, &["cluster", "forget", "n3", "--timeout", "60"])));

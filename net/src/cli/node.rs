@@ -193,9 +193,15 @@ async fn list(client: &ClientArgs) -> Result<(), Failure> {
             (.., Value::Bool(true)) => "drains",
             _ => "ok",
         };
+        let state = match row["stranded"].as_u64().filter(|_| row["answers"] == true) {
+            None | Some(0) => state.to_owned(),
+            Some(count) => {
+                format!("has lost the disk with {count} of them; see `node drain --lost`")
+            }
+        };
         let numbers = ["partitions", "leaving", "coming"].map(|key| row[key].to_string());
         let name = std::iter::once(text(&row["name"]));
-        name.chain(numbers).chain([state.to_owned()]).collect()
+        name.chain(numbers).chain([state]).collect()
     };
     let rows = said["nodes"].as_array().into_iter().flatten().map(row);
     print_line(&table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>()));

@@ -107,6 +107,7 @@ impl Look {
             "member": self.members.contains(name),
             "answers": self.answers(name),
             "partitions": self.scene.owned_by(name),
+            "stranded": self.away(name).map(|(_, count)| count).sum::<u64>(),
             "leaving": moving(&|row| row.owner.node == name),
             "coming": moving(&comes),
             "draining": self.scene.wishes.drains(name),
