@@ -1,5 +1,5 @@
-//! A small broker beside a node: it keeps records in the directories of the partitions, and copies them when a
-//! partition moves. This file is an example and a test. Run one beside each node of `holdfast dev`:
+//! A small broker beside a node, over HTTP: it keeps records in the directories of the partitions, and copies them
+//! when a partition moves. This file is an example and a test. Run one beside each node of `holdfast dev`:
 //!
 //! ```sh
 //! cargo run -p holdfast-net --example broker -- http://127.0.0.1:7600 .holdfast-dev/n1 \
@@ -201,6 +201,9 @@ impl Broker {
             if verb == "close" && count < copy.count {
                 return Err("the owner has fewer records than were copied".into());
             }
+            if verb == "read" && count != copy.count {
+                return Err("the owner has ended in the middle of its answer".into());
+            }
         }
         let path = format!(
             "/v1/partitions/{name}/complete?move={}&length={}",
@@ -237,7 +240,9 @@ pub(crate) async fn ask(broker: &str, line: &str) -> io::Result<Option<(u64, Vec
     stream.write_all(format!("{line}\n").as_bytes()).await?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await?;
-    let mut lines = answer.lines().map(str::to_owned);
+    // A line without its end is what a broker leaves that dies while it answers.
+    let lines = answer.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n'));
+    let mut lines = lines.map(str::to_owned);
     let number = lines.next().and_then(|first| first.strip_prefix("ok ")?.parse().ok());
     Ok(number.map(|number| (number, lines.collect())))
 }

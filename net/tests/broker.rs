@@ -97,3 +97,18 @@ fn no_acknowledged_record_is_lost_or_doubled_while_a_node_is_drained() {
     drop(runtime);
     dev.stop();
 }
+
+#[tokio::test]
+async fn half_a_record_from_a_broker_that_dies_is_not_copied() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let at = listener.local_addr().expect("bound").to_string();
+    let dies = async {
+        let (mut stream, _) = listener.accept().await?;
+        stream.read_exact(&mut [0; 5]).await?;
+        stream.write_all(b"ok 2\nwhole\nha").await
+    };
+    let (got, died) = tokio::join!(ask(&at, "read"), dies);
+    died.expect("it has written");
+    assert_eq!(got.expect("an answer"), Some((2, vec!["whole".to_owned()])));
+}
