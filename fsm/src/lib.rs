@@ -43,6 +43,7 @@ mod shared_reader;
 pub mod snapshot;
 pub mod startup;
 pub mod store;
+mod versions;
 pub mod view;
 
 /// What a start does with what a directory holds.

@@ -340,7 +340,7 @@ impl<D: Disk> Metastore<D> {
             }
             changes = rows.changes();
         }
-        let (reserved, placements) = (rows.changed_reserved(), rows.changed_placements());
+        let (reserved, touched) = (rows.changed_reserved(), rows.take_touched());
         rows.finish(&mut header)?;
         if !self.notes_idle {
             idle::begin(&txn, store.gate(), self.header.last.index.next())?;
@@ -356,9 +356,7 @@ impl<D: Disk> Metastore<D> {
         if reserved {
             self.slot.note_reserved();
         }
-        if placements {
-            self.slot.note_placements();
-        }
+        touched.into_iter().for_each(|counter| self.slot.versions.raise(counter));
         self.header = header;
         self.notes_idle = true;
         Ok(replies)

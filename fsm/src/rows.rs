@@ -7,6 +7,7 @@ use crate::header::{HEADER_KEY, Header};
 use crate::panic_guard::Contained;
 use crate::records::{Counts, Record, TableId};
 use crate::rules::{KV_LIFETIMES, KV_RESERVED};
+use crate::versions::{Counter, Family};
 use holdfast_consensus::fault::StoreFault;
 use redb::{AccessGuard, ReadableTable, StorageError, TableDefinition, WriteTransaction};
 
@@ -28,8 +29,8 @@ pub(crate) struct Rows<'txn> {
     reserved: bool,
     /// What the parts of the entry changed that is applied now.
     effects: Option<Effects>,
-    /// A placement was written or removed.
-    placements: bool,
+    /// Of what was written or removed.
+    touched: Vec<Counter>,
 }
 
 impl<'txn> Rows<'txn> {
@@ -47,7 +48,7 @@ impl<'txn> Rows<'txn> {
             changes: 0,
             reserved: false,
             effects: None,
-            placements: false,
+            touched: Vec::new(),
         })
     }
 
@@ -59,13 +60,20 @@ impl<'txn> Rows<'txn> {
     fn note_change(&mut self, table: TableId, key: &[u8]) {
         let counts = matches!(table, TableId::Kv | TableId::Topics) && !is_lifetime(key);
         self.changes += u64::from(counts);
+        if let Some((family, name)) = Family::of(table, key) {
+            self.touch(family, name);
+        }
+    }
+
+    /// Says that what is read under this name has changed.
+    pub(crate) fn touch(&mut self, family: Family, name: &[u8]) {
+        self.touched.push(Counter::of(family, name));
     }
 
     /// Notes a change of a record by its full key.
     fn note(&mut self, key: &[u8]) {
         let value = key.strip_prefix(&[TableId::Kv as u8]);
         self.reserved |= value.is_some_and(|key| key.starts_with(KV_RESERVED)) && !is_lifetime(key);
-        self.placements |= key.first() == Some(&(TableId::Assignments as u8));
     }
 
     /// Says what the parts of the entry changed that is applied now.
@@ -78,9 +86,9 @@ impl<'txn> Rows<'txn> {
         self.effects.take()
     }
 
-    /// True if a placement was written or removed.
-    pub(crate) fn changed_placements(&self) -> bool {
-        self.placements
+    /// The counters that are to rise once this transaction is committed.
+    pub(crate) fn take_touched(&mut self) -> Vec<Counter> {
+        std::mem::take(&mut self.touched)
     }
 
     /// True if a reserved key was written or removed.

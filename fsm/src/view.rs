@@ -5,6 +5,7 @@
 //! typed error until the state has caught up with everything that anybody was ever answered from:
 //! nobody sees time go back.
 
+mod cache;
 mod evidence;
 mod lifetimes;
 mod plane;
@@ -19,7 +20,10 @@ use crate::records::{
 };
 use crate::rows::Walk;
 use crate::store::{Reader, Store};
+pub use crate::versions::Family;
+use crate::versions::Versions;
 use bytes::Bytes;
+pub use cache::Cache;
 pub use evidence::ClaimRows;
 use holdfast_command::{OnceAnswer, Ticket};
 use holdfast_consensus::fault::StoreFault;
@@ -103,8 +107,7 @@ pub(crate) struct Slot {
     state: RwLock<SlotState>,
     /// Rises when a reserved key was changed, or the whole store.
     reserved: AtomicU64,
-    /// Rises when a placement was changed, or the whole store.
-    placements: AtomicU64,
+    pub(crate) versions: Versions,
 }
 
 #[derive(Debug, Default)]
@@ -148,17 +151,12 @@ impl Slot {
             state.cause = None;
         });
         self.note_reserved();
-        self.note_placements();
+        self.versions.raise_all();
     }
 
     /// Says that a reserved key may hold something else than before.
     pub(crate) fn note_reserved(&self) {
         self.reserved.fetch_add(1, Ordering::Release);
-    }
-
-    /// Says that a partition may have another owner or target than before.
-    pub(crate) fn note_placements(&self) {
-        self.placements.fetch_add(1, Ordering::Release);
     }
 
     /// Says whether the store took the place of one that was set aside.
@@ -229,7 +227,15 @@ impl View {
     /// The same for placements of partitions, and moves of them.
     #[must_use]
     pub fn placement_changes(&self) -> u64 {
-        self.slot.placements.load(Ordering::Acquire)
+        self.version(Family::Placements)
+    }
+
+    /// Length of the store's file, in bytes: its free pages count too.
+    ///
+    /// # Errors
+    /// [`ReadError::Closed`].
+    pub fn file_bytes(&self) -> Result<u64, ReadError> {
+        self.open_store().map(|(_, _, store, _)| store.gate().len())
     }
 
     /// Generation of the store, open or not.

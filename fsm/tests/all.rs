@@ -22,3 +22,4 @@ mod snapshot;
 mod start;
 mod topics;
 mod transactions;
+mod versions;

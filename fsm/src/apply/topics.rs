@@ -13,6 +13,7 @@ use crate::records::details::{
 };
 use crate::records::{self, KvValue, SchemaCount, Stamp, TableId, Topic, TopicDetails};
 use crate::rows::Rows;
+use crate::versions::Family;
 use bytes::Bytes;
 use holdfast_command::OnceAnswer;
 use holdfast_command::topics::{
@@ -176,6 +177,8 @@ fn append(
     }
     let value = KvValue { modified: index, value: document };
     context.rows.put(&schema_key(topic, version), &value)?;
+    // The topic's own row stays as it is, and these keys do not tell its name.
+    context.rows.touch(Family::Topics, topic.name.as_bytes());
     Ok(Ok(version))
 }
 

@@ -1,0 +1,90 @@
+//! Counters and caches: what was read is known to hold, or is read again.
+
+use crate::common::{
+    apply_one, assign, attach, create, delete, detach, entry, fresh, part, put, restore, run,
+    snapshot,
+};
+use bytes::Bytes;
+use holdfast_consensus::Body;
+use holdfast_consensus::traits::StateMachine;
+use holdfast_fsm::topics::{AddSchema, AlterTopic, TopicChange, TopicCommand};
+use holdfast_fsm::view::{Cache, Family};
+use holdfast_fsm::{Command, ReadError, View};
+use std::cell::Cell;
+
+const FAMILIES: [Family; 4] = [Family::Topics, Family::Placements, Family::Links, Family::Keys];
+
+#[test]
+fn a_counter_rises_for_its_own_family_and_name_and_for_nothing_that_was_refused() {
+    use Family::{Keys, Links, Placements, Topics};
+    let mut machine = fresh();
+    let view = machine.view();
+    let old = |command: Command| command.encode(None).expect("it encodes");
+    let new = |command: TopicCommand| command.encode(None, 1).expect("it encodes");
+    let (name, document) = ("a".to_owned(), Bytes::from_static(b"{}"));
+    let schema = new(TopicCommand::AddSchema(AddSchema { name, incarnation: 1, document }));
+    let change = TopicChange { max_record_bytes: Some(Some(9000)), ..TopicChange::default() };
+    let alter = AlterTopic { name: "a".to_owned(), incarnation: 1, version: 1, change };
+    let alter = new(TopicCommand::Alter(alter));
+    let steps: [(Bytes, &[(Family, &str)]); 12] = [
+        (old(create("a")), &[(Topics, "a")]),
+        (old(create("b")), &[(Topics, "b")]),
+        (old(create("a")), &[]),
+        (alter.clone(), &[(Topics, "a")]),
+        (alter, &[]),
+        (schema, &[(Topics, "a")]),
+        (old(assign(part("a", 1, 2), 1)), &[(Placements, "a")]),
+        (old(detach("b", None)), &[]),
+        (old(attach(("b", 2), ("a", 1), &[0, 0, 0])), &[(Links, "b")]),
+        (old(put("a", "1")), &[(Keys, "a")]),
+        (old(Command::KvDelete { key: "b".into() }), &[]),
+        (old(delete("a", None)), &[(Topics, "a"), (Placements, "a"), (Links, "b")]),
+    ];
+    let names: Vec<_> = FAMILIES.into_iter().flat_map(|of| [(of, "a"), (of, "b")]).collect();
+    let of_name = |(family, name): &(Family, &str)| view.version_of(*family, name.as_bytes());
+    for (index, (command, expected)) in (1..).zip(steps) {
+        let before: Vec<_> = names.iter().map(of_name).collect();
+        let families = FAMILIES.map(|family| view.version(family));
+        let entries = run(vec![entry(index, Body::Command(command))]);
+        machine.apply(&entries, &mut Vec::new()).expect("it applies");
+        let risen = names.iter().zip(before).filter(|(name, before)| of_name(name) > *before);
+        assert_eq!(risen.map(|(name, _)| *name).collect::<Vec<_>>(), expected, "entry {index}");
+        for (family, before) in FAMILIES.into_iter().zip(families) {
+            let is_meant = expected.iter().any(|(meant, _)| *meant == family);
+            assert_eq!(view.version(family) > before, is_meant, "entry {index}, {family:?}");
+        }
+    }
+}
+
+#[test]
+fn a_cache_reads_again_behind_a_change_or_a_snapshot_and_answers_nothing_of_a_closed_store() {
+    let (mut machine, mut other) = (fresh(), fresh());
+    let (view, reads) = (machine.view(), Cell::new(0));
+    let mut cache = Cache::new(view.clone(), Family::Keys, 2);
+    let mut get = |key: &[u8]| {
+        let value = cache.get(key, |view: &View| {
+            reads.set(reads.get() + 1);
+            Ok(view.kv_get(key)?.value.map(|row| row.value))
+        });
+        value.map(|value| (value.unwrap_or_default(), reads.get()))
+    };
+    assert_eq!([get(b"a"), get(b"a")], [Ok(("".into(), 1)), Ok(("".into(), 1))]);
+    apply_one(&mut machine, None, &put("a", "mine"));
+    assert_eq!(get(b"a"), Ok(("mine".into(), 2)));
+    apply_one(&mut machine, None, &put("b", "other"));
+    assert_eq!(get(b"a"), Ok(("mine".into(), 2)));
+
+    for value in ["1", "2", "theirs"] {
+        apply_one(&mut other, None, &put("a", value));
+    }
+    let (before, (meta, chunks)) = (FAMILIES.map(|of| view.version(of)), snapshot(&mut other));
+    let restored = restore(&mut machine, &meta, &chunks);
+    machine.adopt(restored).expect("it is installed");
+    assert!(FAMILIES.into_iter().zip(before).all(|(of, before)| view.version(of) > before));
+    assert_eq!(get(b"a"), Ok(("theirs".into(), 3)));
+
+    let past_its_capacity = [b"b", b"c", b"a"].map(|key| get(key).map(|(_, reads)| reads));
+    assert_eq!(past_its_capacity, [Ok(4), Ok(5), Ok(6)]);
+    drop(machine);
+    assert!(matches!(get(b"a"), Err(ReadError::Closed { .. })));
+}
