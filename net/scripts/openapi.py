@@ -21,6 +21,8 @@ UNSURE = ["/v1/confirm"]
 GUARDED = ("/v1/users", "/v1/roles", "/v1/tokens", "/v1/access")
 # They change a partition that has an owner, or moves, and need others that take it: here their errors are checked.
 PLACED = ("/v1/partitions/", "/v1/nodes/")
+# The topics that the examples of links take for granted.
+LINKED = ["payments", "retries"]
 
 
 def call(method, url, body):
@@ -66,6 +68,8 @@ def main(base):
     OpenAPIV31SpecValidator(document).validate()
     operations = [(path, method) for path, methods in document["paths"].items() for method in methods]
     operations.sort(key=lambda operation: ORDER.index(operation[1]))
+    for name in LINKED:
+        call("post", base + "/v1/topics", json.dumps({"name": name, "partitions": 1}).encode())
     faults = 0
     for path, method in operations:
         why = wrong(base, document, path, method)

@@ -14,6 +14,7 @@ const FAMILIES: &[(&str, &str, &str)] = &[
     ("holdfast_last_log_index", "gauge", "Last entry of the log"),
     ("holdfast_durable_log_index", "gauge", "Last entry that is durable here"),
     ("holdfast_last_applied_index", "gauge", "Last entry that the store has applied"),
+    ("holdfast_store_bytes", "gauge", "Length of the store's file, free pages included"),
     ("holdfast_checkpoint_index", "gauge", "Last entry that the store holds durably"),
     ("holdfast_commit_index", "gauge", "Last entry that is known committed"),
     ("holdfast_snapshot_index", "gauge", "Last entry of the newest snapshot"),

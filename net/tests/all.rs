@@ -25,6 +25,7 @@ mod identity;
 mod keys;
 mod levels;
 mod limits;
+mod links;
 mod members;
 mod mixed;
 mod moves;

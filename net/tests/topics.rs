@@ -61,6 +61,7 @@ fn a_topic_grows_through_a_follower_while_its_leader_is_killed_and_every_partiti
     );
     let altered = crate::common::json(&args.iter().map(String::as_str).collect::<Vec<_>>());
     assert_eq!(altered["name"], "orders");
+    assert!(crate::common::metric(dev.http + follower, "holdfast_store_bytes") >= 4096);
     let topic = eventually("all partitions have owners", || {
         let topic = json(&http(dev.http + follower, "GET", "/v1/topics/orders", b"").1);
         (topic["owners"].as_array()?.len() == 7).then_some(topic)

@@ -56,6 +56,8 @@ pub(crate) fn told(command: &Command) -> Option<String> {
             let forced = if c.forced { " without the records of its owner" } else { "" };
             format!("complete the move of {}/{}{forced}", c.of.topic, c.of.partition)
         }
+        Command::AttachChild(c) => format!("attach {} to {}", c.child, c.parent),
+        Command::DetachChild(c) => format!("detach {}", c.child),
         Command::AbortMove(c) => format!("give up the move of {}/{}", c.of.topic, c.of.partition),
         _ => return None,
     })
@@ -68,6 +70,8 @@ pub(crate) fn outcome(answer: &Answer) -> &'static str {
         | Answer::TopicDeleted { .. }
         | Answer::KvStored
         | Answer::KvDeleted
+        | Answer::Attached { .. }
+        | Answer::Detached { .. }
         | Answer::MoveStarted { .. }
         | Answer::MoveCompleted { .. }
         | Answer::MoveAborted { .. } => "done",

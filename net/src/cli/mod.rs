@@ -14,6 +14,7 @@ mod diff;
 mod dump;
 mod explain;
 mod image;
+mod link;
 mod listen;
 mod lock;
 mod logs;
@@ -74,6 +75,9 @@ enum Command {
     /// Keep the JSON Schemas of a topic, and check documents
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
+    /// Let one topic be fed from another, and list such links
+    #[command(subcommand)]
+    Link(link::LinkCommand),
     /// Get, put, compare-and-set and delete keys
     #[command(subcommand)]
     Kv(data::KvCommand),
@@ -125,6 +129,7 @@ impl Command {
             Self::Partition(command) => command.client(),
             Self::Node(command) => command.client(),
             Self::Schema(command) => command.client(),
+            Self::Link(command) => command.client(),
             Self::Kv(command) => command.client(),
             Self::Lock(args) => args.client(),
             Self::User(command) => &command.by().client,
@@ -330,6 +335,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Partition(command) => runtime(1)?.block_on(partition::partition(command)),
         Command::Node(command) => runtime(1)?.block_on(node::node(command)),
         Command::Schema(command) => runtime(1)?.block_on(schema::schema(command)),
+        Command::Link(command) => runtime(1)?.block_on(link::link(command)),
         Command::Kv(command) => runtime(1)?.block_on(data::kv(command)),
         Command::Lock(args) => runtime(1)?.block_on(lock::lock(args)),
         Command::User(command) => runtime(1)?.block_on(users::user(command)),

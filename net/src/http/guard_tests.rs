@@ -198,6 +198,28 @@ async fn what_a_body_names_is_judged_one_by_one_and_lists_show_no_more() {
 }
 
 #[tokio::test]
+async fn a_link_is_shown_to_whoever_may_see_both_of_its_topics() {
+    let alone = Alone::start().await;
+    let admin = alone.user("admin", &["admin:cluster"]).await;
+    let bob = alone.user("bob", &["admin:topics:app-*"]).await;
+    for name in ["app-a", "app-b", "app-c", "aaa", "other"] {
+        let body = format!(r#"{{"name":"{name}","partitions":1}}"#);
+        alone.ask(Some(&admin), &Method::POST, "/v1/topics", &body).await;
+    }
+    for (child, parent) in [("aaa", "app-a"), ("app-b", "other"), ("app-c", "app-a")] {
+        let (path, body) = (format!("/v1/links/{child}"), format!(r#"{{"parent":"{parent}"}}"#));
+        assert_eq!(alone.ask(Some(&admin), &Method::PUT, &path, &body).await.status, 201);
+    }
+    let get = async |path: &str| alone.ask(Some(&bob), &Method::GET, path, "").await;
+    let page = get("/v1/links?limit=1").await.json();
+    assert_eq!([&page["links"][0]["child"], &page["next"]], ["app-c"; 2], "{page}");
+    for (child, status) in [("aaa", 403), ("app-b", 404), ("app-c", 200)] {
+        assert_eq!(get(&format!("/v1/links/{child}")).await.status, status, "{child}");
+    }
+    alone.stop().await;
+}
+
+#[tokio::test]
 async fn users_and_their_hashes_are_out_of_reach_by_every_way() {
     let alone = Alone::start().await;
     let admin = alone.user("admin", &["admin:cluster"]).await;

@@ -21,6 +21,7 @@ mod guard;
 mod http2;
 mod intake;
 mod kv;
+mod links;
 mod members;
 mod nodes;
 mod once;

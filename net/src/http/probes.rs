@@ -45,6 +45,9 @@ pub(super) async fn metrics(State(node): State<Arc<Node>>) -> impl IntoResponse 
     for group in node.groups().statuses() {
         text.push_str(&gauges_of_group(&group));
     }
+    if let Some(bytes) = node.view().and_then(|view| view.file_bytes().ok()) {
+        gauge(&mut text, "holdfast_store_bytes", bytes);
+    }
     let report = node.report();
     for (name, value) in [
         ("holdfast_copies_live", report.live),

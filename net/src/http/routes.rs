@@ -4,8 +4,8 @@
 
 use super::guard::guard;
 use super::{
-    alter, batch, confirm, export, kv, members, nodes, openapi, page, partitions, probes, schemas,
-    status, topics, txn, users, watch,
+    alter, batch, confirm, export, kv, links, members, nodes, openapi, page, partitions, probes,
+    schemas, status, topics, txn, users, watch,
 };
 pub(crate) use crate::auth::grants::Access;
 use crate::node::Node;
@@ -65,6 +65,7 @@ const TOPIC: &str = "/v1/topics/{name}";
 const SCHEMAS: &str = "/v1/topics/{name}/schemas";
 const SCHEMA: &str = "/v1/topics/{name}/schemas/{version}";
 const CHECK: &str = "/v1/topics/{name}/schemas/{version}/check";
+const LINK: &str = "/v1/links/{name}";
 const KEYS: &str = "/v1/kv";
 const KEY: &str = "/v1/kv/{*key}";
 
@@ -83,6 +84,10 @@ pub(crate) const ROUTES: &[Route] = {
         route(Method::POST, SCHEMAS, Topic(Write), "Add a schema to a topic", |m| on(m, schemas::add)),
         route(Method::GET, SCHEMA, Topic(Read), "Read a schema of a topic", |m| on(m, schemas::read)),
         route(Method::POST, CHECK, Topic(Read), "Say whether a document fits a schema, and where it does not", |m| on(m, schemas::check)),
+        route(Method::GET, "/v1/links", Named, "List which topic is fed from which", |m| on(m, links::list)),
+        route(Method::GET, LINK, Named, "Show from which topic this one is fed", |m| on(m, links::read)),
+        route(Method::PUT, LINK, Cluster(Admin), "Let a topic be fed from another one", |m| on(m, links::attach)),
+        route(Method::DELETE, LINK, Cluster(Admin), "End the link of a topic to its parent", |m| on(m, links::detach)),
         route(Method::GET, KEYS, Named, "List keys in their order", |m| on(m, kv::list)),
         route(Method::GET, KEY, Key(Read), "Read the value of a key", |m| on(m, kv::read)),
         route(Method::PUT, KEY, Key(Write), "Store a value, if the key holds what is expected", |m| on(m, kv::put)),

@@ -91,6 +91,41 @@ pub(super) struct TopicAltered {
 }
 
 #[derive(JsonSchema)]
+pub(super) struct Links {
+    links: Vec<Link>,
+    /// The child behind which the next page begins; null at the end.
+    next: Option<String>,
+    applied: u64,
+}
+
+#[derive(JsonSchema)]
+pub(super) struct Link {
+    child: String,
+    child_incarnation: u64,
+    parent: String,
+    parent_incarnation: u64,
+    /// The index of the entry that made the link. A later link of the same child has a higher one.
+    attachment: u64,
+    delay_ms: u64,
+    /// The first record to hand on, for each partition that the parent had then; 0 for later ones.
+    tails: Vec<u64>,
+}
+
+#[derive(JsonSchema)]
+pub(super) struct Attached {
+    child: String,
+    parent: String,
+    attachment: u64,
+}
+
+#[derive(JsonSchema)]
+pub(super) struct Detached {
+    child: String,
+    attachment: u64,
+    index: u64,
+}
+
+#[derive(JsonSchema)]
 pub(super) struct Schemas {
     schemas: Vec<SchemaListed>,
     /// Where the next page begins; null at the end.
@@ -390,6 +425,8 @@ struct Node {
     member: bool,
     answers: bool,
     partitions: u64,
+    /// Those of them whose disk does not answer: the node is away, or has another disk now.
+    stranded: u64,
     /// Partitions on their way to others.
     leaving: u64,
     /// Partitions on their way to it.

@@ -4,8 +4,8 @@ use super::Make;
 use super::answers;
 use crate::http::routes::Route;
 use crate::http::{
-    alter, batch, confirm, export, kv, members, nodes, partitions, schemas, status, topics, txn,
-    users, watch,
+    alter, batch, confirm, export, kv, links, members, nodes, partitions, schemas, status, topics,
+    txn, users, watch,
 };
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
@@ -117,6 +117,7 @@ pub(super) fn shape(route: &Route) -> Option<Shape> {
             shape.headers(&[ONCE, IF_MATCH])
         }
         (_, path) if path.contains("/schemas") => return of_schemas(route),
+        (_, path) if path.starts_with("/v1/links") => return of_links(route),
         ("GET", "/v1/kv") => json::<answers::Keys>().query::<kv::ListQuery>(),
         ("GET", "/v1/kv/{*key}") => {
             bytes("application/octet-stream").at(KEY).query::<kv::ReadQuery>()
@@ -193,6 +194,22 @@ fn placement(route: &Route) -> Option<Shape> {
         (_, "/v1/nodes/{name}/resume") => done().at(NODE).query::<nodes::NodesQuery>(),
         ("GET", "/v1/rebalance") => json::<answers::Plan>().query::<nodes::NodesQuery>(),
         (_, "/v1/rebalance") => done().query::<nodes::NodesQuery>(),
+        _ => return None,
+    })
+}
+
+/// The shape of a route of links.
+fn of_links(route: &Route) -> Option<Shape> {
+    const CHILD: &[(&str, &str)] = &[("name", "retries")];
+    Some(match (route.method.as_str(), route.path) {
+        ("GET", "/v1/links") => json::<answers::Links>().query::<links::LinksQuery>(),
+        ("GET", _) => json::<answers::Link>().at(CHILD).query::<topics::ReadQuery>(),
+        ("PUT", _) => json::<answers::Attached>()
+            .created()
+            .at(CHILD)
+            .query::<kv::DeleteQuery>()
+            .takes::<links::NewLink>(r#"{"parent": "payments", "delay_ms": 30000}"#),
+        ("DELETE", _) => json::<answers::Detached>().at(CHILD).query::<links::DetachQuery>(),
         _ => return None,
     })
 }

@@ -1,0 +1,104 @@
+//! `holdfast link`.
+
+use super::ask::{Ask, ask, expect_success};
+use super::data::{ReadArgs, all_pages, done};
+use super::show::table;
+use super::span::millis;
+use super::{ClientArgs, Failure, print_line};
+use crate::client::escape;
+use bytes::Bytes;
+use clap::Subcommand;
+use hyper::Method;
+use serde_json::{Value, json};
+
+#[derive(Subcommand)]
+pub(super) enum LinkCommand {
+    /// Let a topic be fed from another one
+    Attach {
+        /// The topic that is fed
+        child: String,
+        /// The topic that feeds it
+        #[arg(long, value_name = "TOPIC")]
+        parent: String,
+        /// How long a record waits before it is handed on: 500ms, 30s, 1h
+        #[arg(long, value_name = "TIME", value_parser = millis, default_value = "0")]
+        delay: u64,
+        /// The first record to hand on, for each partition of the parent: 120,98,0 [default: all records]
+        #[arg(long, value_name = "OFFSETS", value_delimiter = ',')]
+        tails: Option<Vec<u64>>,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// End the link of a topic to its parent
+    Detach {
+        /// The topic that is fed
+        child: String,
+        /// End only this attachment, as `attach` and `list` show it, and never a later one
+        #[arg(long, value_name = "N")]
+        attachment: Option<u64>,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// List the links
+    List {
+        /// Only the children of this topic
+        #[arg(long, value_name = "TOPIC")]
+        parent: Option<String>,
+        #[command(flatten)]
+        client: ClientArgs,
+        #[command(flatten)]
+        read: ReadArgs,
+    },
+}
+
+impl LinkCommand {
+    pub(super) fn client(&self) -> &ClientArgs {
+        match self {
+            Self::Attach { client, .. }
+            | Self::Detach { client, .. }
+            | Self::List { client, .. } => client,
+        }
+    }
+}
+
+pub(super) async fn link(command: LinkCommand) -> Result<(), Failure> {
+    match command {
+        LinkCommand::Attach { child, parent, delay, tails, client } => {
+            let body = json!({ "parent": parent, "delay_ms": delay, "tails": tails }).to_string();
+            let path = format!("/v1/links/{}", escape(&child));
+            let request = Ask { method: Method::PUT, path: &path, body: body.into() };
+            let answer = expect_success(ask(&client, request).await?)?;
+            let number = &answer.json()["attachment"];
+            done(&client, &answer, &format!("{parent} feeds {child} (attachment {number})"));
+        }
+        LinkCommand::Detach { child, attachment, client } => {
+            let only = attachment.map(|number| format!("?attachment={number}")).unwrap_or_default();
+            let path = format!("/v1/links/{}{only}", escape(&child));
+            let request = Ask { method: Method::DELETE, path: &path, body: Bytes::new() };
+            let answer = expect_success(ask(&client, request).await?)?;
+            let number = &answer.json()["attachment"];
+            done(&client, &answer, &format!("detached {child} (attachment {number})"));
+        }
+        LinkCommand::List { parent, client, read } => {
+            let only = parent.map(|name| format!("?parent={}", escape(&name))).unwrap_or_default();
+            let path = format!("/v1/links{only}");
+            let (links, applied) = all_pages(&client, &read, &path, "links").await?;
+            print_line(&match client.json {
+                true => json!({ "links": links, "applied": applied }).to_string(),
+                false if links.is_empty() => "no links".to_owned(),
+                false => link_table(&links),
+            });
+        }
+    }
+    Ok(())
+}
+
+fn link_table(links: &[Value]) -> String {
+    let row = |link: &Value| {
+        let name = |field: &str| link[field].as_str().unwrap_or_default().to_owned();
+        let delay = format!("{} ms", link["delay_ms"]);
+        vec![name("child"), name("parent"), link["attachment"].to_string(), delay]
+    };
+    let head = ["CHILD", "PARENT", "ATTACHMENT", "DELAY"].map(str::to_owned).to_vec();
+    table(&[head].into_iter().chain(links.iter().map(row)).collect::<Vec<_>>())
+}

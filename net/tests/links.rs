@@ -1,0 +1,85 @@
+//! Links between topics: by the command line and by HTTP, at nodes that are real processes.
+
+use crate::common::{Dev, http, stderr, stdout};
+use serde_json::{Value, json};
+
+fn call(dev: &Dev, method: &str, path: &str, body: &Value) -> (u16, Value) {
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let (status, text) = http(dev.http, method, path, body.as_bytes());
+    (status, serde_json::from_str(&text).expect("JSON"))
+}
+
+fn with_topics(dir: &std::path::Path) -> Dev {
+    let dev = Dev::start(dir, 1, &[]);
+    for name in ["orders", "retries", "audit", "later"] {
+        let created = call(&dev, "POST", "/v1/topics", &json!({ "name": name, "partitions": 2 }));
+        assert_eq!(created.0, 201, "{created:?}");
+    }
+    dev
+}
+
+#[test]
+fn links_are_made_listed_and_ended_and_a_late_detach_leaves_the_next_attachment() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dev = with_topics(dir.path());
+    let attach = |more: &[&str]| dev.json(&[&["link", "attach", "--json"], more].concat());
+    let first = attach(&["retries", "--parent", "orders"])["attachment"].to_string();
+    assert!(dev.run(&["link", "detach", "retries", "--attachment", &first]).status.success());
+    let second = attach(&["retries", "--parent", "orders", "--delay", "30s", "--tails", "7,0"]);
+    let late = dev.run(&["link", "detach", "retries", "--attachment", &first]);
+    assert_eq!(late.status.code(), Some(1));
+    assert!(stderr(&late).contains("nothing was detached"), "{}", stderr(&late));
+    let (_, link) = call(&dev, "GET", "/v1/links/retries", &Value::Null);
+    let told = ["attachment", "parent", "delay_ms", "tails"].map(|field| link[field].clone());
+    assert_eq!(json!(told), json!([second["attachment"], "orders", 30_000, [7, 0]]));
+
+    attach(&["audit", "--parent", "retries"]);
+    attach(&["later", "--parent", "orders"]);
+    let page = |query: &str| {
+        let (_, page) = call(&dev, "GET", &format!("/v1/links?{query}"), &Value::Null);
+        let links = page["links"].as_array().expect("a list").iter();
+        json!([links.map(|link| &link["child"]).collect::<Vec<_>>(), page["next"]])
+    };
+    assert_eq!(page("parent=orders&limit=1"), json!([["later"], "later"]));
+    assert_eq!(page("parent=orders&after=later"), json!([["retries"], null]));
+    let listed = stdout(&dev.run(&["link", "list", "--parent", "retries"]));
+    assert!(listed.contains("audit") && !listed.contains("later"), "{listed}");
+
+    // The links go with their parent, and the guard knows it.
+    assert!(dev.run(&["topic", "delete", "orders"]).status.success());
+    assert_eq!(page("limit=5"), json!([["audit"], null]));
+    let asked =
+        json!({ "kind": "attachment", "name": "retries", "incarnation": second["attachment"] });
+    assert_eq!(call(&dev, "POST", "/v1/confirm", &asked).1["verdict"], "gone");
+    dev.stop();
+}
+
+#[test]
+fn a_link_that_cannot_be_is_refused_with_its_reason_and_one_that_is_sent_twice_is_made_once() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dev = with_topics(dir.path());
+    let attach = || call(&dev, "PUT", "/v1/links/retries", &json!({ "parent": "orders" }));
+    let (status, made) = attach();
+    assert_eq!((status, attach()), (201, (200, made)));
+    for (child, body, status, code) in [
+        ("retries", json!({ "parent": "audit" }), 409, "already_attached"),
+        ("retries", json!({ "parent": "orders", "delay_ms": 1 }), 409, "already_attached"),
+        ("retries", json!({ "parent": "orders", "tails": [0, 1] }), 409, "already_attached"),
+        ("orders", json!({ "parent": "retries" }), 409, "would_feed_itself"),
+        ("audit", json!({ "parent": "audit" }), 409, "would_feed_itself"),
+        ("audit", json!({ "parent": "nobody" }), 404, "topic_not_found"),
+        ("nobody", json!({ "parent": "orders" }), 404, "topic_not_found"),
+        ("audit", json!({ "parent": "orders", "tails": [1] }), 400, "invalid_argument"),
+        ("audit", json!({ "parent": "orders", "delay": 1 }), 400, "invalid_argument"),
+        ("audit", json!({ "parent": "orders", "parent_incarnation": 1 }), 412, "wrong_incarnation"),
+        ("audit", json!({ "parent": "orders", "child_incarnation": 1 }), 412, "wrong_incarnation"),
+    ] {
+        let (got, said) = call(&dev, "PUT", &format!("/v1/links/{child}"), &body);
+        assert_eq!((got, &said["code"]), (status, &json!(code)), "{child} {body}: {said}");
+    }
+    for method in ["GET", "DELETE"] {
+        let (status, said) = call(&dev, method, "/v1/links/audit", &Value::Null);
+        assert_eq!((status, &said["code"]), (404, &json!("link_not_found")), "{method}");
+    }
+    dev.stop();
+}
