@@ -42,6 +42,8 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
     ("net/client", &["consensus", "command"]),
     // Starts nodes as processes, and knows nothing of their insides.
     ("net/chaos", &["consensus", "client", "sim"]),
+    // An example of a program that embeds a node.
+    ("net/broker", &["consensus", "fsm", "partitions", "net"]),
     ("net", &["consensus", "log", "fsm", "partitions", "explain", "client"]),
     ("sim", &["consensus", "log", "fsm"]),
     ("fuzz", &["consensus", "log", "fsm"]),
@@ -413,7 +415,7 @@ fn every_file_of_tests_is_compiled() {
         }
         roots += 1;
     }
-    assert_eq!(roots, 5, "the crates whose tests are one binary");
+    assert_eq!(roots, 6, "the crates whose tests are one binary");
 }
 
 #[test]

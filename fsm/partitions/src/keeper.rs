@@ -11,6 +11,7 @@ use holdfast_consensus::Micros;
 use holdfast_consensus::message::Outcome;
 use holdfast_disk::Disk;
 use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use thiserror::Error;
 
 /// Most questions to the leader in one look through the trash.
@@ -76,13 +77,13 @@ pub struct Keeper<D: Disk, M, H> {
     host: H,
     guard: Guard,
     /// The state epoch in which all copies were last looked through.
-    state_epoch: Option<u64>,
+    state_epoch: Mutex<Option<u64>>,
 }
 
 impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
     /// A keeper of these directories.
     pub const fn new(plane: Plane<D>, metadata: M, host: H) -> Self {
-        Self { plane, metadata, host, guard: Guard::new(), state_epoch: None }
+        Self { plane, metadata, host, guard: Guard::new(), state_epoch: Mutex::new(None) }
     }
 
     /// The directories.
@@ -100,8 +101,31 @@ impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
         &self.host
     }
 
+    fn state_epoch(&self) -> MutexGuard<'_, Option<u64>> {
+        self.state_epoch.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn standing(&self) -> Standing {
-        self.host.standing(self.plane.volume(), self.state_epoch.unwrap_or_default())
+        let state_epoch = self.state_epoch().unwrap_or_default();
+        self.host.standing(self.plane.volume(), state_epoch)
+    }
+
+    /// The state epoch of now. After a change of it nothing is permitted until one sweep has kept everything.
+    fn note_epoch(&self) -> Result<u64, Unreadable> {
+        let epoch = self.metadata.state_id()?.state_epoch;
+        self.state_epoch().get_or_insert(epoch);
+        Ok(epoch)
+    }
+
+    /// Leave for what a broker destroys itself, a cursor or accepted records: by the own state, or else by the
+    /// leader's word, for which it waits.
+    ///
+    /// # Errors
+    /// [`Keep`]; ask again later.
+    pub fn ask_permit(&self, claim: Claim) -> Result<Permit, Keep> {
+        self.note_epoch()?;
+        let proved = self.guard.prove(claim.clone(), &self.metadata, &self.standing());
+        self.permit(claim, proved, &mut 1)
     }
 
     /// Makes the directory of a copy, or takes it back from the trash. Where something else stands,
@@ -129,10 +153,8 @@ impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
     ///
     /// # Errors
     /// [`PassError`].
-    pub fn sweep(&mut self, mut questions: usize) -> Result<Sweep, PassError> {
-        let epoch = self.metadata.state_id()?.state_epoch;
-        // After a change of the epoch one pass keeps everything; the next one judges anew.
-        self.state_epoch.get_or_insert(epoch);
+    pub fn sweep(&self, mut questions: usize) -> Result<Sweep, PassError> {
+        let epoch = self.note_epoch()?;
         let mut moved = BTreeMap::new();
         let mut sweep = self.plane.sweep_with(
             &self.metadata,
@@ -157,7 +179,7 @@ impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
                 Err(keep) => sweep.kept.push((place, keep)),
             }
         }
-        self.state_epoch = Some(epoch);
+        *self.state_epoch() = Some(epoch);
         Ok(sweep)
     }
 

@@ -258,29 +258,29 @@ fn a_keeper_follows_the_metadata_and_destroys_only_what_is_proved_gone() {
     let plane = Plane::open(MemDisk::new(), CLUSTER, "n1", DISK).unwrap();
     let live = Evidence { live: vec![copy(0).topic, copy(0).placed], ..empty() };
     let metadata = Changing(RefCell::new(Fixed(Ok(live.clone()))));
-    let mut keeper = Keeper::new(plane, &metadata, Node::default());
-    let kept = |keeper: &mut Keeper<_, _, Node>, questions| {
+    let keeper = Keeper::new(plane, &metadata, Node::default());
+    let kept = |keeper: &Keeper<_, _, Node>, questions| {
         let sweep = keeper.sweep(questions).unwrap();
         sweep.kept.iter().map(|(_, keep)| keep.code()).collect::<Vec<_>>()
     };
     keeper.make(&copy(0)).unwrap();
-    assert_eq!(kept(&mut keeper, 1), ["live"]);
+    assert_eq!(kept(&keeper, 1), ["live"]);
     // The topic is missing here, and only the leader knows that it is gone: that is not enough.
     metadata.becomes(empty());
-    assert_eq!(kept(&mut keeper, 0), ["unknown"]);
+    assert_eq!(kept(&keeper, 0), ["unknown"]);
     assert_eq!(keeper.host().questions.get(), 0, "no question is left");
-    assert_eq!(kept(&mut keeper, 1), ["unknown"]);
+    assert_eq!(kept(&keeper, 1), ["unknown"]);
     assert_eq!(keeper.host().questions.get(), 1);
     assert_eq!(*keeper.host().events.borrow(), ["created"]);
 
     let Fixed(Ok(gone)) = deleted(&copy(0).topic) else { panic!("it can be read") };
     metadata.becomes(gone.clone());
-    assert!(kept(&mut keeper, 0).is_empty());
+    assert!(kept(&keeper, 0).is_empty());
     metadata.becomes(live.clone());
     assert_eq!(keeper.look_through_trash(0, 10), Ok(1));
-    assert_eq!(kept(&mut keeper, 0), ["live"], "it came back");
+    assert_eq!(kept(&keeper, 0), ["live"], "it came back");
     metadata.becomes(gone);
-    assert!(kept(&mut keeper, 0).is_empty());
+    assert!(kept(&keeper, 0).is_empty());
     assert_eq!(keeper.look_through_trash(0, 10), Ok(1));
     assert_eq!(keeper.look_through_trash(10, 10), Ok(1));
     assert_eq!(keeper.look_through_trash(10, 10), Ok(0));
@@ -292,8 +292,8 @@ fn a_keeper_follows_the_metadata_and_destroys_only_what_is_proved_gone() {
     // After a restore the first pass only learns of the new epoch.
     keeper.make(&copy(0)).unwrap();
     metadata.becomes(Evidence { state_epoch: 1, ..live });
-    assert_eq!(kept(&mut keeper, 0), ["other-epoch"]);
-    assert_eq!(kept(&mut keeper, 0), ["live"]);
+    assert_eq!(kept(&keeper, 0), ["other-epoch"]);
+    assert_eq!(kept(&keeper, 0), ["live"]);
 }
 
 #[test]
@@ -316,7 +316,7 @@ fn a_copy_that_its_partition_left_goes_once_the_owner_has_as_much_and_nobody_wri
         plane.create(&copy(0)).unwrap();
         let host =
             Node { leader: Some(state.clone()), length: Cell::new(length), ..Node::default() };
-        let mut keeper = Keeper::new(plane, state.clone(), host);
+        let keeper = Keeper::new(plane, state.clone(), host);
         let sweep = keeper.sweep(1).unwrap();
         assert_eq!(sweep.kept.len() + sweep.trashed.len(), 1);
         (sweep.kept.first().map(|(_, keep)| keep.code()), keeper)

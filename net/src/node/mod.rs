@@ -27,6 +27,7 @@ mod tend;
 mod walk;
 mod wish;
 
+pub use crate::plane::partitions::Partitions;
 pub(crate) use history::{Change, History, Missing};
 pub use members::{Fulfilment, Hindrance};
 pub(crate) use runtime::bounce;
@@ -143,6 +144,7 @@ pub struct Node {
     request_prefix: u64,
     requests: AtomicU64,
     report: RwLock<Arc<Report>>,
+    partitions: RwLock<Option<Partitions>>,
     currency: age::Currency,
     log_clock: expiry::LogClock,
     /// Told when somebody asks the node to stop.
@@ -206,6 +208,17 @@ impl Node {
     #[must_use]
     pub fn view(&self) -> Option<&View> {
         self.view.get()
+    }
+
+    /// The directories of its partitions, for a broker in the same process; from when the store is open until the
+    /// node ends.
+    #[must_use]
+    pub fn partitions(&self) -> Option<Partitions> {
+        self.partitions.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set_partitions(&self, partitions: Option<Partitions>) {
+        *self.partitions.write().unwrap_or_else(PoisonError::into_inner) = partitions;
     }
 
     /// What was changed lately, once the store is open.

@@ -220,6 +220,7 @@ pub fn start_within(
         request_prefix: clock::random_u64().map_err(NodeError::Random)?,
         requests: AtomicU64::new(0),
         report: RwLock::default(),
+        partitions: RwLock::default(),
         currency: age::Currency::default(),
         log_clock: expiry::LogClock::default(),
         stopping: Notify::new(),

@@ -9,7 +9,7 @@ use std::path::Path;
 /// The node's own file in every such directory.
 const STAMP: &str = "stamp";
 /// A broker that will not write into a copy any more puts the number of its records into this file.
-const CLOSED: &str = "closed";
+pub(super) const CLOSED: &str = "closed";
 /// Digits of the largest number, and a line end.
 const CLOSED_MAX: u64 = 21;
 

@@ -4,6 +4,7 @@
 pub(crate) mod assign;
 pub(crate) mod copy;
 pub(crate) mod moves;
+pub(crate) mod partitions;
 pub(crate) mod report;
 pub(crate) mod scene;
 pub(crate) mod takeover;

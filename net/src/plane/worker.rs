@@ -7,6 +7,7 @@
 //! through the trash, whenever placements or topics changed and at least every ten seconds.
 
 use super::copy::{closed_length, wanted};
+use super::partitions::Partitions;
 use super::report::{Kept, Report};
 use crate::clock;
 use crate::node::{Node, Phase};
@@ -21,9 +22,10 @@ use holdfast_partitions::keeper::{Event, Host, Keeper, PassError};
 use holdfast_partitions::plane::{Place, Plane, PlaneError, Volume};
 use holdfast_partitions::stamp::Owner;
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::{JoinHandle, sleep};
+use std::thread::{JoinHandle, park_timeout};
 use std::time::Duration;
 use tokio::runtime::Handle;
 
@@ -49,8 +51,12 @@ const QUESTIONS: usize = 64;
 /// Placements in one reading step.
 const PAGE: usize = 1000;
 
+/// The keeper of a real node.
+pub(super) type NodeKeeper = Keeper<RealDisk, View, NodeHost>;
+
 /// The thread that keeps the directories.
 pub(crate) struct Worker {
+    node: Arc<Node>,
     stop: Arc<AtomicBool>,
     thread: JoinHandle<()>,
 }
@@ -70,9 +76,12 @@ impl Worker {
         warn_of_copy_on_write(&node);
         let volume = plane.volume();
         let me = Owner { node: volume.node.clone(), volume: volume.volume };
-        let host = NodeHost { node, handle, stop: Arc::clone(&stop), trashed: AtomicU64::new(0) };
+        let trashed = AtomicU64::new(0);
+        let host = NodeHost { node: Arc::clone(&node), handle, stop: Arc::clone(&stop), trashed };
+        let keeper = Arc::new(Keeper::new(plane, view, host));
+        let partitions = Partitions { keeper: Arc::clone(&keeper), me: me.clone() };
         let passes = Passes {
-            keeper: Keeper::new(plane, view, host),
+            keeper,
             me,
             since: clock::now(),
             gate_open: false,
@@ -84,12 +93,15 @@ impl Worker {
         let thread = std::thread::Builder::new()
             .name("holdfast-plane".into())
             .spawn(move || passes.run())?;
-        Ok(Self { stop, thread })
+        node.set_partitions(Some(partitions));
+        Ok(Self { node, stop, thread })
     }
 
     /// Ends it: afterwards nothing of the data plane is touched.
     pub(crate) fn join(self) {
         self.stop.store(true, Ordering::Relaxed);
+        self.node.set_partitions(None);
+        self.thread.thread().unpark();
         if self.thread.join().is_err() {
             tracing::error!("the keeper of the data plane panicked");
         }
@@ -109,7 +121,7 @@ fn warn_of_copy_on_write(node: &Node) {
 }
 
 /// This node, as the keeper sees it.
-struct NodeHost {
+pub(super) struct NodeHost {
     node: Arc<Node>,
     handle: Handle,
     stop: Arc<AtomicBool>,
@@ -118,6 +130,10 @@ struct NodeHost {
 }
 
 impl NodeHost {
+    pub(super) fn data_dir(&self) -> &Path {
+        &self.node.config().data_dir
+    }
+
     fn stopping(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
     }
@@ -154,7 +170,7 @@ impl Host for NodeHost {
     }
 
     fn length(&self, place: &Place) -> Option<u64> {
-        closed_length(&self.node.config().data_dir, place)
+        closed_length(self.data_dir(), place)
     }
 
     fn done(&self, event: Event<'_>) {
@@ -191,7 +207,7 @@ impl Host for NodeHost {
 
 /// When which pass is made, and what the last one found.
 struct Passes {
-    keeper: Keeper<RealDisk, View, NodeHost>,
+    keeper: Arc<NodeKeeper>,
     me: Owner,
     since: Micros,
     gate_open: bool,
@@ -285,7 +301,7 @@ impl Passes {
                     self.failed(&ended);
                 }
             }
-            sleep(TICK);
+            park_timeout(TICK);
         }
     }
 

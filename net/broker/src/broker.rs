@@ -1,0 +1,164 @@
+//! The copies that this node owns, what clients may ask, and one pass over all that there is to do.
+
+use crate::caution::Caution;
+use crate::outbox::Outbox;
+use crate::records::Records;
+use crate::wire::{self, Reply};
+use crate::{Failed, fanout, moves};
+use holdfast_fsm::View;
+use holdfast_fsm::records::{Assignment, CopyStamp, Stamp};
+use holdfast_net::clock::wall_millis;
+use holdfast_net::node::{Node, Partitions};
+use holdfast_partitions::plane::Lease;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+use tokio::runtime::Handle;
+
+const USAGE: &str = "say `append TOPIC/PARTITION TEXT`, `send TOPIC/PARTITION TEXT` or `read TOPIC/PARTITION FIRST`";
+
+/// A partition of one incarnation of a topic, as brokers name it among themselves: `orders/0@6`.
+pub(crate) fn address(topic: &Stamp, partition: u32) -> String {
+    format!("{}/{partition}@{}", topic.name, topic.incarnation)
+}
+
+/// A partition that this node owns. Each record is the time at which it was stored, and a text.
+pub(crate) struct Copy {
+    pub(crate) stamp: CopyStamp,
+    pub(crate) lease: Lease,
+    pub(crate) records: Records,
+    /// Since when it accepts no records; `None` while it does.
+    pub(crate) closed: Option<Instant>,
+}
+
+pub(crate) struct Broker {
+    pub(crate) node: Arc<Node>,
+    pub(crate) runtime: Handle,
+    /// The own replica. It may be behind, and does not know by how much.
+    pub(crate) view: View,
+    pub(crate) partitions: Partitions,
+    pub(crate) caution: Box<dyn Caution>,
+    /// Where the brokers listen, by the names of their nodes.
+    brokers: BTreeMap<String, String>,
+    outbox: Outbox,
+    /// By [`address`]. A real broker would have a lock for each.
+    copies: Mutex<BTreeMap<String, Copy>>,
+    /// What was applied when the newest pass began; and before and behind what the first one may have destroyed.
+    passes: Mutex<Option<(u64, [u64; 2])>>,
+}
+
+impl Broker {
+    pub(crate) fn open(
+        node: &Arc<Node>,
+        runtime: Handle,
+        brokers: BTreeMap<String, String>,
+        caution: Box<dyn Caution>,
+    ) -> Result<Self, Failed> {
+        let (view, partitions) = node.view().zip(node.partitions()).ok_or("the node has ended")?;
+        let outbox = Outbox::open(&node.config().data_dir)?;
+        let (node, view) = (Arc::clone(node), view.clone());
+        let (copies, passes) = Default::default();
+        Ok(Self { node, runtime, view, partitions, caution, brokers, outbox, copies, passes })
+    }
+
+    pub(crate) fn copies(&self) -> MutexGuard<'_, BTreeMap<String, Copy>> {
+        self.copies.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Does what there is to do. What could not be done is told, and tried again in the next pass.
+    pub(crate) fn pass(&self) -> Vec<Failed> {
+        let applied = || self.view.applied().map_or(0, |(last, _)| last.index.0);
+        let before = applied();
+        let mut troubles = Vec::from_iter(moves::open_and_close(self).err());
+        troubles.extend(self.caution.sweep(self).err());
+        troubles.extend(self.outbox.dispatch(self).err());
+        troubles.extend(fanout::feed(self));
+        let mut passes = self.passes.lock().unwrap_or_else(PoisonError::into_inner);
+        *passes = Some((before, passes.map_or([before, applied()], |(_, first)| first)));
+        drop(passes);
+        troubles.extend(moves::admit(self).err());
+        troubles.extend(moves::take_over(self));
+        troubles
+    }
+
+    /// Placements that name this node, as the owner or as the target of a move.
+    pub(crate) fn rows(&self) -> Result<Vec<Assignment>, Failed> {
+        let mut rows = Vec::<Assignment>::new();
+        loop {
+            let after = rows.last().map(|row| (row.topic.name.as_str(), row.partition));
+            let page = self.view.assignments_of(self.partitions.owner(), after, usize::MAX)?.value;
+            if page.is_empty() {
+                return Ok(rows);
+            }
+            rows.extend(page);
+        }
+    }
+
+    /// Asks the broker of a node; a refusal is an error.
+    pub(crate) fn ask(&self, node: &str, request: &str) -> Result<(u64, Vec<String>), Failed> {
+        let at = self.brokers.get(node).ok_or_else(|| format!("--brokers does not name {node}"))?;
+        let reply = wire::ask(at, request).unwrap_or_else(|why| Err(why.to_string()));
+        Ok(reply.map_err(|why| format!("the broker of {node}: {why}"))?)
+    }
+
+    /// Gives a record to the owner of its partition. After an error it may be there or not.
+    pub(crate) fn deliver(&self, topic: &Stamp, partition: u32, text: &str) -> Result<(), Failed> {
+        let to = address(topic, partition);
+        let row = self.view.assignment(&topic.name, partition)?.value;
+        let row = row.ok_or_else(|| format!("{to} has no owner"))?;
+        self.ask(&row.owner.node, &format!("append {to} {text}")).map(drop)
+    }
+
+    /// The topic and the partition that a client means, as far as this node knows.
+    fn meant(&self, name: &str) -> Option<(Stamp, u32)> {
+        let (topic, partition) = name.split('@').next()?.split_once('/')?;
+        let (topic, partition) = (self.view.topic(topic).ok()?.value?, partition.parse().ok()?);
+        let fits = !name.contains('@') || name == address(&topic.stamp, partition);
+        (fits && partition < topic.partitions).then_some((topic.stamp, partition))
+    }
+
+    pub(crate) fn answer(&self, request: &str) -> io::Result<Reply> {
+        let no = |why: &str| Ok(Err(why.to_owned()));
+        let words: Vec<&str> = request.splitn(3, ' ').collect();
+        let (verb, name, rest) = match words[..] {
+            ["passes"] => return Ok(self.passes()),
+            [verb, name, rest] => (verb, name, rest),
+            _ => return no(USAGE),
+        };
+        let Some((topic, partition)) = self.meant(name) else {
+            return no("this node knows no such partition");
+        };
+        if verb == "send" {
+            return Ok(Ok((self.outbox.accept(topic, partition, rest)?, Vec::new())));
+        }
+        let mut copies = self.copies();
+        let Some(copy) = copies.get_mut(&address(&topic, partition)) else {
+            return no("this node does not own the partition");
+        };
+        let count = copy.records.count();
+        match (verb, rest.parse::<u64>()) {
+            ("append", _) => {
+                // The directory stays where it is until the record is in it.
+                let (None, Ok(_inside)) = (copy.closed, copy.lease.enter()) else {
+                    return no("the partition accepts no records at the moment");
+                };
+                copy.records.append(vec![format!("{} {rest}", wall_millis())])?;
+                Ok(Ok((count, Vec::new())))
+            }
+            ("read", Ok(first)) => Ok(Ok((count, copy.records.since(first)))),
+            ("close", Ok(placed)) if placed == copy.stamp.placed.incarnation => {
+                copy.closed = Some(Instant::now());
+                Ok(Ok((count, Vec::new())))
+            }
+            ("close", Ok(_)) => no("this node has another placement of the partition"),
+            _ => no(USAGE),
+        }
+    }
+
+    fn passes(&self) -> Reply {
+        let passes = *self.passes.lock().unwrap_or_else(PoisonError::into_inner);
+        let (newest, first) = passes.ok_or("none was made yet")?;
+        Ok((newest, first.map(|applied| applied.to_string()).into()))
+    }
+}

@@ -1,0 +1,167 @@
+//! Three brokers on addresses of their own, and what clients and operators do with them.
+
+use crate::wire::{Reply, ask};
+use holdfast_net::client::once;
+use hyper::Method;
+use serde_json::{Value, json};
+use std::fs::{self, File};
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+
+pub(crate) const NODES: [u8; 3] = [1, 2, 3];
+const PATIENCE: Duration = Duration::from_secs(120);
+
+pub(crate) struct Cluster {
+    guard: &'static str,
+    /// The first three numbers of the addresses, which are this cluster's while it listens on one more of them.
+    net: (String, TcpListener),
+    brokers: [Option<Child>; 3],
+    runtime: Runtime,
+    dir: TempDir,
+}
+
+impl Cluster {
+    pub(crate) fn new(guard: &'static str) -> Self {
+        let claim = |net| TcpListener::bind(format!("{net}.254:7900")).ok().map(|held| (net, held));
+        let nets = (0..=u8::MAX).map(|third| format!("127.78.{third}"));
+        let mut cluster = Self {
+            guard,
+            net: nets.into_iter().find_map(claim).expect("free addresses on loopback"),
+            brokers: [None, None, None],
+            runtime: Runtime::new().expect("a runtime"),
+            dir: tempfile::tempdir().expect("a directory"),
+        };
+        NODES.into_iter().for_each(|node| cluster.start(node));
+        NODES.into_iter().for_each(|node| cluster.await_ready(node));
+        cluster
+    }
+
+    pub(crate) fn data(&self, node: u8) -> PathBuf {
+        self.dir.path().join(format!("n{node}"))
+    }
+
+    /// What a broker has said since its last start.
+    pub(crate) fn log(&self, node: u8) -> String {
+        fs::read_to_string(self.data(node).with_extension("log")).unwrap_or_default()
+    }
+
+    pub(crate) fn start(&mut self, node: u8) {
+        let net = &self.net.0;
+        let all = |port| NODES.map(|node| format!("n{node}={net}.{node}:{port}")).join(",");
+        let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast-broker"));
+        command.args(["--name", &format!("n{node}"), "--data-dir"]).arg(self.data(node));
+        command.args(["--brokers", &all(7900), "--initial-members", &all(7700)]);
+        command.args(["--http-addr", &format!("{net}.{node}:7600"), "--cluster-state", "new"]);
+        command.args(["--guard", self.guard, "--stop-with-stdin", "--segment-bytes", "1048576"]);
+        // A store that is put back is fed by the log, and not replaced by a snapshot.
+        command.args(["--snapshot-entries", "1000000"]);
+        let log = File::create(self.data(node).with_extension("log")).expect("a log");
+        let child = command.stdin(Stdio::piped()).stderr(log).spawn().expect("it starts");
+        self.brokers[usize::from(node - 1)] = Some(child);
+    }
+
+    fn take(&mut self, node: u8) -> Child {
+        self.brokers[usize::from(node - 1)].take().expect("it runs")
+    }
+
+    pub(crate) fn kill(&mut self, node: u8) {
+        let mut child = self.take(node);
+        child.kill().and_then(|()| child.wait()).expect("it ends");
+    }
+
+    /// Ends it in good order: waiting closes its input.
+    pub(crate) fn stop(&mut self, node: u8) {
+        assert!(self.take(node).wait().expect("it ends").success(), "{}", self.log(node));
+    }
+
+    pub(crate) fn eventually<T>(&self, what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+        let until = Instant::now() + PATIENCE;
+        loop {
+            if let Some(found) = attempt() {
+                return found;
+            }
+            let logs = || NODES.map(|node| self.log(node)).join("\n");
+            assert!(Instant::now() < until, "never came about: {what}\n{}", logs());
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+
+    /// Calls the API of a node until it succeeds.
+    pub(crate) fn call(&self, node: u8, method: &Method, path: &str, body: &Value) -> Value {
+        let url = format!("http://{}.{node}:7600", self.net.0);
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let mut was_unsure = false;
+        self.eventually(&format!("{method} {path}"), || {
+            let asked = once(&url, method.clone(), path, body.clone().into(), PATIENCE);
+            let answer = self.runtime.block_on(asked).ok()?;
+            // After an attempt that may have taken effect, "it is so already" is success.
+            let done = matches!(answer.status.as_u16(), 200 | 201)
+                || was_unsure && matches!(answer.status.as_u16(), 404 | 409);
+            was_unsure |= answer.json()["may_commit"] == true;
+            done.then(|| answer.json())
+        })
+    }
+
+    pub(crate) fn await_ready(&self, node: u8) {
+        self.call(node, &Method::GET, "/readyz", &Value::Null);
+    }
+
+    /// The index up to which everything is committed by now.
+    pub(crate) fn committed(&self, node: u8) -> u64 {
+        let listed = self.call(node, &Method::GET, "/v1/links?level=linearizable", &Value::Null);
+        listed["applied"].as_u64().expect("an index")
+    }
+
+    /// Makes a topic whose only partition is on this node.
+    pub(crate) fn create(&self, topic: &str, owner: u8) {
+        self.call(1, &Method::POST, "/v1/topics", &json!({ "name": topic, "partitions": 1 }));
+        self.move_to(topic, owner);
+    }
+
+    pub(crate) fn move_to(&self, topic: &str, owner: u8) {
+        let path = format!("/v1/partitions/{topic}/0/move?to=n{owner}");
+        self.call(1, &Method::POST, &path, &Value::Null);
+        self.granted(owner, &format!("read {topic}/0 0"));
+    }
+
+    pub(crate) fn broker(&self, node: u8) -> String {
+        format!("{}.{node}:7900", self.net.0)
+    }
+
+    pub(crate) fn ask(&self, node: u8, request: &str) -> Reply {
+        ask(&self.broker(node), request).unwrap_or_else(|why| Err(why.to_string()))
+    }
+
+    /// Asks a broker until it does it.
+    pub(crate) fn granted(&self, node: u8, request: &str) -> (u64, Vec<String>) {
+        self.eventually(request, || self.ask(node, request).ok())
+    }
+
+    /// The records of a topic at the broker that owns it, once this one is among them.
+    pub(crate) fn read_through(&self, node: u8, topic: &str, last: &str) -> Vec<String> {
+        self.eventually(&format!("{last} in {topic}"), || {
+            let (_, lines) = self.ask(node, &format!("read {topic}/0 0")).ok()?;
+            let texts = lines.iter().filter_map(|line| Some(line.split_once(' ')?.1.to_owned()));
+            Some(texts.collect::<Vec<_>>()).filter(|texts| texts.iter().any(|text| text == last))
+        })
+    }
+
+    /// Waits until a broker has acted on a state with this entry; what was applied before and behind its first pass.
+    pub(crate) fn await_pass(&self, node: u8, index: u64) -> [u64; 2] {
+        let passed = || self.ask(node, "passes").ok().filter(|(newest, _)| *newest >= index);
+        let (_, first) = self.eventually("a pass over the newest state", passed);
+        [0, 1].map(|at| first[at].parse().expect("an index"))
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        // Before their directories go, and somebody else takes their addresses.
+        let running = NODES.map(|node| self.brokers[usize::from(node - 1)].is_some());
+        NODES.into_iter().zip(running).filter(|(_, runs)| *runs).for_each(|(n, _)| self.kill(n));
+    }
+}

@@ -1,0 +1,87 @@
+//! What the broker does while nobody is behind: partitions move, and what was deleted goes.
+
+use crate::cluster::{Cluster, NODES};
+use crate::wire::ask;
+use hyper::Method;
+use serde_json::Value;
+use std::fs;
+use std::io::Write;
+use std::net::TcpListener;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+fn entries(cluster: &Cluster, node: u8, folder: &str) -> usize {
+    fs::read_dir(cluster.data(node).join("data").join(folder)).expect("a folder").count()
+}
+
+/// Ends the writer however the test ends.
+struct Stop<'a>(&'a AtomicBool);
+
+impl Drop for Stop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+#[test]
+fn a_partition_that_moves_round_under_load_has_each_acknowledged_record_once() {
+    let cluster = Cluster::new("on");
+    cluster.create("orders", 1);
+    let stop = AtomicBool::new(false);
+    let write = |text: &String| {
+        let request = format!("append orders/0 {text}");
+        let takes = |node| ask(&cluster.broker(node), &request).expect("an answer").is_ok();
+        cluster.eventually("somebody takes it", || NODES.into_iter().any(takes).then_some(()));
+    };
+    let acknowledged: Vec<String> = std::thread::scope(|scope| {
+        let texts = (0_u64..).map(|number| format!("record {number}"));
+        let texts = texts.take_while(|_| !stop.load(Ordering::Relaxed));
+        let (writer, stop) = (scope.spawn(|| texts.inspect(write).collect()), Stop(&stop));
+        for owner in [1, 2, 3, 1, 3] {
+            cluster.move_to("orders", owner);
+            let count = || cluster.granted(owner, "read orders/0 999999999").0;
+            let before = count();
+            cluster.eventually("records at the new owner", || (count() > before).then_some(()));
+        }
+        drop(stop);
+        writer.join().expect("it writes")
+    });
+    let last = acknowledged.last().expect("some");
+    assert_eq!(cluster.read_through(3, "orders", last), acknowledged);
+    let copies = || NODES.map(|node| entries(&cluster, node, "topics"));
+    cluster.eventually("the old copies are let go", || (copies() == [0, 0, 1]).then_some(()));
+}
+
+#[test]
+fn records_for_a_deleted_topic_are_given_up_and_the_next_one_of_its_name_gets_none() {
+    let mut cluster = Cluster::new("on");
+    cluster.create("orders", 2);
+    cluster.await_pass(1, cluster.committed(1));
+    cluster.kill(2);
+    cluster.granted(1, "send orders/0 old");
+    cluster.call(1, &Method::DELETE, "/v1/topics/orders", &Value::Null);
+    cluster.start(2);
+    cluster.create("orders", 3);
+    cluster.await_pass(1, cluster.committed(1));
+    cluster.granted(1, "send orders/0 new");
+    assert_eq!(cluster.read_through(3, "orders", "new"), ["new"]);
+    assert!(cluster.log(1).contains("discarded a record of"), "{}", cluster.log(1));
+    for wrong in ["", "append orders/0", "append orders/1 x", "append orders/0@1 x", "sing a b"] {
+        assert!(ask(&cluster.broker(3), wrong).expect("an answer").is_err(), "{wrong}");
+    }
+}
+
+#[test]
+fn an_answer_that_was_cut_short_is_none() {
+    for cut in ["ok 2 2\n1 whole\n2 ha", "ok 2 2\n1 whole\n", "ok 2"] {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let at = listener.local_addr().expect("bound").to_string();
+        let dies = std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept()?;
+            std::io::Read::read_exact(&mut stream, &mut [0; 5])?;
+            stream.write_all(cut.as_bytes())
+        });
+        let why = ask(&at, "read").expect_err(cut).to_string();
+        assert!(why.contains("cut short"), "{why}");
+        dies.join().expect("it ends").expect("it has written");
+    }
+}
