@@ -2,6 +2,7 @@
 //! fuzzer invents, and the tests of this crate feed them the committed corpora on every run.
 #![forbid(unsafe_code)]
 
+pub mod commands;
 pub mod dump;
 pub mod frame;
 pub mod header;

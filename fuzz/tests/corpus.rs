@@ -51,6 +51,26 @@ fn the_dump_corpus_holds_real_logs_and_passes() {
 }
 
 #[test]
+fn the_commands_corpus_holds_real_histories_and_passes() {
+    replay("commands", holdfast_fuzz::commands::seeds(), holdfast_fuzz::commands::check);
+}
+
+#[test]
+fn the_seeds_of_the_commands_target_have_every_type_of_entry() {
+    use holdfast_fsm::command::{Envelope, kind};
+    let mut missing = [&kind::KNOWN[..], &kind::LATER].concat();
+    for (_, seed) in holdfast_fuzz::commands::seeds() {
+        let mut rest = &seed[..];
+        while let [_, length, more @ ..] = rest {
+            let command;
+            (command, rest) = more.split_at(usize::from(*length));
+            missing.retain(|kind| *kind != Envelope::open(command).expect("a command").kind);
+        }
+    }
+    assert_eq!(missing, [0; 0]);
+}
+
+#[test]
 fn every_seed_of_the_frame_target_decodes() {
     use holdfast_consensus::wire;
     for (name, seed) in holdfast_fuzz::frame::seeds() {

@@ -1,0 +1,130 @@
+//! Histories in which each type of entry takes effect. What is made is named by the index of its entry.
+
+use super::{RESTART, SNAPSHOT};
+use bytes::Bytes;
+use holdfast_consensus::MemberId;
+use holdfast_consensus::codec::CodecError;
+use holdfast_fsm::command::{
+    AbortMove, AssignPartition, AttachChild, CompleteMove, DetachChild, PartitionRef, SetTarget,
+};
+use holdfast_fsm::expire::{Expire, Expired};
+use holdfast_fsm::records::{Owner, TOPICS_PREFIX, VolumeId};
+use holdfast_fsm::topics::{AddSchema, AlterTopic, CreateWhole, TopicChange, TopicCommand};
+use holdfast_fsm::transaction::{Compare, Operation, Repeated, Transaction};
+use holdfast_fsm::{Command, CreateTopic, DeleteTopic, Once, PutMember, SessionRef, Ticket};
+
+type Encoded = Result<Bytes, CodecError>;
+
+const TICKET: Ticket = Ticket { key: 1, request: 2 };
+
+fn topic(name: &str) -> CreateTopic {
+    CreateTopic { name: name.to_owned(), partitions: 2, retention_ms: None, created_at_ms: 1 }
+}
+
+fn delete(name: &str) -> Command {
+    Command::DeleteTopic(DeleteTopic { name: name.to_owned(), incarnation: None })
+}
+
+fn put(key: &str, value: &'static [u8]) -> Command {
+    Command::KvPut { key: key.to_owned().into(), value: Bytes::from_static(value) }
+}
+
+fn placements() -> Vec<Encoded> {
+    let of = || PartitionRef { topic: "a".to_owned(), incarnation: 1, partition: 1 };
+    let owner = |n: u8| Owner { node: format!("n{n}"), volume: VolumeId(n.into()) };
+    let attach = Command::AttachChild(AttachChild {
+        child: "b".to_owned(),
+        child_incarnation: 2,
+        parent: "a".to_owned(),
+        parent_incarnation: 1,
+        delay_ms: 5,
+        tails: vec![3, 4],
+    });
+    let all = [
+        Command::CreateTopic(topic("a")),
+        Command::CreateTopic(topic("b")),
+        Command::AssignPartition(AssignPartition { to: of(), owner: owner(1) }),
+        Command::SetTarget(SetTarget { of: of(), placed: 3, target: owner(2) }),
+        Command::AbortMove(AbortMove { of: of(), incarnation: 4 }),
+        Command::SetTarget(SetTarget { of: of(), placed: 3, target: owner(3) }),
+        Command::CompleteMove(CompleteMove { of: of(), incarnation: 6, length: 9, forced: true }),
+        attach.clone(),
+        Command::DetachChild(DetachChild { child: "b".to_owned(), incarnation: Some(8) }),
+        attach,
+        delete("a"),
+    ];
+    all.iter().map(|command| command.encode(None)).collect()
+}
+
+fn topics() -> Vec<Encoded> {
+    let (name, document) = (|| "a".to_owned(), || Bytes::from_static(b"{}"));
+    let labels = [("team".to_owned(), Some("shop".to_owned()))].into();
+    let with = TopicChange { labels, max_record_bytes: Some(Some(9000)), ..TopicChange::default() };
+    let change = TopicChange { partitions: Some(5), ..TopicChange::default() };
+    let schema = AddSchema { name: name(), incarnation: 1, document: document() };
+    let whole = CreateWhole { topic: topic("a"), with, schema: Some(document()) };
+    let alter = AlterTopic { name: name(), incarnation: 1, version: 1, change };
+    vec![
+        TopicCommand::Create(whole).encode(None, 1),
+        TopicCommand::Alter(alter).encode(Some(TICKET), 2),
+        // Before the state machine kept rows there, anybody could write them.
+        put(&format!("{TOPICS_PREFIX}schemas"), &[1; 12]).encode(None),
+        TopicCommand::AddSchema(schema).encode(None, 3),
+        delete("a").encode(None),
+    ]
+}
+
+fn keys() -> Vec<Encoded> {
+    let (a, b) = (|| Bytes::from_static(b"a"), || Bytes::from_static(b"b"));
+    let transaction = Transaction {
+        compare: vec![Compare::Modified { key: a(), index: 1 }, Compare::Absent { key: b() }],
+        then: vec![
+            Operation::Put { key: b(), value: a(), ttl_ms: Some(1) },
+            Operation::Renew { key: a(), ttl_ms: 9 },
+        ],
+        otherwise: vec![Operation::Get { key: b() }, Operation::Delete { key: a() }],
+    };
+    vec![
+        put("a", b"1").encode(None),
+        transaction.encode(Some(Repeated { ticket: TICKET, keeps_misses: true }), 1),
+        Command::KvCas { key: a(), expected: Some("1".into()), value: b() }.encode(None),
+        Expire { keys: vec![Expired { key: b(), modified: 2 }] }.encode(2),
+        transaction.encode(None, 3),
+        Command::KvDelete { key: a() }.encode(None),
+    ]
+}
+
+fn repetitions() -> Vec<Encoded> {
+    let by = |sequence| Some(SessionRef { client: 1, sequence });
+    let once = || Once::new(TICKET, true, &put("b", b"2"))?.encode(1);
+    let (name, http, build) = ("n1".to_owned(), "http://n1".to_owned(), "1".to_owned());
+    let member = PutMember { member: MemberId(1), name, http, build, newest_type: 1012 };
+    vec![
+        Command::RegisterSession.encode(None),
+        put("a", b"1").encode(by(1)),
+        put("a", b"1").encode(by(1)),
+        once(),
+        once(),
+        Command::PutMember(member).encode(by(2)),
+        Command::CloseSession { client: 1 }.encode(None),
+    ]
+}
+
+/// Inputs that reach every type of entry, by file name.
+///
+/// # Panics
+/// If one of the commands is too long for an input.
+#[must_use]
+pub fn seeds() -> Vec<(String, Vec<u8>)> {
+    let input = |(commands, third): (Vec<Encoded>, u8)| {
+        let befores = [1, 1, third | 1].into_iter().chain(std::iter::repeat(1));
+        let entry = |(before, command): (u8, Encoded)| {
+            let command = command.expect("it is within every limit");
+            [&[before, u8::try_from(command.len()).expect("it is short")], &command[..]].concat()
+        };
+        befores.zip(commands).flat_map(entry).collect()
+    };
+    let names = ["placements", "topics", "keys", "repetitions"].map(str::to_owned);
+    let all = [(placements(), 0), (topics(), 0), (keys(), SNAPSHOT), (repetitions(), RESTART)];
+    names.into_iter().zip(all.map(input)).collect()
+}
