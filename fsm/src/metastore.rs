@@ -340,7 +340,7 @@ impl<D: Disk> Metastore<D> {
             }
             changes = rows.changes();
         }
-        let (reserved, touched) = (rows.changed_reserved(), rows.take_touched());
+        let (reserved, touched) = (rows.changed_reserved(), std::mem::take(&mut rows.touched));
         rows.finish(&mut header)?;
         if !self.notes_idle {
             idle::begin(&txn, store.gate(), self.header.last.index.next())?;
@@ -356,7 +356,7 @@ impl<D: Disk> Metastore<D> {
         if reserved {
             self.slot.note_reserved();
         }
-        touched.into_iter().for_each(|counter| self.slot.versions.raise(counter));
+        self.slot.versions.raise(touched);
         self.header = header;
         self.notes_idle = true;
         Ok(replies)

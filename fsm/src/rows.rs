@@ -7,7 +7,7 @@ use crate::header::{HEADER_KEY, Header};
 use crate::panic_guard::Contained;
 use crate::records::{Counts, Record, TableId};
 use crate::rules::{KV_LIFETIMES, KV_RESERVED};
-use crate::versions::{Counter, Family};
+use crate::versions::{Family, Touched};
 use holdfast_consensus::fault::StoreFault;
 use redb::{AccessGuard, ReadableTable, StorageError, TableDefinition, WriteTransaction};
 
@@ -29,8 +29,8 @@ pub(crate) struct Rows<'txn> {
     reserved: bool,
     /// What the parts of the entry changed that is applied now.
     effects: Option<Effects>,
-    /// Of what was written or removed.
-    touched: Vec<Counter>,
+    /// Whose counters are to rise once this transaction is committed.
+    pub(crate) touched: Touched,
 }
 
 impl<'txn> Rows<'txn> {
@@ -48,7 +48,7 @@ impl<'txn> Rows<'txn> {
             changes: 0,
             reserved: false,
             effects: None,
-            touched: Vec::new(),
+            touched: Touched::default(),
         })
     }
 
@@ -61,13 +61,8 @@ impl<'txn> Rows<'txn> {
         let counts = matches!(table, TableId::Kv | TableId::Topics) && !is_lifetime(key);
         self.changes += u64::from(counts);
         if let Some((family, name)) = Family::of(table, key) {
-            self.touch(family, name);
+            self.touched.name(family, name);
         }
-    }
-
-    /// Says that what is read under this name has changed.
-    pub(crate) fn touch(&mut self, family: Family, name: &[u8]) {
-        self.touched.push(Counter::of(family, name));
     }
 
     /// Notes a change of a record by its full key.
@@ -84,11 +79,6 @@ impl<'txn> Rows<'txn> {
     /// What was [told](Self::tell) since the last call.
     pub(crate) fn take_effects(&mut self) -> Option<Effects> {
         self.effects.take()
-    }
-
-    /// The counters that are to rise once this transaction is committed.
-    pub(crate) fn take_touched(&mut self) -> Vec<Counter> {
-        std::mem::take(&mut self.touched)
     }
 
     /// True if a reserved key was written or removed.

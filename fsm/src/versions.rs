@@ -1,7 +1,8 @@
 //! Counters that say whether what was read still holds, for each family of records and for each name in it.
 //!
 //! Keeps: a counter rises behind the commit of a change and before anybody is answered for it. Who reads the counter
-//! first and the record then, and later finds the same counter, has missed no change that anybody was told of.
+//! first and the record then, and later finds the same counter, has missed no write that this replica has answered, and
+//! nothing that a barrier has waited for. The store itself shows a change a moment earlier.
 
 use crate::digest::record_hash;
 use crate::records::{TOPICS_PREFIX, TableId};
@@ -42,6 +43,26 @@ impl Family {
     }
 }
 
+/// What a transaction has changed.
+#[derive(Debug, Default)]
+pub(crate) struct Touched {
+    counters: Vec<Counter>,
+    everything: bool,
+}
+
+impl Touched {
+    /// What is read under this name has changed.
+    pub(crate) fn name(&mut self, family: Family, name: &[u8]) {
+        self.counters.push(Counter::of(family, name));
+    }
+
+    /// A command writes or deletes this key. The API lets nobody near the rows of topics, but an old log may: nothing
+    /// tells which topic that changes.
+    pub(crate) fn by_command(&mut self, key: &[u8]) {
+        self.everything |= key.starts_with(TOPICS_PREFIX.as_bytes());
+    }
+}
+
 /// Names a counter of [`Versions`].
 #[derive(Copy, Clone, Debug)]
 pub(crate) struct Counter {
@@ -59,7 +80,7 @@ impl Counter {
 /// The counters of one store.
 #[derive(Debug)]
 pub(crate) struct Versions {
-    /// Rises when the whole store is another one; it is a part of every version.
+    /// Rises when anything may be different, as in another store; it is a part of every version.
     stores: AtomicU64,
     families: [AtomicU64; FAMILIES],
     names: Box<[[AtomicU64; FAMILIES]]>,
@@ -77,9 +98,14 @@ impl Versions {
         self.stores.fetch_add(1, Ordering::Release);
     }
 
-    pub(crate) fn raise(&self, Counter { family, shared }: Counter) {
-        self.names[shared][family as usize].fetch_add(1, Ordering::Release);
-        self.families[family as usize].fetch_add(1, Ordering::Release);
+    pub(crate) fn raise(&self, touched: Touched) {
+        for Counter { family, shared } in touched.counters {
+            self.names[shared][family as usize].fetch_add(1, Ordering::Release);
+            self.families[family as usize].fetch_add(1, Ordering::Release);
+        }
+        if touched.everything {
+            self.raise_all();
+        }
     }
 
     pub(crate) fn of_family(&self, family: Family) -> u64 {

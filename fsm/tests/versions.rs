@@ -7,6 +7,7 @@ use crate::common::{
 use bytes::Bytes;
 use holdfast_consensus::Body;
 use holdfast_consensus::traits::StateMachine;
+use holdfast_fsm::records::TOPICS_PREFIX;
 use holdfast_fsm::topics::{AddSchema, AlterTopic, TopicChange, TopicCommand};
 use holdfast_fsm::view::{Cache, Family};
 use holdfast_fsm::{Command, ReadError, View};
@@ -53,6 +54,19 @@ fn a_counter_rises_for_its_own_family_and_name_and_for_nothing_that_was_refused(
             let is_meant = expected.iter().any(|(meant, _)| *meant == family);
             assert_eq!(view.version(family) > before, is_meant, "entry {index}, {family:?}");
         }
+    }
+}
+
+#[test]
+fn a_plain_write_to_the_rows_of_a_topic_outdates_what_was_read_of_it() {
+    let mut machine = fresh();
+    apply_one(&mut machine, None, &create("a"));
+    let key = format!("{TOPICS_PREFIX}0000000000000001.0/schema/00000001");
+    let view = machine.view();
+    for command in [put(&key, "{}"), Command::KvDelete { key: key.clone().into() }] {
+        let before = view.version_of(Family::Topics, b"a");
+        apply_one(&mut machine, None, &command);
+        assert!(view.version_of(Family::Topics, b"a") > before, "{command:?}");
     }
 }
 

@@ -39,6 +39,7 @@ pub(super) fn put(
     index: u64,
 ) -> Result<(), StoreFault> {
     lifetimes::forget(rows, header, key)?;
+    rows.touched.by_command(key);
     rows.put(&records::key(TableId::Kv, key), &KvValue { modified: index, value })
 }
 
@@ -61,6 +62,7 @@ pub(super) fn compare_and_set(
 /// Deletes a key; true if there was one.
 pub(super) fn delete(rows: &mut Rows<'_>, header: &Header, key: &[u8]) -> Result<bool, StoreFault> {
     lifetimes::forget(rows, header, key)?;
+    rows.touched.by_command(key);
     rows.remove::<KvValue>(&records::key(TableId::Kv, key))
 }
 

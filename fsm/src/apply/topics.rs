@@ -178,7 +178,7 @@ fn append(
     let value = KvValue { modified: index, value: document };
     context.rows.put(&schema_key(topic, version), &value)?;
     // The topic's own row stays as it is, and these keys do not tell its name.
-    context.rows.touch(Family::Topics, topic.name.as_bytes());
+    context.rows.touched.name(Family::Topics, topic.name.as_bytes());
     Ok(Ok(version))
 }
 

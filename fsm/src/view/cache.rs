@@ -20,8 +20,8 @@ impl View {
     }
 }
 
-/// What a broker has made of the records of one family, by name. It answers what the view would answer now, and nothing
-/// while the view does not. One for each thread.
+/// What a broker has made of the records of one family, by name. It holds every write that this replica has answered
+/// and all that a barrier has waited for, and answers nothing of a store that is closed. One for each thread.
 #[derive(Debug)]
 pub struct Cache<T> {
     view: View,
