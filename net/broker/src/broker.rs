@@ -5,17 +5,22 @@ use crate::outbox::Outbox;
 use crate::records::Records;
 use crate::wire::{self, Reply};
 use crate::{Failed, fanout, moves};
+use holdfast_consensus::message::Outcome;
 use holdfast_fsm::View;
-use holdfast_fsm::records::{Assignment, CopyStamp, Stamp};
+use holdfast_fsm::records::{Assignment, CopyStamp, Stamp, Topic};
 use holdfast_net::clock::wall_millis;
 use holdfast_net::node::{Node, Partitions};
 use holdfast_partitions::plane::Lease;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
+/// How long a leader may take to answer.
+pub(crate) const WITHIN: Duration = Duration::from_secs(2);
+/// Longest record, in bytes: half of a request, so that it can be passed on to a topic of any name.
+const TEXT_MAX: usize = wire::REQUEST_MAX as usize / 2;
 const USAGE: &str = "say `append TOPIC/PARTITION TEXT`, `send TOPIC/PARTITION TEXT` or `read TOPIC/PARTITION FIRST`";
 
 /// A partition of one incarnation of a topic, as brokers name it among themselves: `orders/0@6`.
@@ -44,8 +49,8 @@ pub(crate) struct Broker {
     outbox: Outbox,
     /// By [`address`]. A real broker would have a lock for each.
     copies: Mutex<BTreeMap<String, Copy>>,
-    /// What was applied when the newest pass began; and before and behind what the first one may have destroyed.
-    passes: Mutex<Option<(u64, [u64; 2])>>,
+    /// What was applied when the newest pass began, and behind all that the first one may have destroyed.
+    passes: Mutex<Option<(u64, u64)>>,
 }
 
 impl Broker {
@@ -75,7 +80,7 @@ impl Broker {
         troubles.extend(self.outbox.dispatch(self).err());
         troubles.extend(fanout::feed(self));
         let mut passes = self.passes.lock().unwrap_or_else(PoisonError::into_inner);
-        *passes = Some((before, passes.map_or([before, applied()], |(_, first)| first)));
+        *passes = Some((before, passes.map_or_else(applied, |(_, first)| first)));
         drop(passes);
         troubles.extend(moves::admit(self).err());
         troubles.extend(moves::take_over(self));
@@ -107,15 +112,31 @@ impl Broker {
         let to = address(topic, partition);
         let row = self.view.assignment(&topic.name, partition)?.value;
         let row = row.ok_or_else(|| format!("{to} has no owner"))?;
-        self.ask(&row.owner.node, &format!("append {to} {text}")).map(drop)
+        let asked = self.ask(&row.owner.node, &format!("append {to} {text}"));
+        Ok(asked.map(drop).map_err(|why| format!("records for {to} wait: {why}"))?)
     }
 
-    /// The topic and the partition that a client means, as far as this node knows.
-    fn meant(&self, name: &str) -> Option<(Stamp, u32)> {
-        let (topic, partition) = name.split('@').next()?.split_once('/')?;
-        let (topic, partition) = (self.view.topic(topic).ok()?.value?, partition.parse().ok()?);
-        let fits = !name.contains('@') || name == address(&topic.stamp, partition);
-        (fits && partition < topic.partitions).then_some((topic.stamp, partition))
+    /// True once the own replica holds all that was committed before the call.
+    pub(crate) fn catch_up(&self) -> bool {
+        matches!(self.runtime.block_on(self.node.barrier(WITHIN)), Outcome::Ready { .. })
+    }
+
+    /// The topic and the partition that a client means.
+    fn meant(&self, name: &str, writes: bool) -> Result<(Stamp, u32), String> {
+        let parts = name.split('@').next().and_then(|name| name.split_once('/'));
+        let parts = parts.and_then(|(topic, partition)| Some((topic, partition.parse().ok()?)));
+        let (topic, partition) = parts.ok_or(USAGE)?;
+        // Else a record for a topic that was made anew could be taken for the old one, and go with that.
+        if writes && !name.contains('@') && !self.catch_up() {
+            return Err("no leader says which topic bears this name now; ask again".to_owned());
+        }
+        let topic = self.view.topic(topic).map_err(|why| why.to_string())?.value;
+        let fits = |topic: &Topic| {
+            partition < topic.partitions
+                && (!name.contains('@') || name == address(&topic.stamp, partition))
+        };
+        let topic = topic.filter(fits).ok_or("this node knows no such partition")?;
+        Ok((topic.stamp, partition))
     }
 
     pub(crate) fn answer(&self, request: &str) -> io::Result<Reply> {
@@ -123,35 +144,41 @@ impl Broker {
         let words: Vec<&str> = request.splitn(3, ' ').collect();
         let (verb, name, rest) = match words[..] {
             ["passes"] => return Ok(self.passes()),
-            [verb, name, rest] => (verb, name, rest),
+            [verb, name, rest] if rest.len() <= TEXT_MAX => (verb, name, rest),
+            [_, _, _] => return no(&format!("a record has at most {TEXT_MAX} bytes")),
             _ => return no(USAGE),
         };
-        let Some((topic, partition)) = self.meant(name) else {
-            return no("this node knows no such partition");
+        let (topic, partition) = match self.meant(name, matches!(verb, "append" | "send")) {
+            Ok(meant) => meant,
+            Err(why) => return Ok(Err(why)),
         };
         if verb == "send" {
             return Ok(Ok((self.outbox.accept(topic, partition, rest)?, Vec::new())));
         }
         let mut copies = self.copies();
         let Some(copy) = copies.get_mut(&address(&topic, partition)) else {
-            return no("this node does not own the partition");
+            return no("the partition is not here, or not yet; `send` finds its owner");
         };
-        let count = copy.records.count();
-        match (verb, rest.parse::<u64>()) {
+        let (count, placed) = (copy.records.count(), copy.stamp.placed.incarnation);
+        let numbers: Result<Vec<u64>, _> = rest.split(' ').map(str::parse).collect();
+        match (verb, numbers.as_deref()) {
             ("append", _) => {
                 // The directory stays where it is until the record is in it.
                 let (None, Ok(_inside)) = (copy.closed, copy.lease.enter()) else {
-                    return no("the partition accepts no records at the moment");
+                    return no("the partition moves, or has just come; ask again");
                 };
                 copy.records.append(vec![format!("{} {rest}", wall_millis())])?;
                 Ok(Ok((count, Vec::new())))
             }
-            ("read", Ok(first)) => Ok(Ok((count, copy.records.since(first)))),
-            ("close", Ok(placed)) if placed == copy.stamp.placed.incarnation => {
+            // Brokers name the placement that they mean: a node that is behind may have opened an older one.
+            ("read", Ok([_, meant])) | ("close", Ok([meant])) if *meant != placed => {
+                no("this node has another placement of the partition")
+            }
+            ("read", Ok([first] | [first, _])) => Ok(Ok((count, copy.records.since(*first)))),
+            ("close", Ok([_])) => {
                 copy.closed = Some(Instant::now());
                 Ok(Ok((count, Vec::new())))
             }
-            ("close", Ok(_)) => no("this node has another placement of the partition"),
             _ => no(USAGE),
         }
     }
@@ -159,6 +186,6 @@ impl Broker {
     fn passes(&self) -> Reply {
         let passes = *self.passes.lock().unwrap_or_else(PoisonError::into_inner);
         let (newest, first) = passes.ok_or("none was made yet")?;
-        Ok((newest, first.map(|applied| applied.to_string()).into()))
+        Ok((newest, vec![first.to_string()]))
     }
 }

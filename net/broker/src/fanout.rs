@@ -28,13 +28,13 @@ fn feed_one(broker: &Broker, copy: &CopyStamp, link: &Link) -> Result<(), Failed
     let first = broker.caution.position(broker, copy, link, end)?;
     let waiting = broker.copies().get(&name).ok_or("the partition is gone")?.records.since(first);
     let child = broker.view.topic(&link.child.name)?.value.ok_or("it was deleted")?;
-    for (next, record) in (first + 1..).zip(waiting) {
+    for (record, number) in waiting.iter().zip(first..) {
         let (stored, text) = record.split_once(' ').ok_or("a record has no time")?;
         if stored.parse::<u64>()?.saturating_add(link.delay_ms) > wall_millis() {
             break;
         }
         broker.deliver(&link.child, copy.partition % child.partitions, text)?;
-        broker.caution.advance(broker, copy, link, next)?;
+        broker.caution.advance(broker, copy, link, number + 1)?;
     }
     Ok(())
 }

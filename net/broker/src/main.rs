@@ -42,7 +42,7 @@ type Failed = Box<dyn std::error::Error + Send + Sync>;
 
 const PASS_EVERY: Duration = Duration::from_millis(25);
 
-/// An example broker with a node of Holdfast inside. The flags of the node are those of `holdfast serve`.
+/// An example broker with a node of Holdfast inside. The flags of the node mean what they do for `holdfast serve`.
 #[derive(Parser)]
 #[command(name = "holdfast-broker", version)]
 struct Args {
@@ -67,6 +67,14 @@ enum Guard {
 
 fn main() -> ExitCode {
     let args = Args::parse();
+    let say = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        // Half a broker would go on acknowledging. Damage of the store is the node's to deal with.
+        if !holdfast_fsm::panic_is_contained() {
+            say(panic);
+            std::process::abort();
+        }
+    }));
     match Runtime::new().map_err(Failed::from).and_then(|runtime| runtime.block_on(run(args))) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
@@ -82,10 +90,13 @@ async fn run(args: Args) -> Result<(), Failed> {
     log.with_writer(io::stderr).with_ansi(false).init();
     let brokers: BTreeMap<_, _> = args.brokers.into_iter().map(|b| (b.name, b.peer)).collect();
     let own = brokers.get(&config.name).ok_or("--brokers must name this node too")?;
-    let taken = |at: &dyn std::fmt::Display, e| format!("cannot listen on {at}: {e}");
-    let clients = net::TcpListener::bind(own).map_err(|e| taken(own, e))?;
-    let bind = async |at| TcpListener::bind(at).await.map_err(|e| taken(&at, e));
-    let (api, peers) = (bind(config.http_addr).await?, bind(config.peer_addr).await?);
+    let taken = |flag: &str, at: String, e| format!("cannot listen on {at} ({flag}): {e}");
+    let clients = net::TcpListener::bind(own).map_err(|e| taken("--brokers", own.clone(), e))?;
+    let bind = async |flag, at: net::SocketAddr| {
+        TcpListener::bind(at).await.map_err(|e| taken(flag, at.to_string(), e))
+    };
+    let api = bind("--http-addr", config.http_addr).await?;
+    let peers = bind("--peer-addr", config.peer_addr).await?;
     let asked = asked_to_stop(args.stop_with_stdin)?;
 
     let running = node::start(config, peers)?;

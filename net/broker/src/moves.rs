@@ -4,16 +4,14 @@
 //! the last ones, and a closed copy opens again only if a later look at the newest state shows no move.
 
 use crate::Failed;
-use crate::broker::{Broker, Copy, address};
+use crate::broker::{Broker, Copy, WITHIN, address};
 use crate::records::{RECORDS, Records};
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::command::{CompleteMove, PartitionRef};
 use holdfast_fsm::records::{Assignment, CopyStamp};
 use holdfast_fsm::{Answer, Command};
 use holdfast_partitions::plane::PlaneError;
-use std::time::{Duration, Instant};
-
-const WITHIN: Duration = Duration::from_secs(2);
+use std::time::Instant;
 
 /// The copy with its file of records; `None` while the node has yet to make its directory.
 fn open(broker: &Broker, stamp: CopyStamp) -> Result<Option<Copy>, Failed> {
@@ -65,9 +63,9 @@ pub(crate) fn admit(broker: &Broker) -> Result<(), Failed> {
         return Ok(());
     }
     let begun = Instant::now();
-    let Outcome::Ready { .. } = broker.runtime.block_on(broker.node.barrier(WITHIN)) else {
+    if !broker.catch_up() {
         return Err("partitions wait for a leader to say that they stay here".into());
-    };
+    }
     for copy in broker.copies().values_mut().filter(|copy| stays(copy)) {
         copy.closed = copy.closed.filter(|since| *since >= begun);
     }
@@ -92,15 +90,16 @@ fn fetch(broker: &Broker, row: &Assignment) -> Result<(), Failed> {
     let stamp = broker.partitions.copy_of(row).ok_or("it does not move here")?;
     let Some(Copy { stamp, lease, mut records, .. }) = open(broker, stamp)? else { return Ok(()) };
     let (owner, name) = (&row.owner.node, address(&row.topic, row.partition));
+    let placed = row.stamp.incarnation;
     let mut read = || -> Result<u64, Failed> {
-        let (_, lines) = broker.ask(owner, &format!("read {name} {}", records.count()))?;
+        let (_, lines) = broker.ask(owner, &format!("read {name} {} {placed}", records.count()))?;
         let _inside = lease.enter()?;
         records.append(lines)?;
         Ok(records.count())
     };
     // Most of them while the owner goes on.
     read()?;
-    let (length, _) = broker.ask(owner, &format!("close {name} {}", row.stamp.incarnation))?;
+    let (length, _) = broker.ask(owner, &format!("close {name} {placed}"))?;
     if read()? != length {
         return Err("the two copies differ in length".into());
     }

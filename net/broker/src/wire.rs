@@ -6,7 +6,7 @@ use std::time::Duration;
 
 const WITHIN: Duration = Duration::from_secs(10);
 /// Longest request, in bytes.
-const REQUEST_MAX: u64 = 64 << 10;
+pub(crate) const REQUEST_MAX: u16 = u16::MAX;
 
 /// A number and lines; or why nothing was done.
 pub(crate) type Reply = Result<(u64, Vec<String>), String>;
@@ -43,8 +43,13 @@ pub(crate) fn serve(listener: &TcpListener, answer: impl Fn(&str) -> io::Result<
     let one = |mut stream: TcpStream| {
         stream.set_read_timeout(Some(WITHIN))?;
         stream.set_write_timeout(Some(WITHIN))?;
-        let request = line(&mut BufReader::new((&stream).take(REQUEST_MAX)));
-        let text = match request.map_or_else(|why| Ok(Err(why.to_string())), |r| answer(&r)) {
+        let request = line(&mut BufReader::new((&stream).take(REQUEST_MAX.into())));
+        let unread = |why| {
+            Ok(Err(format!(
+                "send one line of UTF-8 at once, of at most {REQUEST_MAX} bytes: {why}"
+            )))
+        };
+        let text = match request.map_or_else(unread, |request| answer(&request)) {
             Ok(Ok((number, lines))) => {
                 let head = format!("ok {number} {}\n", lines.len());
                 lines.iter().fold(head, |text, line| text + line + "\n")

@@ -122,6 +122,12 @@ impl Cluster {
         self.move_to(topic, owner);
     }
 
+    /// The partition of the topic that bears this name now.
+    pub(crate) fn address(&self, topic: &str) -> String {
+        let found = self.call(1, &Method::GET, &format!("/v1/topics/{topic}"), &Value::Null);
+        format!("{topic}/0@{}", found["incarnation"])
+    }
+
     pub(crate) fn move_to(&self, topic: &str, owner: u8) {
         let path = format!("/v1/partitions/{topic}/0/move?to=n{owner}");
         self.call(1, &Method::POST, &path, &Value::Null);
@@ -150,11 +156,11 @@ impl Cluster {
         })
     }
 
-    /// Waits until a broker has acted on a state with this entry; what was applied before and behind its first pass.
-    pub(crate) fn await_pass(&self, node: u8, index: u64) -> [u64; 2] {
+    /// Waits until a broker has acted on a state with this entry; what it had applied behind its first pass.
+    pub(crate) fn await_pass(&self, node: u8, index: u64) -> u64 {
         let passed = || self.ask(node, "passes").ok().filter(|(newest, _)| *newest >= index);
         let (_, first) = self.eventually("a pass over the newest state", passed);
-        [0, 1].map(|at| first[at].parse().expect("an index"))
+        first.last().and_then(|index| index.parse().ok()).expect("an index")
     }
 }
 

@@ -68,17 +68,17 @@ impl Play {
         fs::write(self.cluster.data(1).join(STORE), &self.old_store).expect("the old store");
     }
 
-    /// Starts n1; `None` if it had applied this entry before it could do any harm.
-    fn come_back(&mut self, news: u64) -> Option<()> {
+    /// Starts n1; `None` if it had applied this entry before it could do any harm, or ask the guard about these.
+    fn come_back(&mut self, news: u64, asked: &[&str]) -> Option<()> {
         self.cluster.start(1);
-        let [before, behind] = self.cluster.await_pass(1, self.cluster.committed(1));
+        let first = self.cluster.await_pass(1, self.cluster.committed(1));
         let log = self.cluster.log(1);
         let deeds = ["removes a", "discards a", "anchors the", "the guard keeps"];
         let lines = log.lines().filter_map(|l| Some(&l[deeds.iter().find_map(|d| l.find(d))?..]));
         self.said.extend(lines.map(str::to_owned));
         self.said.dedup();
-        // Where a permit is refused, it has been asked for.
-        (if self.guard { before } else { behind } < news).then_some(())
+        let has_asked = asked.iter().all(|what| log.contains(&format!("the guard keeps {what}")));
+        (if self.guard { has_asked } else { first < news }).then_some(())
     }
 
     /// Acknowledged records that a topic lacks for good: one more has come the same way, behind them.
@@ -101,7 +101,7 @@ impl Play {
         self.crash();
         self.cluster.start(2);
         self.cluster.committed(2);
-        self.come_back(news)?;
+        self.come_back(news, &["accepted records of refunds", "the cursor of retries"])?;
         let ends = [(1, "invoices"), (2, "retries"), (2, "refunds")];
         Some([0, 1, 2].map(|loss| self.lost(ways[loss], ends[loss], loss)))
     }
@@ -111,43 +111,40 @@ impl Play {
         self.cluster.kill(3);
         let news = self.cluster.committed(1) + 1;
         self.attach_again("audit", "payments");
+        let append = format!("append {}", self.cluster.address("payments"));
         self.cluster.kill(2);
-        self.produce("append payments/0", 3);
+        self.produce(&append, 3);
         self.crash();
         self.cluster.start(3);
-        self.come_back(news)?;
+        self.come_back(news, &["the cursor of audit"])?;
         assert!(self.cluster.log(1).contains("this node is leader"), "{}", self.cluster.log(1));
         self.cluster.start(2);
-        Some(self.lost("append payments/0", (2, "audit"), 3))
+        Some(self.lost(&append, (2, "audit"), 3))
     }
 }
 
-/// Records lost in each of the four, and what n1 has said.
-fn play(guard: bool) -> ([usize; 4], String) {
+/// Records lost in each of the four.
+fn play(guard: bool) -> [usize; 4] {
     let played = BACKLOGS.into_iter().find_map(|backlog| {
         let mut play = Play::open(guard, backlog);
         let [swept, skipped, discarded] = play.as_a_follower()?;
         Some(([swept, skipped, discarded, play.as_the_leader()?], play.said.join("\n"), backlog))
     });
-    let (lost, said, backlog) = played.expect("n1 was never behind");
+    let (lost, said, backlog) = played.expect("n1 was never behind, or has asked nobody");
     let row = |at: usize| {
         format!("{:<18} {} acknowledged, {} lost\n", LOSSES[at], ACKNOWLEDGED[at], lost[at])
     };
     let (guard, rows) = (if guard { "on" } else { "off" }, (0..4).map(row).collect::<String>());
     println!("guard {guard}; n1, with {backlog} entries to apply, says:\n{said}\n\n{rows}");
-    (lost, said)
+    lost
 }
 
 #[test]
 fn with_the_guard_off_a_real_broker_loses_records_in_four_ways() {
-    assert_eq!(play(false).0, ACKNOWLEDGED);
+    assert_eq!(play(false), ACKNOWLEDGED);
 }
 
 #[test]
 fn with_the_guard_on_it_loses_none() {
-    let (lost, said) = play(true);
-    assert_eq!(lost, [0; 4]);
-    for kept in ["accepted records of refunds", "the cursor of retries", "the cursor of audit"] {
-        assert!(said.contains(&format!("the guard keeps {kept}")), "nobody asked: {said}");
-    }
+    assert_eq!(play(true), [0; 4]);
 }

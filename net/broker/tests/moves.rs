@@ -1,9 +1,10 @@
-//! What the broker does while nobody is behind: partitions move, and what was deleted goes.
+//! What the broker does while nobody is behind: partitions move, and what was deleted goes, and what cannot be
+//! kept is refused.
 
 use crate::cluster::{Cluster, NODES};
 use crate::wire::ask;
 use hyper::Method;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::fs;
 use std::io::Write;
 use std::net::TcpListener;
@@ -37,37 +38,71 @@ fn a_partition_that_moves_round_under_load_has_each_acknowledged_record_once() {
         let texts = texts.take_while(|_| !stop.load(Ordering::Relaxed));
         let (writer, stop) = (scope.spawn(|| texts.inspect(write).collect()), Stop(&stop));
         for owner in [1, 2, 3, 1, 3] {
+            // A copy stays for good if its partition comes back before it was let go.
+            let copies = || NODES.map(|node| entries(&cluster, node, "topics"));
             cluster.move_to("orders", owner);
             let count = || cluster.granted(owner, "read orders/0 999999999").0;
             let before = count();
             cluster.eventually("records at the new owner", || (count() > before).then_some(()));
+            let left = NODES.map(|node| usize::from(node == owner));
+            cluster.eventually("the old copy is let go", || (copies() == left).then_some(()));
         }
         drop(stop);
         writer.join().expect("it writes")
     });
     let last = acknowledged.last().expect("some");
     assert_eq!(cluster.read_through(3, "orders", last), acknowledged);
-    let copies = || NODES.map(|node| entries(&cluster, node, "topics"));
-    cluster.eventually("the old copies are let go", || (copies() == [0, 0, 1]).then_some(()));
 }
 
 #[test]
 fn records_for_a_deleted_topic_are_given_up_and_the_next_one_of_its_name_gets_none() {
     let mut cluster = Cluster::new("on");
     cluster.create("orders", 2);
-    cluster.await_pass(1, cluster.committed(1));
     cluster.kill(2);
     cluster.granted(1, "send orders/0 old");
     cluster.call(1, &Method::DELETE, "/v1/topics/orders", &Value::Null);
     cluster.start(2);
     cluster.create("orders", 3);
-    cluster.await_pass(1, cluster.committed(1));
     cluster.granted(1, "send orders/0 new");
     assert_eq!(cluster.read_through(3, "orders", "new"), ["new"]);
     assert!(cluster.log(1).contains("discarded a record of"), "{}", cluster.log(1));
     for wrong in ["", "append orders/0", "append orders/1 x", "append orders/0@1 x", "sing a b"] {
         assert!(ask(&cluster.broker(3), wrong).expect("an answer").is_err(), "{wrong}");
     }
+}
+
+#[test]
+fn nothing_that_is_acknowledged_holds_up_what_comes_behind_it() {
+    let cluster = Cluster::new("on");
+    for (topic, owner) in [("p", 2), ("child", 3), ("never", 3)] {
+        cluster.create(topic, owner);
+    }
+    for (child, tail) in [("child", 0), ("never", u64::MAX)] {
+        let link = json!({ "parent": "p", "tails": [tail] });
+        cluster.call(1, &Method::PUT, &format!("/v1/links/{child}"), &link);
+    }
+    // Each way on makes the request longer.
+    let longest = (6..=16).rev().map(|bits| (1 << bits) - 10).map(|bytes| "x".repeat(bytes));
+    cluster.granted(1, "send p/0 first");
+    let mut taken = longest.filter(|text| cluster.ask(1, &format!("send p/0 {text}")).is_ok());
+    let long = taken.next().expect("one is short enough");
+    cluster.granted(1, "send p/0 last");
+    assert!(cluster.read_through(3, "child", "last").contains(&long));
+}
+
+#[test]
+fn a_broker_that_cannot_know_which_topic_bears_a_name_takes_no_record_for_it() {
+    let mut cluster = Cluster::new("on");
+    cluster.create("orders", 1);
+    let exactly = cluster.address("orders");
+    cluster.granted(1, "append orders/0 first");
+    [2, 3].into_iter().for_each(|node| cluster.kill(node));
+    for verb in ["append", "send"] {
+        let why = cluster.ask(1, &format!("{verb} orders/0 unsure")).expect_err(verb);
+        assert!(why.contains("no leader"), "{why}");
+        cluster.granted(1, &format!("{verb} {exactly} {verb}"));
+    }
+    assert_eq!(cluster.read_through(1, "orders", "send"), ["first", "append", "send"]);
 }
 
 #[test]
