@@ -183,7 +183,9 @@ fn what_is_refused_is_named_with_its_cause_and_remedy() {
         (output.status.code(), stderr(&output))
     };
     let refused = |ca: &str, client: Option<&str>, parts: &[&str]| {
-        let (status, said) = ask(ca, client);
+        // A busy machine may take the whole second for one handshake.
+        let in_time = |(_, said): &(_, String)| !said.contains("nothing within");
+        let (status, said) = eventually("an answer", || Some(ask(ca, client)).filter(in_time));
         assert_eq!(status, Some(3), "{said}");
         assert_eq!(said.lines().count(), 1, "{said}");
         for part in parts {

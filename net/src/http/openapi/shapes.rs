@@ -97,6 +97,10 @@ const IF_NONE_MATCH: Header = ("If-None-Match", "`*`: only if there is no such k
 
 /// The shape of a route.
 pub(super) fn shape(route: &Route) -> Option<Shape> {
+    if route.path.starts_with("/v1/links") { of_links(route) } else { of_others(route) }
+}
+
+fn of_others(route: &Route) -> Option<Shape> {
     Some(match (route.method.as_str(), route.path) {
         ("GET", "/v1/topics") => json::<answers::Topics>().query::<topics::ListQuery>(),
         ("POST", "/v1/topics") => json::<answers::TopicCreated>()
@@ -117,7 +121,6 @@ pub(super) fn shape(route: &Route) -> Option<Shape> {
             shape.headers(&[ONCE, IF_MATCH])
         }
         (_, path) if path.contains("/schemas") => return of_schemas(route),
-        (_, path) if path.starts_with("/v1/links") => return of_links(route),
         ("GET", "/v1/kv") => json::<answers::Keys>().query::<kv::ListQuery>(),
         ("GET", "/v1/kv/{*key}") => {
             bytes("application/octet-stream").at(KEY).query::<kv::ReadQuery>()
