@@ -2,7 +2,7 @@
 //! build.
 
 use crate::common::{
-    Process, binary, eventually, free_ports, holdfast, http, http_with, stderr, stdout,
+    Process, binary, eventually, free_ports, holdfast, http, http_with, metric, stderr, stdout,
 };
 use crate::released::Trio;
 use serde_json::Value;
@@ -44,13 +44,17 @@ fn a_new_entry_type_waits_for_the_last_member_by_name_and_then_shuts_older_build
     trio.stop(2);
     trio.start(2, binary(), &[]);
     trio.ready(2);
-    eventually("it is used without anybody's doing", || (write(&trio, 0).0 == 200).then_some(()));
+    let answer = eventually("it is used without anybody's doing", || {
+        Some(write(&trio, 0)).filter(|(status, _)| *status == 200)
+    });
+    let answer: Value = serde_json::from_str(&answer.1).expect("JSON");
+    let written = answer["index"].as_u64().expect("the index of the write");
     trio.node(0).wait_for_line("the first use", |line| {
         line.contains("entries of type 1013 are used from now on")
     });
-    // It may not have applied the entry before it ends.
-    eventually("the last one has it", || {
-        (http(trio.port + 2, "GET", "/v1/kv/k", b"").0 == 200).then_some(())
+    // A node that ends right after a write leaves that write to its log, and the store without it.
+    eventually("the store of the last one holds it durably", || {
+        (metric(trio.port + 2, "holdfast_checkpoint_index") >= written).then_some(())
     });
     trio.stop(2);
     let mut node = binary();
