@@ -54,6 +54,8 @@ pub(crate) struct Setup {
     pub(crate) shim: Option<Shim>,
     /// What the shim of each node is told at first.
     pub(crate) told: Told,
+    /// Faults are to meet new segments often. Each takes several syncs, which would pass for the gap of a step.
+    pub(crate) small_segments: bool,
     /// More arguments for every node.
     pub(crate) with: Vec<String>,
     /// The length of the lease by which leaders read, as `holdfast cluster rules` takes it.
@@ -155,8 +157,11 @@ impl Cluster {
         child.arg(program).args(["serve", "--name", &name, "--data-dir"]).arg(data);
         child.args(["--http-addr", &self.endpoints.of(node).to_string()]);
         child.args(["--peer-addr", &self.nodes[node].peer.to_string(), "--insecure-peers"]);
-        // Small, so that logs are compacted and snapshots travel within seconds.
-        child.args(["--segment-bytes", "524288", "--snapshot-entries", "1000"]);
+        // Few, so that logs are compacted and snapshots travel within seconds.
+        child.args(["--snapshot-entries", "1000"]);
+        if self.setup.small_segments {
+            child.args(["--segment-bytes", "524288"]);
+        }
         if !more.contains(&"--initial-members") {
             child.args(["--initial-members", &members.collect::<Vec<_>>().join(",")]);
         }

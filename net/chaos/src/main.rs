@@ -257,6 +257,7 @@ async fn run(command: &Command, dir: &Path) -> Result<(), Failure> {
         loopback: common.loopback,
         shim,
         told: shim::Told::default(),
+        small_segments: matches!(command, Command::Run(_)),
         with: common.with.clone(),
         lease: common.lease_reads.clone(),
     };
