@@ -13,6 +13,7 @@ use crate::once;
 use crate::records::{self, Member, ResourceKind, Stamp, TableId, Tombstone, Topic};
 use crate::rows::Rows;
 use crate::session;
+use crate::tombstones;
 use bytes::Bytes;
 use holdfast_command::topics::TopicCommand;
 use holdfast_consensus::fault::StoreFault;
@@ -79,6 +80,7 @@ fn execute(
         }
         kind::TRANSACTION => keys::transact(rows, header, entry, envelope)?.encode(),
         kind::EXPIRE => keys::expire(rows, header, entry, envelope)?.encode(),
+        kind::REAP => tombstones::reap(rows, header, entry, envelope)?.encode(),
         kind if TopicCommand::KINDS.contains(&kind) => {
             topics::apply(rows, header, entry, envelope)?.encode()
         }

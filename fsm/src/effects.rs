@@ -77,7 +77,7 @@ impl Effects {
 pub(crate) fn rows_written(entry: &Entry) -> usize {
     let Body::Command(bytes) = &entry.body else { return 1 };
     match Envelope::open(bytes) {
-        Ok(envelope) if matches!(envelope.kind, kind::TRANSACTION | kind::EXPIRE) => {
+        Ok(envelope) if matches!(envelope.kind, kind::TRANSACTION | kind::EXPIRE | kind::REAP) => {
             (bytes.len() / PART_BYTES).clamp(1, PARTS_MAX)
         }
         _ => 1,

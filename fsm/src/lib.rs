@@ -43,6 +43,7 @@ mod shared_reader;
 pub mod snapshot;
 pub mod startup;
 pub mod store;
+mod tombstones;
 mod versions;
 pub mod view;
 
@@ -59,8 +60,9 @@ pub use corruption_marker::{DISTRUST_FILE, distrust};
 pub use effects::Effects;
 pub use holdfast_command::{
     Answer, Command, CreateTopic, Current, DeleteTopic, Once, OnceAnswer, PutMember, Rule,
-    SessionRef, Ticket, answer, command, expire, rules, topics, transaction,
+    SessionRef, Ticket, answer, command, expire, reap, rules, topics, transaction,
 };
+pub use holdfast_partitions::clearing;
 pub use image::Image;
 pub use metastore::Metastore;
 pub use once::{ANSWERS_MAX, KEPT_AT_LEAST, KEPT_AT_MOST};

@@ -413,8 +413,8 @@ impl<D: Disk> StateMachine for Metastore<D> {
     }
 
     fn frees(command: &Bytes) -> bool {
-        use kind::{CLOSE_SESSION, DELETE_TOPIC, DETACH_CHILD, EXPIRE, KV_DELETE};
-        let frees = [DELETE_TOPIC, DETACH_CHILD, CLOSE_SESSION, KV_DELETE, EXPIRE];
+        use kind::{CLOSE_SESSION, DELETE_TOPIC, DETACH_CHILD, EXPIRE, KV_DELETE, REAP};
+        let frees = [DELETE_TOPIC, DETACH_CHILD, CLOSE_SESSION, KV_DELETE, EXPIRE, REAP];
         // One that is carried out once frees as well: its answer takes less than is always left.
         let kind = |envelope: Envelope<'_>| match envelope.kind {
             kind::ONCE => Once::open(&envelope).map_or(kind::ONCE, |(_, command)| command.kind()),

@@ -9,6 +9,7 @@ mod cache;
 mod evidence;
 mod lifetimes;
 mod plane;
+mod tombstones;
 mod topics;
 mod trust;
 
@@ -33,6 +34,7 @@ pub use lifetimes::{Going, Living};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use thiserror::Error;
+pub use tombstones::Reapable;
 pub use topics::{OfTopic, Schema, WholeTopic};
 pub use trust::{DigestWalk, WalkStep};
 

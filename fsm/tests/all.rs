@@ -20,6 +20,7 @@ mod plane_crash;
 mod rot;
 mod snapshot;
 mod start;
+mod tombstones;
 mod topics;
 mod transactions;
 mod versions;

@@ -10,6 +10,7 @@ use holdfast_fsm::command::decode;
 use holdfast_fsm::command::kind::NEWEST;
 use holdfast_fsm::expire::{Expire, ExpireAnswer, Expired};
 use holdfast_fsm::header::Header;
+use holdfast_fsm::reap::{self, Reap};
 use holdfast_fsm::records::*;
 use holdfast_fsm::topics::{
     AddSchema, AlterTopic, CreateWhole, TopicAnswer, TopicChange, TopicCommand, TopicOwner,
@@ -310,6 +311,12 @@ fn everything() -> String {
     for (name, answer) in topic_answers() {
         line("answer", name, &answer.encode());
     }
+    let (kind, name) = (ResourceKind::Topic, "orders".to_owned());
+    let stamp = Stamp { cluster: CLUSTER, epoch: 1, group: 0, kind, name, incarnation: 258 };
+    let reaped = Reap { keep_ms: 1000, stamps: vec![stamp] };
+    line("command", "reap", &reaped.encode(258).expect("encodes"));
+    let report = reap::report(MemberId(0x0102), Index(258));
+    line("command", "report", &report.encode(None).expect("encodes"));
     text
 }
 

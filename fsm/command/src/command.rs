@@ -61,6 +61,8 @@ pub mod kind {
     pub const ADD_SCHEMA: u16 = 1017;
     /// Create a topic with everything that may be said of it ([`CreateWhole`](crate::topics::CreateWhole)).
     pub const CREATE_WHOLE_TOPIC: u16 = 1018;
+    /// Remove tombstones that nobody needs any more ([`Reap`](crate::reap::Reap)).
+    pub const REAP: u16 = 1019;
 
     /// Every type that a [`Command`](super::Command) has, in order.
     pub const KNOWN: [u16; 14] = [
@@ -80,11 +82,11 @@ pub mod kind {
         KV_DELETE,
     ];
     /// Types with a payload of their own: [`Command`](super::Command) had all its variants when they came.
-    pub const LATER: [u16; 6] =
-        [ONCE, TRANSACTION, EXPIRE, ALTER_TOPIC, ADD_SCHEMA, CREATE_WHOLE_TOPIC];
+    pub const LATER: [u16; 7] =
+        [ONCE, TRANSACTION, EXPIRE, ALTER_TOPIC, ADD_SCHEMA, CREATE_WHOLE_TOPIC, REAP];
     /// The newest type that this build applies. A store or snapshot whose mark is above it was
     /// written by a newer build and is refused.
-    pub const NEWEST: u16 = CREATE_WHOLE_TOPIC;
+    pub const NEWEST: u16 = REAP;
 }
 
 const FLAG_SESSION: u8 = 1;

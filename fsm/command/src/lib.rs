@@ -7,6 +7,7 @@ pub mod answer;
 pub mod command;
 pub mod expire;
 pub mod once;
+pub mod reap;
 pub mod rules;
 pub mod topics;
 pub mod transaction;

@@ -128,6 +128,16 @@ impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
         self.permit(claim, proved, &mut 1)
     }
 
+    /// Drops the cursors of attachments that the own state proves gone; how many.
+    ///
+    /// # Errors
+    /// [`PassError`].
+    pub fn drop_ended_cursors(&self) -> Result<usize, PassError> {
+        self.note_epoch()?;
+        let permit = |claim| self.guard.prove(claim, &self.metadata, &self.standing());
+        Ok(self.plane.drop_ended_cursors(&self.metadata, permit)?)
+    }
+
     /// Makes the directory of a copy, or takes it back from the trash. Where something else stands,
     /// that stays, and the host hears of it.
     ///
@@ -236,11 +246,15 @@ impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
         let trashed = self.plane.trashed()?;
         let (entries, mut questions) = (trashed.len(), REAP_QUESTIONS);
         for entry in trashed {
-            let Some(Ok(copy)) = entry.copy else { continue };
             let standing = self.standing();
             if standing.shutting_down {
                 break;
             }
+            if let (None, Ok(reason)) = (&entry.copy, &entry.reason) {
+                // A note that stays is looked at again next time, as a copy is.
+                _ = self.reap_note(&entry.name, reason, now, delay);
+            }
+            let Some(Ok(copy)) = entry.copy else { continue };
             if self.put_back(&copy) {
                 continue;
             }
@@ -264,6 +278,18 @@ impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
             }
         }
         Ok(entries)
+    }
+
+    /// Removes the note of a cursor or of discarded records, if its time has come and what it says is proved again.
+    fn reap_note(
+        &self,
+        name: &str,
+        reason: &Reason,
+        now: Micros,
+        delay: Micros,
+    ) -> Result<(), Keep> {
+        let permit = self.guard.prove(reason.claim.clone(), &self.metadata, &self.standing())?;
+        self.plane.reap_note(permit, name, &self.metadata, now, delay)
     }
 
     fn put_back(&self, copy: &CopyStamp) -> bool {

@@ -16,10 +16,12 @@
 //! | [`guard`] | permits: the only leave to destroy anything because of metadata |
 //! | [`plane`] | the directories: copies, cursors and discarded records, all through permits |
 //! | [`keeper`] | keeps a node's copies in step with the metadata |
+//! | [`clearing`] | which tombstones a node needs no more |
 //! | [`spread`] | which node gets a partition that has no owner |
 //! | [`moves`] | which partitions move to another node |
 #![forbid(unsafe_code)]
 
+pub mod clearing;
 pub mod guard;
 pub mod keeper;
 pub mod metadata;

@@ -8,13 +8,14 @@ use holdfast_consensus::message::{Confirmation, Outcome};
 use holdfast_consensus::traits::Contact;
 use holdfast_consensus::{ClusterId, Index, MemberId, Term};
 use holdfast_disk::MemDisk;
+use holdfast_partitions::clearing::Clearing;
 use holdfast_partitions::guard::inquiry::{self, Question, Reply};
 use holdfast_partitions::guard::{Claim, Guard, Keep, Proof, Standing, Verdict};
 use holdfast_partitions::keeper::{Event, Host, Keeper};
 use holdfast_partitions::metadata::{
     Deletion, Evidence, Metadata, Placement, StateId, Trust, Unreadable,
 };
-use holdfast_partitions::plane::{Place, Plane, Volume};
+use holdfast_partitions::plane::{Cursor, Place, Plane, Volume};
 use holdfast_partitions::stamp::{CopyStamp, Owner, ResourceKind, Stamp, VolumeId, move_name};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -333,4 +334,65 @@ fn a_copy_that_its_partition_left_goes_once_the_owner_has_as_much_and_nobody_wri
     }
     let events = keeper.host().events.take();
     assert_eq!(events[1..], ["trashed", "permitted by the leader", "reaped"], "{events:?}");
+}
+
+#[test]
+fn a_note_of_discarded_records_leaves_the_trash_in_its_time_too() {
+    let plane = Plane::open(MemDisk::new(), CLUSTER, "n1", DISK).unwrap();
+    let (topic, state) = (copy(0).topic, deleted(&copy(0).topic));
+    let keeper = Keeper::new(plane, state.clone(), Node::default());
+    let permit = keeper.ask_permit(Claim::Gone(topic.clone())).unwrap();
+    assert_eq!(keeper.plane().discard(permit, &state, &topic, 1, b"record").unwrap().count(), 1);
+    let there = [0, 9, 10, 10].map(|now| keeper.look_through_trash(now, 10).unwrap());
+    assert_eq!(there, [1, 1, 1, 0]);
+}
+
+#[test]
+fn a_stamp_that_cannot_be_read_may_need_any_tombstone() {
+    let disk = MemDisk::new();
+    let plane = Plane::open(disk.clone(), CLUSTER, "n1", DISK).unwrap();
+    let place = plane.create(&copy(0)).unwrap();
+    disk.flip_bit(&format!("{}/stamp", place.dir()), 20, 1).unwrap();
+    let (mut clearing, state) = (Clearing::default(), deleted(&copy(0).topic));
+    assert_eq!([20, 21].map(|at| clearing.look(&plane, &state, Index(at))), [Ok(None), Ok(None)]);
+}
+
+#[test]
+fn a_tombstone_is_needed_until_its_copy_has_left_the_trash_and_for_one_look_more() {
+    let plane = Plane::open(MemDisk::new(), CLUSTER, "n1", DISK).unwrap();
+    let keeper = Keeper::new(plane, deleted(&copy(0).topic), Node::default());
+    keeper.make(&copy(0)).unwrap();
+    let mut clearing = Clearing::default();
+    let mut look = |state: &Fixed, applied| {
+        clearing.look(keeper.plane(), state, Index(applied)).unwrap().map(|through| through.0)
+    };
+    let state = keeper.metadata();
+    assert_eq!([look(state, 20), look(state, 21)], [None, Some(8)]);
+    let unwalked = Fixed(Ok(Evidence { trust: Trust::Unwalked, ..empty() }));
+    assert_eq!([look(&unwalked, 22), look(state, 22)], [None, None], "it may lack the tombstone");
+    assert_eq!(keeper.sweep(0).unwrap().trashed.len(), 1);
+    assert_eq!([look(state, 23), look(state, 24)], [Some(8), Some(8)]);
+    assert_eq!(keeper.look_through_trash(0, 0), Ok(1));
+    assert_eq!([look(state, 25), look(state, 26)], [Some(8), Some(25)]);
+}
+
+#[test]
+fn a_cursor_that_its_broker_forgot_goes_to_the_trash_once_its_link_has_ended() {
+    let plane = Plane::open(MemDisk::new(), CLUSTER, "n1", DISK).unwrap();
+    let (child, link) =
+        (stamp(ResourceKind::Topic, "retry", 7), stamp(ResourceKind::Attachment, "retry", 8));
+    let live = Fixed(Ok(Evidence { live: vec![link.clone()], ..empty() }));
+    let metadata = Changing(RefCell::new(live.clone()));
+    let keeper = Keeper::new(plane, &metadata, Node { leader: Some(live), ..Node::default() });
+    keeper.make(&copy(0)).unwrap();
+    let permit =
+        keeper.ask_permit(Claim::Current { attachment: link.clone(), file: None }).unwrap();
+    let cursor = Cursor { attachment: link.clone(), parent: copy(0).topic, next: 3 };
+    keeper.plane().replace_cursor(permit, &metadata, &copy(0), &child, None, &cursor).unwrap();
+    assert_eq!(keeper.drop_ended_cursors(), Ok(0), "it is in force");
+    assert_eq!(keeper.plane().cursors(&copy(0)), Ok(vec![(child, cursor)]));
+    metadata.becomes(deleted(&link).0.unwrap());
+    assert_eq!(keeper.drop_ended_cursors(), Ok(1));
+    assert_eq!(keeper.plane().cursors(&copy(0)), Ok(Vec::new()));
+    assert_eq!(keeper.plane().trashed().unwrap().len(), 1);
 }

@@ -1,6 +1,6 @@
-//! Histories in which each type of entry takes effect. What is made is named by the index of its entry.
+//! Histories with each type of entry. What is made is named by the index of its entry.
 
-use super::{RESTART, SNAPSHOT};
+use super::{OPTIONS, RESTART, SNAPSHOT};
 use bytes::Bytes;
 use holdfast_consensus::MemberId;
 use holdfast_consensus::codec::CodecError;
@@ -8,7 +8,8 @@ use holdfast_fsm::command::{
     AbortMove, AssignPartition, AttachChild, CompleteMove, DetachChild, PartitionRef, SetTarget,
 };
 use holdfast_fsm::expire::{Expire, Expired};
-use holdfast_fsm::records::{Owner, TOPICS_PREFIX, VolumeId};
+use holdfast_fsm::reap::Reap;
+use holdfast_fsm::records::{Owner, ResourceKind, Stamp, TOPICS_PREFIX, VolumeId};
 use holdfast_fsm::topics::{AddSchema, AlterTopic, CreateWhole, TopicChange, TopicCommand};
 use holdfast_fsm::transaction::{Compare, Operation, Repeated, Transaction};
 use holdfast_fsm::{Command, CreateTopic, DeleteTopic, Once, PutMember, SessionRef, Ticket};
@@ -74,6 +75,17 @@ fn topics() -> Vec<Encoded> {
     ]
 }
 
+fn tombstones() -> Vec<Encoded> {
+    let (cluster, kind, name) = (OPTIONS.cluster, ResourceKind::Topic, "a".to_owned());
+    let stamp = Stamp { cluster, epoch: OPTIONS.epoch, group: 0, kind, name, incarnation: 1 };
+    vec![
+        Command::CreateTopic(topic("a")).encode(None),
+        delete("a").encode(None),
+        // There are no members to report: it goes by its age, once an input lets a month pass.
+        Reap { keep_ms: 1, stamps: vec![stamp] }.encode(1),
+    ]
+}
+
 fn keys() -> Vec<Encoded> {
     let (a, b) = (|| Bytes::from_static(b"a"), || Bytes::from_static(b"b"));
     let transaction = Transaction {
@@ -124,7 +136,13 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         };
         befores.zip(commands).flat_map(entry).collect()
     };
-    let names = ["placements", "topics", "keys", "repetitions"].map(str::to_owned);
-    let all = [(placements(), 0), (topics(), 0), (keys(), SNAPSHOT), (repetitions(), RESTART)];
+    let names = ["placements", "topics", "keys", "repetitions", "tombstones"].map(str::to_owned);
+    let all = [
+        (placements(), 0),
+        (topics(), 0),
+        (keys(), SNAPSHOT),
+        (repetitions(), RESTART),
+        (tombstones(), 3),
+    ];
     names.into_iter().zip(all.map(input)).collect()
 }

@@ -3,12 +3,12 @@
 //! attachment in force for one of a stranger, begin at the tail, and skip records for good.
 
 use super::files::{self, Checksummed};
-use super::layout::cursor_file;
+use super::layout::{child_of_cursor, cursor_file};
 use super::trash::Reason;
-use super::{Place, Plane, disk, spent};
+use super::{Place, Plane, PlaneError, disk, spent};
 use crate::guard::{Claim, Keep, Permit};
 use crate::metadata::Metadata;
-use crate::stamp::{CopyStamp, Stamp};
+use crate::stamp::{CopyStamp, ResourceKind, Stamp};
 use holdfast_disk::Disk;
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +46,45 @@ impl<D: Disk> Plane<D> {
         let Some(bytes) = files::read(&self.disk, &path).map_err(disk)? else { return Ok(None) };
         let cursor = Cursor::decode(&bytes).map_err(Keep::BadStamp)?;
         Ok(Some(SeenCursor { cursor, bytes }))
+    }
+
+    /// Every cursor in a copy, with its child.
+    ///
+    /// # Errors
+    /// As [`Plane::cursor`].
+    pub fn cursors(&self, copy: &CopyStamp) -> Result<Vec<(Stamp, Cursor)>, Keep> {
+        let names = self.disk.list(&Place::of(copy).dir()).map_err(disk)?;
+        let mut all = Vec::new();
+        for [incarnation, epoch, group] in names.iter().filter_map(|name| child_of_cursor(name)) {
+            let (cluster, kind, name) = (copy.topic.cluster, ResourceKind::Topic, String::new());
+            let child = Stamp { cluster, epoch, group, kind, name, incarnation };
+            if let Some(SeenCursor { cursor, .. }) = self.cursor(copy, &child)? {
+                // An attachment bears the name of its child.
+                all.push((Stamp { name: cursor.attachment.name.clone(), ..child }, cursor));
+            }
+        }
+        Ok(all)
+    }
+
+    /// Drops every cursor for whose attachment `permit` proves that it is gone: a broker that was down at the end of
+    /// a link knows nothing of it. What stays is looked at again next time.
+    ///
+    /// # Errors
+    /// [`PlaneError::Disk`] if the copies cannot be listed.
+    pub fn drop_ended_cursors(
+        &self,
+        view: &dyn Metadata,
+        permit: impl Fn(Claim) -> Result<Permit, Keep>,
+    ) -> Result<usize, PlaneError> {
+        let mut dropped = 0;
+        for copy in self.list()?.into_iter().filter_map(|found| found.stamp.ok()) {
+            for (child, cursor) in self.cursors(&copy).unwrap_or_default() {
+                let gone = permit(Claim::Gone(cursor.attachment));
+                let done = gone.and_then(|gone| self.drop_cursor(gone, view, &copy, &child));
+                dropped += usize::from(done.is_ok());
+            }
+        }
+        Ok(dropped)
     }
 
     /// Moves a cursor on. Only the attachment that the file names may, and only forwards.

@@ -68,6 +68,14 @@ pub(super) fn stamp_file(dir: &str) -> String {
     format!("{dir}/{STAMP_FILE}")
 }
 
+/// Incarnation, epoch and group of the child whose cursor has this name.
+pub(super) fn child_of_cursor(name: &str) -> Option<[u64; 3]> {
+    let (incarnation, rest) = name.strip_prefix("cursor-")?.split_once('-')?;
+    let (epoch, group) = rest.split_once('.')?;
+    let number = |text| u64::from_str_radix(text, 16).ok();
+    Some([number(incarnation)?, number(epoch)?, number(group)?])
+}
+
 /// The cursor of a child in the directory of a copy of its parent.
 pub(super) fn cursor_file(dir: &str, child: &Stamp) -> String {
     format!("{dir}/cursor-{:016x}-{:x}.{:x}", child.incarnation, child.epoch, child.group)

@@ -1,0 +1,60 @@
+//! When a tombstone may go: the one rule by which a leader names them and every replica removes them.
+
+use crate::header::Header;
+use crate::records::{self, KvValue, TableId, Tombstone, tombstone_key};
+use crate::rows::Rows;
+use holdfast_command::command::Envelope;
+use holdfast_command::reap::{self, PATIENCE_MS, Reap, ReapAnswer};
+use holdfast_consensus::fault::StoreFault;
+use holdfast_consensus::{Entry, Index, Micros};
+
+/// What decides it, at one entry.
+pub(crate) struct Horizon {
+    /// No member needs a tombstone of an entry up to this one.
+    cleared: Index,
+    keep_ms: u64,
+    now: Micros,
+}
+
+impl Horizon {
+    /// By the reports of all members, learners included. Who has made none has cleared nothing.
+    pub(crate) fn read(
+        header: &Header,
+        (keep_ms, now): (u64, Micros),
+        get: impl Fn(&[u8]) -> Result<Option<KvValue>, StoreFault>,
+    ) -> Result<Self, StoreFault> {
+        let mut reports = Vec::new();
+        for member in header.membership.names.keys() {
+            let report = get(&records::key(TableId::Kv, &reap::report_key(*member)))?;
+            reports.push(report.map_or(Index(0), |row| reap::reported(&row.value)));
+        }
+        Ok(Self { cleared: reports.into_iter().min().unwrap_or_default(), keep_ms, now })
+    }
+
+    pub(crate) const fn lets_go(&self, tombstone: &Tombstone) -> bool {
+        let age_ms = self.now.saturating_sub(tombstone.time) / 1000;
+        let is_cleared = tombstone.deleted_at <= self.cleared.0;
+        age_ms >= self.keep_ms && (is_cleared || age_ms >= PATIENCE_MS)
+    }
+}
+
+/// Removes those of the named tombstones that may go by the state and the time of this entry: a member may have
+/// come since the leader looked.
+pub(crate) fn reap(
+    rows: &mut Rows<'_>,
+    header: &Header,
+    entry: &Entry,
+    envelope: &Envelope<'_>,
+) -> Result<ReapAnswer, StoreFault> {
+    let Ok(named) = Reap::open(envelope) else { return Ok(ReapAnswer::Undecodable) };
+    let horizon = Horizon::read(header, (named.keep_ms, entry.time), |key| rows.get(key))?;
+    let mut removed = 0;
+    for stamp in &named.stamps {
+        let key = tombstone_key(stamp);
+        let found = rows.get::<Tombstone>(&key)?;
+        if found.is_some_and(|found| found.stamp == *stamp && horizon.lets_go(&found)) {
+            removed += u32::from(rows.remove::<Tombstone>(&key)?);
+        }
+    }
+    Ok(ReapAnswer::Deleted(removed))
+}
