@@ -139,6 +139,15 @@ fn every_scenario_keeps_everything_with_the_guard_on() {
     }
 }
 
+#[test]
+fn tombstones_go_in_a_storm_and_leave_nothing_behind() {
+    for seed in [0, 1, 332] {
+        let report = run("tombstones", Mode::On, seed);
+        assert!(report.is_good(), "seed {seed} {}: {:#?}", report.verdict(), report.story);
+        assert!(report.story.iter().any(|line| line.contains(" reaps ")), "{:#?}", report.story);
+    }
+}
+
 /// The liveness budget: demanded by the scenarios themselves with the guard on.
 #[test]
 fn what_is_to_go_goes_in_time() {

@@ -7,6 +7,7 @@ use super::guarded::Guarded;
 use super::io::{About, Act, BrokerEffect, Note, Task};
 use super::layout::Copy;
 use super::ledger::Place;
+use super::reaping::Reaping;
 use super::records::{self, Record};
 use super::writer::Writer;
 use super::{Mode, layout, meta};
@@ -82,6 +83,8 @@ pub struct Broker {
     /// Acts that were kept, so that the story tells each reason once.
     told: BTreeSet<String>,
     next_ask: u64,
+    /// If tombstones go.
+    pub(super) reaping: Option<Reaping>,
     /// What the broker wants done, in order.
     pub(super) effects: Vec<BrokerEffect>,
 }
@@ -108,6 +111,7 @@ impl Broker {
             delayed: DelayedActions::default(),
             told: BTreeSet::new(),
             next_ask: 0,
+            reaping: None,
             effects: refusal.into_iter().collect(),
             disk,
         })
@@ -141,6 +145,9 @@ impl Broker {
         self.asked.retain(|_, (until, _)| *until > local.now);
         self.guard.walk(local.view);
         self.catch_up(local)?;
+        if task == Task::Sweep {
+            self.reap(local)?;
+        }
         match task {
             Task::Reconcile => self.reconcile(local),
             Task::Dispatch => self.dispatch(local),
@@ -444,6 +451,9 @@ impl Broker {
         record: Record,
         local: &BrokerView<'_>,
     ) -> io::Result<bool> {
+        if self.waits_to_catch_up(local) {
+            return Ok(false);
+        }
         let Some(copy) = self.ensure_copy(place, local.view)? else { return Ok(false) };
         let path = layout::log_of(&copy.dir);
         if !records::read(&self.disk, &path)?.iter().any(|held| held.id == record.id) {

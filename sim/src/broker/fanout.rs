@@ -44,6 +44,9 @@ impl Seen {
 impl Broker {
     /// Makes what the node owns, starts the cursors of links that it sees and stops the others.
     pub(super) fn reconcile(&mut self, local: &BrokerView<'_>) -> io::Result<()> {
+        if self.waits_to_catch_up(local) {
+            return Ok(());
+        }
         let Ok(owned) = meta::owned(local.view, &self.owner) else { return Ok(()) };
         let mut copies = Vec::new();
         for place in &owned {

@@ -50,6 +50,23 @@ impl Guarded {
         Ok(Self { guard: Guard::new(), walk: None, nonce: 0, plane })
     }
 
+    pub(super) fn plane(&self) -> Option<&Plane<MemDisk>> {
+        self.plane.as_ref().ok()
+    }
+
+    /// Drops the cursors that no running broker knows of any more.
+    pub(super) fn drop_ended_cursors(
+        &self,
+        local: &BrokerView<'_>,
+        owner: &Owner,
+    ) -> io::Result<()> {
+        let (Ok(plane), Ok(standing)) = (&self.plane, standing(local, owner)) else {
+            return Ok(());
+        };
+        let permit = |claim| self.guard.prove(claim, local.view, &standing);
+        plane.drop_ended_cursors(local.view, permit).map(drop).map_err(io::Error::other)
+    }
+
     /// Why the data plane cannot be used, if so.
     pub(super) fn refusal(&self) -> Option<&str> {
         self.plane.as_ref().err().map(String::as_str)

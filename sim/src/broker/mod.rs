@@ -21,6 +21,7 @@ pub mod layout;
 pub mod ledger;
 pub mod meta;
 mod mode;
+mod reaping;
 pub mod records;
 mod writer;
 

@@ -21,6 +21,7 @@ mod starts;
 mod states;
 mod steps;
 mod storm;
+mod tombstones;
 mod variants;
 mod waits;
 
@@ -281,6 +282,12 @@ pub const ALL: &[Scenario] = &[
         summary: "topics come and go, records flow, nodes crash, hang and lose each other, as the seed says",
         loss: true,
         program: storm::storm,
+    },
+    Scenario {
+        name: "tombstones",
+        summary: "tombstones go in a storm, and none while a copy, the trash or an accepted record needs it",
+        loss: false,
+        program: tombstones::tombstones,
     },
     Scenario {
         name: "snapshot-restore",

@@ -18,10 +18,16 @@ const PATIENCE: Micros = SECOND;
 /// The program.
 pub(super) fn storm(driver: &mut ScenarioDriver) -> Verdict {
     driver.open()?;
-    let nodes = driver.world.names().len() as u64;
     if driver.world.draw(0, 2) == 0 {
         driver.no_more_checkpoints();
     }
+    weather(driver)?;
+    driver.finish(8 * SECOND)
+}
+
+/// The storm itself, over nodes that serve.
+pub(super) fn weather(driver: &mut ScenarioDriver) -> Verdict {
+    let nodes = driver.world.names().len() as u64;
     for _ in 0..TOPICS.len() * 2 {
         create(driver, 0)?;
     }
@@ -42,7 +48,7 @@ pub(super) fn storm(driver: &mut ScenarioDriver) -> Verdict {
         }
         driver.world.run_for(pause * MILLI)?;
     }
-    driver.finish(8 * SECOND)
+    Ok(())
 }
 
 /// Proposes, and does not wait for long.

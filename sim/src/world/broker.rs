@@ -41,6 +41,8 @@ pub(super) struct Brokers {
     story: Vec<Line>,
     /// Notes between these nodes take so much longer.
     slow: BTreeMap<(usize, usize), Micros>,
+    /// If tombstones go: how many milliseconds they stay at least.
+    keep_tombstones: Option<u64>,
 }
 
 /// A line of the story; what is said several times in a row is counted.
@@ -85,6 +87,7 @@ impl World {
             next_record: 0,
             story: Vec::new(),
             slow: BTreeMap::new(),
+            keep_tombstones: None,
         });
     }
 
@@ -96,7 +99,7 @@ impl World {
         let opened = Broker::open(brokers.mode, n.disk.clone(), &n.name, &process.view);
         let life = n.life;
         match opened {
-            Ok(broker) => brokers.all[node] = Some(broker),
+            Ok(broker) => brokers.all[node].insert(broker).reap_tombstones(brokers.keep_tombstones),
             Err(e) => return self.broker_failed(node, &e),
         }
         for (task, _) in TASKS {

@@ -11,6 +11,13 @@ use crate::world::script::Script;
 use holdfast_consensus::Micros;
 
 impl Script {
+    /// Processes that start from now on let tombstones go that are so many milliseconds old, and that nobody needs.
+    pub fn reap_tombstones(&mut self, keep_ms: u64) {
+        if let Some(brokers) = &mut self.world.brokers {
+            brokers.keep_tombstones = Some(keep_ms);
+        }
+    }
+
     /// Notes of brokers from one node to another take so much longer from now on.
     pub fn slow_notes(&mut self, from: usize, to: usize, by: Micros) {
         let by = self.amount(Actor::Link(from, to), "slow-notes", "by", by);

@@ -1,0 +1,72 @@
+//! Tombstones go, and none before its time: whatever happens to the nodes, nothing is left in the end of what was
+//! deleted, neither its data nor its tombstone.
+
+use super::driver::{SECOND, ScenarioDriver};
+use super::storm;
+use crate::broker::{Mode, layout, meta};
+use crate::check::{Verdict, Violation};
+use crate::world::World;
+use holdfast_fsm::plane::DATA_DIR;
+use holdfast_fsm::records::TableId;
+use holdfast_log::Disk;
+
+/// Name of the property.
+const PROPERTY: &str = "nothing-left-behind";
+/// How long a tombstone is kept at least: shorter than a node is away, so that only the reports protect it.
+const KEEP_MS: u64 = 100;
+
+/// The program.
+pub(super) fn tombstones(driver: &mut ScenarioDriver) -> Verdict {
+    driver.world.reap_tombstones(KEEP_MS);
+    driver.open()?;
+    if driver.world.draw(0, 2) == 0 {
+        driver.no_more_checkpoints();
+    }
+    driver.create(1, "old", &[0])?;
+    driver.until_current(0)?;
+    driver.produce_all(0, "old", 5)?;
+    driver.world.run_for(3 * SECOND)?;
+    driver.lead(1)?;
+    driver.power_cut(0);
+    driver.delete(1, "old")?;
+    driver.tell("the topic old is deleted while n1, which has its records, is away");
+    driver.world.run_for(5 * SECOND)?;
+    driver.world.start(0)?;
+    storm::weather(driver)?;
+    driver.world.heal_everything()?;
+    driver.world.run_until_serving()?;
+    for _ in 0..20 {
+        driver.world.run_for(SECOND)?;
+        if left_behind(&driver.world).is_none() {
+            break;
+        }
+    }
+    match left_behind(&driver.world) {
+        Some(what) if driver.mode == Mode::On => Err(Violation::new(PROPERTY, what)),
+        _ => driver.finish(8 * SECOND),
+    }
+}
+
+/// The first thing that should be gone and is not.
+fn left_behind(world: &World) -> Option<String> {
+    (0..world.names().len()).find_map(|node| {
+        let left = left_on(world, node).unwrap_or_else(|why| Some(format!("a fault: {why}")));
+        Some(format!("{} still has {}", world.names()[node], left?))
+    })
+}
+
+fn left_on(world: &World, node: usize) -> Result<Option<String>, Box<dyn std::error::Error>> {
+    let (disk, view) = (world.disk(node), world.view(node).ok_or("it is down")?);
+    for copy in layout::copies(&disk)? {
+        if meta::topic(&view, &copy.place.topic)? != Some(copy.place.incarnation) {
+            return Ok(Some(format!("{}, whose topic was deleted", copy.dir)));
+        }
+    }
+    let trash = disk.list(&format!("{DATA_DIR}/trash"))?;
+    let counts = [
+        (trash.len() as u64, "entries in its trash"),
+        (world.accepted_records(node) as u64, "accepted records"),
+        (view.held()?.counts.of(TableId::Tombstones), "tombstones"),
+    ];
+    Ok(counts.iter().find(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}")))
+}
