@@ -23,6 +23,8 @@ GUARDED = ("/v1/users", "/v1/roles", "/v1/tokens", "/v1/access")
 PLACED = ("/v1/partitions/", "/v1/nodes/")
 # The topics that the examples of links take for granted.
 LINKED = ["payments", "retries"]
+# Numbers that an example has from an earlier answer.
+HANDED_OUT = {"fence": None, "attachment": None}
 
 
 def call(method, url, body):
@@ -44,6 +46,8 @@ def wrong(base, document, path, method):
     body = None
     for kind, media in operation.get("requestBody", {}).get("content", {}).items():
         example = media["example"]
+        if isinstance(example, dict):
+            example = {field: HANDED_OUT.get(field, value) for field, value in example.items()}
         body = (json.dumps(example) if kind == "application/json" else example).encode()
     status, kind, answer = call(method, base + path, body)
     print(f"{status} {method.upper()} {path}")
@@ -57,6 +61,8 @@ def wrong(base, document, path, method):
         return f"{kind} is not described"
     if kind != "application/json":
         return None
+    if status == 201:
+        HANDED_OUT.update((field, value) for field, value in json.loads(answer).items() if field in HANDED_OUT)
     schema = {**media["schema"], "components": document["components"]}
     errors = Draft202012Validator(schema).iter_errors(json.loads(answer))
     return "; ".join(f"{error.json_path}: {error.message}" for error in errors) or None
@@ -68,6 +74,8 @@ def main(base):
     OpenAPIV31SpecValidator(document).validate()
     operations = [(path, method) for path, methods in document["paths"].items() for method in methods]
     operations.sort(key=lambda operation: ORDER.index(operation[1]))
+    # A remote stays as long as it is fed.
+    operations.sort(key=lambda operation: operation == ("/v1/remotes/{name}", "delete"))
     for name in LINKED:
         call("post", base + "/v1/topics", json.dumps({"name": name, "partitions": 1}).encode())
     faults = 0

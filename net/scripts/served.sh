@@ -29,7 +29,8 @@ json.dump({"groups": [{"name": "dashboard", "rules": rules}]}, sys.stdout)
 END
 "$promtool" check rules dashboard.yml
 
-"$holdfast" dev >dev.log 2>&1 &
+od -An -N32 -tx1 /dev/urandom | tr -d ' \n' >remotes.key
+HOLDFAST_REMOTES_KEY_FILE=$PWD/remotes.key "$holdfast" dev >dev.log 2>&1 &
 until grep -qx ready dev.log; do
   kill -0 $! || { cat dev.log; exit 1; }
   sleep 0.1

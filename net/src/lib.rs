@@ -17,6 +17,7 @@ pub mod metrics;
 pub mod node;
 pub mod peer;
 mod plane;
+mod remotes;
 mod said;
 mod schema;
 pub mod stderr;

@@ -14,7 +14,7 @@ pub(crate) fn fresh() -> io::Result<String> {
 }
 
 /// So many random bytes in hexadecimal.
-pub(super) fn random_hex<const BYTES: usize>() -> io::Result<String> {
+pub(crate) fn random_hex<const BYTES: usize>() -> io::Result<String> {
     let mut bytes = [0; BYTES];
     crate::clock::fill_random(&mut bytes)?;
     Ok(hex(&bytes))

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 /// Holds a token.
 const TOKEN: &str = "HOLDFAST_TOKEN";
 /// Longest line that is read as a password.
-const LINE_MAX: u64 = 4096;
+const LINE_MAX: usize = 4096;
 
 /// What the commands take that manage users.
 #[derive(Args, Clone, Debug)]
@@ -126,11 +126,17 @@ pub(super) fn password(of: &str, is_new: bool) -> Result<String, Failure> {
     let unread = |e: io::Error| Failure::environment(format!("the password cannot be read: {e}"));
     if !io::stdin().is_terminal() {
         let mut line = String::new();
-        io::Read::take(io::stdin().lock(), LINE_MAX).read_line(&mut line).map_err(unread)?;
+        // With room for its end, so that a longer one is noticed.
+        io::Read::take(io::stdin().lock(), LINE_MAX as u64 + 2)
+            .read_line(&mut line)
+            .map_err(unread)?;
         let line = line.trim_end_matches(['\r', '\n']);
-        return match line.is_empty() {
-            true => Err(Failure::usage("standard input holds no password")),
-            false => Ok(line.to_owned()),
+        return match line.len() {
+            0 => Err(Failure::usage("standard input holds no password")),
+            1..=LINE_MAX => Ok(line.to_owned()),
+            _ => Err(Failure::usage(format!(
+                "the line on standard input is longer than {LINE_MAX} bytes"
+            ))),
         };
     }
     let ask = |what: &str| rpassword::prompt_password(format!("{what} of {of}: ")).map_err(unread);

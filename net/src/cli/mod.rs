@@ -2,6 +2,7 @@
 
 mod ask;
 mod bench;
+mod broker;
 mod check;
 mod cluster;
 mod config;
@@ -22,6 +23,7 @@ mod manual;
 mod node;
 mod partition;
 mod recover;
+mod remote;
 mod rules;
 mod schema;
 mod serve;
@@ -78,6 +80,12 @@ enum Command {
     /// Let one topic be fed from another, and list such links
     #[command(subcommand)]
     Link(link::LinkCommand),
+    /// Keep other clusters with their credentials, and feed topics to them
+    #[command(subcommand)]
+    Remote(remote::RemoteCommand),
+    /// Show which brokers live
+    #[command(subcommand)]
+    Broker(broker::BrokerCommand),
     /// Get, put, compare-and-set and delete keys
     #[command(subcommand)]
     Kv(data::KvCommand),
@@ -130,6 +138,8 @@ impl Command {
             Self::Node(command) => command.client(),
             Self::Schema(command) => command.client(),
             Self::Link(command) => command.client(),
+            Self::Remote(command) => command.client(),
+            Self::Broker(command) => command.client(),
             Self::Kv(command) => command.client(),
             Self::Lock(args) => args.client(),
             Self::User(command) => &command.by().client,
@@ -336,6 +346,8 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Node(command) => runtime(1)?.block_on(node::node(command)),
         Command::Schema(command) => runtime(1)?.block_on(schema::schema(command)),
         Command::Link(command) => runtime(1)?.block_on(link::link(command)),
+        Command::Remote(command) => runtime(1)?.block_on(remote::remote(command)),
+        Command::Broker(command) => runtime(1)?.block_on(broker::broker(command)),
         Command::Kv(command) => runtime(1)?.block_on(data::kv(command)),
         Command::Lock(args) => runtime(1)?.block_on(lock::lock(args)),
         Command::User(command) => runtime(1)?.block_on(users::user(command)),

@@ -1,9 +1,10 @@
-//! `holdfast cluster rules`: what the cluster does with its members by itself.
+//! `holdfast cluster rules`: what the cluster does by itself.
 
 use super::ask::{Ask, ask, expect_success};
+use super::span::span;
 use super::{ClientArgs, Failure, print_line};
 use crate::client::escape;
-use crate::node::rules::{Joining, MEMBERS_KEY, Rules, SILENCE_MIN};
+use crate::node::rules::{Joining, Kept, MEMBERS_KEY, Rules, SILENCE_MIN};
 use clap::Args;
 use hyper::{Method, StatusCode};
 use serde_json::Value;
@@ -26,6 +27,10 @@ pub(super) struct RulesArgs {
     /// Leadership is handed to one of these members, separated by commas, whenever one keeps up; `none` ends that
     #[arg(long, value_name = "NAMES")]
     prefer_leaders: Option<String>,
+    /// For at least so long the cluster can prove to a broker that something was deleted: 1s or more, such as 7d,
+    /// or `forever`
+    #[arg(long, value_name = "TIME", value_parser = kept)]
+    keep_tombstones: Option<Kept>,
     #[command(flatten)]
     pub(super) client: ClientArgs,
 }
@@ -64,6 +69,24 @@ fn lease(text: &str) -> Result<Lease, String> {
     length.map(|length| Lease(Some(length))).ok_or_else(|| {
         "give 100ms to 10s, such as 200ms, or `off`: two heartbeats at least, an election timeout at most".to_owned()
     })
+}
+
+fn kept(text: &str) -> Result<Kept, String> {
+    if text.eq_ignore_ascii_case("forever") {
+        return Ok(Kept(None));
+    }
+    let ms = span(text).ok().and_then(|time| u64::try_from(time.as_millis()).ok());
+    let ms =
+        ms.filter(|ms| *ms >= 1000).ok_or("give 1s or more, such as 12h or 7d, or `forever`")?;
+    Ok(Kept(Some(ms)))
+}
+
+/// A time in the largest unit that says it exactly.
+fn in_words(ms: u64) -> String {
+    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s")];
+    let (size, unit) =
+        units.into_iter().find(|(size, _)| ms.is_multiple_of(*size)).unwrap_or((1, "ms"));
+    format!("{}{unit}", ms / size)
 }
 
 /// The names in a list, all of which are those of members: a slip of the pen would else prefer nobody in silence.
@@ -107,7 +130,11 @@ pub(super) async fn rules(args: &RulesArgs) -> Result<(), Failure> {
         || args.replace_after.is_some()
         || args.lease_reads.is_some()
         || args.prefer_leaders.is_some()
+        || args.keep_tombstones.is_some()
     {
+        if let Some(Kept(ms)) = args.keep_tombstones {
+            said["keep_tombstones_ms"] = ms.into();
+        }
         if let Some(list) = &args.prefer_leaders {
             said["prefer_leaders"] = members_in(list, &args.client).await?.into();
         }
@@ -128,7 +155,7 @@ pub(super) async fn rules(args: &RulesArgs) -> Result<(), Failure> {
         let body = said.to_string().into();
         expect_success(ask(&args.client, Ask { method: Method::PUT, path: &path, body }).await?)?;
     }
-    let rules: Rules = serde_json::from_value(said).unwrap_or_default();
+    let rules = Rules::parse(said.to_string().as_bytes());
     print_line(&match args.client.json {
         true => serde_json::to_string(&rules).unwrap_or_default(),
         false => described(&rules),
@@ -154,9 +181,13 @@ fn described(rules: &Rules) -> String {
         [] => "stays with whoever is elected".to_owned(),
         names => format!("goes to {}", names.join(" or ")),
     };
+    let tombstones = match rules.keep_tombstones_ms.0 {
+        None => "stay for ever".to_owned(),
+        Some(ms) => format!("stay for at least {}", in_words(ms)),
+    };
     format!(
         "an empty node with a new name {join}\nan empty node with the name of a member {replace}\nthe leader {reads}\n\
-         leadership {leads}"
+         leadership {leads}\ntombstones {tombstones}"
     )
 }
 
@@ -169,6 +200,15 @@ mod tests {
         assert_eq!(seconds("never"), Ok(Patience(None)));
         assert_eq!(seconds("600s"), Ok(Patience(Some(600))));
         assert!(seconds("5").is_err() && seconds("soon").is_err() && seconds("").is_err());
+    }
+
+    #[test]
+    fn tombstones_are_kept_for_a_time_with_a_unit_or_for_ever() {
+        assert_eq!([kept("Forever"), kept("36h")], [Ok(Kept(None)), Ok(Kept(Some(129_600_000)))]);
+        assert!(["7", "0s", "999ms", "never", ""].into_iter().all(|bad| kept(bad).is_err()));
+        let told = |text| described(&serde_json::from_str(text).expect("rules"));
+        assert!(told("{}").ends_with("at least 7d"));
+        assert!(told(r#"{"keep_tombstones_ms":null}"#).ends_with("for ever"));
     }
 
     #[test]

@@ -116,7 +116,7 @@ async fn serve(
 ) -> Result<(), Failure> {
     let mut stop = signals::asked_to_stop(stop_with_stdin);
     let name = checked.config().name.clone();
-    let traced = checked.tables.traces.clone();
+    let (traced, keys) = (checked.tables.traces.clone(), checked.tables.remotes.key_file.clone());
     let starting = {
         let supervisor = supervisor.clone();
         tokio::spawn(async move { supervisor.starting().await })
@@ -139,6 +139,9 @@ async fn serve(
         .map_err(|e| Failure::environment(e.to_string()))?;
     starting.abort();
     let node = Arc::clone(&running.node);
+    let twice =
+        |file: PathBuf| Failure::usage(format!("{} is a second file of keys", file.display()));
+    keys.map_or(Ok(()), |file| node.seal_remotes_with(file)).map_err(twice)?;
     tokio::spawn(supervisor.clone().attend(Arc::clone(&node)));
     let servers = serve_http(http, &node, http_connections);
     let end = until_stopped(running, &name, stop, supervisor).await;

@@ -1,6 +1,7 @@
 //! `holdfast status`, and tables for people.
 
 use super::ask::{Ask, ask, expect_success};
+use super::data::shown;
 use super::{ClientArgs, Failure, print_line};
 use crate::http::ClusterStatus;
 use serde_json::Value;
@@ -20,6 +21,20 @@ pub(super) fn table(rows: &[Vec<String>]) -> String {
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     };
     rows.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// These fields of a list of objects, in columns; `None` if the list is empty.
+pub(super) fn table_of(list: &Value, fields: &[&str]) -> Option<String> {
+    let cell = |value: &Value| match value {
+        Value::String(text) if text.is_empty() => "-".to_owned(),
+        Value::String(text) => shown(text.as_bytes(), false),
+        Value::Bool(is_so) => if *is_so { "yes" } else { "no" }.to_owned(),
+        other => other.to_string(),
+    };
+    let row = |object: &Value| fields.iter().map(|field| cell(&object[field])).collect();
+    let head = fields.iter().map(|field| field.to_uppercase()).collect();
+    let rows = list.as_array().filter(|rows| !rows.is_empty())?.iter().map(row);
+    Some(table(&[head].into_iter().chain(rows).collect::<Vec<_>>()))
 }
 
 pub(super) async fn status(args: ClientArgs) -> Result<(), Failure> {

@@ -56,7 +56,8 @@ impl Settings {
     /// The first [`ConfigError`].
     pub(crate) fn check_with(self, tables: Tables) -> Result<Checked, ConfigError> {
         let security = Security::of(&tables.tls)?.map(Arc::new);
-        let tables = Tables { traces: traces::check(&tables.traces)?, ..tables };
+        let (traces, remotes) = (traces::check(&tables.traces)?, tables.remotes.checked()?);
+        let tables = Tables { traces, remotes, ..tables };
         let (newest_type, lag) = (tables.upgrade.newest_type()?, tables.ready.lag()?);
         let given = self.clone();
         let name = self.name.ok_or_else(|| wrong("name", "is missing; name this node"))?;

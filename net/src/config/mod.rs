@@ -21,7 +21,8 @@ pub use limits::Timing;
 pub(crate) use settings::KEYS;
 pub use settings::Settings;
 pub use tables::{
-    ClientCerts, Plaintext, Ports, ReadyTable, Tables, TlsTable, TracesTable, UpgradeTable,
+    ClientCerts, Plaintext, Ports, ReadyTable, RemotesTable, Tables, TlsTable, TracesTable,
+    UpgradeTable,
 };
 
 use crate::peer::PeerAddress;

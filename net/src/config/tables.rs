@@ -5,8 +5,9 @@
 //! struct here, a field of [`Tables`], and a line in `tables!`.
 
 use super::limits::at_least;
-use super::{ConfigError, wrong};
+use super::{ConfigError, path, wrong};
 use crate::node::levels::TYPE_OF_FIRST_RELEASE;
+use crate::remotes::seal::Keys;
 use clap::{Args, ValueEnum};
 use holdfast_consensus::replica::Lag;
 use holdfast_fsm::command::kind;
@@ -35,6 +36,41 @@ pub struct Tables {
     #[command(flatten)]
     #[serde(skip_serializing_if = "ReadyTable::is_empty")]
     pub ready: ReadyTable,
+    /// How the credentials of other clusters are kept.
+    #[command(flatten)]
+    #[serde(skip_serializing_if = "RemotesTable::is_empty")]
+    pub remotes: RemotesTable,
+}
+
+/// `[remotes]`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Args)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct RemotesTable {
+    /// File with the keys for the credentials of remotes, one a line and the same on all nodes; the first one seals
+    #[arg(
+        id = "remotes_key_file",
+        long = "remotes-key-file",
+        env = "HOLDFAST_REMOTES_KEY_FILE",
+        value_name = "FILE"
+    )]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_file: Option<PathBuf>,
+}
+
+impl RemotesTable {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// The same with a whole path, if there are keys in the file.
+    pub(super) fn checked(&self) -> Result<Self, ConfigError> {
+        const KEY: &str = "remotes.key_file";
+        let Some(file) = &self.key_file else { return Ok(Self::default()) };
+        let file = path::whole(KEY, file)?;
+        Keys::read(&file).map_err(|why| wrong(KEY, why))?;
+        Ok(Self { key_file: Some(file) })
+    }
 }
 
 /// `[ready]`.
@@ -285,6 +321,7 @@ tables!(
     traces TracesTable: endpoint one_in;
     upgrade UpgradeTable: entry_types;
     ready ReadyTable: lag_entries lag_ms;
+    remotes RemotesTable: key_file;
 );
 
 /// Table and key behind the name that a variable or flag has for them: `tls_cert`.

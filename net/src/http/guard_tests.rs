@@ -113,7 +113,7 @@ fn grants(right: Right) -> Option<(&'static str, &'static str)> {
 fn path(route: &Route) -> String {
     let path = route.path.replace("{*key}", "a/b").replace("{name}", "nobody");
     let path = path.replace("{partition}", "0");
-    let path = path.replace("{version}", "1");
+    let path = path.replace("{version}", "1").replace("{topic}", "there");
     path.replace("{id}", "0123456789abcdef").replace("{verb}", "sing")
 }
 
@@ -192,6 +192,17 @@ async fn what_a_body_names_is_judged_one_by_one_and_lists_show_no_more() {
     assert_eq!(rows.status, StatusCode::FORBIDDEN, "the cluster's own, whoever asks");
     assert_eq!(ask(&bob, get, "/v1/kv", "").await.status, StatusCode::FORBIDDEN);
     assert_eq!(ask(&bob, get, "/v1/kv?prefix=app/", "").await.json()["keys"][0]["key"], "app/a");
+    let of_n1 = r#"{"instance":"a","address":"b"}"#;
+    for (method, path) in
+        [(get, "/v1/remotes"), (get, "/v1/brokers"), (&Method::PUT, "/v1/brokers/n1")]
+    {
+        assert_eq!(ask(&bob, method, path, of_n1).await.status, StatusCode::FORBIDDEN, "{path}");
+    }
+    let broker = alone.user("broker", &["write:topics:*"]).await;
+    assert_eq!(
+        ask(&broker, &Method::PUT, "/v1/brokers/n1", of_n1).await.status,
+        StatusCode::CREATED
+    );
     let gone = r#"{"kind":"topic","name":"other","incarnation":1}"#;
     assert_eq!(ask(&bob, post, "/v1/confirm", gone).await.status, StatusCode::FORBIDDEN);
     alone.stop().await;

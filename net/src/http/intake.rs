@@ -180,6 +180,20 @@ pub(super) async fn json_body(body: Body) -> Result<Bytes, ApiError> {
     whole(body, BODY_MAX, ApiError::too_large(BODY_MAX)).await.map(unmarked)
 }
 
+/// A body that is one JSON object; `form` shows whoever sends another what is due.
+pub(super) async fn json_of<T: serde::de::DeserializeOwned>(
+    body: Body,
+    form: &str,
+) -> Result<T, ApiError> {
+    let body = json_body(body).await?;
+    let wrong = |why: &str| ApiError::invalid(format!("the body must be {form}: {why}"));
+    // A list would be read as the fields in their order.
+    if !body.trim_ascii_start().starts_with(b"{") {
+        return Err(wrong("it is no object"));
+    }
+    serde_json::from_slice(&body).map_err(|e| wrong(&e.to_string()))
+}
+
 /// Text without the mark that some editors put before it.
 pub(super) fn unmarked(text: Bytes) -> Bytes {
     match text.strip_prefix(b"\xef\xbb\xbf") {

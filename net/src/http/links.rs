@@ -1,7 +1,7 @@
 //! `/v1/links`: which topic is fed from which. A child has one parent; the brokers hand the records on.
 
 use super::guard::caller;
-use super::intake::json_body;
+use super::intake::json_of;
 use super::kv::DeleteQuery;
 use super::topics::{ReadQuery, not_found};
 use super::{ApiError, Level, newest_view, reading, unexpected, view, write};
@@ -58,8 +58,8 @@ pub(super) struct NewLink {
 #[serde(deny_unknown_fields)]
 pub(super) struct DetachQuery {
     /// Only this attachment; else whichever is in force.
-    attachment: Option<u64>,
-    timeout_ms: Option<u64>,
+    pub(super) attachment: Option<u64>,
+    pub(super) timeout_ms: Option<u64>,
 }
 
 fn render(link: &Link) -> Value {
@@ -162,10 +162,8 @@ pub(super) async fn attach(
     query: Result<Query<DeleteQuery>, QueryRejection>,
     body: Body,
 ) -> Result<impl IntoResponse, ApiError> {
-    let (Path(child), Query(query), body) = (path?, query?, json_body(body).await?);
-    let new: NewLink = serde_json::from_slice(&body).map_err(|e| {
-        ApiError::invalid(format!("the body must be {{\"parent\", \"delay_ms\"?, ...}}: {e}"))
-    })?;
+    let (Path(child), Query(query)) = (path?, query?);
+    let new: NewLink = json_of(body, r#"{"parent", "delay_ms"?, ...}"#).await?;
     let view = newest_view(&node, query.timeout_ms).await?;
     let asked = reading(&view, move |view| attaching(view, child, new)).await??;
     let (_, answer) = write(&node, &Command::AttachChild(asked.clone()), query.timeout_ms).await?;

@@ -12,6 +12,7 @@ mod age;
 mod alter;
 mod batch;
 mod binary;
+mod brokers;
 mod confirm;
 mod connection;
 mod entry;
@@ -30,6 +31,7 @@ mod page;
 mod partitions;
 mod preconditions;
 mod probes;
+mod remotes;
 pub(crate) mod routes;
 mod schemas;
 mod sending;
@@ -245,7 +247,7 @@ fn unexpected(answer: &Answer) -> ApiError {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
     digits.map(|digit| char::from(DIGITS[usize::from(digit)])).collect()

@@ -4,8 +4,8 @@
 
 use super::guard::guard;
 use super::{
-    alter, batch, confirm, export, kv, links, members, nodes, openapi, page, partitions, probes,
-    schemas, status, topics, txn, users, watch,
+    alter, batch, brokers, confirm, export, kv, links, members, nodes, openapi, page, partitions,
+    probes, remotes, schemas, status, topics, txn, users, watch,
 };
 pub(crate) use crate::auth::grants::Access;
 use crate::node::Node;
@@ -27,7 +27,8 @@ pub(crate) enum Right {
     Key(Access),
     /// This with the topic in the path.
     Topic(Access),
-    /// This with the cluster.
+    /// This with the cluster. Reading is let in before a new node knows who may: routes that show the state take
+    /// [`Right::Named`], and ask for it themselves.
     Cluster(Access),
     /// Credentials of somebody, who looks after what is his own.
     User,
@@ -66,6 +67,9 @@ const SCHEMAS: &str = "/v1/topics/{name}/schemas";
 const SCHEMA: &str = "/v1/topics/{name}/schemas/{version}";
 const CHECK: &str = "/v1/topics/{name}/schemas/{version}/check";
 const LINK: &str = "/v1/links/{name}";
+const BROKER: &str = "/v1/brokers/{name}";
+const REMOTE: &str = "/v1/remotes/{name}";
+const FEED: &str = "/v1/remotes/{name}/feeds/{topic}";
 const KEYS: &str = "/v1/kv";
 const KEY: &str = "/v1/kv/{*key}";
 
@@ -88,6 +92,15 @@ pub(crate) const ROUTES: &[Route] = {
         route(Method::GET, LINK, Named, "Show from which topic this one is fed", |m| on(m, links::read)),
         route(Method::PUT, LINK, Cluster(Admin), "Let a topic be fed from another one", |m| on(m, links::attach)),
         route(Method::DELETE, LINK, Cluster(Admin), "End the link of a topic to its parent", |m| on(m, links::detach)),
+        route(Method::GET, "/v1/remotes", Named, "List other clusters, and the topics that are fed to them", |m| on(m, remotes::list)),
+        route(Method::PUT, REMOTE, Cluster(Admin), "Make a remote, and seal its credential", |m| on(m, remotes::create)),
+        route(Method::PATCH, REMOTE, Cluster(Admin), "Change a remote", |m| on(m, remotes::change)),
+        route(Method::DELETE, REMOTE, Cluster(Admin), "Remove a remote", |m| on(m, remotes::remove)),
+        route(Method::GET, "/v1/remotes/{name}/credential", Cluster(Admin), "Read the credential of a remote", |m| on(m, remotes::credential)),
+        route(Method::PUT, FEED, Cluster(Admin), "Let a topic feed one of a remote", |m| on(m, remotes::attach)),
+        route(Method::PATCH, FEED, Cluster(Admin), "Pause or resume a feed, or let it skip records", |m| on(m, remotes::steer)),
+        route(Method::DELETE, FEED, Cluster(Admin), "End a feed", |m| on(m, remotes::detach)),
+        route(Method::POST, "/v1/reseal", Cluster(Admin), "Seal all credentials with the first key of the file", |m| on(m, remotes::reseal)),
         route(Method::GET, KEYS, Named, "List keys in their order", |m| on(m, kv::list)),
         route(Method::GET, KEY, Key(Read), "Read the value of a key", |m| on(m, kv::read)),
         route(Method::PUT, KEY, Key(Write), "Store a value, if the key holds what is expected", |m| on(m, kv::put)),
@@ -110,6 +123,11 @@ pub(crate) const ROUTES: &[Route] = {
         route(Method::POST, "/v1/nodes/{name}/resume", Cluster(Admin), "Let a node that drains have partitions again", |m| on(m, nodes::resume)),
         route(Method::GET, "/v1/rebalance", Cluster(Read), "Show which partitions would move for an even spread", |m| on(m, nodes::rebalance_plan)),
         route(Method::POST, "/v1/rebalance", Cluster(Admin), "Spread the partitions evenly over the nodes", |m| on(m, nodes::rebalance)),
+        route(Method::GET, "/v1/brokers", Named, "List the brokers, and whether they live", |m| on(m, brokers::list)),
+        route(Method::PUT, BROKER, Named, "Register the broker of a node, and take its lease", |m| on(m, brokers::register)),
+        route(Method::POST, "/v1/brokers/{name}/heartbeat", Named, "Renew the lease of a broker", |m| on(m, brokers::heartbeat)),
+        route(Method::POST, "/v1/brokers/{name}/release", Named, "Give the lease of a broker back", |m| on(m, brokers::release)),
+        route(Method::DELETE, BROKER, Cluster(Admin), "Forget a dead broker", |m| on(m, brokers::forget)),
         route(Method::GET, "/v1/openapi.json", Open, "Describe this API in OpenAPI", |m| on(m, openapi::document)),
         route(Method::GET, "/v1/users", Administrator, "List users with their roles", |m| on(m, users::list)),
         route(Method::PUT, "/v1/users/{name}", Administrator, "Make a user", |m| on(m, users::add)),

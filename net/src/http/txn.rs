@@ -242,7 +242,8 @@ async fn transact(
     done
 }
 
-async fn propose(
+/// Carries a transaction out, whoever asks: its place, whether all held, and what became of that branch.
+pub(super) async fn propose(
     node: &Node,
     transaction: &Transaction,
     repeated: Option<Repeated>,

@@ -58,6 +58,7 @@ use holdfast_log::{Log, RealDisk};
 pub(crate) use reply::Outbox;
 use reply::Reply;
 use state::State;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
@@ -145,6 +146,8 @@ pub struct Node {
     requests: AtomicU64,
     report: RwLock<Arc<Report>>,
     partitions: RwLock<Option<Partitions>>,
+    /// The file with the keys for the credentials of remotes.
+    remote_keys: OnceLock<PathBuf>,
     currency: age::Currency,
     log_clock: expiry::LogClock,
     /// Told when somebody asks the node to stop.
@@ -215,6 +218,18 @@ impl Node {
     #[must_use]
     pub fn partitions(&self) -> Option<Partitions> {
         self.partitions.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Says which file has the keys for the credentials of remotes. It is read whenever they are needed.
+    ///
+    /// # Errors
+    /// This file, if another one was named before.
+    pub fn seal_remotes_with(&self, file: PathBuf) -> Result<(), PathBuf> {
+        self.remote_keys.set(file)
+    }
+
+    pub(crate) fn remote_keys(&self) -> Option<&Path> {
+        self.remote_keys.get().map(PathBuf::as_path)
     }
 
     pub(crate) fn set_partitions(&self, partitions: Option<Partitions>) {

@@ -1,4 +1,4 @@
-//! What an operator has allowed the cluster to do with its members by itself, and how its leader reads.
+//! What an operator has allowed the cluster to do by itself, and how its leader reads.
 //!
 //! It stands in the replicated state, as a key like any other: whoever leads goes by the same rules, a backup
 //! holds them, and members of older builds carry them along.
@@ -71,17 +71,33 @@ pub(crate) struct Rules {
     pub(crate) lease_reads_ms: Option<u64>,
     /// Names of the members that are to lead if one of them can.
     pub(crate) prefer_leaders: Vec<String>,
+    /// How long a tombstone stays at least.
+    pub(crate) keep_tombstones_ms: Kept,
+}
+
+/// Milliseconds; `None` is for ever.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Kept(pub(crate) Option<u64>);
+
+impl Default for Kept {
+    /// A week: a broker that asks by HTTP may be away for longer than a weekend.
+    fn default() -> Self {
+        Self(Some(7 * 86_400_000))
+    }
 }
 
 impl Rules {
     /// As this node has applied them. Nothing is allowed if there are none, or if they cannot be understood.
     pub(crate) fn read(view: &View) -> Result<Self, ReadError> {
         let held = view.kv_get(MEMBERS_KEY.as_bytes())?.value;
-        let Some(held) = held else { return Ok(Self::default()) };
-        Ok(serde_json::from_slice(&held.value).unwrap_or_else(|e| {
+        Ok(held.map(|held| Self::parse(&held.value)).unwrap_or_default())
+    }
+
+    pub(crate) fn parse(text: &[u8]) -> Self {
+        serde_json::from_slice(text).unwrap_or_else(|e| {
             tracing::warn!("the key {MEMBERS_KEY} has no rules that this build understands ({e}); `holdfast cluster rules` writes them");
-            Self::default()
-        }))
+            Self { keep_tombstones_ms: Kept(None), ..Self::default() }
+        })
     }
 
     /// How long each member promises a leader that nobody else commits; zero if it does not.
@@ -182,6 +198,12 @@ mod tests {
         assert!(!seen.allows(MemberId(2)));
         let spoilt = LastReplaced { held: Some("?".into()), ..LastReplaced::default() };
         assert!(!spoilt.allows(MemberId(1)));
+    }
+
+    #[test]
+    fn rules_that_cannot_be_understood_let_no_tombstone_go() {
+        assert_eq!(Rules::parse(b"{}"), Rules::default());
+        assert_eq!(Rules::parse(br#"{"keep_tombstones_ms":"90d"}"#).keep_tombstones_ms, Kept(None));
     }
 
     #[test]

@@ -20,7 +20,7 @@ use crate::metrics::Metrics;
 use crate::peer::pace::Pace;
 use crate::peer::{Deliver, PeerAddress, Peers, Setup};
 use crate::plane::worker::Worker;
-use crate::plane::{assign, moves, takeover};
+use crate::plane::{assign, moves, reaping, takeover};
 use crate::tls::{self, Security};
 use crate::vital::vital;
 use holdfast_consensus::fault::{LogFault, StopReason};
@@ -221,6 +221,7 @@ pub fn start_within(
         requests: AtomicU64::new(0),
         report: RwLock::default(),
         partitions: RwLock::default(),
+        remote_keys: OnceLock::new(),
         currency: age::Currency::default(),
         log_clock: expiry::LogClock::default(),
         stopping: Notify::new(),
@@ -260,6 +261,7 @@ fn begin_tasks(node: &Arc<Node>) {
     vital("assignment of partitions", assign::run(Arc::clone(node)));
     vital("moves of partitions", moves::run(Arc::clone(node)));
     vital("partitions that come", takeover::run(Arc::clone(node)));
+    vital("removal of tombstones", reaping::run(Arc::clone(node)));
     vital("members that come by themselves", tend::run(Arc::clone(node)));
     vital("keys whose time is over", expiry::run(Arc::clone(node)));
     vital("the age of local reads", age::run(Arc::clone(node)));

@@ -4,6 +4,8 @@
 //! that was deposed meanwhile does no harm: an assignment is refused if the partition has an owner
 //! by then, or if the topic is another incarnation.
 
+use super::brokers;
+use super::scene::staying;
 use super::wishes::Wishes;
 use crate::clock;
 use crate::node::{Node, Phase};
@@ -154,9 +156,11 @@ fn may_come(connections: Option<usize>) -> bool {
 
 /// One pass. True if nothing was left to do.
 async fn pass(node: &Arc<Node>, view: &View, live: &[Owner]) -> Result<bool, ReadError> {
-    let (reading, mut owners) = (view.clone(), live.to_vec());
-    let read = tokio::task::spawn_blocking(move || Ok((read(&reading)?, Wishes::read(&reading)?)));
-    let ((unowned, owned), mut wishes) = match read.await {
+    let view = view.clone();
+    let read = tokio::task::spawn_blocking(move || {
+        Ok((read(&view)?, Wishes::read(&view)?, brokers::dead(&view)?))
+    });
+    let ((unowned, owned), mut wishes, dead) = match read.await {
         Ok(read) => read?,
         Err(panicked) => {
             tracing::error!("reading the assignments failed: {panicked}");
@@ -166,11 +170,16 @@ async fn pass(node: &Arc<Node>, view: &View, live: &[Owner]) -> Result<bool, Rea
     if let Some(replica) = &node.published().replica {
         wishes.retain(&replica.membership);
     }
-    owners.retain(|owner| !wishes.drains(&owner.node));
-    let planned = plan(&unowned, &owners, &owned, PER_PASS);
+    let planned = plan(&unowned, &staying(live, &wishes, &dead), &owned, PER_PASS);
     if planned.is_empty() {
         if !unowned.is_empty() {
-            let why = if live.is_empty() { "no voter is there" } else { "all voters drain" };
+            let why = match (live.is_empty(), dead.is_empty()) {
+                (true, _) => "no voter is there",
+                (false, true) => "all voters drain",
+                (false, false) => {
+                    "all voters drain or have dead brokers; see `holdfast broker list`"
+                }
+            };
             tracing::warn!("{} topics wait for an owner: {why}", unowned.len());
         }
         return Ok(true);

@@ -2,9 +2,11 @@
 //! that this node owns.
 
 pub(crate) mod assign;
+pub(crate) mod brokers;
 pub(crate) mod copy;
 pub(crate) mod moves;
 pub(crate) mod partitions;
+pub(crate) mod reaping;
 pub(crate) mod report;
 pub(crate) mod scene;
 pub(crate) mod takeover;

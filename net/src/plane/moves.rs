@@ -8,6 +8,7 @@
 //! here: a broker does, or the [nodes](super::takeover) where there is nothing to copy.
 
 use super::assign::{is_new_leader, live};
+use super::brokers;
 use super::scene::Scene;
 use super::wishes::{self, Wishes};
 use crate::node::{Node, Phase};
@@ -19,7 +20,7 @@ use holdfast_fsm::command::{AbortMove, CompleteMove, PartitionRef, SetTarget};
 use holdfast_fsm::records::{Assignment, Owner};
 use holdfast_fsm::{Answer, Command, ReadError, View};
 use holdfast_partitions::moves::Move;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -67,6 +68,8 @@ struct Seen {
     wishes: Wishes,
     members: Membership,
     live: Vec<Owner>,
+    /// Nodes whose brokers are dead.
+    dead: BTreeSet<String>,
     changes: u64,
 }
 
@@ -91,9 +94,9 @@ fn steps(scene: &Scene, live: &[Owner], silent: &dyn Fn(&Owner) -> Duration) -> 
     let mut steps = Vec::new();
     for row in &scene.moving {
         let Some(target) = &row.target else { continue };
-        if wishes.drains(&target.owner.node)
-            || wanted(row) && silent(&target.owner) >= GIVEN_UP_AFTER
-        {
+        let is_given_up =
+            silent(&target.owner) >= GIVEN_UP_AFTER || scene.dead.contains(&target.owner.node);
+        if wishes.drains(&target.owner.node) || wanted(row) && is_given_up {
             steps.push(Step::Abort(row.clone()));
         } else if wishes.is_lost(&row.owner)
             && silent(&row.owner) >= LOST_AFTER
@@ -176,7 +179,7 @@ async fn pass(node: &Arc<Node>, replica: &ReplicaStatus, mut memory: Memory) -> 
         return None;
     }
     let (live, members) = (live(node, replica), replica.membership.clone());
-    let seen = Seen { wishes, members, live, changes };
+    let seen = Seen { wishes, members, live, dead: reading(view, brokers::dead).await?, changes };
     if memory.idle.as_ref() == Some(&seen) {
         return Some(memory);
     }

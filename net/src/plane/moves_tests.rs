@@ -58,6 +58,17 @@ fn moves_off_a_node_that_died_hold_up_no_others() {
 }
 
 #[test]
+fn a_drain_gives_up_its_moves_to_a_node_whose_broker_has_died() {
+    let live = [owner("n1", 1), owner("n2", 2), owner("n3", 3)];
+    let rows = [row(0, &live[0], Some(&live[1])), row(1, &live[2], Some(&live[1]))];
+    let mut scene = scene(rows.clone(), &[("n1", &[])]);
+    assert_eq!(steps(&scene, &live, &|_| Duration::ZERO), []);
+    scene.dead.insert("n2".to_owned());
+    let given_up = steps(&scene, &live, &|_| Duration::ZERO);
+    assert_eq!(given_up, [Step::Abort(rows[0].clone())], "the other one was asked for by hand");
+}
+
+#[test]
 fn a_lost_disk_that_answers_is_not_lost_if_it_is_away_again() {
     let [n1, old, new] = [owner("n1", 1), owner("n3", 3), owner("n3", 4)];
     let rows = [row(0, &old, Some(&n1)), row(1, &new, Some(&n1))];

@@ -1,11 +1,12 @@
 //! Who has which partitions now, and what is wanted of them.
 
+use super::brokers;
 use super::wishes::Wishes;
 use holdfast_consensus::Membership;
 use holdfast_fsm::records::{Assignment, Owner};
 use holdfast_fsm::{ReadError, View};
 use holdfast_partitions::moves::{Holding, Move, Placed, drain, rebalance};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Rows in one reading step.
 const PAGE: usize = 1000;
@@ -21,12 +22,21 @@ pub(crate) struct Scene {
     /// Partitions that move, the first [`LISTED`] of them.
     pub(crate) moving: Vec<Assignment>,
     pub(crate) wishes: Wishes,
+    /// Nodes whose brokers are dead.
+    pub(crate) dead: BTreeSet<String>,
+}
+
+/// Of those that are there, who may get partitions: not who drains, nor whose broker is dead.
+pub(super) fn staying(live: &[Owner], wishes: &Wishes, dead: &BTreeSet<String>) -> Vec<Owner> {
+    let stays = |owner: &&Owner| !wishes.drains(&owner.node) && !dead.contains(&owner.node);
+    live.iter().filter(stays).cloned().collect()
 }
 
 impl Scene {
     /// Reads every placement: not on a thread that serves others.
     pub(crate) fn read(view: &View, members: &Membership) -> Result<Self, ReadError> {
-        let mut scene = Self { wishes: Wishes::read(view)?, ..Self::default() };
+        let mut scene =
+            Self { wishes: Wishes::read(view)?, dead: brokers::dead(view)?, ..Self::default() };
         scene.wishes.retain(members);
         let mut after: Option<(String, u32)> = None;
         loop {
@@ -65,7 +75,7 @@ impl Scene {
 
     /// Of those that are there, who may get partitions.
     pub(crate) fn staying(&self, live: &[Owner]) -> Vec<Owner> {
-        live.iter().filter(|owner| !self.wishes.drains(&owner.node)).cloned().collect()
+        staying(live, &self.wishes, &self.dead)
     }
 
     /// The next moves off the nodes that drain. What a disk has that is not there can be copied by nobody: it is

@@ -1,16 +1,19 @@
-//! Entries that change several keys: transactions, and keys whose time is over.
+//! Entries that change several rows: transactions, keys whose time is over, and tombstones that go.
 
 use super::{bytes, quoted};
 use holdfast_consensus::{Body, Entry};
 use holdfast_fsm::Ticket;
 use holdfast_fsm::command::{Envelope, kind};
 use holdfast_fsm::expire::Expire;
+use holdfast_fsm::reap::Reap;
+use holdfast_fsm::records::Stamp;
 use holdfast_fsm::transaction::{Compare, Operation, Transaction};
 use serde_json::{Value, json};
 
 pub(super) enum Several {
     Transaction(Option<Ticket>, Transaction),
     Expire(Expire),
+    Reap(Reap),
 }
 
 /// What the entry says, if it is one of these and can be read.
@@ -23,6 +26,7 @@ pub(super) fn of(entry: &Entry) -> Option<Several> {
             Some(Several::Transaction(repeated.map(|repeated| repeated.ticket), transaction))
         }
         kind::EXPIRE => Expire::open(&envelope).ok().map(Several::Expire),
+        kind::REAP => Reap::open(&envelope).ok().map(Several::Reap),
         _ => None,
     }
 }
@@ -34,6 +38,12 @@ impl Several {
                 let keys = expire.keys.iter();
                 let keys = keys.map(|of| format!("{} of entry {}", quoted(&of.key), of.modified));
                 format!("kv expire {}", keys.collect::<Vec<_>>().join(", "))
+            }
+            Self::Reap(Reap { keep_ms, stamps }) => {
+                let told = |of: &Stamp| {
+                    format!("{} {:?} of entry {}", of.kind.word(), of.name, of.incarnation)
+                };
+                format!("reap the tombstones, if {keep_ms} ms old, of {}", listed(stamps, told))
             }
             Self::Transaction(ticket, transaction) => {
                 let Transaction { compare, then, otherwise } = transaction;
@@ -55,6 +65,11 @@ impl Several {
                 let keys = expire.keys.iter();
                 let keys = keys.map(|of| json!({ "key": bytes(&of.key), "modified": of.modified }));
                 json!({ "command": "kv_expire", "type": kind::EXPIRE, "keys": keys.collect::<Vec<_>>() })
+            }
+            Self::Reap(Reap { keep_ms, stamps }) => {
+                let told = |of: &Stamp| json!({ "kind": of.kind.word(), "name": of.name, "incarnation": of.incarnation });
+                let tombstones: Vec<Value> = stamps.iter().map(told).collect();
+                json!({ "command": "reap", "type": kind::REAP, "keep_ms": keep_ms, "tombstones": tombstones })
             }
             Self::Transaction(ticket, transaction) => {
                 let operations = |of: &[Operation]| of.iter().map(fields).collect::<Vec<_>>();

@@ -4,9 +4,10 @@ use super::Make;
 use super::answers;
 use crate::http::routes::Route;
 use crate::http::{
-    alter, batch, confirm, export, kv, links, members, nodes, partitions, schemas, status, topics,
-    txn, users, watch,
+    alter, batch, brokers, confirm, export, kv, links, members, nodes, partitions, remotes,
+    schemas, status, topics, txn, users, watch,
 };
+use crate::remotes::{FeedChange, NewFeed, NewRemote, RemoteChange};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 /// A body.
@@ -97,7 +98,12 @@ const IF_NONE_MATCH: Header = ("If-None-Match", "`*`: only if there is no such k
 
 /// The shape of a route.
 pub(super) fn shape(route: &Route) -> Option<Shape> {
-    if route.path.starts_with("/v1/links") { of_links(route) } else { of_others(route) }
+    match route.path.split('/').nth(2) {
+        Some("links") => of_links(route),
+        Some("brokers") => of_brokers(route),
+        Some("remotes" | "reseal") => of_remotes(route),
+        _ => of_others(route),
+    }
 }
 
 fn of_others(route: &Route) -> Option<Shape> {
@@ -213,6 +219,48 @@ fn of_links(route: &Route) -> Option<Shape> {
             .query::<kv::DeleteQuery>()
             .takes::<links::NewLink>(r#"{"parent": "payments", "delay_ms": 30000}"#),
         ("DELETE", _) => json::<answers::Detached>().at(CHILD).query::<links::DetachQuery>(),
+        _ => return None,
+    })
+}
+
+/// The shape of a route of brokers.
+fn of_brokers(route: &Route) -> Option<Shape> {
+    const FENCED: &str = r#"{"fence": 12, "instance": "f3a9c1"}"#;
+    let shape = match (route.method.as_str(), route.path) {
+        ("GET", _) => return Some(json::<brokers::Brokers>().query::<topics::ReadQuery>()),
+        ("PUT", _) => json::<brokers::Lease>().created().takes::<brokers::Registration>(
+            r#"{"instance": "f3a9c1", "address": "10.0.0.1:9092"}"#,
+        ),
+        ("POST", "/v1/brokers/{name}/heartbeat") => {
+            json::<brokers::Lease>().takes::<brokers::Fenced>(FENCED)
+        }
+        ("POST", _) => json::<brokers::Ended>().takes::<brokers::Fenced>(FENCED),
+        ("DELETE", _) => json::<brokers::Ended>(),
+        _ => return None,
+    };
+    Some(shape.at(NODE).query::<kv::DeleteQuery>())
+}
+
+/// The shape of a route of remotes.
+fn of_remotes(route: &Route) -> Option<Shape> {
+    const NEW: &str =
+        r#"{"url": "https://far.example:7600", "user": "feeder", "credential": "secret"}"#;
+    let at = |shape: Shape| shape.at(&[("name", "far"), ("topic", "payments")]);
+    let written = |shape: Shape| at(shape).query::<kv::DeleteQuery>();
+    Some(match (route.method.as_str(), route.path.rsplit('/').next()?) {
+        ("GET", "remotes") => json::<remotes::Remotes>().query::<topics::ReadQuery>(),
+        ("GET", "credential") => at(json::<remotes::Credential>()).query::<topics::ReadQuery>(),
+        ("POST", "reseal") => written(json::<remotes::Resealed>()),
+        ("PUT", "{name}") => written(json::<remotes::Changed>()).created().takes::<NewRemote>(NEW),
+        ("PATCH", "{name}") => written(json::<remotes::Changed>())
+            .takes::<RemoteChange>(r#"{"credential": "another"}"#),
+        ("DELETE", "{name}") => at(json::<remotes::Changed>()).query::<remotes::RemoveQuery>(),
+        ("PUT", "{topic}") => written(json::<remotes::Attached>())
+            .created()
+            .takes::<NewFeed>(r#"{"parent": "payments"}"#),
+        ("PATCH", "{topic}") => written(json::<remotes::Fed>())
+            .takes::<FeedChange>(r#"{"attachment": 14, "paused": true}"#),
+        ("DELETE", "{topic}") => at(json::<remotes::Fed>()).query::<links::DetachQuery>(),
         _ => return None,
     })
 }

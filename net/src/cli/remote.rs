@@ -1,0 +1,270 @@
+//! `holdfast remote`.
+
+use super::ask::{Ask, ask, expect_success};
+use super::credentials::password;
+use super::data::{ReadArgs, done, level};
+use super::show::table_of;
+use super::{ClientArgs, Failure};
+use crate::client::{Answer, escape};
+use clap::{Args, Subcommand};
+use hyper::Method;
+use serde_json::{Value, json};
+
+#[derive(Subcommand)]
+pub(super) enum RemoteCommand {
+    /// Make a remote; its credential is asked for, or is the first line of standard input
+    Add {
+        /// Where it is: https://other.example:7600
+        #[arg(long)]
+        url: String,
+        #[command(flatten)]
+        about: About,
+    },
+    /// Change a remote. Another URL or user needs the credential again
+    Set {
+        /// Where it is
+        #[arg(long)]
+        url: Option<String>,
+        /// Ask for a new credential, or take the first line of standard input
+        #[arg(long)]
+        credential: bool,
+        #[command(flatten)]
+        about: About,
+    },
+    /// Remove a remote
+    Remove {
+        /// Its name
+        name: String,
+        /// End its feeds too
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// List remotes and feeds, and which key has sealed what
+    List {
+        #[command(flatten)]
+        read: ReadArgs,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Seal all credentials with the first key of the file, so that the others can go
+    Reseal(ClientArgs),
+    /// Let a topic of this cluster feed one of a remote
+    Attach {
+        /// The topic that feeds it
+        #[arg(long, value_name = "TOPIC")]
+        parent: String,
+        /// The first record to send, for each partition of the parent: 120,98,0 [default: all records]
+        #[arg(long, value_name = "OFFSETS", value_delimiter = ',')]
+        tails: Option<Vec<u64>>,
+        #[command(flatten)]
+        feed: Target,
+    },
+    /// End a feed
+    Detach(Attachment),
+    /// Let brokers send nothing for now
+    Pause(Attachment),
+    /// Let them go on
+    Resume(Attachment),
+    /// Let them leave out the records of a partition below an offset
+    Skip {
+        /// The partition of the parent
+        #[arg(long, value_name = "N")]
+        partition: u32,
+        /// The first record that is sent
+        #[arg(long, value_name = "OFFSET")]
+        to: u64,
+        #[command(flatten)]
+        of: Attachment,
+    },
+}
+
+#[derive(Args)]
+pub(super) struct About {
+    /// Its name
+    name: String,
+    /// As whom brokers log in there
+    #[arg(long)]
+    user: Option<String>,
+    /// A line for people
+    #[arg(long)]
+    note: Option<String>,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+#[derive(Args)]
+pub(super) struct Target {
+    /// The remote
+    remote: String,
+    /// The topic there
+    topic: String,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+#[derive(Args)]
+pub(super) struct Attachment {
+    #[command(flatten)]
+    feed: Target,
+    /// Only this attachment, as `attach` and `list` show it, and never a later one [default: the one in force]
+    #[arg(long, value_name = "N")]
+    attachment: Option<u64>,
+}
+
+impl RemoteCommand {
+    pub(super) fn client(&self) -> &ClientArgs {
+        match self {
+            Self::Add { about, .. } | Self::Set { about, .. } => &about.client,
+            Self::Remove { client, .. } | Self::List { client, .. } | Self::Reseal(client) => {
+                client
+            }
+            Self::Attach { feed, .. } => &feed.client,
+            Self::Detach(of) | Self::Pause(of) | Self::Resume(of) | Self::Skip { of, .. } => {
+                &of.feed.client
+            }
+        }
+    }
+}
+
+/// Sends an object without its fields that are null.
+async fn send(
+    client: &ClientArgs,
+    method: Method,
+    path: &str,
+    mut body: Value,
+) -> Result<Answer, Failure> {
+    let body = body.as_object_mut().map(|fields| {
+        fields.retain(|_, value| !value.is_null());
+        json!(fields).to_string()
+    });
+    expect_success(ask(client, Ask { method, path, body: body.unwrap_or_default().into() }).await?)
+}
+
+fn path_of(remote: &str) -> String {
+    format!("/v1/remotes/{}", escape(remote))
+}
+
+impl About {
+    async fn write(
+        &self,
+        method: Method,
+        url: Option<&String>,
+        with_credential: bool,
+    ) -> Result<(), Failure> {
+        let Self { name, user, note, client } = self;
+        let credential = with_credential.then(|| password(&format!("the remote {name}"), false));
+        let body = json!({ "url": url, "user": user, "note": note, "credential": credential.transpose()? });
+        let answer = send(client, method, &path_of(name), body).await?;
+        let became =
+            if answer.json()["changed"] == true { "is stored" } else { "was like that already" };
+        done(client, &answer, &format!("the remote {name} {became}"));
+        Ok(())
+    }
+}
+
+impl Target {
+    fn path(&self) -> String {
+        format!("{}/feeds/{}", path_of(&self.remote), escape(&self.topic))
+    }
+
+    async fn write(
+        &self,
+        method: Method,
+        path: &str,
+        body: Value,
+        became: &str,
+    ) -> Result<(), Failure> {
+        let answer = send(&self.client, method, path, body).await?;
+        let (Self { remote, topic, client }, number) = (self, &answer.json()["attachment"]);
+        done(
+            client,
+            &answer,
+            &format!("the feed of {topic} at {remote} {became} (attachment {number})"),
+        );
+        Ok(())
+    }
+}
+
+impl Attachment {
+    async fn steer(&self, mut change: Value, became: &str) -> Result<(), Failure> {
+        let feed = &self.feed;
+        change["attachment"] = match self.attachment {
+            Some(number) => number.into(),
+            None => {
+                let all = ask(&feed.client, Ask::get("/v1/remotes?level=linearizable")).await?;
+                let all = expect_success(all)?.json();
+                let is_it =
+                    |one: &&Value| one["remote"] == *feed.remote && one["topic"] == *feed.topic;
+                // Of a feed that is not there, the node says so.
+                let found = all["feeds"].as_array().into_iter().flatten().find(is_it);
+                found.map_or(json!(0), |one| one["attachment"].clone())
+            }
+        };
+        feed.write(Method::PATCH, &feed.path(), change, became).await
+    }
+}
+
+pub(super) async fn remote(command: RemoteCommand) -> Result<(), Failure> {
+    match &command {
+        RemoteCommand::Add { url, about } => about.write(Method::PUT, Some(url), true).await,
+        RemoteCommand::Set { url, credential, about } => {
+            let needs_it = *credential || url.is_some() || about.user.is_some();
+            if !needs_it && about.note.is_none() {
+                return Err(Failure::usage(
+                    "say what is to change: --url, --user, --credential or --note",
+                ));
+            }
+            about.write(Method::PATCH, url.as_ref(), needs_it).await
+        }
+        RemoteCommand::Remove { name, force, client } => {
+            let path = format!("{}?force={force}", path_of(name));
+            let answer = send(client, Method::DELETE, &path, Value::Null).await?;
+            done(client, &answer, &format!("removed the remote {name}"));
+            Ok(())
+        }
+        RemoteCommand::List { read, client } => list(read, client).await,
+        RemoteCommand::Reseal(client) => {
+            let answer = send(client, Method::POST, "/v1/reseal", Value::Null).await?;
+            let count = &answer.json()["resealed"];
+            done(
+                client,
+                &answer,
+                &format!("all credentials have the first key now; {count} had another"),
+            );
+            Ok(())
+        }
+        RemoteCommand::Attach { parent, tails, feed } => {
+            let body = json!({ "parent": parent, "tails": tails });
+            feed.write(Method::PUT, &feed.path(), body, &format!("comes from {parent}")).await
+        }
+        RemoteCommand::Detach(Attachment { feed, attachment }) => {
+            let only = attachment.map(|number| format!("?attachment={number}")).unwrap_or_default();
+            feed.write(Method::DELETE, &(feed.path() + &only), Value::Null, "has ended").await
+        }
+        RemoteCommand::Pause(of) => of.steer(json!({ "paused": true }), "pauses").await,
+        RemoteCommand::Resume(of) => of.steer(json!({ "paused": false }), "goes on").await,
+        RemoteCommand::Skip { partition, to, of } => {
+            let became = format!("leaves out the records of partition {partition} below {to}");
+            of.steer(json!({ "skip_to": { partition.to_string(): to } }), &became).await
+        }
+    }
+}
+
+async fn list(read: &ReadArgs, client: &ClientArgs) -> Result<(), Failure> {
+    let path = format!("/v1/remotes{}", level(read, '?'));
+    let answer = expect_success(ask(client, Ask::get(&path)).await?)?;
+    let all = answer.json();
+    let remotes =
+        table_of(&all["remotes"], &["name", "url", "user", "key", "opens", "version", "note"]);
+    let feeds = table_of(&all["feeds"], &["parent", "remote", "topic", "attachment", "paused"]);
+    let key = match all["key"].as_str() {
+        Some(key) => format!("the node that answered seals with the key {key}"),
+        None => "the node that answered has no key: see remotes.key_file".to_owned(),
+    };
+    let parts = remotes.map(|remotes| [Some(remotes), feeds, Some(key)].into_iter().flatten());
+    let text = parts.map(|parts| parts.collect::<Vec<_>>().join("\n\n"));
+    done(client, &answer, text.as_deref().unwrap_or("no remotes"));
+    Ok(())
+}

@@ -1,0 +1,315 @@
+//! `/v1/brokers`: the [leases](crate::plane::brokers) of brokers that run beside their nodes.
+
+use super::guard::{call, caller};
+use super::intake::json_of;
+use super::kv::DeleteQuery;
+use super::topics::ReadQuery;
+use super::{ApiError, newest_view, open_view, reading, txn, view};
+use crate::auth::grants::{Access, Subject};
+use crate::node::Node;
+use crate::plane::brokers::{self, Broker, Record, lease_key, record_key};
+use crate::plane::wishes::Wishes;
+use axum::Json;
+use axum::body::Body;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use holdfast_consensus::MemberId;
+use holdfast_fsm::transaction::{Compare, Operation, Outcome, Transaction};
+use holdfast_fsm::{ReadError, View};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+/// An election must fit into the shortest lease.
+const LEASES_MS: RangeInclusive<u64> = 2000..=3_600_000;
+const USUAL_LEASE_MS: u64 = 30_000;
+const FENCED: &str = r#"{"fence", "instance"}"#;
+/// Longest text of a record, in bytes.
+const TEXT_MAX: usize = 256;
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Registration {
+    /// A text that the broker has drawn at its start. Whoever sends the same one again gets the same lease.
+    instance: String,
+    /// Where its clients reach it.
+    address: String,
+    #[serde(default)]
+    build: String,
+    /// How long it lives behind a heartbeat; 30000 if this is absent.
+    lease_ms: Option<u64>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Fenced {
+    /// The number that the registration was answered with.
+    fence: u64,
+    /// As it was registered: numbers begin anew in a cluster that was restored.
+    instance: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Lease {
+    /// Higher than that of every earlier lease.
+    fence: u64,
+    /// The broker may serve for so long, counted from before it sent this request.
+    serve_for_ms: u64,
+    heartbeat_every_ms: u64,
+    /// The node is to own no partitions.
+    draining: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Ended {
+    node: String,
+    index: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Brokers {
+    brokers: Vec<Listed>,
+    applied: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Listed {
+    node: String,
+    /// `alive`, `draining` or `dead`.
+    state: &'static str,
+    address: String,
+    build: String,
+    fence: u64,
+    lease_ms: u64,
+}
+
+type Named = Result<Path<String>, PathRejection>;
+type Patient = Result<Query<DeleteQuery>, QueryRejection>;
+
+impl Registration {
+    fn checked(self, member: MemberId) -> Result<Record, ApiError> {
+        let Self { instance, address, build, lease_ms } = self;
+        for (what, text, least) in
+            [("instance", &instance, 1), ("address", &address, 1), ("build", &build, 0)]
+        {
+            if !(least..=TEXT_MAX).contains(&text.len()) || text.contains(char::is_control) {
+                let why =
+                    format!("{what}: give {least} to {TEXT_MAX} bytes without control characters");
+                return Err(ApiError::invalid(why));
+            }
+        }
+        let lease_ms = lease_ms.unwrap_or(USUAL_LEASE_MS);
+        if !LEASES_MS.contains(&lease_ms) {
+            let (least, most) = LEASES_MS.into_inner();
+            return Err(ApiError::invalid(format!("lease_ms: give {least} to {most}")));
+        }
+        Ok(Record { member: member.0, instance, address, build, lease_ms })
+    }
+}
+
+/// A broker may be given a partition of any topic.
+fn must_be_broker() -> Result<(), ApiError> {
+    let caller = caller()?;
+    match caller.may(Access::Write, Subject::Topic("")) {
+        true => Ok(()),
+        false => Err(caller.forbidden(Access::Write, "all topics, as a broker does")),
+    }
+}
+
+fn wishes(view: &View) -> Result<Wishes, ReadError> {
+    let mut wishes = Wishes::read(view)?;
+    wishes.retain(&view.held()?.membership);
+    Ok(wishes)
+}
+
+async fn granted(
+    view: &View,
+    name: &str,
+    record: &Record,
+    fence: u64,
+) -> Result<Json<Lease>, ApiError> {
+    let draining = reading(view, wishes).await??.drains(name);
+    let (serve_for_ms, heartbeat_every_ms) = (record.serves_for_ms(), record.beats_every_ms());
+    Ok(Json(Lease { fence, serve_for_ms, heartbeat_every_ms, draining }))
+}
+
+fn lease_lost(name: &str, fence: u64) -> ApiError {
+    let why =
+        format!("lease {fence} of the broker of {name} is over: stop serving, and register again");
+    ApiError::new(StatusCode::CONFLICT, "lease_lost", why)
+}
+
+pub(super) async fn list(
+    State(node): State<Arc<Node>>,
+    query: Result<Query<ReadQuery>, QueryRejection>,
+) -> Result<impl IntoResponse, ApiError> {
+    caller()?.must(Access::Read, Subject::Cluster)?;
+    let Query(query) = query?;
+    let (view, age) = view(&node, query.level, query.max_age_ms, query.timeout_ms).await?;
+    let (found, wishes) = (reading(&view, brokers::all).await??, reading(&view, wishes).await??);
+    let listed = |Broker { node, record, fence, is_alive }| {
+        let state = match (is_alive, wishes.drains(&node)) {
+            (false, _) => "dead",
+            (true, true) => "draining",
+            (true, false) => "alive",
+        };
+        let Record { address, build, lease_ms, .. } = record;
+        Listed { node, state, address, build, fence, lease_ms }
+    };
+    let (brokers, applied) = (found.value.into_iter().map(listed).collect(), found.applied.0);
+    Ok((age.headers(applied), Json(Brokers { brokers, applied })))
+}
+
+pub(super) async fn register(
+    State(node): State<Arc<Node>>,
+    path: Named,
+    query: Patient,
+    body: Body,
+) -> Result<impl IntoResponse, ApiError> {
+    must_be_broker()?;
+    let (Path(name), Query(DeleteQuery { timeout_ms })) = (path?, query?);
+    let form = r#"{"instance", "address", "build"?, "lease_ms"?}"#;
+    let asked: Registration = json_of(body, form).await?;
+    let view = newest_view(&node, timeout_ms).await?;
+    let members = reading(&view, View::held).await??.membership;
+    let Some(member) = brokers::bearer(&name, &members) else {
+        let why = format!("{name:?} is no member; a broker bears the name of its node");
+        return Err(ApiError::new(StatusCode::NOT_FOUND, "not_found", why));
+    };
+    let record = asked.checked(member)?;
+    let value = serde_json::to_vec(&record).map_err(|e| ApiError::internal(e.to_string()))?;
+    let (lease, ttl_ms) = (lease_key(&name), Some(record.lease_ms));
+    let taking = Transaction {
+        compare: vec![Compare::Absent { key: lease.clone() }],
+        then: vec![
+            Operation::Put { key: record_key(&name), value: value.into(), ttl_ms: None },
+            Operation::Put { key: lease, value: bytes::Bytes::new(), ttl_ms },
+        ],
+        otherwise: vec![Operation::Get { key: record_key(&name) }],
+    };
+    let (at, was_free, mut found) = txn::propose(&node, &taking, None, timeout_ms).await?;
+    let (fence, holder) = match found.pop() {
+        _ if was_free => {
+            call()?.note_deed(&node, &format!("register the broker of {name}"), "done");
+            return Ok((StatusCode::CREATED, granted(&view, &name, &record, at.index.0).await?));
+        }
+        Some(Outcome::Value { modified, value }) => (modified, Record::parse(&value)),
+        _ => (0, Record::default()),
+    };
+    if holder != record {
+        let why = format!(
+            "the broker at {:?} has the lease of {name}; it ends {} ms after its last heartbeat",
+            holder.address, holder.lease_ms
+        );
+        return Err(ApiError::new(StatusCode::CONFLICT, "lease_held", why));
+    }
+    // The first answer was lost, and this one must be good for as long.
+    renew(&node, &name, &record, fence, timeout_ms).await?;
+    Ok((StatusCode::OK, granted(&view, &name, &record, fence).await?))
+}
+
+/// Does something with a lease if it is still that of this fencing number; the index of the entry.
+async fn while_held(
+    node: &Node,
+    (name, fence): (&str, u64),
+    operation: Operation,
+    timeout_ms: Option<u64>,
+) -> Result<u64, ApiError> {
+    let compare = vec![Compare::Modified { key: lease_key(name), index: fence }];
+    let asked = Transaction { compare, then: vec![operation], otherwise: Vec::new() };
+    let (at, is_held, _) = txn::propose(node, &asked, None, timeout_ms).await?;
+    is_held.then_some(at.index.0).ok_or_else(|| lease_lost(name, fence))
+}
+
+async fn renew(
+    node: &Node,
+    name: &str,
+    record: &Record,
+    fence: u64,
+    timeout_ms: Option<u64>,
+) -> Result<u64, ApiError> {
+    let renewal = Operation::Renew { key: lease_key(name), ttl_ms: record.lease_ms };
+    while_held(node, (name, fence), renewal, timeout_ms).await
+}
+
+/// The record of the broker that asks, if it has registered last.
+async fn own_record(
+    node: &Node,
+    name: &str,
+    Fenced { fence, instance }: &Fenced,
+    timeout_ms: Option<u64>,
+) -> Result<(View, Record), ApiError> {
+    let mut view = open_view(node, false)?;
+    for is_newest in [false, true] {
+        // This node may be behind the one that took the registration.
+        if is_newest {
+            view = newest_view(node, timeout_ms).await?;
+        }
+        let key = record_key(name);
+        let row = reading(&view, move |view| view.kv_get(&key)).await??.value;
+        let record = row.filter(|row| row.modified == *fence).map(|row| Record::parse(&row.value));
+        if let Some(record) = record.filter(|record| record.instance == *instance) {
+            return Ok((view, record));
+        }
+    }
+    Err(lease_lost(name, *fence))
+}
+
+pub(super) async fn heartbeat(
+    State(node): State<Arc<Node>>,
+    path: Named,
+    query: Patient,
+    body: Body,
+) -> Result<Json<Lease>, ApiError> {
+    must_be_broker()?;
+    let (Path(name), Query(DeleteQuery { timeout_ms })) = (path?, query?);
+    let asked: Fenced = json_of(body, FENCED).await?;
+    let (view, record) = own_record(&node, &name, &asked, timeout_ms).await?;
+    if !record.is_of(&name, &reading(&view, View::held).await??.membership) {
+        return Err(lease_lost(&name, asked.fence));
+    }
+    renew(&node, &name, &record, asked.fence, timeout_ms).await?;
+    granted(&view, &name, &record, asked.fence).await
+}
+
+pub(super) async fn release(
+    State(node): State<Arc<Node>>,
+    path: Named,
+    query: Patient,
+    body: Body,
+) -> Result<Json<Ended>, ApiError> {
+    must_be_broker()?;
+    let (Path(name), Query(DeleteQuery { timeout_ms })) = (path?, query?);
+    let asked: Fenced = json_of(body, FENCED).await?;
+    own_record(&node, &name, &asked, timeout_ms).await?;
+    let end = Operation::Delete { key: lease_key(&name) };
+    let index = while_held(&node, (&name, asked.fence), end, timeout_ms).await?;
+    Ok(Json(Ended { node: name, index }))
+}
+
+pub(super) async fn forget(
+    State(node): State<Arc<Node>>,
+    path: Named,
+    query: Patient,
+) -> Result<Json<Ended>, ApiError> {
+    let (Path(name), Query(DeleteQuery { timeout_ms })) = (path?, query?);
+    let asked = Transaction {
+        compare: vec![Compare::Absent { key: lease_key(&name) }],
+        then: vec![Operation::Delete { key: record_key(&name) }],
+        otherwise: Vec::new(),
+    };
+    match txn::propose(&node, &asked, None, timeout_ms).await? {
+        (_, false, _) => {
+            let why = format!("the broker of {name} lives; stop it first");
+            Err(ApiError::new(StatusCode::CONFLICT, "lease_held", why))
+        }
+        (_, true, found) if found == [Outcome::Missing] => {
+            let why = format!("no broker has registered as {name:?}");
+            Err(ApiError::new(StatusCode::NOT_FOUND, "broker_not_found", why))
+        }
+        (at, ..) => Ok(Json(Ended { node: name, index: at.index.0 })),
+    }
+}

@@ -1,0 +1,162 @@
+//! The leases of brokers, at nodes that are real processes.
+
+use crate::common::{binary, eventually, holdfast, http, metric, stderr, stdout};
+use crate::released::Trio;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::process::Output;
+
+impl Trio {
+    /// Three of today that serve.
+    pub(crate) fn founded(dir: &std::path::Path, more: &[&str]) -> Self {
+        let mut trio = Self::over(dir);
+        for node in 0..3 {
+            trio.start(node, binary(), &[&["--cluster-state", "new"], more].concat());
+        }
+        trio.all_ready();
+        trio
+    }
+
+    /// Asks a node until it does not say "later".
+    pub(crate) fn call(&self, node: u16, method: &str, path: &str, body: &Value) -> (u16, Value) {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let (status, text) = eventually(&format!("an answer to {method} {path}"), || {
+            Some(http(self.port + node, method, path, body.as_bytes())).filter(|said| said.0 < 502)
+        });
+        (status, serde_json::from_str(&text).expect("JSON"))
+    }
+
+    pub(crate) fn run(&self, args: &[&str]) -> Output {
+        holdfast(&self.args(args).iter().map(String::as_str).collect::<Vec<_>>())
+    }
+
+    /// Runs a command that must succeed, and returns what it printed.
+    pub(crate) fn must(&self, args: &[&str]) -> String {
+        let output = self.run(args);
+        assert!(output.status.success(), "{args:?}: {}", stderr(&output));
+        stdout(&output)
+    }
+}
+
+fn register(trio: &Trio, at: u16, instance: &str, lease_ms: u64) -> (u16, Value) {
+    let body = json!({ "instance": instance, "address": "10.0.0.3:9092", "lease_ms": lease_ms });
+    trio.call(at, "PUT", "/v1/brokers/n3", &body)
+}
+
+fn with_fence(trio: &Trio, at: u16, verb: &str, (instance, lease): (&str, &Value)) -> (u16, Value) {
+    let body = json!({ "fence": lease["fence"], "instance": instance });
+    trio.call(at, "POST", &format!("/v1/brokers/n3/{verb}"), &body)
+}
+
+fn state(trio: &Trio, at: u16) -> Value {
+    let (_, all) = trio.call(at, "GET", "/v1/brokers?level=linearizable", &Value::Null);
+    all["brokers"][0]["state"].clone()
+}
+
+#[test]
+fn a_lease_has_one_holder_over_an_election_and_passes_on_with_a_higher_number() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Trio::founded(dir.path(), &[]);
+    let (_, first) = register(&trio, 0, "first", 600_000);
+    assert_eq!(
+        (&first["serve_for_ms"], &first["heartbeat_every_ms"]),
+        (&json!(480_000), &json!(100_000))
+    );
+    assert_eq!(register(&trio, 1, "first", 600_000), (200, first.clone()), "its answer was lost");
+    let leads = |node: &u16| metric(trio.port + node, "holdfast_is_leader") == 1;
+    let leader = eventually("a leader", || (0..3).find(leads));
+    trio.kill(leader);
+    let (one, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let (status, refused) = register(&trio, one, "second", 2000);
+    assert_eq!((status, &refused["code"]), (409, &json!("lease_held")), "{refused}");
+    assert_eq!(with_fence(&trio, other, "heartbeat", ("first", &first)), (200, first.clone()));
+    assert_eq!(with_fence(&trio, one, "release", ("second", &first)).1["code"], "lease_lost");
+    assert!(stderr(&trio.run(&["broker", "forget", "n3"])).contains("lives"));
+
+    assert_eq!(with_fence(&trio, one, "release", ("first", &first)).0, 200);
+    let (_, second) = register(&trio, other, "second", 2000);
+    assert!(second["fence"].as_u64() > first["fence"].as_u64(), "{second}");
+    for verb in ["heartbeat", "release"] {
+        assert_eq!(
+            with_fence(&trio, one, verb, ("first", &first)).1["code"],
+            "lease_lost",
+            "{verb}"
+        );
+    }
+    eventually("it is dead without heartbeats", || (state(&trio, one) == "dead").then_some(()));
+    assert_eq!(with_fence(&trio, one, "heartbeat", ("second", &second)).1["code"], "lease_lost");
+}
+
+#[test]
+fn a_node_whose_broker_is_dead_gets_no_partitions_and_one_that_drains_hears_of_it() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let trio = Trio::founded(dir.path(), &[]);
+    let owners = |topic: &str| {
+        trio.must(&["topic", "create", topic, "--partitions", "6"]);
+        eventually("all have owners", || {
+            let (_, said) = trio.call(0, "GET", &format!("/v1/topics/{topic}"), &Value::Null);
+            let owners = said["owners"].as_array().filter(|owners| owners.len() == 6)?;
+            owners
+                .iter()
+                .map(|one| one["node"].as_str().map(str::to_owned))
+                .collect::<Option<BTreeSet<_>>>()
+        })
+    };
+    let (_, lease) = register(&trio, 0, "a", 600_000);
+    trio.must(&["node", "drain", "n3", "--yes"]);
+    assert_eq!(
+        (state(&trio, 1), &with_fence(&trio, 1, "heartbeat", ("a", &lease)).1["draining"]),
+        (json!("draining"), &json!(true))
+    );
+    trio.must(&["node", "resume", "n3"]);
+    with_fence(&trio, 0, "release", ("a", &lease));
+    let listed = trio.must(&["broker", "list", "--linearizable"]);
+    assert!(listed.contains("n3    dead   10.0.0.3:9092"), "{listed}");
+    assert!(!owners("without").contains("n3"));
+    trio.must(&["broker", "forget", "n3"]);
+    // A busy machine may let a node seem away for a moment.
+    assert!((0..20).any(|again| owners(&format!("with-{again}")).contains("n3")));
+
+    for (name, body, status) in [
+        ("n9", json!({ "instance": "a", "address": "b" }), 404),
+        ("n1", json!({ "instance": "", "address": "b" }), 400),
+        ("n1", json!({ "instance": "a", "address": "\u{1b}[2J" }), 400),
+        ("n1", json!({ "instance": "a", "address": "b", "lease_ms": 30 }), 400),
+        ("n1", json!(["a", "b"]), 400),
+    ] {
+        assert_eq!(trio.call(0, "PUT", &format!("/v1/brokers/{name}"), &body).0, status, "{body}");
+    }
+}
+
+#[test]
+fn a_drain_goes_on_when_a_broker_is_back_and_a_new_member_inherits_no_broker() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Trio::founded(dir.path(), &[]);
+    trio.must(&["topic", "create", "orders", "--partitions", "6"]);
+    let of_n1 = |trio: &Trio| trio.must(&["partition", "list"]).matches(" n1").count();
+    eventually("n1 has partitions", || (of_n1(&trio) > 0).then_some(()));
+    let asked = json!({ "instance": "a", "address": "b", "lease_ms": 2000 });
+    for name in ["n2", "n3"] {
+        trio.call(0, "PUT", &format!("/v1/brokers/{name}"), &asked);
+    }
+    let dead = || trio.must(&["broker", "list", "--linearizable"]).matches("dead").count();
+    eventually("both are dead", || (dead() == 2).then_some(()));
+    // As if the order had been given a moment before they died.
+    let member = trio.call(0, "GET", "/v1/members", &Value::Null).1["members"][0]["member"].clone();
+    let wishes = json!({ "draining": { "n1": { "member": member } } });
+    assert_eq!(trio.call(0, "PUT", "/v1/kv/_holdfast/partitions", &wishes).0, 200);
+    let refused = trio.run(&["node", "drain", "n1", "--yes", "--timeout", "2"]);
+    assert!(stderr(&refused).contains("the broker of n2 is dead"), "{}", stderr(&refused));
+    let (_, lease) = register(&trio, 0, "b", 600_000);
+    eventually("n1 is empty", || (of_n1(&trio) == 0).then_some(()));
+
+    trio.kill(2);
+    std::fs::remove_dir_all(trio.data(2)).expect("removed");
+    trio.start(2, binary(), &[]);
+    trio.must(&["cluster", "replace", "n3", "--timeout", "60"]);
+    assert!(!trio.must(&["broker", "list", "--linearizable"]).contains("n3"));
+    eventually("the broker of the lost machine is refused", || {
+        (with_fence(&trio, 0, "heartbeat", ("b", &lease)).1["code"] == "lease_lost").then_some(())
+    });
+    assert_eq!(register(&trio, 0, "c", 2000).1["code"], "lease_held", "it may still serve");
+}
