@@ -29,7 +29,7 @@ json.dump({"groups": [{"name": "dashboard", "rules": rules}]}, sys.stdout)
 END
 "$promtool" check rules dashboard.yml
 
-od -An -N32 -tx1 /dev/urandom | tr -d ' \n' >remotes.key
+head -c 32 /dev/urandom | od -An -tx1 | tr -d ' \n' >remotes.key
 HOLDFAST_REMOTES_KEY_FILE=$PWD/remotes.key "$holdfast" dev >dev.log 2>&1 &
 until grep -qx ready dev.log; do
   kill -0 $! || { cat dev.log; exit 1; }
