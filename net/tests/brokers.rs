@@ -112,6 +112,7 @@ fn a_node_whose_broker_is_dead_gets_no_partitions_and_one_that_drains_hears_of_i
     with_fence(&trio, 0, "release", ("a", &lease));
     let listed = trio.must(&["broker", "list", "--linearizable"]);
     assert!(listed.contains("n3    dead   10.0.0.3:9092"), "{listed}");
+    assert!(trio.must(&["node", "list"]).contains("its broker is dead"));
     assert!(!owners("without").contains("n3"));
     trio.must(&["broker", "forget", "n3"]);
     // A busy machine may let a node seem away for a moment.

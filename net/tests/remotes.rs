@@ -54,7 +54,7 @@ fn a_credential_lies_on_no_disk_in_clear_and_its_key_is_exchanged_without_a_rest
         add.wait().expect("it ends").code()
     };
     assert_eq!(add(&"x".repeat(4097)), Some(2), "it is refused, and not cut short");
-    assert_eq!(add(SECRET), Some(0));
+    assert_eq!(add(&format!("\u{feff}{SECRET}")), Some(0));
     assert_eq!(credential(&trio), SECRET);
     let before = listed(&trio);
     assert!(!before.to_string().contains(SECRET), "{before}");
@@ -80,6 +80,7 @@ fn a_credential_lies_on_no_disk_in_clear_and_its_key_is_exchanged_without_a_rest
     fs::remove_file(&file).expect("removed");
     trio.must(&["remote", "set", "far", "--note", "needs no key"]);
     assert_eq!(credential(&trio), "no_key");
+    assert!(trio.must(&["remote", "list"]).contains(": cannot read "), "the list says why");
     fs::write(&file, NEW).expect("written");
     assert_eq!(credential(&trio), SECRET);
     trio.stop_all();
@@ -187,7 +188,7 @@ fn a_feed_is_steered_by_its_attachment_and_ends_with_its_parent_or_its_remote() 
     };
     assert_eq!(
         [skip("1", "9"), skip("1", "4"), skip("2", "1")].map(|it| it.status.success()),
-        [true, true, false]
+        [true, false, false]
     );
     let feed = &listed(&trio)["feeds"][0];
     assert_eq!(

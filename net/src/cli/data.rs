@@ -330,7 +330,8 @@ async fn list_topics(client: &ClientArgs, read: &ReadArgs) -> Result<(), Failure
 fn owners_text(topic: &Value) -> String {
     let owners = topic["owners"].as_array().cloned().unwrap_or_default();
     if owners.is_empty() {
-        return "; no partition has an owner yet".to_owned();
+        return "; no partition has an owner yet: `holdfast node list` shows who may get one"
+            .to_owned();
     }
     let mut nodes: Vec<_> = owners.iter().filter_map(|owner| owner["node"].as_str()).collect();
     nodes.sort_unstable();
@@ -342,7 +343,8 @@ fn owners_text(topic: &Value) -> String {
 fn owners_table(topic: &Value) -> String {
     let owners = topic["owners"].as_array().cloned().unwrap_or_default();
     if owners.is_empty() {
-        return "\n\nno partition has an owner yet".to_owned();
+        return "\n\nno partition has an owner yet: `holdfast node list` shows who may get one"
+            .to_owned();
     }
     let mut rows = vec![["PARTITION", "OWNER", "VOLUME", "MOVING TO"].map(str::to_owned).to_vec()];
     for owner in &owners {

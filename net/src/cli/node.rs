@@ -88,7 +88,7 @@ pub(super) async fn node(command: NodeCommand) -> Result<(), Failure> {
             carry_out(&client, plan, &path, &idle, &done).await
         }
         NodeCommand::Rebalance { plan, client } => {
-            let done = "the partitions are spread evenly";
+            let done = "the partitions are spread evenly over the nodes that `holdfast node list` shows as ok";
             carry_out(
                 &client,
                 plan,
@@ -191,6 +191,7 @@ async fn list(client: &ClientArgs) -> Result<(), Failure> {
             (Value::Bool(false), ..) => "no member",
             (_, Value::Bool(false), _) => "does not answer",
             (.., Value::Bool(true)) => "drains",
+            _ if row["broker_dead"] == true => "its broker is dead",
             _ => "ok",
         };
         let state = match row["stranded"].as_u64().filter(|_| row["answers"] == true) {

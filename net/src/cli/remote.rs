@@ -2,7 +2,7 @@
 
 use super::ask::{Ask, ask, expect_success};
 use super::credentials::password;
-use super::data::{ReadArgs, done, level};
+use super::data::{ReadArgs, done, level, shown};
 use super::show::table_of;
 use super::{ClientArgs, Failure};
 use crate::client::{Answer, escape};
@@ -25,7 +25,7 @@ pub(super) enum RemoteCommand {
         /// Where it is
         #[arg(long)]
         url: Option<String>,
-        /// Ask for a new credential, or take the first line of standard input
+        /// Ask for a new credential, or take the first line of standard input. It is never an argument
         #[arg(long)]
         credential: bool,
         #[command(flatten)]
@@ -155,7 +155,10 @@ impl About {
     ) -> Result<(), Failure> {
         let Self { name, user, note, client } = self;
         let credential = with_credential.then(|| password(&format!("the remote {name}"), false));
-        let body = json!({ "url": url, "user": user, "note": note, "credential": credential.transpose()? });
+        // Some editors put this mark before a text.
+        let credential =
+            credential.transpose()?.map(|text| text.trim_start_matches('\u{feff}').to_owned());
+        let body = json!({ "url": url, "user": user, "note": note, "credential": credential });
         let answer = send(client, method, &path_of(name), body).await?;
         let became =
             if answer.json()["changed"] == true { "is stored" } else { "was like that already" };
@@ -258,10 +261,11 @@ async fn list(read: &ReadArgs, client: &ClientArgs) -> Result<(), Failure> {
     let all = answer.json();
     let remotes =
         table_of(&all["remotes"], &["name", "url", "user", "key", "opens", "version", "note"]);
-    let feeds = table_of(&all["feeds"], &["parent", "remote", "topic", "attachment", "paused"]);
+    let feeds =
+        table_of(&all["feeds"], &["parent", "remote", "topic", "attachment", "paused", "from"]);
     let key = match all["key"].as_str() {
         Some(key) => format!("the node that answered seals with the key {key}"),
-        None => "the node that answered has no key: see remotes.key_file".to_owned(),
+        None => shown(all["no_key"].as_str().unwrap_or_default().as_bytes(), false),
     };
     let parts = remotes.map(|remotes| [Some(remotes), feeds, Some(key)].into_iter().flatten());
     let text = parts.map(|parts| parts.collect::<Vec<_>>().join("\n\n"));

@@ -76,17 +76,18 @@ fn kept(text: &str) -> Result<Kept, String> {
         return Ok(Kept(None));
     }
     let ms = span(text).ok().and_then(|time| u64::try_from(time.as_millis()).ok());
-    let ms =
-        ms.filter(|ms| *ms >= 1000).ok_or("give 1s or more, such as 12h or 7d, or `forever`")?;
+    let ms = ms.filter(|ms| *ms >= 1000).ok_or(
+        "give one number with s, m (minutes), h or d, such as 90d, or `forever`; 1s at least",
+    )?;
     Ok(Kept(Some(ms)))
 }
 
 /// A time in the largest unit that says it exactly.
 fn in_words(ms: u64) -> String {
-    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s")];
+    let units = [(86_400_000, "day"), (3_600_000, "hour"), (60_000, "minute"), (1000, "second")];
     let (size, unit) =
-        units.into_iter().find(|(size, _)| ms.is_multiple_of(*size)).unwrap_or((1, "ms"));
-    format!("{}{unit}", ms / size)
+        units.into_iter().find(|(size, _)| ms.is_multiple_of(*size)).unwrap_or((1, "millisecond"));
+    format!("{} {unit}{}", ms / size, if ms == size { "" } else { "s" })
 }
 
 /// The names in a list, all of which are those of members: a slip of the pen would else prefer nobody in silence.
@@ -207,7 +208,7 @@ mod tests {
         assert_eq!([kept("Forever"), kept("36h")], [Ok(Kept(None)), Ok(Kept(Some(129_600_000)))]);
         assert!(["7", "0s", "999ms", "never", ""].into_iter().all(|bad| kept(bad).is_err()));
         let told = |text| described(&serde_json::from_str(text).expect("rules"));
-        assert!(told("{}").ends_with("at least 7d"));
+        assert!(told("{}").ends_with("at least 7 days"));
         assert!(told(r#"{"keep_tombstones_ms":null}"#).ends_with("for ever"));
     }
 

@@ -137,8 +137,9 @@ async fn granted(
 }
 
 fn lease_lost(name: &str, fence: u64) -> ApiError {
-    let why =
-        format!("lease {fence} of the broker of {name} is over: stop serving, and register again");
+    let why = format!(
+        "this instance does not hold lease {fence} of {name}: it must not serve unless it registers again"
+    );
     ApiError::new(StatusCode::CONFLICT, "lease_lost", why)
 }
 

@@ -111,6 +111,7 @@ impl Look {
             "leaving": moving(&|row| row.owner.node == name),
             "coming": moving(&comes),
             "draining": self.scene.wishes.drains(name),
+            "broker_dead": self.scene.dead.contains(name),
         })
     }
 
@@ -134,9 +135,9 @@ impl Look {
             let why = format!("nobody is there who could take the partitions of {name}");
             let stays = |other: &&String| *other != name && !self.scene.wishes.drains(other);
             return Err(match self.members.iter().find(stays) {
-                Some(other) if self.scene.dead.contains(other) => {
-                    unavailable(format!("{why}: the broker of {other} is dead"))
-                }
+                Some(other) if self.scene.dead.contains(other) => unavailable(format!(
+                    "{why}: the broker of {other} is dead; start it, or see `holdfast broker`"
+                )),
                 Some(other) => unavailable(format!("{why}: {other} does not answer as a voter")),
                 None => refused(why),
             });

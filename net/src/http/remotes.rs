@@ -42,6 +42,8 @@ pub(super) struct Remotes {
     feeds: Vec<Fed>,
     /// The key with which this node seals; null if it has none, or before the first remote.
     key: Option<String>,
+    /// Why it has none, if that is so.
+    no_key: Option<String>,
     applied: u64,
 }
 
@@ -167,7 +169,8 @@ pub(super) async fn list(
     let (view, age) = view(&node, query.level, query.max_age_ms, query.timeout_ms).await?;
     let all = looking((&node, view), move |node, _, registry| {
         // Without keys the rest is worth a look all the same.
-        let sealer = registry.salt.as_ref().and_then(|salt| keys(node).ok()?.salted(salt).ok());
+        let keys = keys(node);
+        let sealer = registry.salt.as_ref().and_then(|salt| keys.as_ref().ok()?.salted(salt).ok());
         let listed = |(name, (remote, version)): (&String, &(Remote, u64))| {
             let opens =
                 sealer.as_ref().is_some_and(|sealer| remote.credential(name, sealer).is_ok());
@@ -187,6 +190,7 @@ pub(super) async fn list(
             remotes: registry.remotes.iter().map(listed).collect(),
             feeds: registry.feeds.iter().filter(is_shown).cloned().map(Fed::from).collect(),
             key: sealer.as_ref().map(|sealer| sealer.current().to_owned()),
+            no_key: keys.err().map(|why| why.said().1.to_owned()),
             applied: registry.applied.0,
         })
     });

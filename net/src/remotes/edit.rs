@@ -69,7 +69,7 @@ pub(crate) struct FeedChange {
     /// Only this attachment, and never a later one.
     attachment: u64,
     paused: Option<bool>,
-    /// Records of these partitions below these offsets are not sent. No feed is taken back.
+    /// Records of these partitions below these offsets are not sent. An offset is never lowered.
     #[serde(default)]
     skip_to: BTreeMap<u32, u64>,
 }
@@ -227,8 +227,9 @@ impl<'a> Edit<'a> {
         self.registry.remote(name)?;
         let feeds = self.registry.feeds.iter().filter(|feed| feed.remote == name).count();
         if feeds > 0 && !force {
-            let why =
-                format!("topics are fed to {name} ({feeds}): detach them, or end them by force");
+            let why = format!(
+                "topics are fed to {name} ({feeds}): detach them, or end them with --force (?force=true)"
+            );
             return Err(conflict("remote_in_use", why));
         }
         self.then.push(Operation::Delete { key: remote_key(name) });
@@ -343,7 +344,14 @@ impl<'a> Edit<'a> {
                     format!("skip_to: {} has the partitions 0 to {}", old.parent, partitions - 1);
                 return Err(ApiError::invalid(why));
             }
-            if offset > feed.from.get(&partition).copied().unwrap_or(0) {
+            let from = feed.from.get(&partition).copied().unwrap_or(0);
+            if offset < from {
+                let why = format!(
+                    "partition {partition} is sent from {from} on, and brokers may have gone on from there; to go back, detach the feed and attach it with tails"
+                );
+                return Err(conflict("skipped_further", why));
+            }
+            if offset > from {
                 feed.from.insert(partition, offset);
             }
         }

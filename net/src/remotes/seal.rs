@@ -4,6 +4,7 @@
 //! AES-256-GCM with a random nonce, under a key that HKDF-SHA256 derives from a line of the file and the salt of the
 //! cluster. What the credential is for is authenticated with it, so it opens for no other address.
 
+use crate::config::environment::tidy;
 use crate::config::text::read_text;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, Nonce, RandomizedNonceKey};
 use aws_lc_rs::error::Unspecified;
@@ -28,14 +29,14 @@ pub(crate) struct Sealed {
 pub(crate) struct Keys(Vec<String>);
 
 impl Keys {
-    /// One key a line; empty lines and those that begin with `#` are none.
+    /// One key a line; empty lines and those that begin with `#` are none, and quotes are no part of one.
     pub(crate) fn read(file: &Path) -> Result<Self, String> {
         Self::parse(&read_text(file)?)
             .map_err(|why| format!("{}: {why}; `openssl rand -hex 32` makes a key", file.display()))
     }
 
     fn parse(text: &str) -> Result<Self, String> {
-        let lines = (1..).zip(text.split('\n').map(str::trim));
+        let lines = (1..).zip(text.split('\n').map(|line| tidy(line).0));
         let mut keys = Vec::new();
         for (number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
             if line.len() < KEY_MIN || !line.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -113,7 +114,7 @@ mod tests {
     #[test]
     fn a_credential_opens_with_its_key_in_its_cluster_for_its_purpose_and_not_else() {
         let sealed = sealer(OLD, "salt").seal("secret", b"there").expect("sealed");
-        let both = sealer(&format!("# the new one\r\n {NEW} \r\n\r\n{OLD}"), "salt");
+        let both = sealer(&format!("# the new one\r\n {NEW} \r\n\r\n'{OLD}'"), "salt");
         assert_eq!(both.open(&sealed, b"there").as_deref(), Ok("secret"));
         assert_ne!(both.current(), sealed.key);
         assert!(both.open(&sealed, b"elsewhere").is_err());

@@ -433,6 +433,8 @@ struct Node {
     coming: u64,
     /// It is given no new partitions.
     draining: bool,
+    /// Nor is it if its broker has registered, and is dead.
+    broker_dead: bool,
 }
 
 /// What would move.
