@@ -62,7 +62,7 @@ streams! {
     Crash = "crash",
     /// A slot of virtual time in which a fault may strike.
     Nemesis = "nemesis",
-    /// An operation of a client, with its first attempt.
+    /// An operation of a client, with its first attempt; of the world, a slot for commands of every type.
     Op = "op",
     /// A further attempt of a client.
     Try = "try",
@@ -176,11 +176,15 @@ pub const CHANGES: u64 = 1 << 63;
 /// A seed with this bit is the seed without it, and leaders answer reads by lease in its run.
 pub const LEASES: u64 = 1 << 62;
 
+/// A seed with this bit is the seed without it, and commands of every type are given in its run.
+pub const COMMANDS: u64 = 1 << 61;
+
 /// The source of every random decision of a run.
 #[derive(Clone, Debug)]
 pub struct Choices {
     plays_changes: bool,
     plays_leases: bool,
+    plays_commands: bool,
     source: Source,
     /// Entered places, the innermost at `depth`; what lies behind is kept for its memory.
     scopes: Vec<Scope>,
@@ -201,6 +205,7 @@ impl Choices {
         Self {
             plays_changes: false,
             plays_leases: false,
+            plays_commands: false,
             source,
             scopes: vec![base],
             depth: 0,
@@ -214,10 +219,11 @@ impl Choices {
     /// The choices of a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        let own = (seed & !CHANGES & !LEASES) ^ 0x486f_6c64_6661_7374;
+        let own = (seed & !CHANGES & !LEASES & !COMMANDS) ^ 0x486f_6c64_6661_7374;
         let mut choices = Self::from(Source::Seed(SplitMix64::new(own).next_u64()));
         choices.plays_changes = seed & CHANGES != 0;
         choices.plays_leases = seed & LEASES != 0;
+        choices.plays_commands = seed & COMMANDS != 0;
         choices
     }
 
@@ -231,6 +237,12 @@ impl Choices {
     #[must_use]
     pub const fn plays_leases(&self) -> bool {
         self.plays_leases
+    }
+
+    /// True if commands of every type are to be given.
+    #[must_use]
+    pub const fn plays_commands(&self) -> bool {
+        self.plays_commands
     }
 
     /// The choices of a tape; calm ones where it holds nothing.

@@ -1,7 +1,7 @@
 //! A small campaign, its determinism, and the order of its seeds.
 
 use holdfast_sim::campaign::{self, run_seed};
-use holdfast_sim::choices::{CHANGES, LEASES};
+use holdfast_sim::choices::{CHANGES, COMMANDS, LEASES};
 use holdfast_sim::faults::{ALL, Fault};
 use holdfast_sim::profile::Profile;
 use holdfast_sim::trace::text;
@@ -78,6 +78,21 @@ fn leases_hold_while_members_come_and_go() {
     assert_eq!(totals.failed, [], "a property did not hold");
     assert!(totals.sum.faults.of(Fault::Changed) > 8, "members hardly ever changed");
     assert!(totals.marks.contains_key("acknowledgement-kept-back"), "nobody had to wait");
+}
+
+#[test]
+fn every_type_of_entry_takes_effect_under_faults_as_on_a_replica_without_any() {
+    use holdfast_fsm::command::kind::{KNOWN, LATER};
+    use holdfast_sim::world::EFFECTS;
+    assert_eq!(EFFECTS.map(|(kind, _)| kind), [&KNOWN[..], &LATER].concat()[..]);
+    let totals = campaign::run(COMMANDS..COMMANDS + 12, Profile::Default, 2, &|_, _| {});
+    assert_eq!(totals.failed, [], "a property did not hold");
+    let missing = EFFECTS.iter().filter(|(_, mark)| !totals.marks.contains_key(mark));
+    assert_eq!(missing.collect::<Vec<_>>(), [&(0, ""); 0]);
+    assert!(
+        totals.sum.snapshots[1] > 0 && totals.sum.replayed > 0,
+        "nothing was installed or fed again"
+    );
 }
 
 /// Each of these went wrong once, in the product or in what judges it.

@@ -21,6 +21,7 @@ pub mod progress;
 pub mod promises;
 pub mod read_your_writes;
 pub mod reads;
+pub mod reference;
 pub mod results;
 pub mod state_machine;
 pub mod stuck;

@@ -6,9 +6,9 @@ use clap::Args;
 use holdfast_consensus::marks::MARKS;
 use holdfast_sim::campaign::{self, Source, Totals};
 use holdfast_sim::check::Violation;
-use holdfast_sim::choices::{CHANGES, LEASES};
+use holdfast_sim::choices::{CHANGES, COMMANDS, LEASES};
 use holdfast_sim::profile::Profile;
-use holdfast_sim::world::GROUPS_MAX;
+use holdfast_sim::world::{EFFECTS, GROUPS_MAX};
 use holdfast_sim::{faults, marks};
 use serde_json::{Value, json};
 use std::ops::Range;
@@ -33,6 +33,9 @@ pub(crate) struct Run {
     /// Leaders answer reads by lease. The seed that is printed says so itself.
     #[arg(long)]
     leases: bool,
+    /// Commands of every type are given, beside those of the clients. The seed that is printed says so itself.
+    #[arg(long)]
+    commands: bool,
     /// So many groups on the same machines, each with clients and checkers of its own. Such a run has no tape.
     #[arg(long, default_value_t = 1, value_parser = parse_groups)]
     groups: usize,
@@ -66,6 +69,11 @@ struct Failure {
     shrunk: Option<String>,
 }
 
+/// In how many seeds with commands of every type each of them took effect.
+fn effects(totals: &Totals) -> impl Iterator<Item = (&'static str, u64)> {
+    EFFECTS.iter().filter_map(|(_, mark)| Some((*mark, *totals.marks.get(mark)?)))
+}
+
 fn parse_groups(text: &str) -> Result<usize, String> {
     let groups = parse_count(text)?;
     if groups <= GROUPS_MAX { Ok(groups) } else { Err(format!("at most {GROUPS_MAX}")) }
@@ -73,8 +81,8 @@ fn parse_groups(text: &str) -> Result<usize, String> {
 
 impl Run {
     fn range(&self) -> Range<u64> {
-        let changes = if self.changes { CHANGES } else { 0 };
-        let bit = changes | if self.leases { LEASES } else { 0 };
+        let bits = [(self.changes, CHANGES), (self.leases, LEASES), (self.commands, COMMANDS)];
+        let bit: u64 = bits.iter().filter(|(is_set, _)| *is_set).map(|(_, bit)| bit).sum();
         self.seeds.start | bit..self.seeds.end | bit
     }
 
@@ -229,6 +237,7 @@ fn as_json(totals: &Totals, failures: &[Failure], wall: f64) -> Value {
         },
         "replayed": sum.replayed,
         "marks": marks,
+        "effects": effects(totals).map(|(mark, seeds)| (mark.to_owned(), json!(seeds))).collect::<serde_json::Map<_, _>>(),
         "twice": totals.twice,
         "hashes": totals.hashes,
         "liveness": {
@@ -271,7 +280,7 @@ fn as_table(totals: &Totals, wall: f64) -> String {
     lines.push(format!("ran twice        {:>12} seeds, to compare", totals.twice));
     lines.push(format!(
         "marks            {:>12} hit, never: {}",
-        totals.marks.len(),
+        totals.marks.len() - effects(totals).count(),
         totals.never_hit().join(", ")
     ));
     lines.push(format!("hashes           {:>12} different", totals.hashes));

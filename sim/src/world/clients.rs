@@ -346,7 +346,9 @@ impl World {
         if let Some((began, to)) = self.changes.remove(&ticket) {
             return self.suite.on_change_answered(began, &to, &outcome);
         }
-        if self.broker_answered(ticket, &outcome)? {
+        if self.command_answered(node, ticket, &outcome)
+            || self.broker_answered(ticket, &outcome)?
+        {
             return Ok(());
         }
         let holder = self.clients.all.iter().position(|c| c.ticket.is_some_and(|t| t.0 == ticket));

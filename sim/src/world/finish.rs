@@ -1,5 +1,6 @@
 //! The end of a run: heal, finish, converge, restart from the disks, converge again, compare.
 
+use super::commands::is_unmodelled;
 use super::{Event, LOOK_EVERY, Phase, World};
 use crate::check::durability::{self, Held};
 use crate::check::progress::{CONVERGE_TIMEOUTS, SILENT_TIMEOUTS};
@@ -55,6 +56,7 @@ impl World {
                 self.summary.slowest[1] = self.in_timeouts(self.progress.longest());
                 self.read_disks()?;
                 self.compare_all()?;
+                self.compare_with_reference()?;
                 self.suite.finish()?;
                 self.phase = Phase::Done;
                 Ok(())
@@ -161,6 +163,10 @@ impl World {
             let topics = process.view.topics(None, LIST_MAX).map_err(|e| failed(e.to_string()))?;
             let named = topics.value.into_iter().map(|t| (t.stamp.name, t.stamp.incarnation));
             held.topics.extend(named);
+            if self.suite.reference.is_some() {
+                held.kv.retain(|key, _| !is_unmodelled(key));
+                held.topics.retain(|name, _| !is_unmodelled(name.as_bytes()));
+            }
             durability::check(&node.name, &held, &self.suite.model)?;
             process.view.verify_digest().map_err(|e| failed(e.to_string()))?;
         }

@@ -8,6 +8,7 @@ mod altered;
 mod broker;
 mod clients;
 pub mod clocks;
+mod commands;
 mod connect;
 mod copies;
 mod effects;
@@ -45,6 +46,7 @@ use crate::profile::{FaultKind, Profile, Setup};
 use crate::queue::Queue;
 use crate::trace::{self, Recording, Trace};
 use clients::Clients;
+pub use commands::EFFECTS;
 pub use groups::{GROUPS_MAX, Groups};
 use holdfast_consensus::job::{Call, Lane};
 use holdfast_consensus::message::Message;
@@ -78,6 +80,7 @@ enum Event {
     Resume { node: usize, life: u64, pause: u64 },
     Nemesis { slot: u64 },
     Wish { slot: u64 },
+    Commands { slot: u64 },
     Strike { slot: u64, kind: FaultKind },
     Crash { node: usize, life: u64, power: bool },
     Free { node: usize, life: u64, lane: Lane },
@@ -173,6 +176,7 @@ pub struct World {
     changes: BTreeMap<Ticket, (LogId, Membership)>,
     network: Network,
     clients: Clients,
+    commands: commands::Commands,
     suite: Suite,
     progress: Progress,
     phase: Phase,
@@ -232,6 +236,7 @@ impl World {
             changes: BTreeMap::new(),
             network,
             clients,
+            commands: commands::Commands::default(),
             suite: Suite::default(),
             progress: Progress::default(),
             phase: Phase::Active,
@@ -364,6 +369,7 @@ impl World {
         if self.setup.wishes > 0 {
             self.queue.push(0, Event::Wish { slot: 1 });
         }
+        self.begin_commands();
     }
 
     fn handle(&mut self, event: Event) -> Verdict {
@@ -395,6 +401,7 @@ impl World {
             }
             Event::Strike { slot, kind } => self.strike(slot, kind),
             Event::Wish { slot } => self.wish(slot),
+            Event::Commands { slot } => self.give_commands(slot),
             Event::Crash { node, life, power } => {
                 if self.lives(node, life) {
                     self.crash(node, power);

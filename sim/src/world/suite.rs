@@ -7,6 +7,7 @@ use crate::check::leader_completeness;
 use crate::check::linearizable;
 use crate::check::log_matching::History;
 use crate::check::model::Model;
+use crate::check::reference::Reference;
 use crate::check::results::{self, Acked};
 use crate::check::state_machine::Digests;
 use crate::check::{Verdict, Violation};
@@ -23,6 +24,8 @@ pub(super) struct Suite {
     pub(super) committed: Committed,
     pub(super) digests: Digests,
     pub(super) model: Model,
+    /// In a run with commands that the model does not follow.
+    pub(super) reference: Option<Reference>,
     /// What clients saw.
     pub(super) recorder: Recorder,
     pub(super) configurations: Configurations,
@@ -43,6 +46,7 @@ impl Suite {
     pub(super) fn on_commit(&mut self, who: &str, through: LogId) -> Verdict {
         for entry in self.committed.on_commit(who, through, &self.history)? {
             self.model.apply(&entry);
+            self.reference.iter_mut().for_each(|reference| reference.on_committed(&entry));
             if let Body::Membership(membership) = entry.body {
                 self.configurations.on_commit(entry.id, &membership);
             }

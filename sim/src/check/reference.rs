@@ -1,0 +1,130 @@
+//! A replica to which nothing happens: it applies the committed log once, entry by entry. Whatever batches, crashes,
+//! snapshots and full disks the others went through, they must have held its states and given its answers.
+//!
+//! It runs the code of the product, so it cannot tell whether a command does what it should: the [model](super::model)
+//! and the tests of the state machine do that.
+
+use super::state_machine::Digests;
+use super::{Verdict, Violation, results};
+use bytes::Bytes;
+use holdfast_consensus::traits::StateMachine;
+use holdfast_consensus::{Body, Entries, Entry, LogId};
+use holdfast_fsm::command::Envelope;
+use holdfast_fsm::{Metastore, StoreOptions};
+use holdfast_log::MemDisk;
+use std::collections::{BTreeMap, BTreeSet};
+
+const WHO: &str = "a replica without faults";
+
+/// The committed log, and what became of calls.
+#[derive(Debug, Default)]
+pub struct Reference {
+    log: Vec<Entry>,
+    /// By request: who answered, the place that it named, and the answer.
+    answered: BTreeMap<u128, (String, LogId, Bytes)>,
+    /// Requests that were said not to be committed.
+    refused: BTreeSet<u128>,
+}
+
+fn dishonest(what: String) -> Verdict {
+    Err(Violation::new(results::PROPERTY, what))
+}
+
+impl Reference {
+    /// Takes the next committed entry.
+    pub fn on_committed(&mut self, entry: &Entry) {
+        self.log.push(entry.clone());
+    }
+
+    /// A request was acknowledged.
+    pub fn on_answered(&mut self, request: u128, who: &str, at: LogId, answer: Bytes) {
+        self.answered.insert(request, (who.to_owned(), at, answer));
+    }
+
+    /// A request was refused for sure.
+    pub fn on_refused(&mut self, request: u128) {
+        self.refused.insert(request);
+    }
+
+    /// Applies the log, and returns the types of the entries that changed the state.
+    ///
+    /// # Errors
+    /// The first digest or answer that differs; a request that is missing, or there although it was refused.
+    pub fn check(
+        mut self,
+        options: StoreOptions,
+        digests: &mut Digests,
+    ) -> Result<BTreeSet<u16>, Violation> {
+        let failed = |why: &dyn std::fmt::Display| {
+            Violation::new("reference", format!("{WHO} fails: {why}"))
+        };
+        let mut machine = Metastore::look(MemDisk::new(), options).map_err(|e| failed(&e))?;
+        let (mut effective, mut before) = (BTreeSet::new(), 0);
+        for entry in std::mem::take(&mut self.log) {
+            let one = Entries::new(vec![entry.clone()]).ok_or_else(|| failed(&"no entry"))?;
+            let mut answers = Vec::new();
+            machine.apply(&one, &mut answers).map_err(|e| failed(&e))?;
+            let (_, digest) = machine.view().applied().map_err(|e| failed(&e))?;
+            digests.on_applied(WHO, entry.id, digest)?;
+            if let (Body::Command(bytes), Some((_, answer))) = (&entry.body, answers.first()) {
+                let envelope = Envelope::open(bytes).map_err(|e| failed(&format!("{e:?}")))?;
+                effective.extend((digest != before).then_some(envelope.kind));
+                envelope
+                    .request
+                    .map_or(Ok(()), |request| self.compare(request, entry.id, answer))?;
+            }
+            before = digest;
+        }
+        if let Some((who, at, _)) = self.answered.values().next() {
+            dishonest(format!(
+                "{who} acknowledged a call at {at}, and the committed log lacks it"
+            ))?;
+        }
+        Ok(effective)
+    }
+
+    fn compare(&mut self, request: u128, id: LogId, answer: &Bytes) -> Verdict {
+        match self.answered.remove(&request) {
+            Some((who, at, said)) if (at, &said) != (id, answer) => {
+                dishonest(format!("{who} answered {said:?} at {at}, {WHO} {answer:?} at {id}"))
+            }
+            None if self.refused.contains(&request) => {
+                dishonest(format!("a call was answered `not committed`, and stands at {id}"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_consensus::ClusterId;
+    use holdfast_fsm::command::kind;
+    use holdfast_fsm::{Answer, Command};
+
+    #[test]
+    fn another_digest_another_answer_and_a_false_word_about_a_call_are_seen() {
+        let (id, stored) = (LogId::new(1, 1), Answer::KvStored.encode());
+        let judged = |also: &dyn Fn(&mut Reference, &mut Digests)| {
+            let put = Command::KvPut { key: "k".into(), value: "v".into() };
+            let body = Body::Command(put.encode_unique(None, 7).expect("encodes"));
+            let (mut reference, mut digests) = (Reference::default(), Digests::default());
+            reference.on_committed(&Entry { id, time: 0, body });
+            also(&mut reference, &mut digests);
+            reference
+                .check(StoreOptions::small(ClusterId(1), 1), &mut digests)
+                .map_err(|v| v.property)
+        };
+        assert_eq!(
+            judged(&|it, _| it.on_answered(7, "n1", id, stored.clone())),
+            Ok([kind::KV_PUT].into())
+        );
+        let honest = Err(results::PROPERTY);
+        assert_eq!(judged(&|it, _| it.on_answered(7, "n1", id, Answer::NotFound.encode())), honest);
+        assert_eq!(judged(&|it, _| it.on_answered(8, "n1", id, stored.clone())), honest);
+        assert_eq!(judged(&|it, _| it.on_refused(7)), honest);
+        let differs = judged(&|_, digests| digests.on_applied("n1", id, 1).expect("the first"));
+        assert_eq!(differs, Err("state-machine-safety"));
+    }
+}

@@ -1,0 +1,158 @@
+//! Somebody who gives every command that there is, beside the clients: in slots of virtual time, to any node, by what
+//! the state of that node says, however old it is. The [reference](crate::check::reference) judges what comes of it.
+
+mod draw;
+
+use super::{Event, Phase, World};
+use crate::check::reference::Reference;
+use crate::check::{Verdict, Violation};
+use crate::choices::{Actor, Stream};
+use holdfast_consensus::job::{Call, ReplicaInput};
+use holdfast_consensus::message::Outcome;
+use holdfast_consensus::{Micros, Ticket};
+use holdfast_fsm::command::kind;
+use holdfast_fsm::records::TOPICS_PREFIX;
+use holdfast_fsm::{Answer, StoreOptions};
+use std::collections::BTreeSet;
+
+/// Length of a slot, and how long a call waits.
+const SLOT: Micros = 100_000;
+const PATIENCE: Micros = 1_000_000;
+/// Most commands of a slot: they come at one instant, so that some are applied together.
+const AT_ONCE: u64 = 4;
+/// The names of its keys and topics begin so, and none of those of the clients does.
+const OWN: &str = "x";
+
+/// Each type of entry, with the mark of a run in which it took effect.
+pub const EFFECTS: [(u16, &str); 21] = [
+    (kind::CREATE_TOPIC, "did-create-topic"),
+    (kind::DELETE_TOPIC, "did-delete-topic"),
+    (kind::ASSIGN_PARTITION, "did-assign"),
+    (kind::PUT_MEMBER, "did-put-member"),
+    (kind::ATTACH_CHILD, "did-attach"),
+    (kind::DETACH_CHILD, "did-detach"),
+    (kind::SET_TARGET, "did-begin-move"),
+    (kind::COMPLETE_MOVE, "did-complete-move"),
+    (kind::ABORT_MOVE, "did-abort-move"),
+    (kind::REGISTER_SESSION, "did-register-session"),
+    (kind::CLOSE_SESSION, "did-close-session"),
+    (kind::KV_PUT, "did-put"),
+    (kind::KV_CAS, "did-cas"),
+    (kind::KV_DELETE, "did-delete"),
+    (kind::ONCE, "did-once"),
+    (kind::TRANSACTION, "did-transaction"),
+    (kind::EXPIRE, "did-expire"),
+    (kind::ALTER_TOPIC, "did-alter-topic"),
+    (kind::ADD_SCHEMA, "did-add-schema"),
+    (kind::CREATE_WHOLE_TOPIC, "did-create-whole-topic"),
+    (kind::REAP, "did-reap"),
+];
+
+/// What it remembers.
+#[derive(Default)]
+pub(super) struct Commands {
+    /// Its calls that wait. The number of each is its request id.
+    open: BTreeSet<Ticket>,
+    /// A session of its own, to be closed.
+    session: Option<u64>,
+}
+
+/// True of a key or topic that these commands write, and that the model does not follow.
+pub(super) fn is_unmodelled(name: &[u8]) -> bool {
+    [OWN, TOPICS_PREFIX].iter().any(|prefix| name.starts_with(prefix.as_bytes()))
+}
+
+impl World {
+    /// Decides whether the run has such commands.
+    pub(super) fn begin_commands(&mut self) {
+        let often = if self.choices.plays_commands() { 1000 } else { 0 };
+        self.choices.enter_at(Stream::Op, Actor::World, 0);
+        if self.choices.chance("plays", often) {
+            self.suite.reference = Some(Reference::default());
+            self.queue.push(SLOT, Event::Commands { slot: 1 });
+        }
+        self.choices.leave();
+    }
+
+    pub(super) fn give_commands(&mut self, slot: u64) -> Verdict {
+        if self.phase != Phase::Active {
+            return Ok(());
+        }
+        self.queue.push((slot + 1) * SLOT, Event::Commands { slot: slot + 1 });
+        self.choices.enter_at(Stream::Op, Actor::World, slot);
+        let picked = self.choices.pick("at", self.nodes.len());
+        let node = self.served_by(picked);
+        let count = self.choices.between("commands", 0, AT_ONCE + 1);
+        let verdict = (0..count).try_for_each(|_| self.give_command(node));
+        self.choices.leave();
+        verdict
+    }
+
+    fn give_command(&mut self, node: usize) -> Verdict {
+        let at = &self.nodes[node];
+        let Some(process) = at.process().filter(|_| !at.paused) else { return Ok(()) };
+        self.next_ticket += 1;
+        let ticket = Ticket(self.next_ticket);
+        let draw = draw::Draw {
+            choices: &mut self.choices,
+            view: &process.view,
+            request: ticket.0.into(),
+            longest: self.setup.value_bytes,
+            session: self.commands.session,
+        };
+        let command = match draw.command() {
+            Ok(Some(command)) => command,
+            // A store that is closed says so, and nothing is asked by it.
+            Ok(None) | Err(draw::Undrawn::Read) => return Ok(()),
+            Err(draw::Undrawn::Codec(e)) => return Err(Violation::new("codec", e.to_string())),
+        };
+        let (call, deadline) =
+            (Call::ProposeUnique { command }, at.clock.show(self.now) + PATIENCE);
+        self.commands.open.insert(ticket);
+        self.note_call(node, None, ticket, &call);
+        self.step(node, ReplicaInput::Call { ticket, call, deadline })
+    }
+
+    /// Takes the answer to one of its calls; false if it is somebody else's.
+    pub(super) fn command_answered(
+        &mut self,
+        node: usize,
+        ticket: Ticket,
+        outcome: &Outcome,
+    ) -> bool {
+        let (true, Some(reference)) =
+            (self.commands.open.remove(&ticket), &mut self.suite.reference)
+        else {
+            return false;
+        };
+        match outcome {
+            Outcome::Committed { at, result } => {
+                self.hash.bytes(result);
+                reference.on_answered(ticket.0.into(), &self.nodes[node].name, *at, result.clone());
+                if *result == (Answer::SessionRegistered { client: at.index.0 }).encode() {
+                    self.commands.session = Some(at.index.0);
+                }
+            }
+            Outcome::NotCommitted(_) => reference.on_refused(ticket.0.into()),
+            _ => {}
+        }
+        true
+    }
+
+    /// At the end of a run.
+    pub(super) fn compare_with_reference(&mut self) -> Verdict {
+        let member =
+            (0..self.nodes.len()).filter(|node| self.belongs(*node)).map(|node| &self.nodes[node]);
+        let options = member.into_iter().find_map(|node| {
+            let (cluster, epoch) = node.process()?.cluster;
+            Some(StoreOptions { group: node.group, ..StoreOptions::small(cluster, epoch) })
+        });
+        let (Some(reference), Some(options)) = (self.suite.reference.take(), options) else {
+            return Ok(());
+        };
+        let effective = reference.check(options, &mut self.suite.digests)?;
+        let marks = EFFECTS.iter().filter(|(kind, _)| effective.contains(kind));
+        self.summary.marks.extend(marks.map(|(_, mark)| *mark));
+        Ok(())
+    }
+}
