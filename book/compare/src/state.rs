@@ -8,7 +8,8 @@ use holdfast_consensus::rng::SplitMix64;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{Body, ClusterId, Entries, Entry, LogId};
 use holdfast_fsm::records::Record;
-use holdfast_fsm::{Command, CreateTopic, Metastore, StoreOptions};
+use holdfast_fsm::view::{Cache, Family};
+use holdfast_fsm::{Command, CreateTopic, Metastore, ReadError, StoreOptions, View};
 use holdfast_log::RealDisk;
 use redb::{Database, Durability, TableDefinition};
 use serde::Serialize;
@@ -16,6 +17,7 @@ use std::error::Error;
 use std::fmt::Write as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Instant;
 
 /// Writes of one transaction.
@@ -59,6 +61,8 @@ struct Row {
     read_us: f64,
     /// Of rows that were just read.
     read_again_us: f64,
+    /// Of the same rows, once a cache has them.
+    cached_us: f64,
 }
 
 /// Names that follow each other lie anywhere in the tree.
@@ -153,8 +157,28 @@ impl Stores {
         Ok(())
     }
 
+    /// A sample of reads through a cache that has all the rows.
+    fn cached<T>(
+        &self,
+        family: Family,
+        names: &[String],
+        read: impl Fn(&View, &str) -> Result<T, ReadError>,
+    ) -> Outcome<f64> {
+        let mut cache = Cache::new(self.ours.view(), family, names.len());
+        let mut pass = || {
+            for name in names {
+                std::hint::black_box(
+                    cache.get(name.as_bytes(), |view| read(view, name).map(Arc::new))?,
+                );
+            }
+            Ok(())
+        };
+        pass()?;
+        timed(pass)
+    }
+
     /// One sample of each column.
-    fn round(&mut self) -> Outcome<[f64; 4]> {
+    fn round(&mut self) -> Outcome<[f64; 5]> {
         let (held, row) = (self.held(), self.row()?);
         let batches = (held..held + SAMPLE).step_by(BATCH as usize);
         let batches: Vec<_> =
@@ -166,7 +190,14 @@ impl Stores {
         let write = timed(|| Ok(batches.iter().try_for_each(apply)?))?;
         let insert = |names| self.insert(names, &row, Durability::None);
         let bare = timed(|| new.chunks(BATCH as usize).try_for_each(insert))?;
-        Ok([write, bare, timed(|| self.read(&old))?, timed(|| self.read(&old))?])
+        let (read, again) = (timed(|| self.read(&old))?, timed(|| self.read(&old))?);
+        let cached = match self.kind {
+            Kind::Keys => {
+                self.cached(Family::Keys, &old, |view, key| view.kv_get(key.as_bytes()))?
+            }
+            Kind::Topics => self.cached(Family::Topics, &old, View::topic)?,
+        };
+        Ok([write, bare, read, again, cached])
     }
 }
 
@@ -181,8 +212,8 @@ fn measure(dir: &Path, (what, kind): (&'static str, Kind), size: u64) -> Outcome
     let rounds: Vec<_> = (0..ROUNDS).map(|_| stores.round()).collect::<Outcome<_>>()?;
     let median =
         |column: usize| Spread::of(rounds.iter().map(|round| round[column]).collect()).median;
-    let [write_us, redb_write_us, read_us, read_again_us] = std::array::from_fn(median);
-    Ok(Row { what, size, write_us, redb_write_us, read_us, read_again_us })
+    let [write_us, redb_write_us, read_us, read_again_us, cached_us] = std::array::from_fn(median);
+    Ok(Row { what, size, write_us, redb_write_us, read_us, read_again_us, cached_us })
 }
 
 /// Measures each size with keys and with topics.
@@ -202,11 +233,11 @@ pub(crate) fn run(args: &StateArgs) -> Result<(), CompareError> {
 }
 
 fn table(rows: &[Row]) -> String {
-    let mut text = "| state | write, us | bare redb, us | read, us | read again, us |\n|---|---|---|---|---|\n".to_owned();
-    for Row { what, size, write_us, redb_write_us, read_us, read_again_us } in rows {
+    let mut text = "| state | write, us | bare redb, us | read, us | read again, us | cached, us |\n|---|---|---|---|---|---|\n".to_owned();
+    for Row { what, size, write_us, redb_write_us, read_us, read_again_us, cached_us } in rows {
         let _ = writeln!(
             text,
-            "| {size} {what} | {write_us:.1} | {redb_write_us:.1} | {read_us:.2} | {read_again_us:.2} |"
+            "| {size} {what} | {write_us:.1} | {redb_write_us:.1} | {read_us:.2} | {read_again_us:.2} | {cached_us:.2} |"
         );
     }
     text
