@@ -214,6 +214,21 @@ pub trait StateMachine: Send + 'static {
     /// # Errors
     /// Any store fault.
     fn checkpoint(&mut self) -> Result<Applied, StoreFault>;
+    /// As [`StateMachine::checkpoint`], but it may return before the disk has answered, so that entries are applied
+    /// meanwhile: `durable` rises in the result of a later call then. While it has not, this begins no other
+    /// checkpoint, and says how far that one is.
+    ///
+    /// # Errors
+    /// Any store fault, also one of the checkpoint that was under way.
+    fn begin_checkpoint(&mut self) -> Result<Applied, StoreFault> {
+        self.checkpoint()
+    }
+    /// True if a checkpoint should come before its time, since it would take too long by then. Asked behind each apply,
+    /// by the thread of the driver: it must not wait.
+    fn wants_checkpoint(view: &Self::View) -> bool {
+        let _ = view;
+        false
+    }
     /// Pins an image together with its label, both from one read transaction. The label's
     /// configuration is the one in force at `last`.
     ///

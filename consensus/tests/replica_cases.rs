@@ -255,6 +255,18 @@ fn a_store_that_fails_for_a_while_is_fed_again() {
 }
 
 #[test]
+fn a_write_is_acknowledged_after_three_seconds_by_a_node_that_cannot_apply_it() {
+    let mut world = cluster(3);
+    let follower = other_than(world.leader().expect("a leader"));
+    world.members[follower].machine.fail_writes(u32::MAX);
+    world.ask(follower, Some(1), 10 * SECOND);
+    pass(&mut world, 2900 * MS);
+    assert_eq!(world.answered, None, "it waits for its own store");
+    pass(&mut world, 200 * MS);
+    assert_eq!(world.acked, [1]);
+}
+
+#[test]
 fn a_store_that_never_recovers_stops_its_replica_after_thirty_seconds() {
     let mut world = cluster(3);
     let leader = world.leader().expect("a leader");

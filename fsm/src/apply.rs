@@ -4,6 +4,7 @@
 mod keys;
 mod links;
 mod placement;
+mod streams;
 mod topics;
 
 use crate::answer::Answer;
@@ -81,6 +82,7 @@ fn execute(
         kind::TRANSACTION => keys::transact(rows, header, entry, envelope)?.encode(),
         kind::EXPIRE => keys::expire(rows, header, entry, envelope)?.encode(),
         kind::REAP => tombstones::reap(rows, header, entry, envelope)?.encode(),
+        kind::STREAM => streams::apply(rows, entry, envelope)?.encode(),
         kind if TopicCommand::KINDS.contains(&kind) => {
             topics::apply(rows, header, entry, envelope)?.encode()
         }

@@ -6,15 +6,20 @@
 //! that ends this way is in the state of its last checkpoint, exactly as after kill -9; since
 //! checkpoints use quick-repair, opening it again is cheap.
 
+mod behind;
+
+pub(crate) use behind::Deferring;
+
 use crate::panic_guard::contained;
 use crate::reserve::{GiveUp, Growing};
 use crate::store::disk_fault;
+use behind::Deferred;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_log::disk::{DiskFile, is_full};
 use redb::StorageBackend;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 /// Bytes written at a time when blocks are reserved.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
@@ -92,6 +97,12 @@ impl Gate {
         })
     }
 
+    /// The fault that has closed the gate, if the disk has closed it. redb may go on for long without noticing.
+    pub(crate) fn check(&self) -> Result<(), StoreFault> {
+        let closed = self.sealed.load(Ordering::Acquire);
+        closed.then(|| self.first_fault("write the store back")).flatten().map_or(Ok(()), Err)
+    }
+
     fn pass(&self) -> io::Result<()> {
         if self.sealed.load(Ordering::Acquire) {
             return Err(io::Error::other("the store is closed"));
@@ -160,6 +171,10 @@ pub(crate) struct StoreFile<F> {
     keeps: Option<Arc<dyn GiveUp>>,
     is_held: AtomicBool,
     held: Mutex<Vec<HeldOp>>,
+    /// Set if somebody else waits for its syncs.
+    deferred: OnceLock<Deferred>,
+    /// Taken for each operation of the backlog.
+    turn: Mutex<()>,
 }
 
 impl<F: DiskFile> StoreFile<F> {
@@ -173,7 +188,8 @@ impl<F: DiskFile> StoreFile<F> {
         let is_held = AtomicBool::new(held);
         gate.len.store(file.len().unwrap_or(0), Ordering::Release);
         let (ready, unsynced) = (AtomicU64::new(0), AtomicU64::new(0));
-        Self { file, gate, reserve, ready, unsynced, keeps, is_held, held: Mutex::new(Vec::new()) }
+        let (held, deferred, turn) = Default::default();
+        Self { file, gate, reserve, ready, unsynced, keeps, is_held, held, deferred, turn }
     }
 
     /// Carries out what was held back, in its order, and holds nothing from now on.
@@ -325,6 +341,9 @@ impl<F: DiskFile> Growing for StoreFile<F> {
     }
 
     fn settle(&self) -> io::Result<()> {
+        if let Some(deferred) = self.deferred.get() {
+            return self.keep_up(deferred);
+        }
         let much = self.unsynced.load(Ordering::Acquire) > UNSYNCED;
         if much { self.sync_through() } else { Ok(()) }
     }
@@ -358,22 +377,37 @@ impl<F: DiskFile> StorageBackend for Backend<F> {
         if self.0.is_held.load(Ordering::Acquire) {
             return self.0.read_held(offset, out);
         }
-        self.0.gate.note("read", self.0.file.read_at(offset, out))
+        let read = match self.0.deferred.get() {
+            Some(deferred) => deferred.read(&self.0.file, offset, out),
+            None => self.0.file.read_at(offset, out),
+        };
+        self.0.gate.note("read", read)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.0.gate.pass()?;
-        if self.0.hold(|| HeldOp::SetLen(len)) { Ok(()) } else { self.0.resize_through(len) }
+        if self.0.hold(|| HeldOp::SetLen(len)) {
+            return Ok(());
+        }
+        // A file may be longer than its last checkpoint needs at any time, and shorter only behind the next one.
+        if len < self.0.gate.len() {
+            self.0.catch_up()?;
+        }
+        self.0.resize_through(len)
     }
 
     fn sync_data(&self) -> io::Result<()> {
         self.0.gate.pass()?;
-        if self.0.hold(|| HeldOp::Sync) { Ok(()) } else { self.0.sync_through() }
+        if self.0.hold(|| HeldOp::Sync) {
+            return Ok(());
+        }
+        self.0.deferred.get().map(Deferred::sync).map_or_else(|| self.0.sync_through(), Ok)
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         self.0.gate.pass()?;
-        if self.0.hold(|| HeldOp::Write(offset, data.to_vec())) {
+        let waits = || self.0.deferred.get().is_some_and(|deferred| deferred.write(offset, data));
+        if self.0.hold(|| HeldOp::Write(offset, data.to_vec())) || waits() {
             return Ok(());
         }
         self.0.write_through(offset, data)

@@ -80,6 +80,8 @@ pub(crate) fn rows_written(entry: &Entry) -> usize {
         Ok(envelope) if matches!(envelope.kind, kind::TRANSACTION | kind::EXPIRE | kind::REAP) => {
             (bytes.len() / PART_BYTES).clamp(1, PARTS_MAX)
         }
+        // Events lie side by side, and their weight counts anyway; the rest is stream, queue and ticket.
+        Ok(envelope) if envelope.kind == kind::STREAM => 4,
         _ => 1,
     }
 }

@@ -22,6 +22,7 @@
 mod altered;
 mod apply;
 mod backend;
+mod backlog;
 pub mod backup;
 mod corruption_marker;
 pub mod digest;
@@ -56,11 +57,12 @@ pub use startup::explain;
 pub use startup::preflight as entrance;
 
 pub use altered::{Contradicted, altered_store, contradicted};
+pub use backlog::Writeback;
 pub use corruption_marker::{DISTRUST_FILE, distrust};
 pub use effects::Effects;
 pub use holdfast_command::{
     Answer, Command, CreateTopic, Current, DeleteTopic, Once, OnceAnswer, PutMember, Rule,
-    SessionRef, Ticket, answer, command, expire, reap, rules, topics, transaction,
+    SessionRef, Ticket, answer, command, expire, levels, reap, rules, streams, topics, transaction,
 };
 pub use holdfast_partitions::clearing;
 pub use image::Image;

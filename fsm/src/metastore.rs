@@ -1,5 +1,7 @@
 //! The metastore: entries in, state and answers out, on one redb file.
 
+mod saving;
+
 use crate::apply;
 use crate::backend::Gate;
 use crate::command::{Envelope, EnvelopeFault, kind};
@@ -15,14 +17,18 @@ use crate::rows::Rows;
 use crate::store::{NEW_FILE, OpenError, STORE_DIR, STORE_FILE, Store, StoreOptions, disk_fault};
 use crate::view::{Slot, View};
 use bytes::Bytes;
+use holdfast_command::streams::StreamCommand;
 use holdfast_command::{Once, Transaction};
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{Applied, StateMachine};
 use holdfast_consensus::{Body, Entries, Entry, Index, LogId, SnapshotMeta};
 use holdfast_log::disk::Disk;
+use saving::Saving;
 use std::sync::Arc;
 
 const RESTORE_PREFIX: &str = "restore-";
+/// Most memory for the pages of a store that is restored, in bytes. Its rows come in order: no page is needed again.
+const RESTORE_CACHE: usize = 2 << 20;
 
 /// The replicated metadata store of one replica. Owned by the apply lane.
 ///
@@ -34,6 +40,7 @@ pub struct Metastore<D: Disk> {
     header: Header,
     /// Last entry covered by a completed checkpoint of the file in use.
     durable: LogId,
+    saving: Saving,
     skipped: u64,
     /// Restores begun since open; names their files.
     restores: u64,
@@ -68,6 +75,7 @@ impl<D: Disk> Drop for Metastore<D> {
         // Views may outlive the machine: they end, and nothing is written behind its back.
         let cause = StoreFault::Poisoned { detail: "it was shut down".to_owned() };
         self.slot.close(self.header.last.index, cause);
+        self.retire();
     }
 }
 
@@ -92,6 +100,7 @@ impl<D: Disk> Metastore<D> {
             slot: Arc::new(Slot::default()),
             header: Header::default(),
             durable: LogId::default(),
+            saving: Saving::default(),
             skipped: 0,
             restores: 0,
             restoring: None,
@@ -135,6 +144,7 @@ impl<D: Disk> Metastore<D> {
             slot,
             header,
             durable,
+            saving: Saving::default(),
             skipped: 0,
             restores: 0,
             restoring: None,
@@ -193,6 +203,7 @@ impl<D: Disk> Metastore<D> {
 
     /// Opens the file (or makes a fresh one if it is condemned) and puts it in place.
     fn start(&mut self) -> Result<(), OpenError> {
+        self.retire();
         if self.condemned {
             self.replace_with_empty()?;
         }
@@ -208,6 +219,7 @@ impl<D: Disk> Metastore<D> {
         self.header = header;
         // Nothing applied is asked about: only whether anything is known matters.
         self.notes_idle = store.idle(Index(u64::MAX), Index(u64::MAX))?.is_some();
+        self.saving.follow(&store);
         self.slot.install(Arc::new(store));
         Ok(())
     }
@@ -255,7 +267,7 @@ impl<D: Disk> Metastore<D> {
         act: impl FnOnce(&mut Self, &Arc<Store>) -> Result<T, StoreFault>,
     ) -> Result<T, StoreFault> {
         let result = self.slot.store().and_then(|store| {
-            let result = act(self, &store);
+            let result = store.gate().check().and_then(|()| act(self, &store));
             if store.gate().sync_failed() {
                 self.condemned = true;
             }
@@ -357,6 +369,7 @@ impl<D: Disk> Metastore<D> {
             self.slot.note_reserved();
         }
         self.slot.versions.raise(touched);
+        self.note_written(store, usize::try_from(changes).unwrap_or(0).max(entries.len()));
         self.header = header;
         self.notes_idle = true;
         Ok(replies)
@@ -409,6 +422,7 @@ impl<D: Disk> StateMachine for Metastore<D> {
             replies.extend(answers);
         }
         self.skipped += (entries.len() - fresh.len()) as u64;
+        self.note_saved();
         Ok(self.status())
     }
 
@@ -422,6 +436,10 @@ impl<D: Disk> StateMachine for Metastore<D> {
                 Ok((_, transaction)) if transaction.only_frees() => KV_DELETE,
                 _ => kind::TRANSACTION,
             },
+            kind::STREAM => match StreamCommand::open(&envelope) {
+                Ok((_, command)) if command.frees() => KV_DELETE,
+                _ => kind::STREAM,
+            },
             other => other,
         };
         Envelope::open(command).is_ok_and(|envelope| frees.contains(&kind(envelope)))
@@ -432,17 +450,18 @@ impl<D: Disk> StateMachine for Metastore<D> {
     }
 
     fn checkpoint(&mut self) -> Result<Applied, StoreFault> {
-        if self.durable != self.header.last {
-            self.on_store(|_, store| {
-                let txn = store.begin(false)?;
-                store.commit(txn)
-            })?;
-            self.durable = self.header.last;
-            if let Some(reserve) = &self.reserve {
-                reserve.saved();
-            }
+        while self.durable != self.header.last {
+            self.save(true)?;
         }
         Ok(self.status())
+    }
+
+    fn begin_checkpoint(&mut self) -> Result<Applied, StoreFault> {
+        self.save(false).map(|()| self.status())
+    }
+
+    fn wants_checkpoint(view: &View) -> bool {
+        view.is_crowded()
     }
 
     fn pin(&mut self) -> Result<(SnapshotMeta, Image), StoreFault> {
@@ -475,7 +494,9 @@ impl<D: Disk> StateMachine for Metastore<D> {
         // What the last attempt lacked is asked for first: one that cannot succeed writes nothing.
         let missed = self.restoring.as_ref().map_or(0, |gate| gate.missed());
         let bytes = meta.bytes.max(missed);
-        let store = Store::create(&self.disk, &path, &self.options, &mut header, bytes);
+        let cache_bytes = self.options.cache_bytes.min(RESTORE_CACHE);
+        let options = StoreOptions { cache_bytes, ..self.options.clone() };
+        let store = Store::create(&self.disk, &path, &options, &mut header, bytes);
         let store = store.inspect_err(|_| self.refused = true)?;
         self.restoring = Some(Arc::clone(store.gate()));
         Ok(Restore::new(store, path, meta.clone(), header))
@@ -497,6 +518,7 @@ impl<D: Disk> StateMachine for Metastore<D> {
         drop(restored);
         let cause = StoreFault::Poisoned { detail: "it is being replaced".to_owned() };
         self.slot.close(self.header.last.index, cause);
+        self.retire();
         self.disk
             .rename(&path, STORE_FILE)
             .map_err(|e| disk_fault(&format!("rename {path}"), &e))?;
@@ -542,6 +564,8 @@ impl<D: Disk> StateMachine for Metastore<D> {
             remove_leftovers(&self.disk)?;
         }
         if (std::mem::take(&mut self.refused) || beside) && self.slot.store().is_ok() {
+            // A store that refuses entries gets no space before its checkpoint is known to have ended.
+            self.note_saved();
             return Ok(self.status());
         }
         let cause = StoreFault::Poisoned { detail: "it is being reopened".to_owned() };

@@ -6,6 +6,7 @@
 
 pub(crate) mod details;
 mod plane;
+pub(crate) mod streams;
 
 use bytes::Bytes;
 use holdfast_consensus::codec::{self, CodecError};
@@ -18,6 +19,7 @@ pub use holdfast_partitions::stamp::{
     CopyStamp, Owner, ResourceKind, Stamp, VolumeId, move_name, moved_partition,
 };
 pub use plane::{Assignment, Link, Target, assignment_key, assignments_of, link_key};
+pub use streams::{Event, STREAMS_PREFIX, Stream};
 
 /// A table of the state.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -62,6 +62,8 @@ pub(crate) trait Growing: Debug + Send + Sync {
 pub(crate) struct Reserve<D: Disk> {
     disk: D,
     state: Mutex<State>,
+    /// Taken while the file beside is made longer or removed: the thread that writes the store back may give it up.
+    beside: Mutex<()>,
 }
 
 #[derive(Debug, Default)]
@@ -82,7 +84,7 @@ impl<D: Disk> Reserve<D> {
     /// Takes over what an earlier process kept.
     pub(crate) fn open(disk: D) -> Self {
         let kept = disk.open(PATH, Mode::Read).and_then(|file| file.len()).unwrap_or(0);
-        Self { disk, state: Mutex::new(State { kept, ..State::default() }) }
+        Self { disk, state: Mutex::new(State { kept, ..State::default() }), beside: Mutex::new(()) }
     }
 
     fn with<T>(&self, act: impl FnOnce(&mut State) -> T) -> T {
@@ -227,6 +229,7 @@ impl<D: Disk> Reserve<D> {
             self.give_up();
             return Ok(());
         }
+        let _beside = self.beside.lock().unwrap_or_else(PoisonError::into_inner);
         let kept = self.with(|state| state.kept);
         self.extend_beside(kept, to)?;
         self.with(|state| state.kept = kept.max(to));
@@ -258,6 +261,7 @@ impl<D: Disk> Reserve<D> {
 
 impl<D: Disk> GiveUp for Reserve<D> {
     fn give_up(&self) -> bool {
+        let _beside = self.beside.lock().unwrap_or_else(PoisonError::into_inner);
         self.with(|state| {
             let gave = state.kept > 0 && self.disk.unlink(PATH).is_ok();
             if gave {

@@ -10,6 +10,10 @@ use holdfast_consensus::SnapshotMeta;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::SnapshotSink;
 
+/// Bytes of the stream between two syncs. The log waits for the same disk, and redb remembers each page that is not
+/// durable. The file says that nothing was applied until its footer has come, so a crash leaves nothing that counts.
+const UNSYNCED_MAX: u64 = 8 << 20;
+
 /// A state under construction. It is verified against its own footer and against its label, made
 /// durable and walked whole when the footer arrives; only then can it be adopted.
 pub struct Restore {
@@ -17,6 +21,8 @@ pub struct Restore {
     path: String,
     label: SnapshotMeta,
     offset: u64,
+    /// The offset at the last sync.
+    synced: u64,
     parser: Parser,
     /// The header of the stream.
     wanted: Option<Header>,
@@ -34,6 +40,7 @@ impl Restore {
             path,
             label,
             offset: 0,
+            synced: 0,
             parser: Parser::default(),
             wanted: None,
             written,
@@ -62,7 +69,11 @@ impl Restore {
             match part {
                 Part::Header(header) => self.header(*header)?,
                 Part::Records(rows) => {
-                    let txn = self.store.begin(true)?;
+                    let in_memory = self.offset - self.synced < UNSYNCED_MAX;
+                    if !in_memory {
+                        self.synced = self.offset;
+                    }
+                    let txn = self.store.begin(in_memory)?;
                     let gate = self.store.gate();
                     let mut map = Rows::open(&txn, gate, &self.written)?;
                     for (table, key, value) in rows {

@@ -203,6 +203,24 @@ impl<'txn> Rows<'txn> {
         Ok(found)
     }
 
+    /// The first `most` full keys that begin with `prefix`.
+    pub(crate) fn first_keys(
+        &self,
+        prefix: &[u8],
+        most: usize,
+    ) -> Result<Vec<Vec<u8>>, StoreFault> {
+        let range = self.gate.run("scan a table", || self.table.range::<&[u8]>(prefix..))?;
+        let mut found = Vec::new();
+        scan(self.gate, range, |key, _| {
+            if found.len() >= most || !key.starts_with(prefix) {
+                return Ok(Walk::Stop);
+            }
+            found.push(key.to_vec());
+            Ok(Walk::On)
+        })?;
+        Ok(found)
+    }
+
     /// Rows of a table.
     pub(crate) fn count(&self, table: TableId) -> u64 {
         self.counts.of(table)

@@ -1,6 +1,6 @@
 //! One open store file: create, open, read, commit.
 
-use crate::backend::{Backend, Gate, StoreFile};
+use crate::backend::{Backend, Deferring, Gate, StoreFile};
 use crate::digest::record_hash;
 use crate::effects::{self, Effects};
 use crate::header::{HEADER_KEY, Header, HeaderFault};
@@ -139,8 +139,13 @@ pub(crate) struct Store {
     db: Contained<Database>,
     gate: Arc<Gate>,
     /// The file, where there is one.
-    file: Option<Arc<dyn Growing>>,
+    file: Option<Arc<dyn File>>,
 }
+
+/// What is asked of a store's file beside redb.
+trait File: Growing + Deferring {}
+
+impl<F: DiskFile> File for StoreFile<F> {}
 
 impl Drop for Store {
     fn drop(&mut self) {
@@ -278,7 +283,7 @@ impl Store {
                 .set_cache_size(options.cache_bytes)
                 .create_with_backend(Backend(Arc::clone(&file)))
         })?;
-        let growing = Arc::clone(&file) as Arc<dyn Growing>;
+        let growing = Arc::clone(&file) as Arc<dyn File>;
         Ok((
             Self {
                 newest: SharedReader::default(),
@@ -303,7 +308,12 @@ impl Store {
 
     /// The file as far as its growth is concerned.
     pub(crate) fn growing(&self) -> Option<&dyn Growing> {
-        self.file.as_deref()
+        self.file.as_deref().map(|file| file as &dyn Growing)
+    }
+
+    /// The file as far as its backlog is concerned.
+    pub(crate) fn deferring(&self) -> Option<Arc<dyn Deferring>> {
+        self.file.clone().map(|file| file as Arc<dyn Deferring>)
     }
 
     /// Bytes of pages that hold nothing. Looks through the whole map.

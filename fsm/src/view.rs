@@ -9,6 +9,7 @@ mod cache;
 mod evidence;
 mod lifetimes;
 mod plane;
+mod streams;
 mod tombstones;
 mod topics;
 mod trust;
@@ -31,8 +32,9 @@ use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership, Micros};
 pub use holdfast_partitions::metadata::Trust;
 pub use lifetimes::{Going, Living};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
+pub use streams::{Consumed, Events, Position};
 use thiserror::Error;
 pub use tombstones::Reapable;
 pub use topics::{OfTopic, Schema, WholeTopic};
@@ -110,6 +112,8 @@ pub(crate) struct Slot {
     /// Rises when a reserved key was changed, or the whole store.
     reserved: AtomicU64,
     pub(crate) versions: Versions,
+    /// So many pages have changed that a checkpoint is due.
+    crowded: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -161,6 +165,10 @@ impl Slot {
         self.reserved.fetch_add(1, Ordering::Release);
     }
 
+    pub(crate) fn set_crowded(&self, crowded: bool) {
+        self.crowded.store(crowded, Ordering::Release);
+    }
+
     /// Says whether the store took the place of one that was set aside.
     pub(crate) fn set_rebuilt(&self, rebuilt: bool) {
         self.with(|state| state.rebuilt = rebuilt);
@@ -201,6 +209,10 @@ pub struct View {
 impl View {
     pub(crate) fn new(slot: Arc<Slot>) -> Self {
         Self { slot }
+    }
+
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.slot.crowded.load(Ordering::Acquire)
     }
 
     /// Generation, floor, store and trust, read together.

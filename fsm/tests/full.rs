@@ -94,6 +94,18 @@ fn a_store_without_space_refuses_before_it_is_touched_and_goes_on_by_itself() {
     }
 }
 
+#[test]
+fn a_store_that_refuses_entries_tells_that_its_checkpoint_has_ended() {
+    let (disk, (hand, handed)) = (MemDisk::new(), std::sync::mpsc::channel());
+    let mut machine = open(&disk);
+    machine.write_behind(move |due| hand.send(due).expect("the test listens"));
+    apply(&mut machine, 1).expect("there is space");
+    assert_eq!(machine.begin_checkpoint().expect("begun").durable.index, Index(0));
+    until_refused(&mut machine, &disk, 2);
+    handed.try_iter().for_each(holdfast_fsm::Writeback::finish);
+    assert_eq!(machine.reopen().expect("it is open").durable.index, Index(1));
+}
+
 fn refuses_untouched<D: Disk>(on: D, disk: &MemDisk) {
     let mut machine = open(&on);
     let view = machine.view();

@@ -317,6 +317,9 @@ fn everything() -> String {
     line("command", "reap", &reaped.encode(258).expect("encodes"));
     let report = reap::report(MemberId(0x0102), Index(258));
     line("command", "report", &report.encode(None).expect("encodes"));
+    for (kind, name, bytes) in crate::streams::samples(ticket) {
+        line(kind, &name, &bytes);
+    }
     text
 }
 

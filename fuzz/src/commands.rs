@@ -12,7 +12,7 @@ use bytes::Bytes;
 use holdfast_consensus::traits::{SnapshotSink, SnapshotSource, StateMachine};
 use holdfast_consensus::{Body, ClusterId, Entries, Entry, Index, LogId, Micros};
 use holdfast_fsm::command::{Envelope, EnvelopeFault};
-use holdfast_fsm::view::{Cache, Family, LIST_MAX};
+use holdfast_fsm::view::{Cache, Family, LIST_MAX, Position};
 use holdfast_fsm::{Metastore, ReadError, StoreOptions, View};
 use holdfast_log::MemDisk;
 
@@ -137,6 +137,8 @@ fn both_ways(entries: &[(u8, Entry)]) -> Result<(), Failed> {
     assert_eq!(view.applied()?, at_once.view().applied()?);
     view.verify_digest()?;
     view.kv_going(LIST_MAX)?;
+    view.trim_due()?;
+    view.events(NAMES[0], &Position::Of(NAMES[1].to_owned()), LIST_MAX)?;
     // Nothing is left of a topic that is gone.
     let live = view.whole_topics(None, LIST_MAX)?.value;
     let lives = |stamp| live.iter().any(|whole| whole.topic.stamp == stamp);

@@ -91,8 +91,8 @@ impl<D: Disk> SnapshotFiles<D> {
         Ok(store)
     }
 
-    /// The newest published snapshots that verify, oldest first; one that does not is left as it is,
-    /// and the one before it counts. Nothing is changed.
+    /// The newest published snapshot that verifies; one that does not is left as it is, and the one before
+    /// it counts. That is all that an older one is kept for, so it is not read otherwise. Nothing is changed.
     pub(crate) fn find(disk: &D) -> Result<Vec<SnapshotMeta>, LogFault> {
         let mut names = match disk.list(DIR) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -108,7 +108,7 @@ impl<D: Disk> SnapshotFiles<D> {
                 Err(StoreFault::Snapshot(_)) => {}
                 Err(fault) => return Err(poison("open the snapshots", fault)),
             }
-            if published.len() == KEPT {
+            if !published.is_empty() {
                 break;
             }
         }

@@ -21,6 +21,8 @@ UNSURE = ["/v1/confirm"]
 GUARDED = ("/v1/users", "/v1/roles", "/v1/tokens", "/v1/access")
 # They change a partition that has an owner, or moves, and need others that take it: here their errors are checked.
 PLACED = ("/v1/partitions/", "/v1/nodes/")
+# It gives up all streams, and needs the number of their group: here its error is checked.
+ABANDON = ("/v1/streams", "delete")
 # The topics that the examples of links take for granted.
 LINKED = ["payments", "retries"]
 # Numbers that an example has from an earlier answer.
@@ -53,6 +55,7 @@ def wrong(base, document, path, method):
     print(f"{status} {method.upper()} {path}")
     refused = status == 401 and path.startswith(GUARDED)
     refused = refused or status in (400, 404, 409) and path.startswith(PLACED)
+    refused = refused or status == 400 and (path, method) == ABANDON
     if status >= 400 and path not in UNSURE and not refused:
         return f"the example fails: {answer.decode()}"
     described = operation["responses"].get(str(status), operation["responses"]["default"])
@@ -74,8 +77,9 @@ def main(base):
     OpenAPIV31SpecValidator(document).validate()
     operations = [(path, method) for path, methods in document["paths"].items() for method in methods]
     operations.sort(key=lambda operation: ORDER.index(operation[1]))
-    # A remote stays as long as it is fed.
-    operations.sort(key=lambda operation: operation == ("/v1/remotes/{name}", "delete"))
+    # A remote stays as long as it is fed, and a stream takes its consumers along.
+    last = [("/v1/remotes/{name}", "delete"), ("/v1/streams/{name}", "delete")]
+    operations.sort(key=lambda operation: operation in last)
     for name in LINKED:
         call("post", base + "/v1/topics", json.dumps({"name": name, "partitions": 1}).encode())
     faults = 0

@@ -21,7 +21,9 @@ mod remotes;
 mod said;
 mod schema;
 pub mod stderr;
+mod streams;
 mod supervisor;
+
 pub mod tls;
 mod traces;
 mod vital;

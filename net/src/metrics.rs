@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 /// Upper bounds of the latency buckets in microseconds.
-const BOUNDS: [u64; 14] = [
-    50, 100, 200, 400, 800, 1_600, 3_200, 6_400, 12_800, 25_600, 51_200, 102_400, 409_600,
+const BOUNDS: [u64; 15] = [
+    50, 100, 200, 400, 800, 1_600, 3_200, 6_400, 10_000, 12_800, 25_600, 51_200, 102_400, 409_600,
     1_638_400,
 ];
 

@@ -41,6 +41,7 @@ mod replacing;
 mod retries;
 mod states;
 mod strangers;
+mod streams;
 mod supervisors;
 mod tls;
 mod tombstones;

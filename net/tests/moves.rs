@@ -299,3 +299,27 @@ fn a_broker_copies_the_records_before_the_owner_changes_and_says_when_the_old_co
     });
     dev.stop();
 }
+
+#[test]
+fn a_child_is_moved_apart_from_its_parent_partition_by_partition() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dev = Dev::start(dir.path(), 3, &[]);
+    let owners = |topic: &str| {
+        let shown = dev.json(&["partition", "list", topic, "--json", "--linearizable"]);
+        let rows = shown["partitions"].as_array().expect("partitions").iter();
+        rows.map(|row| row["node"].as_str().expect("a name").to_owned()).collect::<Vec<_>>()
+    };
+    for topic in ["orders", "copy"] {
+        in_order(&dev, &["topic", "create", topic, "--partitions", "3"]);
+        eventually("it has owners", || (owners(topic).len() == 3).then_some(()));
+    }
+    in_order(&dev, &["partition", "move", "copy/0", "--to", &owners("orders")[0]]);
+    in_order(&dev, &["link", "attach", "copy", "--parent", "orders"]);
+    let before = owners("copy");
+    assert!(in_order(&dev, &["link", "separate", "copy", "--dry-run"]).contains("copy/0"));
+    assert_eq!(owners("copy"), before);
+    in_order(&dev, &["link", "separate", "copy", "--timeout", "60"]);
+    assert!(owners("copy").iter().zip(owners("orders")).all(|(child, parent)| *child != parent));
+    assert_eq!(dev.json(&["link", "separate", "copy", "--json"])["moves"], Value::Array(vec![]));
+    dev.stop();
+}

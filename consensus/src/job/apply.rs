@@ -22,7 +22,7 @@ pub enum ApplyJob<L: LogStore, M: StateMachine> {
         /// Report the commands that were handed to the machine ([`ApplyDone::commands`]).
         report: bool,
     },
-    /// Make the store durable, as far as the log is.
+    /// Begin to make the store durable, as far as the log is; or see whether that has ended.
     Checkpoint,
     /// Pin an image for a snapshot.
     Pin,
@@ -86,7 +86,7 @@ impl<L: LogStore, M: StateMachine> ApplyJob<L, M> {
                 }
                 applied
             }
-            Self::Checkpoint => machine.checkpoint()?,
+            Self::Checkpoint => machine.begin_checkpoint()?,
             Self::Pin => {
                 pinned = Some(machine.pin()?);
                 machine.applied()

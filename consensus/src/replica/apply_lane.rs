@@ -20,6 +20,10 @@ const RETRY_AFTER: Micros = 100_000;
 const RETRY_MAX: Micros = 5_000_000;
 /// Longest pause while it is space that is wanted.
 const RETRY_FULL: Micros = 1_000_000;
+/// The soonest that a machine gets a checkpoint for the asking: the log waits for the same disk.
+const EARLY_AFTER: Micros = 200_000;
+/// A machine that has applied nothing for so long is asked whether its checkpoint has ended.
+const ASK_AFTER: Micros = 20_000;
 
 /// The job that is out.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -64,6 +68,13 @@ impl Trouble {
     }
 }
 
+/// A checkpoint that goes on while entries are applied.
+#[derive(Copy, Clone)]
+struct Saving {
+    through: Index,
+    ask_at: Micros,
+}
+
 pub(super) struct ApplyLane {
     out: Option<Out>,
     pub(super) applied: Applied,
@@ -83,6 +94,7 @@ pub(super) struct ApplyLane {
     unsaved_since: Option<Micros>,
     /// A checkpoint is wanted whatever the budget says.
     pub(super) checkpoint_wanted: bool,
+    saving: Option<Saving>,
 }
 
 impl ApplyLane {
@@ -98,6 +110,7 @@ impl ApplyLane {
             unsaved: 0,
             unsaved_since: None,
             checkpoint_wanted: false,
+            saving: None,
         }
     }
 
@@ -131,11 +144,13 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         if !self.apply.idle() {
             return None;
         }
-        if let Some(trouble) = &self.apply.trouble {
-            return trouble.at;
-        }
         let saved = self.core.proved().index >= self.apply.applied.last.index;
+        let ask_at = self.apply.saving.map(|saving| saving.ask_at);
+        if let Some(trouble) = &self.apply.trouble {
+            return trouble.at.or(ask_at.filter(|_| saved));
+        }
         let due = self.apply.unsaved_since.map(|at| at + self.config.checkpoint_after);
+        let due = ask_at.or(due);
         let due = due.filter(|_| saved && self.apply.applied.durable < self.apply.applied.last);
         [due, self.apply.low].into_iter().flatten().min()
     }
@@ -168,7 +183,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             return;
         }
         if self.checkpoint_due() {
-            self.apply.checkpoint_wanted = false;
+            self.apply.checkpoint_wanted &= self.apply.saving.is_some();
             return self.apply_job(Out::Checkpoint, ApplyJob::Checkpoint);
         }
         if self.snapshot_due() {
@@ -204,8 +219,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             .is_some_and(|t| t.work == Out::Checkpoint && lane.applied.last.index >= t.goal);
         let budget = lane.unsaved >= self.config.checkpoint_bytes
             || lane.unsaved_since.is_some_and(|at| at + self.config.checkpoint_after <= self.now);
+        let is_due = budget || lane.checkpoint_wanted || retried;
         behind
-            && (budget || lane.checkpoint_wanted || retried)
+            && lane.saving.map_or(is_due, |saving| saving.ask_at <= self.now)
             && self.core.proved().index >= lane.applied.last.index
     }
 
@@ -271,19 +287,22 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 self.apply.unsaved += weight;
                 // A store gives up no page before it is durable again.
                 self.apply.checkpoint_wanted |= done.low;
-                self.apply.unsaved_since.get_or_insert(self.now);
+                let since = *self.apply.unsaved_since.get_or_insert(self.now);
+                self.apply.checkpoint_wanted |=
+                    since + EARLY_AFTER <= self.now && M::wants_checkpoint(&self.view);
             }
-            Out::Checkpoint => {
+            Out::Checkpoint if self.apply.saving.is_none() => {
                 self.apply.unsaved = 0;
                 self.apply.unsaved_since = None;
-                self.observe(Event::Checkpointed { through: done.applied.durable.index });
+                self.apply.saving = Some(Saving { through: through.index, ask_at: self.now });
             }
             Out::Pin => self.on_pinned(done.pinned),
             Out::Restore => self.on_restore_begun(done.restore),
             Out::Adopt => self.on_adopted(through),
             Out::Reopen => self.on_reopened(before, done.applied),
-            Out::MakeRoom | Out::GiveRoom => {}
+            Out::Checkpoint | Out::MakeRoom | Out::GiveRoom => {}
         }
+        self.follow_checkpoint(out);
         self.note_progress(out);
         let replaced = matches!(out, Out::Reopen | Out::Adopt) && done.applied.last != before.last;
         self.note_state(done.applied, replaced);
@@ -297,6 +316,19 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
         if !out.upkeep() {
             self.answer_applied(done.replies);
+        }
+    }
+
+    /// Notes the end of the checkpoint that is under way. Only then may the log give up what it covers.
+    fn follow_checkpoint(&mut self, out: Out) {
+        let Some(saving) = self.apply.saving.take() else { return };
+        let Applied { last, durable, .. } = self.apply.applied;
+        if durable.index >= saving.through {
+            self.observe(Event::Checkpointed { through: durable.index });
+        } else if last.index >= saving.through {
+            let has_told = matches!(out, Out::Entries { .. } | Out::Checkpoint);
+            let ask_at = if has_told { self.now + ASK_AFTER } else { saving.ask_at };
+            self.apply.saving = Some(Saving { ask_at, ..saving });
         }
     }
 
@@ -362,6 +394,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let work = match out {
             // A snapshot has its own retries: the store alone has to come back.
             Out::Pin => Out::Entries { weight: 0 },
+            // It may be the checkpoint that has failed: a store that only ever applies is not well.
+            Out::Entries { .. } if self.apply.saving.is_some() && reopen => Out::Checkpoint,
             other => other,
         };
         let trouble = self.apply.trouble.get_or_insert(Trouble {

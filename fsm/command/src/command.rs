@@ -63,6 +63,8 @@ pub mod kind {
     pub const CREATE_WHOLE_TOPIC: u16 = 1018;
     /// Remove tombstones that nobody needs any more ([`Reap`](crate::reap::Reap)).
     pub const REAP: u16 = 1019;
+    /// Anything about streams of events ([`StreamCommand`](crate::streams::StreamCommand)).
+    pub const STREAM: u16 = 1020;
 
     /// Every type that a [`Command`](super::Command) has, in order.
     pub const KNOWN: [u16; 14] = [
@@ -82,11 +84,11 @@ pub mod kind {
         KV_DELETE,
     ];
     /// Types with a payload of their own: [`Command`](super::Command) had all its variants when they came.
-    pub const LATER: [u16; 7] =
-        [ONCE, TRANSACTION, EXPIRE, ALTER_TOPIC, ADD_SCHEMA, CREATE_WHOLE_TOPIC, REAP];
+    pub const LATER: [u16; 8] =
+        [ONCE, TRANSACTION, EXPIRE, ALTER_TOPIC, ADD_SCHEMA, CREATE_WHOLE_TOPIC, REAP, STREAM];
     /// The newest type that this build applies. A store or snapshot whose mark is above it was
     /// written by a newer build and is refused.
-    pub const NEWEST: u16 = REAP;
+    pub const NEWEST: u16 = STREAM;
 }
 
 const FLAG_SESSION: u8 = 1;

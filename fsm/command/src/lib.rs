@@ -6,9 +6,11 @@
 pub mod answer;
 pub mod command;
 pub mod expire;
+pub mod levels;
 pub mod once;
 pub mod reap;
 pub mod rules;
+pub mod streams;
 pub mod topics;
 pub mod transaction;
 

@@ -10,6 +10,7 @@ use holdfast_fsm::command::{
 use holdfast_fsm::expire::{Expire, Expired};
 use holdfast_fsm::reap::Reap;
 use holdfast_fsm::records::{Owner, ResourceKind, Stamp, TOPICS_PREFIX, VolumeId};
+use holdfast_fsm::streams::{Append, Change, Deed, Settings, StreamCommand};
 use holdfast_fsm::topics::{AddSchema, AlterTopic, CreateWhole, TopicChange, TopicCommand};
 use holdfast_fsm::transaction::{Compare, Operation, Repeated, Transaction};
 use holdfast_fsm::{Command, CreateTopic, DeleteTopic, Once, PutMember, SessionRef, Ticket};
@@ -86,6 +87,29 @@ fn tombstones() -> Vec<Encoded> {
     ]
 }
 
+fn streams() -> Vec<Encoded> {
+    let with = |deed| StreamCommand::With { name: "a".to_owned(), incarnation: Some(1), deed };
+    let append = |expected| {
+        let events = vec!["one".into(), "two".into()];
+        with(Deed::Append(Append { expected, events, ..Append::default() }))
+    };
+    let settings = Settings { retention_bytes: Some(7), ..Settings::default() };
+    let all = [
+        StreamCommand::Create { name: "a".to_owned(), settings, at_ms: 1 },
+        append(Some(0)),
+        append(None),
+        with(Deed::Acknowledge { consumer: "b".to_owned(), through: 2, rewind: false }),
+        with(Deed::Alter(Change { retention_ms: Some(Some(3)), ..Change::default() })),
+        StreamCommand::Trim,
+        with(Deed::Forget { consumer: "b".to_owned() }),
+        with(Deed::Delete),
+        StreamCommand::Trim,
+        StreamCommand::Place { group: 1, instead_of: None },
+    ];
+    let ticket = |place| (place == 1).then_some(TICKET);
+    all.iter().enumerate().map(|(place, command)| command.encode(ticket(place), 1)).collect()
+}
+
 fn keys() -> Vec<Encoded> {
     let (a, b) = (|| Bytes::from_static(b"a"), || Bytes::from_static(b"b"));
     let transaction = Transaction {
@@ -136,13 +160,14 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         };
         befores.zip(commands).flat_map(entry).collect()
     };
-    let names = ["placements", "topics", "keys", "repetitions", "tombstones"].map(str::to_owned);
+    let names = ["placements", "topics", "keys", "repetitions", "tombstones", "streams"];
     let all = [
         (placements(), 0),
         (topics(), 0),
         (keys(), SNAPSHOT),
         (repetitions(), RESTART),
         (tombstones(), 3),
+        (streams(), 0),
     ];
-    names.into_iter().zip(all.map(input)).collect()
+    names.map(str::to_owned).into_iter().zip(all.map(input)).collect()
 }

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use holdfast_client::protocol::Query;
 use holdfast_fsm::Command;
 use holdfast_fsm::command::{AbortMove, CompleteMove};
-use holdfast_fsm::records::TOPICS_PREFIX;
+use holdfast_fsm::records::{STREAMS_PREFIX, TOPICS_PREFIX};
 use holdfast_fsm::rules::{KV_LIFETIMES, KV_RESERVED};
 use std::net::IpAddr;
 
@@ -76,6 +76,13 @@ impl Caller {
                 let why = "what is said of topics is read and changed at /v1/topics alone";
                 return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", why));
             }
+        }
+        if let Subject::Key(key) = to
+            && access > Access::Read
+            && key.starts_with(STREAMS_PREFIX.as_bytes())
+        {
+            let why = "streams are changed at /v1/streams alone";
+            return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", why));
         }
         if let Subject::Key(key) = to
             && access > Access::Read

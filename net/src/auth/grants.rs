@@ -38,6 +38,8 @@ pub(crate) enum Subject<'a> {
     Keys(&'a [u8]),
     /// A topic.
     Topic(&'a str),
+    /// A stream, or the cursor of one of its consumers.
+    Stream(&'a str, Option<&'a str>),
     /// The members, the metrics and the state as a whole.
     Cluster,
 }
@@ -51,6 +53,10 @@ impl fmt::Display for Subject<'_> {
                 write!(f, "the keys that begin with {:?}", String::from_utf8_lossy(prefix))
             }
             Self::Topic(name) => write!(f, "the topic {name:?}"),
+            Self::Stream(name, None) => write!(f, "the stream {name:?}"),
+            Self::Stream(name, Some(consumer)) => {
+                write!(f, "the consumer {consumer:?} of the stream {name:?}")
+            }
             Self::Cluster => f.write_str("the cluster"),
         }
     }
@@ -92,6 +98,8 @@ impl fmt::Display for Pattern {
 enum Scope {
     Keys(Pattern),
     Topics(Pattern),
+    /// With their consumers; `STREAM/CONSUMER` names one of those alone.
+    Streams(Pattern),
     Cluster,
 }
 
@@ -107,6 +115,11 @@ impl Grant {
     /// All that there is.
     pub(crate) const ALL: Self = Self { access: Access::Admin, scope: Scope::Cluster };
 
+    /// True of one that builds without streams cannot read.
+    pub(crate) const fn is_of_streams(&self) -> bool {
+        matches!(self.scope, Scope::Streams(_))
+    }
+
     /// True if it allows this. Nobody but an administrator of the cluster reaches a reserved key.
     pub(crate) fn allows(&self, access: Access, to: Subject<'_>) -> bool {
         if *self == Self::ALL {
@@ -121,6 +134,10 @@ impl Grant {
                     !prefix.starts_with(KV_RESERVED) && pattern.covers_all(prefix)
                 }
                 (Scope::Topics(pattern), Subject::Topic(name)) => pattern.covers(name.as_bytes()),
+                (Scope::Streams(pattern), Subject::Stream(name, consumer)) => {
+                    let is_own = |consumer| pattern.covers(format!("{name}/{consumer}").as_bytes());
+                    pattern.covers(name.as_bytes()) || consumer.is_some_and(is_own)
+                }
                 (Scope::Cluster, Subject::Cluster) => true,
                 _ => false,
             }
@@ -133,6 +150,7 @@ impl fmt::Display for Grant {
         match &self.scope {
             Scope::Keys(pattern) => write!(f, "{access}:keys:{pattern}"),
             Scope::Topics(pattern) => write!(f, "{access}:topics:{pattern}"),
+            Scope::Streams(pattern) => write!(f, "{access}:streams:{pattern}"),
             Scope::Cluster => write!(f, "{access}:cluster"),
         }
     }
@@ -144,8 +162,8 @@ impl FromStr for Grant {
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = || {
             format!(
-                "{text:?} is no grant: write read, write or admin, then :keys:KEY, :topics:TOPIC or :cluster; a * at \
-                 the end of a name stands for whatever follows, as in write:keys:app/*"
+                "{text:?} is no grant: write read, write or admin, then :keys:KEY, :topics:TOPIC, :streams:STREAM or \
+                 :cluster; a * at the end of a name stands for whatever follows, as in write:keys:app/*"
             )
         };
         let mut parts = text.splitn(3, ':');
@@ -161,6 +179,9 @@ impl FromStr for Grant {
             }
             (Some("topics"), Some(pattern)) if !pattern.is_empty() => {
                 Scope::Topics(Pattern::parse(pattern))
+            }
+            (Some("streams"), Some(pattern)) if !pattern.is_empty() => {
+                Scope::Streams(Pattern::parse(pattern))
             }
             (Some("cluster"), None) if access == Access::Write => {
                 return Err(

@@ -171,8 +171,9 @@ struct Sent<'a> {
 
 impl<'a> Sent<'a> {
     fn new(ask: Ask<'a>, tag: Option<HeaderValue>) -> Self {
-        let keyed =
-            ["/v1/kv", "/v1/topics", "/v1/txn"].iter().any(|path| ask.path.starts_with(path));
+        let keyed = ["/v1/kv", "/v1/topics", "/v1/txn", "/v1/streams/"]
+            .iter()
+            .any(|path| ask.path.starts_with(path));
         let random = || Some((clock::random_u64().ok()?, clock::random_u64().ok()?));
         let key = if keyed && ask.method != Method::GET { random() } else { None };
         let key = key.map(|(a, b)| format!("\"{a:016x}{b:016x}\""));
@@ -245,7 +246,7 @@ impl<'a> Sent<'a> {
         // The server gives up a little earlier, so that its own words arrive.
         let server = left.mul_f64(0.9).as_millis().max(1);
         let joint = if ask.path.contains('?') { '&' } else { '?' };
-        let waits = ["/v1/kv", "/v1/topics", "/v1/txn", "/v1/confirm"];
+        let waits = ["/v1/kv", "/v1/topics", "/v1/txn", "/v1/confirm", "/v1/streams"];
         let path = match waits.iter().any(|path| ask.path.starts_with(path)) {
             true => format!("{}{joint}timeout_ms={server}", ask.path),
             false => ask.path.to_owned(),

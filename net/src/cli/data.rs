@@ -11,7 +11,8 @@ use super::watch::watch;
 use super::{ClientArgs, Failure, print_line};
 use crate::client::{Answer, escape};
 use crate::http::{MODIFIED, TTL};
-use alter::{AlterArgs, Kept, MoreArgs};
+use alter::{AlterArgs, MoreArgs};
+pub(super) use alter::{Kept, kept, time};
 use bytes::Bytes;
 use clap::Subcommand;
 use holdfast_fsm::Rule;
@@ -120,6 +121,10 @@ pub(super) struct ReadArgs {
     /// See everything that was committed so long before the call: 500ms, 2s; a bare number is milliseconds
     #[arg(long, value_name = "TIME", conflicts_with = "linearizable", value_parser = millis)]
     max_age: Option<u64>,
+}
+
+impl ReadArgs {
+    pub(super) const NEWEST: Self = Self { linearizable: true, max_age: None };
 }
 
 #[derive(Subcommand)]

@@ -2,6 +2,7 @@
 //! tool that shows entries. Both say the same; only the words are cut where they grow long.
 
 mod several;
+mod streams;
 mod topics;
 
 use holdfast_consensus::codec::CodecError;

@@ -220,6 +220,10 @@ pub(super) async fn export(args: ExportArgs) -> Result<(), Failure> {
         None => download(&args).await?,
     };
     tell(&args.file, &header, args.client.json);
+    // A cluster that has streams has placed their group by an entry of this type.
+    if header.newest_type >= holdfast_fsm::command::kind::STREAM {
+        say("streams are not in the image: they lie in a group of their own");
+    }
     Ok(())
 }
 

@@ -1,5 +1,7 @@
 //! `holdfast link`.
 
+mod separate;
+
 use super::ask::{Ask, ask, expect_success};
 use super::data::{ReadArgs, all_pages, done};
 use super::show::table;
@@ -39,6 +41,16 @@ pub(super) enum LinkCommand {
         #[command(flatten)]
         client: ClientArgs,
     },
+    /// Move each partition of a child off the node that has the same partition of its parent
+    Separate {
+        /// The topic that is fed
+        child: String,
+        /// Show what would move, and move nothing
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
     /// List the links
     List {
         /// Only the children of this topic
@@ -56,6 +68,7 @@ impl LinkCommand {
         match self {
             Self::Attach { client, .. }
             | Self::Detach { client, .. }
+            | Self::Separate { client, .. }
             | Self::List { client, .. } => client,
         }
     }
@@ -78,6 +91,9 @@ pub(super) async fn link(command: LinkCommand) -> Result<(), Failure> {
             let answer = expect_success(ask(&client, request).await?)?;
             let number = &answer.json()["attachment"];
             done(&client, &answer, &format!("detached {child} (attachment {number})"));
+        }
+        LinkCommand::Separate { child, dry_run, client } => {
+            separate::separate(&client, &child, dry_run).await?;
         }
         LinkCommand::List { parent, client, read } => {
             let only = parent.map(|name| format!("?parent={}", escape(&name))).unwrap_or_default();

@@ -31,6 +31,7 @@ mod show;
 mod signals;
 mod span;
 mod states;
+mod stream;
 mod tls;
 mod users;
 mod watch;
@@ -86,6 +87,9 @@ enum Command {
     /// Show which brokers live
     #[command(subcommand)]
     Broker(broker::BrokerCommand),
+    /// Append to streams of events, and read them
+    #[command(subcommand)]
+    Stream(stream::StreamCommand),
     /// Get, put, compare-and-set and delete keys
     #[command(subcommand)]
     Kv(data::KvCommand),
@@ -140,6 +144,7 @@ impl Command {
             Self::Link(command) => command.client(),
             Self::Remote(command) => command.client(),
             Self::Broker(command) => command.client(),
+            Self::Stream(command) => command.client(),
             Self::Kv(command) => command.client(),
             Self::Lock(args) => args.client(),
             Self::User(command) => &command.by().client,
@@ -348,6 +353,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Link(command) => runtime(1)?.block_on(link::link(command)),
         Command::Remote(command) => runtime(1)?.block_on(remote::remote(command)),
         Command::Broker(command) => runtime(1)?.block_on(broker::broker(command)),
+        Command::Stream(command) => runtime(1)?.block_on(stream::stream(command)),
         Command::Kv(command) => runtime(1)?.block_on(data::kv(command)),
         Command::Lock(args) => runtime(1)?.block_on(lock::lock(args)),
         Command::User(command) => runtime(1)?.block_on(users::user(command)),

@@ -77,7 +77,8 @@ pub(super) enum RoleCommand {
     Set {
         /// Its name
         name: String,
-        /// `read`, `write` or `admin`, then `:keys:KEY`, `:topics:TOPIC` or `:cluster`. A * at the end stands for
+        /// `read`, `write` or `admin`, then `:keys:KEY`, `:topics:TOPIC`, `:streams:STREAM` or `:cluster`. A * at
+        /// the end stands for
         /// whatever follows, as in `write:keys:app/*`; repeat it for more
         #[arg(long = "grant", value_name = "GRANT", required = true)]
         grants: Vec<Grant>,

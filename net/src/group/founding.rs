@@ -5,10 +5,10 @@ use crate::node::Node;
 use crate::node::rules::replace_key;
 use bytes::Bytes;
 use holdfast_consensus::{ClusterId, MemberId, Membership};
+use holdfast_fsm::{ReadError, View};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
 
 /// A group that was founded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +35,15 @@ pub(super) struct Here {
     pub(super) member: u64,
 }
 
+/// A node that is to leave, and has no vote in the group until then.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Leaving {
+    /// Its member id in group 0.
+    pub(super) node: u64,
+    /// In milliseconds since 1970.
+    pub(super) until_ms: u64,
+}
+
 /// The value of the key, as JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -44,11 +53,18 @@ pub(super) struct Record {
     pub(super) founded: Option<Founded>,
     /// By node name.
     pub(super) here: BTreeMap<String, Here>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) leaving: Option<Leaving>,
 }
 
 /// The key of a group.
 fn key(group: u64) -> String {
     format!("_holdfast/groups/{group}")
+}
+
+/// True if some node has ever begun to take part in a group of this number.
+pub(crate) fn is_taken(view: &View, group: u64) -> Result<bool, ReadError> {
+    Ok(view.kv_get(key(group).as_bytes())?.value.is_some())
 }
 
 impl Record {
@@ -77,6 +93,11 @@ impl Record {
         here.map(|here| MemberId(here.member))
     }
 
+    /// The node that is leaving at this time.
+    pub(super) fn leaves_at(&self, ms: u64) -> Option<MemberId> {
+        self.leaving.filter(|leaving| ms < leaving.until_ms).map(|leaving| MemberId(leaving.node))
+    }
+
     /// Names of the voters that do not take part yet.
     pub(super) fn missing(&self, nodes: &Membership) -> Vec<String> {
         let voters = nodes.voters.iter();
@@ -88,7 +109,12 @@ impl Record {
     /// takes part. A node that does not yet keeps the place of its name, if it has one.
     pub(super) fn wanted(&self, nodes: &Membership, now: &Membership) -> Membership {
         let bears = |name: &String| {
-            let named = now.names.iter().find(|(_, n)| *n == name);
+            // Half-way through a replacement, the member of the new node bears it as well.
+            let taken = |member: &MemberId| {
+                let new = self.here.get(name).filter(|here| here.member == member.0);
+                new.is_some_and(|here| nodes.names.contains_key(&MemberId(here.node)))
+            };
+            let named = now.names.iter().find(|(member, n)| *n == name && !taken(member));
             named.map(|(member, _)| *member)
         };
         let member = |node: &MemberId| {
@@ -115,7 +141,7 @@ pub(super) struct Read {
 }
 
 /// Reads the record of a group; `None` if the store cannot be read now.
-pub(super) async fn read(node: &Arc<Node>, group: u64) -> Option<Read> {
+pub(super) async fn read(node: &Node, group: u64) -> Option<Read> {
     let (view, cluster) = (node.view()?.clone(), node.peers().me().cluster);
     let reading = tokio::task::spawn_blocking(move || view.kv_get(key(group).as_bytes()));
     let held = reading.await.ok()?.ok()?.value.map(|held| held.value);

@@ -14,6 +14,7 @@
 //! that the runtime keeps for blocking work, so that the logs of several groups are synced side by side, and a
 //! group that is idle has no thread. Group 0 keeps the threads that it always had.
 
+pub(crate) mod departure;
 mod founding;
 mod probation;
 mod registry;
@@ -22,23 +23,26 @@ mod scrub;
 mod start;
 mod tend;
 
+pub(crate) use founding::is_taken;
 pub(crate) use registry::Groups;
+pub(crate) use start::open_store;
 
 use crate::clock;
-use crate::node::Node;
+use crate::node::{Node, RealLog};
 use bytes::Bytes;
+use holdfast_consensus::Index;
 use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::fault::{Refusal, StopReason};
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
-use holdfast_consensus::replica::ReplicaStatus;
+use holdfast_consensus::replica::{Replica, ReplicaStatus};
 use holdfast_consensus::traits::StateMachine;
-use holdfast_log::{HomeError, RealDisk};
+use holdfast_log::{Home, HomeError, RealDisk};
 use runtime::{Input, Waiting};
 use std::fmt::Display;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use thiserror::Error;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
@@ -123,9 +127,17 @@ pub struct GroupStatus {
     pub replica: ReplicaStatus,
     /// Why it runs here no more, if it does not.
     pub stopped: Option<String>,
+    /// Its configuration is committed, and no joint one.
+    is_settled: bool,
 }
 
 impl GroupStatus {
+    fn of<M: StateMachine>(group: u64, replica: &Replica<RealLog, M>) -> Self {
+        let (at, membership) = replica.core().membership();
+        let is_settled = membership.outgoing.is_empty() && at <= replica.core().commit();
+        Self { group, replica: replica.status(clock::now()), stopped: None, is_settled }
+    }
+
     /// True if this node leads the group.
     #[must_use]
     pub fn leads(&self) -> bool {
@@ -186,7 +198,11 @@ impl<M: StateMachine> Group<M> {
         number: u64,
         machine: impl FnOnce(&RealDisk) -> Result<M, E> + Send + 'static,
     ) -> Result<Self, GroupError> {
-        start::start(node, number, machine).await
+        let parts = |home: Home<RealDisk>, disk: &RealDisk| {
+            let (lock, _, log) = home.into_parts();
+            machine(disk).map(|machine| (lock, log, machine))
+        };
+        start::start(node, number, parts).await
     }
 
     /// Its number.
@@ -223,6 +239,20 @@ impl<M: StateMachine> Group<M> {
     /// Appends a command, here or at the leader, and waits until it is applied here.
     pub async fn propose(&self, command: Bytes, within: Duration) -> Outcome {
         self.call(Call::Propose { command }, within).await
+    }
+
+    /// The same of a command whose bytes occur nowhere else: its outcome is known after a change of leaders too.
+    pub(crate) async fn propose_unique(&self, command: Bytes, within: Duration) -> Outcome {
+        self.call(Call::ProposeUnique { command }, within).await
+    }
+
+    /// Waits for an entry behind this one; false if none was applied until then, or the group has stopped.
+    pub(crate) async fn applies_beyond(&self, index: Index, until: Instant) -> bool {
+        let mut status = self.status.clone();
+        let news = status.wait_for(|s| s.stopped.is_some() || s.replica.applied.last.index > index);
+        let left = until.saturating_duration_since(Instant::now());
+        !left.is_zero()
+            && matches!(tokio::time::timeout(left, news).await, Ok(Ok(s)) if s.stopped.is_none())
     }
 
     /// Waits until this node has applied everything that was committed in this group before the call.

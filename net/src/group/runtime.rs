@@ -93,8 +93,7 @@ impl<M: StateMachine> Runtime<M> {
         opened: Opened<M>,
     ) -> (Self, watch::Receiver<Arc<GroupStatus>>) {
         let Opened { replica, log, machine, lock, first_ticket, disk, account } = opened;
-        let first =
-            GroupStatus { group: seat.group, replica: replica.status(clock::now()), stopped: None };
+        let first = GroupStatus::of(seat.group, &replica);
         seat.node.peers().follow_in(&port, &first.replica.membership);
         let account = first.replica.held.is_none().then_some(account);
         let (status, seen) = watch::channel(Arc::new(first));
@@ -339,8 +338,7 @@ impl<M: StateMachine> Runtime<M> {
 
     fn publish(&mut self) {
         self.publish_at = None;
-        let (group, replica) = (self.seat.group, self.replica.status(clock::now()));
-        self.status.send_replace(Arc::new(GroupStatus { group, replica, stopped: None }));
+        self.status.send_replace(Arc::new(GroupStatus::of(self.seat.group, &self.replica)));
     }
 
     /// Waits for what is under way, and writes down how far the group has come.
@@ -376,6 +374,7 @@ impl<M: StateMachine> Runtime<M> {
             }
             None => "it was asked to stop".to_owned(),
         };
-        self.status.send_replace(Arc::new(GroupStatus { group, replica, stopped: Some(stopped) }));
+        let last = GroupStatus { group, replica, stopped: Some(stopped), is_settled: false };
+        self.status.send_replace(Arc::new(last));
     }
 }

@@ -5,12 +5,13 @@ use super::probation::{self, Account};
 use super::runtime::{Input, Runtime};
 use super::{CALL_BYTES, Group, GroupError, scrub, tend};
 use crate::clock;
-use crate::node::{Node, Phase, RealLog, replica_config};
+use crate::node::{Node, Phase, RealLog, RealStore, plan_text, replica_config, write_behind};
 use crate::peer::groups::{Place, Port};
 use crate::said::Said;
 use holdfast_consensus::replica::Replica;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{ClusterId, MemberId, Ticket};
+use holdfast_fsm::{Started, StoreOptions};
 use holdfast_log::home::group_dir;
 use holdfast_log::{Home, HomeError, HomeOptions, Identity, LogOptions, RealDisk};
 use std::fmt::Display;
@@ -67,10 +68,31 @@ async fn blocking<T: Send + 'static>(
     done.unwrap_or(Err(GroupError::Panicked(group)))
 }
 
+/// The lock of a directory, its log, and the state machine that the log feeds.
+type Parts<M> = (Box<dyn Send + Sync>, RealLog, M);
+
+/// Runs a group with a store like that of the metadata group, which is set aside and rebuilt as that would be.
+pub(crate) async fn open_store(
+    node: &Arc<Node>,
+    group: u64,
+) -> Result<Group<RealStore>, GroupError> {
+    let metrics = Arc::clone(node.metrics());
+    let open = move |home: Home<RealDisk>, disk: &RealDisk| {
+        let Identity { cluster, epoch, .. } = *home.identity();
+        let options = StoreOptions { group, ..StoreOptions::new(cluster, epoch) };
+        let started = holdfast_fsm::start(home, disk.clone(), options);
+        let Started { lock, log, mut store, plan, .. } = started.map_err(|e| e.to_string())?;
+        tracing::info!(group, "group {group}: {}", plan_text(&plan));
+        write_behind(&mut store, &metrics).map_err(|e| format!("cannot start a thread: {e}"))?;
+        Ok::<_, String>((lock, log, store))
+    };
+    start(node, group, open).await
+}
+
 pub(super) async fn start<M: StateMachine, E: Display>(
     node: &Arc<Node>,
     group: u64,
-    machine: impl FnOnce(&RealDisk) -> Result<M, E> + Send + 'static,
+    parts: impl FnOnce(Home<RealDisk>, &RealDisk) -> Result<Parts<M>, E> + Send + 'static,
 ) -> Result<Group<M>, GroupError> {
     if group == 0 {
         return Err(GroupError::Zero);
@@ -92,9 +114,8 @@ pub(super) async fn start<M: StateMachine, E: Display>(
     let config = replica_config(node.config(), place.member);
     let seed = clock::random_u64().map_err(GroupError::Random)?;
     let opened = blocking(group, move || {
-        let (lock, _, mut log) = home.into_parts();
         let why = |e: E| GroupError::Machine { group, why: e.to_string() };
-        let mut machine = machine(&disk).map_err(why)?;
+        let (lock, mut log, mut machine) = parts(home, &disk).map_err(why)?;
         let replica = Replica::open(config, seed, &mut log, &mut machine, clock::now());
         let replica = replica.map_err(GroupError::Replica)?;
         // Tickets are unique across restarts: a late answer must not be taken for one of this process.

@@ -7,6 +7,7 @@
 use super::GroupStatus;
 use super::founding::{Founded, Here, Record, read, replace};
 use super::runtime::Input;
+use crate::clock;
 use crate::node::Node;
 use crate::peer::groups::Place;
 use holdfast_consensus::Membership;
@@ -31,7 +32,7 @@ pub(super) async fn run(
         }
         let now = Arc::clone(&status.borrow());
         let nodes = node.published().replica.as_ref().map(|r| r.membership.clone());
-        let Some(nodes) = nodes.filter(|nodes| nodes.outgoing.is_empty()) else { continue };
+        let Some(mut nodes) = nodes.filter(|nodes| nodes.outgoing.is_empty()) else { continue };
         let Some(known) = read(&node, group).await else { continue };
         let me = node.peers().me();
         let here = Here { node: me.member.0, member: now.replica.member.0 };
@@ -44,6 +45,8 @@ pub(super) async fn run(
         if !now.leads() || !now.replica.membership.outgoing.is_empty() {
             continue;
         }
+        let leaving = record.leaves_at(clock::wall_millis());
+        nodes.learners.extend(nodes.voters.extract_if(.., |node| Some(*node) == leaving));
         let members = record.wanted(&nodes, &now.replica.membership);
         let differs = !members.voters.is_empty() && members != now.replica.membership;
         if differs && inputs.send(Input::Members(members)).is_err() {

@@ -114,6 +114,7 @@ fn path(route: &Route) -> String {
     let path = route.path.replace("{*key}", "a/b").replace("{name}", "nobody");
     let path = path.replace("{partition}", "0");
     let path = path.replace("{version}", "1").replace("{topic}", "there");
+    let path = path.replace("{consumer}", "reader");
     path.replace("{id}", "0123456789abcdef").replace("{verb}", "sing")
 }
 
@@ -149,6 +150,36 @@ async fn every_route_asks_for_the_right_that_its_table_states() {
         let refused = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN];
         assert!(!refused.contains(&enough.status), "{what}: {}", enough.status);
     }
+    alone.stop().await;
+}
+
+#[tokio::test]
+async fn a_grant_for_a_consumer_moves_its_cursor_and_appends_nothing() {
+    let alone = Alone::start().await;
+    let admin = alone.user("admin", &["admin:cluster"]).await;
+    let writer = alone.user("writer", &["write:streams:app-*"]).await;
+    let reader = alone.user("reader", &["read:streams:app-a", "write:streams:app-a/mine"]).await;
+    let other = alone.user("other", &["admin:topics:*", "admin:keys:*", "read:cluster"]).await;
+    let (event, done) = (r#"{"events":[{"value":"e"}]}"#, r#"{"through":1}"#);
+    for (method, path, body, refused, allowed) in [
+        (Method::PUT, "other", "{}", &writer, &admin),
+        (Method::PUT, "app-a", "{}", &reader, &writer),
+        (Method::POST, "app-a/events", event, &reader, &writer),
+        (Method::GET, "app-a/events", "", &other, &reader),
+        (Method::GET, "app-a", "", &other, &reader),
+        (Method::POST, "app-a/consumers/mine", done, &other, &reader),
+        (Method::POST, "app-a/consumers/theirs", done, &reader, &writer),
+        (Method::DELETE, "app-a/consumers/theirs", "", &reader, &writer),
+        (Method::PATCH, "app-a", r#"{"retention_ms":1}"#, &writer, &admin),
+        (Method::DELETE, "app-a", "", &writer, &admin),
+    ] {
+        let path = format!("/v1/streams/{path}");
+        let status = async |token: &str| alone.ask(Some(token), &method, &path, body).await.status;
+        assert_eq!(status(refused).await, StatusCode::FORBIDDEN, "{method} {path}");
+        assert!(status(allowed).await.is_success(), "{method} {path}");
+    }
+    let listed = alone.ask(Some(&writer), &Method::GET, "/v1/streams?limit=1", "").await.json();
+    assert!(listed["streams"] == serde_json::json!([]) && listed["next"].is_null(), "{listed}");
     alone.stop().await;
 }
 

@@ -185,13 +185,20 @@ pub(super) async fn json_of<T: serde::de::DeserializeOwned>(
     body: Body,
     form: &str,
 ) -> Result<T, ApiError> {
-    let body = json_body(body).await?;
+    object(&json_body(body).await?, form)
+}
+
+/// The same of one that was read.
+pub(super) fn object<T: serde::de::DeserializeOwned>(
+    body: &[u8],
+    form: &str,
+) -> Result<T, ApiError> {
     let wrong = |why: &str| ApiError::invalid(format!("the body must be {form}: {why}"));
     // A list would be read as the fields in their order.
     if !body.trim_ascii_start().starts_with(b"{") {
         return Err(wrong("it is no object"));
     }
-    serde_json::from_slice(&body).map_err(|e| wrong(&e.to_string()))
+    serde_json::from_slice(body).map_err(|e| wrong(&e.to_string()))
 }
 
 /// Text without the mark that some editors put before it.

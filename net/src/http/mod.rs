@@ -37,6 +37,7 @@ mod schemas;
 mod sending;
 mod server;
 mod status;
+mod streams;
 mod topic_entry;
 mod topics;
 mod txn;

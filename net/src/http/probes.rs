@@ -42,8 +42,12 @@ pub(super) async fn metrics(State(node): State<Arc<Node>>) -> impl IntoResponse 
             );
         }
     }
-    for group in node.groups().statuses() {
-        text.push_str(&gauges_of_group(&group));
+    let groups = node.groups().statuses();
+    for group in &groups {
+        text.push_str(&gauges_of_group(group));
+    }
+    if let Some((group, _)) = node.streams().missing(&groups) {
+        gauge(&mut text, &format!("holdfast_group_ready{{group=\"{group}\"}}"), 0);
     }
     if let Some(bytes) = node.view().and_then(|view| view.file_bytes().ok()) {
         gauge(&mut text, "holdfast_store_bytes", bytes);

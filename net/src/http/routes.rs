@@ -5,7 +5,7 @@
 use super::guard::guard;
 use super::{
     alter, batch, brokers, confirm, export, kv, links, members, nodes, openapi, page, partitions,
-    probes, remotes, schemas, status, topics, txn, users, watch,
+    probes, remotes, schemas, status, streams, topics, txn, users, watch,
 };
 pub(crate) use crate::auth::grants::Access;
 use crate::node::Node;
@@ -70,6 +70,9 @@ const LINK: &str = "/v1/links/{name}";
 const BROKER: &str = "/v1/brokers/{name}";
 const REMOTE: &str = "/v1/remotes/{name}";
 const FEED: &str = "/v1/remotes/{name}/feeds/{topic}";
+const STREAM: &str = "/v1/streams/{name}";
+const EVENTS: &str = "/v1/streams/{name}/events";
+const CONSUMER: &str = "/v1/streams/{name}/consumers/{consumer}";
 const KEYS: &str = "/v1/kv";
 const KEY: &str = "/v1/kv/{*key}";
 
@@ -101,6 +104,16 @@ pub(crate) const ROUTES: &[Route] = {
         route(Method::PATCH, FEED, Cluster(Admin), "Pause or resume a feed, or let it skip records", |m| on(m, remotes::steer)),
         route(Method::DELETE, FEED, Cluster(Admin), "End a feed", |m| on(m, remotes::detach)),
         route(Method::POST, "/v1/reseal", Cluster(Admin), "Seal all credentials with the first key of the file", |m| on(m, remotes::reseal)),
+        route(Method::GET, "/v1/streams", Named, "List streams of events in the order of their names", |m| on(m, streams::list)),
+        route(Method::PUT, STREAM, Named, "Create a stream", |m| on(m, streams::create)),
+        route(Method::GET, STREAM, Named, "Describe a stream, and how far its consumers are", |m| on(m, streams::describe)),
+        route(Method::PATCH, STREAM, Named, "Alter a stream", |m| on(m, streams::alter)),
+        route(Method::POST, EVENTS, Named, "Append events, if the stream has the expected version", |m| on(m, streams::events::append)),
+        route(Method::GET, EVENTS, Named, "Read events behind a version or a cursor, or wait for them", |m| on(m, streams::events::read)),
+        route(Method::POST, CONSUMER, Named, "Say up to which version a consumer is done", |m| on(m, streams::events::acknowledge)),
+        route(Method::DELETE, CONSUMER, Named, "Remove a consumer", |m| on(m, streams::events::forget)),
+        route(Method::DELETE, STREAM, Named, "Delete a stream with its events", |m| on(m, streams::delete)),
+        route(Method::DELETE, "/v1/streams", Cluster(Admin), "Give up all streams, and begin anew in another group", |m| on(m, streams::abandon)),
         route(Method::GET, KEYS, Named, "List keys in their order", |m| on(m, kv::list)),
         route(Method::GET, KEY, Key(Read), "Read the value of a key", |m| on(m, kv::read)),
         route(Method::PUT, KEY, Key(Write), "Store a value, if the key holds what is expected", |m| on(m, kv::put)),

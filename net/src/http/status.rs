@@ -157,8 +157,14 @@ pub(super) async fn status(
     }
     value["entry_types"] = node.types_json();
     let groups = node.groups().statuses();
-    if !groups.is_empty() {
-        value["groups"] = groups.iter().map(|group| group_view(group)).collect();
+    let missing = node.streams().missing(&groups).map(|(group, why)| {
+        json!({
+            "group": group, "leader": null, "term": 0, "role": "stopped", "member": "",
+            "applied": 0, "commit": 0, "last": 0, "healthy": false, "reason": why,
+        })
+    });
+    if !groups.is_empty() || missing.is_some() {
+        value["groups"] = groups.iter().map(|group| group_view(group)).chain(missing).collect();
     }
     Ok(Json(value))
 }

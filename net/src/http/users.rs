@@ -199,6 +199,9 @@ pub(super) async fn set_role(
     let Path(name) = name?;
     let RoleBody { grants } = read(body, "{\"grants\": [\"ACCESS:KIND:PATTERN\", ...]}").await?;
     let detail = grants.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+    if grants.iter().any(Grant::is_of_streams) {
+        super::streams::shut_older_builds_out(&node).await?;
+    }
     let set = change::set_role(&node, &name, &grants).await?;
     Ok(said(StatusCode::OK, detail, set))
 }

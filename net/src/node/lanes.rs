@@ -5,6 +5,7 @@ use super::{Input, RealLog, RealStore, inbox};
 use crate::clock;
 use crate::metrics::Metrics;
 use holdfast_consensus::job::{ApplyJob, Done, Job, Lane, LogJob, SideJob};
+use holdfast_fsm::Writeback;
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -23,6 +24,20 @@ pub(super) struct Lanes {
     log_thread: JoinHandle<RealLog>,
     apply_thread: JoinHandle<RealStore>,
     side_threads: Vec<JoinHandle<()>>,
+}
+
+/// Gives the syncs of a store to a thread, which ends with the store.
+pub(crate) fn write_behind(store: &mut RealStore, metrics: &Arc<Metrics>) -> io::Result<()> {
+    let ((hand, handed), meter) = (channel::<Writeback>(), Arc::clone(metrics));
+    Builder::new().name("holdfast-store".into()).spawn(move || {
+        for due in handed {
+            let begun = clock::now();
+            due.finish();
+            meter.job("writeback", clock::now().saturating_sub(begun));
+        }
+    })?;
+    store.write_behind(move |due| hand.send(due).expect("the thread ends only with the store"));
+    Ok(())
 }
 
 fn post(inbox: &inbox::Sender, done: Done<RealLog, RealStore>) {
@@ -52,6 +67,7 @@ impl Lanes {
             }
             log
         })?;
+        write_behind(&mut machine, metrics)?;
         let (apply, jobs) = channel::<ApplyJob<RealLog, RealStore>>();
         let (out, meter) = (inbox.clone(), Arc::clone(metrics));
         let apply_thread = Builder::new().name("holdfast-apply".into()).spawn(move || {

@@ -3,14 +3,14 @@
 
 use super::Node;
 use crate::clock;
-use holdfast_consensus::capabilities::{OlderMember, may_propose};
+use holdfast_consensus::capabilities::OlderMember;
 use holdfast_consensus::{MemberId, Micros};
 use holdfast_fsm::command::kind;
+pub(crate) use holdfast_fsm::levels::TYPE_OF_FIRST_RELEASE;
+use holdfast_fsm::levels::{may_use, to_be_known};
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 
-/// Newest entry type that every released build can apply.
-pub(crate) const TYPE_OF_FIRST_RELEASE: u16 = kind::KV_DELETE;
 /// Pause between two lines about a member that holds others up.
 const SAID_EVERY: Micros = 60_000_000;
 
@@ -95,21 +95,11 @@ impl Node {
     /// # Errors
     /// A member that runs an older build.
     pub fn may_propose(&self, command: &[u8]) -> Result<(), OlderMember> {
-        // A command begins with its type.
-        let kind = match command.first_chunk().map_or(0, |kind| u16::from_le_bytes(*kind)) {
-            // Whoever knows the one knows the other. Keys with a time must go also while a member is away.
-            kind::EXPIRE => kind::TRANSACTION,
-            kind => kind,
-        };
-        // An entry of this type was applied before: whoever could not would be no member any more. So one that
-        // is away since this node started holds nobody up.
-        if kind <= TYPE_OF_FIRST_RELEASE || kind <= self.used_type() {
-            return Ok(());
-        }
+        let Some(kind) = to_be_known(command, || self.used_type()) else { return Ok(()) };
         let levels = self.levels();
-        let members = levels.iter().map(|level| (level.name.as_str(), level.newest()));
-        let own = (self.config.name.as_str(), self.levels.newest);
-        let may = may_propose(kind, members.chain([own]));
+        let members: Vec<_> =
+            levels.iter().map(|it| (it.name.as_str(), Some(it.newest()))).collect();
+        let may = may_use(kind, &self.config.name, &members);
         match &may {
             Ok(()) if self.levels.is_first(kind) => tracing::info!(
                 "entries of type {kind} are used from now on, since every member knows them: an older build can neither \

@@ -3,7 +3,8 @@
 use super::runtime::Runtime;
 use super::wish::{Known, Unfulfilled, Wish, patience, second_voter};
 use super::{Input, Node};
-use crate::clock;
+use crate::group::departure::{Needs, announce};
+use crate::{clock, streams};
 use holdfast_consensus::change::{ChangeRefusal, next_step};
 use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::{Index, MemberId, Membership, Micros};
@@ -66,6 +67,8 @@ pub(crate) struct Asked {
     course: Course,
     /// The newest entry type that the store has applied. The core loop sends the heartbeats, and reads no store.
     used_type: u16,
+    /// Whose votes the group of the streams needs, if there is one.
+    needs: Option<Needs>,
     reply: oneshot::Sender<Result<Stage, Hindrance>>,
 }
 
@@ -76,6 +79,8 @@ pub(super) enum Stage {
     Fulfilled(Index),
     /// A change on the way to it has begun; the member that will be gone in the end.
     Begun(Option<MemberId>),
+    /// The next step takes this voter out, and the group of the streams cannot do without it yet.
+    Needed(MemberId),
 }
 
 /// Why a wish does not get on.
@@ -189,8 +194,9 @@ impl Node {
         let mut course = self.wished.course(wish, clock::now());
         loop {
             let used_type = self.newest_type().await;
+            let (streams, needs) = streams::needs(self).await.unzip();
             let (reply, answer) = oneshot::channel();
-            let asked = Box::new(Asked { wish: wish.clone(), course, used_type, reply });
+            let asked = Box::new(Asked { wish: wish.clone(), course, used_type, needs, reply });
             let stage = match self.inbox.send(Input::Members(asked)) {
                 Ok(()) => answer.await.ok(),
                 Err(_) => None,
@@ -200,6 +206,12 @@ impl Node {
                 Some(Ok(Stage::Fulfilled(at))) => return Fulfilment::Done { at, changed },
                 Some(Ok(Stage::Begun(goes))) => {
                     course = Course { changed: true, goes, ..course };
+                    Hindrance::UnderWay
+                }
+                Some(Ok(Stage::Needed(going))) => {
+                    if let Some(group) = streams {
+                        announce(self, group, going).await;
+                    }
                     Hindrance::UnderWay
                 }
                 Some(Err(Hindrance::Change(ChangeRefusal::NotLeader { hint }))) => {
@@ -320,6 +332,13 @@ impl Runtime {
             }
         }
         let change = known.change((at, &from), next_step(&from, &goal), &goal);
+        let is_needed = |voter: &&MemberId| {
+            let spares = |needs: &Needs| needs.can_spare(**voter, &change.to);
+            !change.to.is_voter(**voter) && !asked.needs.as_ref().is_none_or(spares)
+        };
+        if let Some(voter) = from.voters.iter().find(is_needed) {
+            return Ok(Stage::Needed(*voter));
+        }
         let begun = self.begin_change(now, &change);
         begun.map_err(|why| Hindrance::of(why, &change.to, &status, patience))?;
         Ok(Stage::Begun(from.names.into_keys().find(|member| !goal.names.contains_key(member))))

@@ -29,6 +29,7 @@ mod wish;
 
 pub use crate::plane::partitions::Partitions;
 pub(crate) use history::{Change, History, Missing};
+pub(crate) use lanes::write_behind;
 pub use members::{Fulfilment, Hindrance};
 pub(crate) use runtime::bounce;
 pub use start::{NodeError, Running, start, start_as, start_with, start_within};
@@ -44,6 +45,7 @@ use crate::group::Groups;
 use crate::metrics::Metrics;
 use crate::peer::{PeerEvent, Peers};
 use crate::plane::report::Report;
+use crate::streams::Streams;
 use crate::tls::Security;
 use crate::traces;
 use bytes::Bytes;
@@ -154,6 +156,7 @@ pub struct Node {
     stopping: Notify,
     /// Those beside group 0.
     groups: Groups,
+    streams: Streams,
     /// Which entry types are used.
     levels: levels::Levels,
     /// What somebody wants of the members.
@@ -161,6 +164,10 @@ pub struct Node {
 }
 
 impl Node {
+    pub(crate) const fn streams(&self) -> &Streams {
+        &self.streams
+    }
+
     /// The configuration.
     #[must_use]
     pub fn config(&self) -> &Config {

@@ -21,6 +21,7 @@ use crate::peer::pace::Pace;
 use crate::peer::{Deliver, PeerAddress, Peers, Setup};
 use crate::plane::worker::Worker;
 use crate::plane::{assign, moves, reaping, takeover};
+use crate::streams::{self, Streams};
 use crate::tls::{self, Security};
 use crate::vital::vital;
 use holdfast_consensus::fault::{LogFault, StopReason};
@@ -226,6 +227,7 @@ pub fn start_within(
         log_clock: expiry::LogClock::default(),
         stopping: Notify::new(),
         groups: Groups::default(),
+        streams: Streams::default(),
         levels: Levels::new(newest_type),
         wished: Wished::default(),
     });
@@ -264,6 +266,7 @@ fn begin_tasks(node: &Arc<Node>) {
     vital("removal of tombstones", reaping::run(Arc::clone(node)));
     vital("members that come by themselves", tend::run(Arc::clone(node)));
     vital("keys whose time is over", expiry::run(Arc::clone(node)));
+    vital("the group of the streams", streams::run(Arc::clone(node)));
     vital("the age of local reads", age::run(Arc::clone(node)));
     vital("the way into this node", auth::run(Arc::clone(node)));
 }

@@ -8,7 +8,7 @@ use holdfast_sim::campaign::{self, Source, Totals};
 use holdfast_sim::check::Violation;
 use holdfast_sim::choices::{CHANGES, COMMANDS, LEASES};
 use holdfast_sim::profile::Profile;
-use holdfast_sim::world::{EFFECTS, GROUPS_MAX};
+use holdfast_sim::world::{EFFECTS, GROUPS_MAX, HELD_BACK, UPGRADED};
 use holdfast_sim::{faults, marks};
 use serde_json::{Value, json};
 use std::ops::Range;
@@ -33,7 +33,8 @@ pub(crate) struct Run {
     /// Leaders answer reads by lease. The seed that is printed says so itself.
     #[arg(long)]
     leases: bool,
-    /// Commands of every type are given, beside those of the clients. The seed that is printed says so itself.
+    /// Commands of every type are given beside those of the clients, builds are mixed, and stores sync in the
+    /// background. The seed that is printed says so itself.
     #[arg(long)]
     commands: bool,
     /// So many groups on the same machines, each with clients and checkers of its own. Such a run has no tape.
@@ -69,9 +70,10 @@ struct Failure {
     shrunk: Option<String>,
 }
 
-/// In how many seeds with commands of every type each of them took effect.
+/// In how many seeds with commands of every type each of them took effect, and in how many builds were mixed.
 fn effects(totals: &Totals) -> impl Iterator<Item = (&'static str, u64)> {
-    EFFECTS.iter().filter_map(|(_, mark)| Some((*mark, *totals.marks.get(mark)?)))
+    let marks = EFFECTS.iter().map(|(_, mark)| *mark).chain([HELD_BACK, UPGRADED]);
+    marks.filter_map(|mark| Some((mark, *totals.marks.get(mark)?)))
 }
 
 fn parse_groups(text: &str) -> Result<usize, String> {

@@ -1,7 +1,9 @@
 //! Somebody who gives every command that there is, beside the clients: in slots of virtual time, to any node, by what
 //! the state of that node says, however old it is. The [reference](crate::check::reference) judges what comes of it.
 
+mod builds;
 mod draw;
+mod streams;
 
 use super::{Event, Phase, World};
 use crate::check::reference::Reference;
@@ -11,7 +13,7 @@ use holdfast_consensus::job::{Call, ReplicaInput};
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::{Micros, Ticket};
 use holdfast_fsm::command::kind;
-use holdfast_fsm::records::TOPICS_PREFIX;
+use holdfast_fsm::records::{STREAMS_PREFIX, TOPICS_PREFIX};
 use holdfast_fsm::{Answer, StoreOptions};
 use std::collections::BTreeSet;
 
@@ -24,7 +26,7 @@ const AT_ONCE: u64 = 4;
 const OWN: &str = "x";
 
 /// Each type of entry, with the mark of a run in which it took effect.
-pub const EFFECTS: [(u16, &str); 21] = [
+pub const EFFECTS: [(u16, &str); 22] = [
     (kind::CREATE_TOPIC, "did-create-topic"),
     (kind::DELETE_TOPIC, "did-delete-topic"),
     (kind::ASSIGN_PARTITION, "did-assign"),
@@ -46,7 +48,12 @@ pub const EFFECTS: [(u16, &str); 21] = [
     (kind::ADD_SCHEMA, "did-add-schema"),
     (kind::CREATE_WHOLE_TOPIC, "did-create-whole-topic"),
     (kind::REAP, "did-reap"),
+    (kind::STREAM, "did-stream"),
 ];
+/// The mark of a run in which a command was held back for the sake of an older build.
+pub const HELD_BACK: &str = "held-back-for-an-older-build";
+/// The mark of a run in which the last older build was upgraded.
+pub const UPGRADED: &str = "upgraded-all";
 
 /// What it remembers.
 #[derive(Default)]
@@ -55,11 +62,14 @@ pub(super) struct Commands {
     open: BTreeSet<Ticket>,
     /// A session of its own, to be closed.
     session: Option<u64>,
+    /// Most commands of a slot in this run.
+    at_once: u64,
+    pub(super) builds: builds::Builds,
 }
 
 /// True of a key or topic that these commands write, and that the model does not follow.
 pub(super) fn is_unmodelled(name: &[u8]) -> bool {
-    [OWN, TOPICS_PREFIX].iter().any(|prefix| name.starts_with(prefix.as_bytes()))
+    [OWN, TOPICS_PREFIX, STREAMS_PREFIX].iter().any(|prefix| name.starts_with(prefix.as_bytes()))
 }
 
 impl World {
@@ -69,6 +79,10 @@ impl World {
         self.choices.enter_at(Stream::Op, Actor::World, 0);
         if self.choices.chance("plays", often) {
             self.suite.reference = Some(Reference::default());
+            self.commands.at_once = self.choices.choose("at-once", (1, AT_ONCE), &[1, 1, 2, 2, 4]);
+            let founders = self.nodes.len() - self.setup.spares;
+            self.commands.builds = builds::Builds::draw(&mut self.choices, founders);
+            self.writebacks = self.choices.chance("writes-behind", 850).then(Default::default);
             self.queue.push(SLOT, Event::Commands { slot: 1 });
         }
         self.choices.leave();
@@ -80,9 +94,10 @@ impl World {
         }
         self.queue.push((slot + 1) * SLOT, Event::Commands { slot: slot + 1 });
         self.choices.enter_at(Stream::Op, Actor::World, slot);
+        self.upgrade();
         let picked = self.choices.pick("at", self.nodes.len());
         let node = self.served_by(picked);
-        let count = self.choices.between("commands", 0, AT_ONCE + 1);
+        let count = self.choices.between("commands", 0, self.commands.at_once + 1);
         let verdict = (0..count).try_for_each(|_| self.give_command(node));
         self.choices.leave();
         verdict
@@ -106,8 +121,11 @@ impl World {
             Ok(None) | Err(draw::Undrawn::Read) => return Ok(()),
             Err(draw::Undrawn::Codec(e)) => return Err(Violation::new("codec", e.to_string())),
         };
-        let (call, deadline) =
-            (Call::ProposeUnique { command }, at.clock.show(self.now) + PATIENCE);
+        let deadline = at.clock.show(self.now) + PATIENCE;
+        if !self.may_give(node, &command) {
+            return Ok(());
+        }
+        let call = Call::ProposeUnique { command };
         self.commands.open.insert(ticket);
         self.note_call(node, None, ticket, &call);
         self.step(node, ReplicaInput::Call { ticket, call, deadline })

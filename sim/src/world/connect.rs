@@ -49,6 +49,8 @@ impl World {
         if admit(&of_a, &of_b).is_ok() && admit(&of_b, &of_a).is_ok() {
             self.hears_memories(a, b, &of_b)?;
             self.hears_memories(b, a, &of_a)?;
+            self.hears_build(a, b);
+            self.hears_build(b, a);
             self.network.set_connected(a, b, true);
             self.note(Some(a), || What::life("connects", format!("connected to {}", of_b.name)));
             return Ok(());

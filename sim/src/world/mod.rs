@@ -33,6 +33,7 @@ mod suite;
 mod trace_events;
 mod watch;
 mod wishes;
+mod writeback;
 
 use crate::broker::io::{Note, Task};
 use crate::check::ground::Ground;
@@ -46,7 +47,7 @@ use crate::profile::{FaultKind, Profile, Setup};
 use crate::queue::Queue;
 use crate::trace::{self, Recording, Trace};
 use clients::Clients;
-pub use commands::EFFECTS;
+pub use commands::{EFFECTS, HELD_BACK, UPGRADED};
 pub use groups::{GROUPS_MAX, Groups};
 use holdfast_consensus::job::{Call, Lane};
 use holdfast_consensus::message::Message;
@@ -74,6 +75,7 @@ enum Event {
     Reset { node: usize, life: u64, peer: MemberId },
     JobEnd { node: usize, life: u64, lane: Lane },
     Burst { node: usize, life: u64 },
+    Writeback { node: usize, life: u64, due: holdfast_fsm::Writeback },
     Connect { nodes: [usize; 2], lives: [u64; 2] },
     Act { client: usize, turn: u64 },
     GiveUp { client: usize, ticket: Ticket },
@@ -177,6 +179,7 @@ pub struct World {
     network: Network,
     clients: Clients,
     commands: commands::Commands,
+    writebacks: writeback::Writebacks,
     suite: Suite,
     progress: Progress,
     phase: Phase,
@@ -237,6 +240,7 @@ impl World {
             network,
             clients,
             commands: commands::Commands::default(),
+            writebacks: None,
             suite: Suite::default(),
             progress: Progress::default(),
             phase: Phase::Active,
@@ -383,6 +387,7 @@ impl World {
             Event::Reset { node, life, peer } => self.peer_reset(node, life, peer),
             Event::JobEnd { node, life, lane } => self.job_end(node, life, lane),
             Event::Burst { node, life } => self.burst(node, life),
+            Event::Writeback { node, life, due } => self.write_back(node, life, due),
             Event::Connect { nodes, lives } => self.connect(nodes, lives),
             Event::Act { client, turn } => self.act(client, turn),
             Event::GiveUp { client, ticket } => {

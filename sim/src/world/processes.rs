@@ -159,7 +159,7 @@ impl World {
     }
 
     /// Crashes a node whose fuse has blown; true if so.
-    fn blown(&mut self, node: usize) -> Result<bool, Violation> {
+    pub(super) fn blown(&mut self, node: usize) -> Result<bool, Violation> {
         if !self.nodes[node].disk.is_blown() {
             return Ok(false);
         }
@@ -174,7 +174,9 @@ impl World {
     }
 
     /// A replica runs from now on.
-    pub(super) fn up(&mut self, node: usize, process: Process) -> Verdict {
+    pub(super) fn up(&mut self, node: usize, mut process: Process) -> Verdict {
+        process.machine.act_as(self.commands.builds.of(node, &self.nodes[node]));
+        self.write_behind(node, &mut process.machine);
         let recovered = process.log.recovered();
         let applied = process.machine.applied();
         self.expects_damage(node, &recovered)?;
@@ -440,6 +442,7 @@ impl World {
         if self.blown(node)? {
             return Ok(());
         }
+        self.plan_writebacks(node);
         self.note_job(node, lane, kind, false);
         self.before_done(node, &done);
         self.step(node, ReplicaInput::Done(done))

@@ -68,10 +68,10 @@ pub(in super::super) struct AlterArgs {
 
 /// How long records are kept: for so many milliseconds, or for ever.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(in super::super) struct Kept(pub(super) Option<u64>);
+pub(in super::super) struct Kept(pub(in super::super) Option<u64>);
 
 /// Reads a time as people write it.
-pub(super) fn time(text: &str) -> Result<Kept, String> {
+pub(in super::super) fn time(text: &str) -> Result<Kept, String> {
     if matches!(text, "forever" | "for ever") {
         return Ok(Kept(None));
     }
@@ -93,7 +93,7 @@ pub(super) fn time(text: &str) -> Result<Kept, String> {
 }
 
 /// The same time in the largest unit that it is a whole number of.
-pub(super) fn kept(ms: &Value) -> String {
+pub(in super::super) fn kept(ms: &Value) -> String {
     let Some(ms) = ms.as_u64() else { return "for ever".to_owned() };
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s")];
     let whole = units.into_iter().find(|(unit, _)| ms > 0 && ms.is_multiple_of(*unit));

@@ -1,12 +1,13 @@
-//! Entries that change several rows: transactions, keys whose time is over, and tombstones that go.
+//! Entries that change several rows: transactions, keys whose time is over, tombstones that go, and streams.
 
-use super::{bytes, quoted};
+use super::{bytes, quoted, streams};
 use holdfast_consensus::{Body, Entry};
 use holdfast_fsm::Ticket;
 use holdfast_fsm::command::{Envelope, kind};
 use holdfast_fsm::expire::Expire;
 use holdfast_fsm::reap::Reap;
 use holdfast_fsm::records::Stamp;
+use holdfast_fsm::streams::StreamCommand;
 use holdfast_fsm::transaction::{Compare, Operation, Transaction};
 use serde_json::{Value, json};
 
@@ -14,6 +15,7 @@ pub(super) enum Several {
     Transaction(Option<Ticket>, Transaction),
     Expire(Expire),
     Reap(Reap),
+    Stream(StreamCommand),
 }
 
 /// What the entry says, if it is one of these and can be read.
@@ -27,6 +29,7 @@ pub(super) fn of(entry: &Entry) -> Option<Several> {
         }
         kind::EXPIRE => Expire::open(&envelope).ok().map(Several::Expire),
         kind::REAP => Reap::open(&envelope).ok().map(Several::Reap),
+        kind::STREAM => StreamCommand::open(&envelope).ok().map(|(_, it)| Several::Stream(it)),
         _ => None,
     }
 }
@@ -34,6 +37,7 @@ pub(super) fn of(entry: &Entry) -> Option<Several> {
 impl Several {
     pub(super) fn text(&self) -> String {
         match self {
+            Self::Stream(command) => streams::text(command),
             Self::Expire(expire) => {
                 let keys = expire.keys.iter();
                 let keys = keys.map(|of| format!("{} of entry {}", quoted(&of.key), of.modified));
@@ -61,6 +65,7 @@ impl Several {
 
     pub(super) fn json(&self) -> Value {
         match self {
+            Self::Stream(command) => streams::fields(command),
             Self::Expire(expire) => {
                 let keys = expire.keys.iter();
                 let keys = keys.map(|of| json!({ "key": bytes(&of.key), "modified": of.modified }));

@@ -5,7 +5,7 @@ use super::answers;
 use crate::http::routes::Route;
 use crate::http::{
     alter, batch, brokers, confirm, export, kv, links, members, nodes, partitions, remotes,
-    schemas, status, topics, txn, users, watch,
+    schemas, status, streams, topics, txn, users, watch,
 };
 use crate::remotes::{FeedChange, NewFeed, NewRemote, RemoteChange};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -100,6 +100,7 @@ const IF_NONE_MATCH: Header = ("If-None-Match", "`*`: only if there is no such k
 pub(super) fn shape(route: &Route) -> Option<Shape> {
     match route.path.split('/').nth(2) {
         Some("links") => of_links(route),
+        Some("streams") => of_streams(route),
         Some("brokers") => of_brokers(route),
         Some("remotes" | "reseal") => of_remotes(route),
         _ => of_others(route),
@@ -221,6 +222,31 @@ fn of_links(route: &Route) -> Option<Shape> {
         ("DELETE", _) => json::<answers::Detached>().at(CHILD).query::<links::DetachQuery>(),
         _ => return None,
     })
+}
+
+/// The shape of a route of streams.
+fn of_streams(route: &Route) -> Option<Shape> {
+    use streams::{Written, events};
+    const SETTINGS: &str = r#"{"retention_ms": 604800000}"#;
+    let write = |shape: Shape| shape.headers(&[ONCE]).query::<streams::WriteQuery>();
+    let shape = match (route.method.as_str(), route.path.rsplit('/').next()?) {
+        ("GET", "streams") => json::<streams::Streams>().query::<streams::ListQuery>(),
+        ("DELETE", "streams") => json::<streams::Abandoned>().query::<streams::AbandonQuery>(),
+        ("GET", "{name}") => json::<streams::Described>().query::<streams::ReadQuery>(),
+        ("PUT", _) => (write(json::<Written>()).query::<kv::DeleteQuery>().created())
+            .takes::<streams::StreamSettings>(SETTINGS),
+        ("PATCH", _) => write(json::<Written>()).takes::<streams::StreamSettings>(SETTINGS),
+        ("DELETE", _) => write(json::<Written>()),
+        ("GET", "events") => json::<events::Page>().query::<events::EventsQuery>(),
+        ("POST", "events") => write(json::<events::Appended>()).takes::<events::NewEvents>(
+            r#"{"events": [{"value": "opened"}], "expected_version": 0}"#,
+        ),
+        ("POST", _) => {
+            write(json::<events::Cursor>()).takes::<events::Acknowledgement>(r#"{"through": 0}"#)
+        }
+        _ => return None,
+    };
+    Some(shape.at(&[("name", "account-7"), ("consumer", "billing")]))
 }
 
 /// The shape of a route of brokers.

@@ -18,7 +18,7 @@ use holdfast_fsm::{
 };
 
 /// What is drawn, by its name on a tape, with its weight.
-const KINDS: [(&str, u64); 12] = [
+const KINDS: [(&str, u64); 13] = [
     ("transaction", 8),
     ("expire", 3),
     ("once", 2),
@@ -31,6 +31,7 @@ const KINDS: [(&str, u64); 12] = [
     ("reap", 2),
     ("session", 1),
     ("member", 1),
+    ("stream", 8),
 ];
 /// How many names there are of keys and of topics, and how many keys of requests.
 const NAMES: u64 = 3;
@@ -54,7 +55,7 @@ impl From<CodecError> for Undrawn {
     }
 }
 
-type Drawn = Result<Option<Bytes>, Undrawn>;
+pub(super) type Drawn = Result<Option<Bytes>, Undrawn>;
 
 /// What one is drawn from.
 pub(super) struct Draw<'a> {
@@ -70,6 +71,7 @@ impl Draw<'_> {
     pub(super) fn command(mut self) -> Drawn {
         match KINDS[self.choices.among("kind", &KINDS)].0 {
             "transaction" => self.transaction(),
+            "stream" => self.of_stream(),
             "expire" => {
                 let keys = self.view.kv_going(EXPIRED_MAX)?.value.keys.into_iter();
                 Ok(Some(Expire { keys: keys.map(|(_, key)| key).collect() }.encode(self.request)?))
@@ -114,19 +116,19 @@ impl Draw<'_> {
         Ok(Some(command.encode_unique(None, self.request)?))
     }
 
-    fn name(&mut self) -> String {
+    pub(super) fn name(&mut self) -> String {
         format!("{OWN}{}", self.choices.between("name", 0, NAMES))
     }
 
     /// A text in JSON, so that it does for a schema too.
-    fn value(&mut self) -> Bytes {
+    pub(super) fn value(&mut self) -> Bytes {
         let padding =
             usize::try_from(self.choices.between("padding", 0, self.longest)).unwrap_or(0);
         format!(r#"{{"title":"{}{}"}}"#, self.request, ".".repeat(padding)).into()
     }
 
     /// Keys come again, now and then with another request.
-    fn ticket(&mut self) -> Ticket {
+    pub(super) fn ticket(&mut self) -> Ticket {
         Ticket {
             key: self.choices.between("ticket", 0, TICKETS),
             request: self.choices.chance("other", 100).into(),

@@ -1,0 +1,130 @@
+//! Reading streams.
+
+use super::{At, LIST_MAX, ReadError, View, list};
+use crate::records::KvValue;
+use crate::records::details::read;
+use crate::records::streams::{
+    Due, Event, Stream, cursor_key, event_key, events_of, group_key, queue, stream_key,
+};
+use crate::store::Reader;
+use holdfast_consensus::Micros;
+use holdfast_consensus::fault::StoreFault;
+use serde::de::DeserializeOwned;
+
+/// Where a read of events begins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Position {
+    /// Behind this version.
+    After(u64),
+    /// Behind the cursor of this consumer; one that has none begins with the oldest event.
+    Of(String),
+}
+
+/// Events that follow each other.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Events {
+    /// Their stream.
+    pub stream: Stream,
+    /// The version behind which they were asked for. If more is trimmed, the events between are lost to this reader.
+    pub after: u64,
+    /// The events.
+    pub events: Vec<Event>,
+}
+
+/// A stream with the cursors of its consumers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Consumed {
+    /// The stream.
+    pub stream: Stream,
+    /// By name, the version up to which each is done.
+    pub cursors: Vec<(String, u64)>,
+}
+
+fn get<T: DeserializeOwned>(reader: &Reader, key: &[u8]) -> Result<Option<T>, StoreFault> {
+    Ok(read(reader.get(key)?).map(|(value, _)| value))
+}
+
+/// Values under full keys that begin so, each with the rest of its key.
+fn under<T: DeserializeOwned>(
+    reader: &Reader,
+    prefix: &[u8],
+    after: Option<&[u8]>,
+    limit: usize,
+) -> Result<Vec<(String, T)>, StoreFault> {
+    let prefix = &prefix[1..];
+    let rows = list::<KvValue>(reader, prefix, after.map(|key| &key[1..]), limit)?;
+    let named = |(key, row): (bytes::Bytes, KvValue)| {
+        Some((String::from_utf8_lossy(&key[prefix.len()..]).into_owned(), read(Some(row))?.0))
+    };
+    Ok(rows.into_iter().filter_map(named).collect())
+}
+
+impl View {
+    /// Of the metadata group: the group that keeps the streams, once there is one.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub fn stream_group(&self) -> Result<At<Option<u64>>, ReadError> {
+        self.read(|reader, _| get(reader, &group_key()))
+    }
+
+    /// Streams in the order of their names, from behind `after`, at most `limit`.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub fn streams(
+        &self,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<At<Vec<(String, Stream)>>, ReadError> {
+        let after = after.map(stream_key);
+        self.read(|reader, _| under(reader, &stream_key(""), after.as_deref(), limit))
+    }
+
+    /// A stream with its consumers.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub fn stream(&self, name: &str) -> Result<At<Option<Consumed>>, ReadError> {
+        self.read(|reader, _| {
+            let Some(stream) = get::<Stream>(reader, &stream_key(name))? else { return Ok(None) };
+            let cursors = under(reader, &cursor_key(stream.incarnation, ""), None, LIST_MAX)?;
+            Ok(Some(Consumed { stream, cursors }))
+        })
+    }
+
+    /// At most `limit` events of a stream, and no more bytes than a listing may have.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub fn events(
+        &self,
+        name: &str,
+        from: &Position,
+        limit: usize,
+    ) -> Result<At<Option<Events>>, ReadError> {
+        self.read(|reader, _| {
+            let Some(stream) = get::<Stream>(reader, &stream_key(name))? else { return Ok(None) };
+            let of = stream.incarnation;
+            let after = match from {
+                Position::After(version) => *version,
+                Position::Of(who) => get(reader, &cursor_key(of, who))?.unwrap_or(stream.trimmed),
+            };
+            let rows = under(reader, &events_of(of), Some(&event_key(of, after)), limit)?;
+            let events = rows.into_iter().map(|(_, event)| event).collect();
+            Ok(Some(Events { stream, after, events }))
+        })
+    }
+
+    /// The log time of the last entry, and the one from which on a trim would remove something.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub fn trim_due(&self) -> Result<At<(Micros, Option<Micros>)>, ReadError> {
+        self.read(|reader, _| {
+            let first = list::<KvValue>(reader, &queue()[1..], None, 1)?.pop();
+            let at = first.map(|(_, row)| read::<Due>(Some(row)).map_or(0, |(due, _)| due.at));
+            Ok((reader.header.time, at))
+        })
+    }
+}

@@ -1,0 +1,96 @@
+//! `holdfast link separate`: a child that is a copy of its parent is worth nothing on the same disks.
+
+use crate::cli::ask::{Ask, ask, expect_success};
+use crate::cli::cluster::{LOOK, until_done};
+use crate::cli::data::{ReadArgs, all_pages};
+use crate::cli::{ClientArgs, Failure, print_line};
+use crate::client::escape;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// By partition, the node that has it, or that it moves to.
+type Owners = BTreeMap<u64, String>;
+
+async fn get(client: &ClientArgs, path: &str) -> Result<Value, Failure> {
+    Ok(expect_success(ask(client, Ask::get(path)).await?)?.json())
+}
+
+async fn owners(client: &ClientArgs, topic: &str) -> Result<Owners, Failure> {
+    let path = format!("/v1/partitions?topic={}", escape(topic));
+    let (rows, _) = all_pages(client, &ReadArgs::NEWEST, &path, "partitions").await?;
+    let owner = |row: &Value| {
+        let node = row["moving"]["node"].as_str().or(row["node"].as_str())?;
+        Some((row["partition"].as_u64()?, node.to_owned()))
+    };
+    Ok(rows.iter().filter_map(owner).collect())
+}
+
+/// The nodes that may get partitions, with how many each has.
+async fn takers(client: &ClientArgs) -> Result<Vec<(u64, String)>, Failure> {
+    let nodes = get(client, "/v1/nodes").await?;
+    let takes =
+        |it: &&Value| it["answers"] == true && it["draining"] != true && it["broker_dead"] != true;
+    let load = |it: &Value| Some((it["partitions"].as_u64()?, it["name"].as_str()?.to_owned()));
+    Ok(nodes["nodes"].as_array().into_iter().flatten().filter(takes).filter_map(load).collect())
+}
+
+/// Each partition that lies beside its parent's goes to the other node that has the fewest. `None` if there is none.
+fn plan(child: &Owners, parent: &Owners, mut takers: Vec<(u64, String)>) -> Option<Owners> {
+    let beside = child.iter().filter(|(partition, node)| parent.get(partition) == Some(node));
+    let mut moves = Owners::new();
+    for (partition, node) in beside {
+        let least = takers.iter_mut().filter(|(_, name)| name != node).min()?;
+        least.0 += 1;
+        moves.insert(*partition, least.1.clone());
+        takers.iter_mut().filter(|it| it.1 == *node).for_each(|it| it.0 = it.0.saturating_sub(1));
+    }
+    Some(moves)
+}
+
+pub(super) async fn separate(client: &ClientArgs, child: &str, dry: bool) -> Result<(), Failure> {
+    let link = get(client, &format!("/v1/links/{}?level=linearizable", escape(child))).await?;
+    let parent = link["parent"].as_str().unwrap_or_default();
+    let (of_child, of_parent) = (owners(client, child).await?, owners(client, parent).await?);
+    let moves = plan(&of_child, &of_parent, takers(client).await?).ok_or_else(|| {
+        Failure::check(
+            "nothing was moved: no other node takes partitions; see `holdfast node list`",
+        )
+    })?;
+    let mut said = Vec::new();
+    for (partition, to) in &moves {
+        let from = &of_child[partition];
+        if !client.json {
+            let moves = if dry { "would move" } else { "moves" };
+            print_line(&format!("{child}/{partition} {moves} from {from} to {to}"));
+        }
+        if !dry {
+            let (topic, node, look) = (escape(child), escape(to), LOOK.as_millis());
+            let path =
+                format!("/v1/partitions/{topic}/{partition}/move?to={node}&timeout_ms={look}");
+            until_done(client, &path).await?;
+        }
+        said.push(json!({ "partition": partition, "from": from, "to": to }));
+    }
+    if client.json {
+        print_line(
+            &json!({ "child": child, "parent": parent, "moves": said, "done": !dry }).to_string(),
+        );
+    } else if !dry || moves.is_empty() {
+        print_line(&format!("no partition of {child} lies beside that of {parent}"));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_lies_beside_its_parent_moves_and_the_spread_stays_even() {
+        let owners = |nodes: &[&str]| (0..).zip(nodes.iter().map(|it| (*it).to_owned())).collect();
+        let takers = |names: &[&str]| names.iter().map(|name| (2, (*name).to_owned())).collect();
+        let (parent, child): (Owners, Owners) = (owners(&["a", "b"]), owners(&["a", "b", "c"]));
+        assert_eq!(plan(&child, &parent, takers(&["a", "b", "c"])), Some(owners(&["b", "a"])));
+        assert_eq!(plan(&child, &parent, takers(&["a"])), None);
+    }
+}

@@ -1,0 +1,269 @@
+//! `holdfast stream`.
+
+mod events;
+
+use super::ask::{Ask, ask, expect_success};
+use super::data::{Kept, ReadArgs, all_pages, done, kept, time};
+use super::show::{table, table_of};
+use super::{ClientArgs, Failure, print_line};
+use crate::client::{Answer, escape};
+use bytes::Bytes;
+use clap::{Args, Subcommand};
+use hyper::Method;
+use serde_json::{Map, Value, json};
+
+/// The stream that a command is for.
+#[derive(Args)]
+pub(super) struct Of {
+    /// Name of the stream
+    name: String,
+    /// Only if it is this incarnation, as `describe` shows it, and never one that was created anew
+    #[arg(long, value_name = "N")]
+    incarnation: Option<u64>,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+#[derive(Args)]
+pub(super) struct SettingsArgs {
+    /// How long events are kept, as in 7d, 12h or 90s, or forever
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    retention: Option<Kept>,
+    /// Remove the oldest events while the others have so much, as in 500MiB or 2GB, or unlimited
+    #[arg(long, value_name = "SIZE", value_parser = size)]
+    retention_size: Option<Kept>,
+    /// The least that an append must wait for; a new stream demands quorum
+    #[arg(long, value_name = "LEVEL", value_parser = ["quorum", "none"])]
+    min_ack: Option<String>,
+}
+
+#[derive(Subcommand)]
+pub(super) enum StreamCommand {
+    /// Create a stream
+    Create {
+        /// Its name
+        name: String,
+        #[command(flatten)]
+        settings: SettingsArgs,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Change a stream: what you do not name stays
+    Alter {
+        #[command(flatten)]
+        of: Of,
+        #[command(flatten)]
+        settings: SettingsArgs,
+    },
+    /// List all streams
+    List(ClientArgs),
+    /// Show a stream, and how far its consumers are
+    Describe {
+        /// Its name
+        name: String,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Delete a stream with its events and consumers
+    Delete(Of),
+    /// Append events
+    Append(events::AppendArgs),
+    /// Print events, one in a line
+    Read(events::ReadArgs),
+    /// Say that a consumer is done with all events up to a version
+    Ack {
+        #[command(flatten)]
+        of: Of,
+        /// Name of the consumer
+        consumer: String,
+        /// The version
+        through: u64,
+        /// Let the cursor go back, so that events are read again
+        #[arg(long)]
+        rewind: bool,
+    },
+    /// Remove a consumer
+    Forget {
+        #[command(flatten)]
+        of: Of,
+        /// Its name
+        consumer: String,
+    },
+    /// Give up ALL streams, after their group has lost its majority for good
+    Abandon {
+        /// The number of that group, as `holdfast status` shows it
+        #[arg(long, value_name = "N")]
+        group: u64,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+}
+
+impl StreamCommand {
+    pub(super) fn client(&self) -> &ClientArgs {
+        match self {
+            Self::Create { client, .. }
+            | Self::List(client)
+            | Self::Describe { client, .. }
+            | Self::Abandon { client, .. } => client,
+            Self::Alter { of, .. }
+            | Self::Delete(of)
+            | Self::Ack { of, .. }
+            | Self::Forget { of, .. }
+            | Self::Append(events::AppendArgs { of, .. })
+            | Self::Read(events::ReadArgs { of, .. }) => &of.client,
+        }
+    }
+}
+
+/// Reads a size as people write it.
+fn size(text: &str) -> Result<Kept, String> {
+    let text = text.trim().to_lowercase();
+    if text == "unlimited" {
+        return Ok(Kept(None));
+    }
+    let (number, unit) =
+        text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+    let unit: Option<u64> = match unit.trim() {
+        "" | "b" => Some(1),
+        "kb" => Some(1000),
+        "mb" => Some(1_000_000),
+        "gb" => Some(1_000_000_000),
+        "k" | "kib" => Some(1 << 10),
+        "m" | "mib" => Some(1 << 20),
+        "g" | "gib" => Some(1 << 30),
+        _ => None,
+    };
+    let bytes = unit.and_then(|unit| unit.checked_mul(number.parse().ok()?));
+    let wrong = "write a whole number of bytes, or with KiB, MiB, GiB, kB, MB or GB, or unlimited";
+    bytes.map(|bytes| Kept(Some(bytes))).ok_or_else(|| wrong.to_owned())
+}
+
+impl SettingsArgs {
+    fn body(self) -> Value {
+        let limit = |kept: Option<Kept>| kept.map(|Kept(limit)| json!(limit));
+        let fields = [
+            ("retention_ms", limit(self.retention)),
+            ("retention_bytes", limit(self.retention_size)),
+            ("min_ack", self.min_ack.map(Value::from)),
+        ];
+        let given = fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
+        given.collect::<Map<_, _>>().into()
+    }
+}
+
+impl Of {
+    /// Asks for something below the stream; `query` is a row of `&name=value`.
+    async fn ask(&self, method: Method, below: &str, query: &str, body: &Value) -> Asked {
+        let only = self.incarnation.map(|it| format!("&incarnation={it}")).unwrap_or_default();
+        let query = format!("{query}{only}").replacen('&', "?", 1);
+        send(&self.client, method, &format!("/{}{below}{query}", escape(&self.name)), body).await
+    }
+
+    async fn acknowledge(&self, consumer: &str, through: u64, rewind: bool) -> Asked {
+        let body = json!({ "through": through, "rewind": rewind });
+        self.ask(Method::POST, &format!("/consumers/{}", escape(consumer)), "", &body).await
+    }
+}
+
+type Asked = Result<Answer, Failure>;
+
+async fn send(client: &ClientArgs, method: Method, below: &str, body: &Value) -> Asked {
+    let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
+    let path = format!("/v1/streams{below}");
+    expect_success(ask(client, Ask { method, path: &path, body }).await?)
+}
+
+pub(super) async fn stream(command: StreamCommand) -> Result<(), Failure> {
+    let (client, answer, text) = match command {
+        StreamCommand::Append(args) => return events::append(args).await,
+        StreamCommand::Read(args) => return events::read(args).await,
+        StreamCommand::List(client) => return list(&client).await,
+        StreamCommand::Create { name, settings, client } => {
+            let path = format!("/{}", escape(&name));
+            let answer = send(&client, Method::PUT, &path, &settings.body()).await?;
+            (client, answer, format!("created stream {name}"))
+        }
+        StreamCommand::Alter { of, settings } => {
+            let body = settings.body();
+            if body == json!({}) {
+                return Err(Failure::usage("name --retention, --retention-size or --min-ack"));
+            }
+            let answer = of.ask(Method::PATCH, "", "", &body).await?;
+            (of.client, answer, format!("altered stream {}", of.name))
+        }
+        StreamCommand::Describe { name, client } => {
+            let path = format!("/{}", escape(&name));
+            let answer = send(&client, Method::GET, &path, &Value::Null).await?;
+            let stream = answer.json();
+            let consumers =
+                table_of(&stream["consumers"], &["name", "through", "behind", "missed"]);
+            let consumers = consumers.unwrap_or_else(|| "no consumers".to_owned());
+            (client, answer, format!("{}\n\n{consumers}", stream_table(&[stream])))
+        }
+        StreamCommand::Delete(of) => {
+            let answer = of.ask(Method::DELETE, "", "", &Value::Null).await?;
+            (of.client, answer, format!("deleted stream {}", of.name))
+        }
+        StreamCommand::Ack { of, consumer, through, rewind } => {
+            let answer = of.acknowledge(&consumer, through, rewind).await?;
+            let stands = answer.json()["through"].clone();
+            let hint = if stands == through { "" } else { "; only --rewind takes it back" };
+            (of.client, answer, format!("{consumer} is done through version {stands}{hint}"))
+        }
+        StreamCommand::Forget { of, consumer } => {
+            let path = format!("/consumers/{}", escape(&consumer));
+            let answer = of.ask(Method::DELETE, &path, "", &Value::Null).await?;
+            (of.client, answer, format!("removed consumer {consumer}"))
+        }
+        StreamCommand::Abandon { group, client } => {
+            let query = format!("?group={group}");
+            let answer = send(&client, Method::DELETE, &query, &Value::Null).await?;
+            let new = answer.json()["group"].clone();
+            let stays = format!("the folders groups/{group} stay until you remove them");
+            (client, answer, format!("streams begin anew in group {new}; {stays}"))
+        }
+    };
+    done(&client, &answer, &text);
+    Ok(())
+}
+
+async fn list(client: &ClientArgs) -> Result<(), Failure> {
+    let (streams, applied) = all_pages(client, &ReadArgs::NEWEST, "/v1/streams", "streams").await?;
+    print_line(&match client.json {
+        true => json!({ "streams": streams, "applied": applied }).to_string(),
+        false if streams.is_empty() => "no streams".to_owned(),
+        false => stream_table(&streams),
+    });
+    Ok(())
+}
+
+fn stream_table(streams: &[Value]) -> String {
+    let row = |stream: &Value| {
+        let text = |field: &str| match &stream[field] {
+            Value::String(text) => text.clone(),
+            Value::Null => "unlimited".to_owned(),
+            number => number.to_string(),
+        };
+        let mut row = ["name", "incarnation", "version", "events", "bytes"].map(text).to_vec();
+        row.extend([kept(&stream["retention_ms"]), text("retention_bytes"), text("min_ack")]);
+        row
+    };
+    let head = ["NAME", "INCARNATION", "VERSION", "EVENTS", "BYTES", "KEPT", "SIZE", "MIN ACK"];
+    let head = head.map(str::to_owned).to_vec();
+    table(&[head].into_iter().chain(streams.iter().map(row)).collect::<Vec<_>>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_size_is_read_as_people_write_it() {
+        let read = ["7", "2 KiB", "3mb", "1G", "Unlimited"].map(|text| size(text).map(|it| it.0));
+        assert_eq!(read, [Some(7), Some(2048), Some(3_000_000), Some(1 << 30), None].map(Ok));
+        for bad in ["", "MiB", "-1", "1.5GB", "1TB", "99999999999999999999", "99999999999GiB"] {
+            assert!(size(bad).is_err(), "{bad}");
+        }
+    }
+}

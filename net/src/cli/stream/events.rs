@@ -1,0 +1,176 @@
+//! `holdfast stream append` and `read`.
+
+use super::super::data::{done, shown};
+use super::super::{Failure, print_bytes, print_line};
+use super::Of;
+use crate::client::escape;
+use crate::http::{hex, unhex};
+use crate::stderr::say;
+use clap::Args;
+use holdfast_fsm::streams::{APPENDED_BYTES_MAX, APPENDED_MAX, EVENT_MAX};
+use hyper::Method;
+use serde_json::{Value, json};
+use std::ffi::OsString;
+use std::io::{IsTerminal, Read};
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Path, PathBuf};
+
+#[derive(Args)]
+pub(in super::super) struct AppendArgs {
+    #[command(flatten)]
+    pub(super) of: Of,
+    /// The events, at most 128: all of them are appended, or none
+    #[arg(required_unless_present_any = ["lines", "file"], conflicts_with_all = ["lines", "file"])]
+    events: Vec<OsString>,
+    /// Each line of this file that is not empty is an event; - is standard input
+    #[arg(long, value_name = "FILE", conflicts_with = "file")]
+    lines: Option<PathBuf>,
+    /// This file is one event, byte for byte; - is standard input
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Only if the stream has this version; 0 if it must never have had an event
+    #[arg(long, value_name = "VERSION")]
+    expect: Option<u64>,
+    /// What to wait for. With none, events may be lost
+    #[arg(long, value_name = "LEVEL", value_parser = ["quorum", "none"], default_value = "quorum")]
+    ack: String,
+}
+
+#[derive(Args)]
+pub(in super::super) struct ReadArgs {
+    #[command(flatten)]
+    pub(super) of: Of,
+    /// Begin behind this version [default: with the oldest event]
+    #[arg(long, value_name = "VERSION")]
+    after: Option<u64>,
+    /// Begin behind the cursor of this consumer
+    #[arg(long, value_name = "NAME", conflicts_with = "after")]
+    consumer: Option<String>,
+    /// Move that cursor behind what was printed
+    #[arg(long, requires = "consumer")]
+    ack: bool,
+    /// Print at most so many
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    limit: Option<u64>,
+    /// Wait for more events, until you interrupt it
+    #[arg(long)]
+    follow: bool,
+}
+
+fn too_much(why: &str) -> Failure {
+    let message = format!("{why}; nothing was written");
+    let said = json!({ "code": "too_large", "message": message });
+    Failure::check(format!("too_large: {message}")).with(said)
+}
+
+/// All of a file that has at most so many bytes; never more than that is read.
+fn contents(path: &Path, most: usize) -> Result<Vec<u8>, Failure> {
+    let mut bytes = Vec::new();
+    let mut read = |from: &mut dyn Read| from.take(most as u64 + 1).read_to_end(&mut bytes);
+    let read = match path == Path::new("-") {
+        true => read(&mut std::io::stdin().lock()),
+        false => std::fs::File::open(path).and_then(|mut file| read(&mut file)),
+    };
+    let path = path.display();
+    read.map_err(|e| {
+        Failure::environment(format!("cannot read {path}: {e}; nothing was written"))
+    })?;
+    match bytes.len() > most {
+        true => Err(too_much(&format!("{path} has more than {most} bytes"))),
+        false => Ok(bytes),
+    }
+}
+
+/// The lines of a text, however it was saved.
+fn lines(text: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
+    if text.starts_with(b"\xff\xfe") || text.starts_with(b"\xfe\xff") {
+        return Err(Failure::check("the lines are in UTF-16: save them as UTF-8"));
+    }
+    let lines = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text).split(|b| b"\r\n".contains(b));
+    Ok(lines.filter(|line| !line.is_empty()).map(<[u8]>::to_vec).collect())
+}
+
+pub(super) async fn append(args: AppendArgs) -> Result<(), Failure> {
+    let events = match (&args.lines, &args.file) {
+        (Some(path), _) => lines(&contents(path, APPENDED_BYTES_MAX)?)?,
+        (None, Some(path)) => vec![contents(path, EVENT_MAX)?],
+        (None, None) => args.events.into_iter().map(OsString::into_vec).collect(),
+    };
+    if events.len() > APPENDED_MAX {
+        let count = events.len();
+        return Err(too_much(&format!("these are {count} events; give {APPENDED_MAX} at a time")));
+    }
+    let event = |bytes: Vec<u8>| match std::str::from_utf8(&bytes) {
+        Ok(text) => json!({ "value": text }),
+        Err(_) => json!({ "value_hex": hex(&bytes) }),
+    };
+    let events: Vec<Value> = events.into_iter().map(event).collect();
+    let body = json!({ "events": events, "expected_version": args.expect, "ack": args.ack });
+    let answer = args.of.ask(Method::POST, "/events", "", &body).await?;
+    let (said, name) = (answer.json(), &args.of.name);
+    let text = match (&said["first_version"], &said["version"]) {
+        (Value::Null, _) => format!("submitted to {name}; nothing says that it arrives"),
+        (first, last) if first == last => format!("appended version {last} to {name}"),
+        (first, last) => format!("appended versions {first} to {last} to {name}"),
+    };
+    done(&args.of.client, &answer, &text);
+    Ok(())
+}
+
+pub(super) async fn read(args: ReadArgs) -> Result<(), Failure> {
+    let ReadArgs { mut of, after, consumer, ack, limit, follow } = args;
+    let named = consumer.as_ref().map(|name| format!("&consumer={}", escape(name)));
+    let mut from = after.map(|after| format!("&after={after}")).or(named).unwrap_or_default();
+    // Each endpoint has its share of the time.
+    let share = of.client.timeout()?.as_millis() / of.client.endpoints().len() as u128;
+    let wait = if follow { share / 2 } else { 0 };
+    let (mut left, mut end) = (limit.unwrap_or(u64::MAX), None);
+    while left > 0 {
+        let query = format!("{from}&limit={}&wait_ms={wait}", left.min(1000));
+        let page = of.ask(Method::GET, "/events", &query, &Value::Null).await?.json();
+        let number = |field: &str| page[field].as_u64().unwrap_or(0);
+        let events = page["events"].as_array().map_or(&[][..], Vec::as_slice);
+        if number("missed") > 0 {
+            say(format_args!("{} events were removed before they were read", page["missed"]));
+        }
+        events.iter().for_each(|event| print_event(event, of.client.json));
+        of.incarnation = Some(number("incarnation"));
+        let has_moved = !events.is_empty() || number("missed") > 0;
+        if let Some(consumer) = consumer.as_ref().filter(|_| ack && has_moved) {
+            of.acknowledge(consumer, number("through"), false).await?;
+        }
+        (from, left) = (format!("&after={}", number("through")), left - events.len() as u64);
+        // What is appended meanwhile must not keep it going for ever.
+        if !follow && (!has_moved || number("through") >= *end.get_or_insert(number("version"))) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// To a terminal with its version, and as text that commands nothing; else just its bytes.
+fn print_event(event: &Value, json: bool) {
+    let text = event["value"].as_str().map(|text| text.to_owned().into());
+    let value = text.or_else(|| unhex(event["value_hex"].as_str()?)).unwrap_or_default();
+    if json {
+        print_line(&event.to_string());
+    } else if std::io::stdout().is_terminal() {
+        print_line(&format!("{}  {}", event["version"], shown(&value, false)));
+    } else {
+        print_bytes(&value);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_are_the_same_however_they_were_saved() {
+        for text in [&b"a b\nc"[..], b"\xef\xbb\xbfa b\r\nc\r\n", b"a b\r\rc\n\n"] {
+            assert_eq!(lines(text).expect("lines"), [&b"a b"[..], b"c"]);
+        }
+        assert!(lines(b"\xff\xfea\0").is_err());
+        assert_eq!(contents(Path::new("/dev/zero"), 9).expect_err("endless").status, 1);
+    }
+}

@@ -1,0 +1,210 @@
+//! Streams of events at nodes that are real processes.
+
+use crate::common::{
+    Dev, binary, eventually, holdfast, http, http_with, json as json_of, listens, stderr, stdout,
+};
+use crate::released::Trio;
+use serde_json::{Value, json};
+use std::process::Output;
+
+fn call(port: u16, method: &str, path: &str, body: &Value) -> (u16, Value) {
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let (status, text) = http(port, method, &format!("/v1/streams{path}"), body.as_bytes());
+    (status, serde_json::from_str(&text).expect("JSON"))
+}
+
+fn events(values: &[&str]) -> Value {
+    json!({ "events": values.iter().map(|value| json!({ "value": value })).collect::<Vec<_>>() })
+}
+
+/// Runs `holdfast stream` with these words.
+fn run(trio: &Trio, words: &str) -> Output {
+    let words: Vec<_> = ["stream"].into_iter().chain(words.split(' ')).collect();
+    let args = trio.args(&[&words[..], &["--timeout", "60"]].concat());
+    holdfast(&args.iter().map(String::as_str).collect::<Vec<_>>())
+}
+
+fn said(trio: &Trio, words: &str) -> String {
+    let output = run(trio, words);
+    assert!(output.status.success(), "{words}: {}", stderr(&output));
+    stdout(&output)
+}
+
+fn founded(dir: &std::path::Path, more: &[&str]) -> Trio {
+    let mut trio = Trio::over(dir);
+    for node in 0..3 {
+        trio.start(node, binary(), &[&["--cluster-state", "new"], more].concat());
+    }
+    trio.all_ready();
+    trio
+}
+
+fn group(trio: &Trio, node: u16) -> Option<Value> {
+    Some(trio.local_status(node)?["groups"].get(0)?.clone())
+}
+
+#[test]
+fn versions_and_cursors_outlive_the_leader_a_snapshot_and_a_kill_of_all() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let small = ["--snapshot-entries", "8", "--kept-entries", "8", "--segment-bytes", "65536"];
+    let mut trio = founded(dir.path(), &small);
+    assert_eq!(said(&trio, "list"), "no streams\n");
+    assert_eq!(group(&trio, 0), None, "there is no group before the first stream");
+    said(&trio, "create orders");
+    assert!(said(&trio, "append orders a b c --expect 0").contains("versions 1 to 3"));
+    assert_eq!(said(&trio, "read orders --consumer billing --limit 2 --ack"), "a\nb\n");
+
+    let name = eventually("a leader", || Some(group(&trio, 0)?["leader"].as_str()?.to_owned()));
+    let leader = name[1..].parse::<u16>().expect("a number") - 1;
+    trio.kill(leader);
+    assert_eq!(said(&trio, "read orders --consumer billing"), "c\n");
+    let late = run(&trio, "append orders x --expect 0");
+    assert!(late.status.code() == Some(1) && stderr(&late).contains("has version 3"));
+    let (port, long) = (trio.port + (leader + 1) % 3, "e".repeat(4000));
+    for version in 4..=60 {
+        let (key, body) = (format!("idempotency-key: {version}"), events(&[&long]).to_string());
+        let path = "/v1/streams/orders/events";
+        let send = || http_with(port, "POST", path, &[&key], body.as_bytes());
+        let first = eventually("it is taken", || Some(send()).filter(|(status, _)| *status == 200));
+        assert!(first.1.contains(&format!("\"version\":{version},")), "{first:?}");
+    }
+    trio.start(leader, binary(), &small);
+    eventually("it has caught up", || {
+        group(&trio, leader)?;
+        let path = "/orders?level=local";
+        (call(trio.port + leader, "GET", path, &Value::Null).1["version"] == 60).then_some(())
+    });
+
+    (0..3).for_each(|node| trio.kill(node));
+    trio.start_all();
+    assert!(said(&trio, "append orders z").contains("version 61"));
+    assert_eq!(said(&trio, "read orders --consumer billing --limit 1"), "c\n");
+    assert_eq!(said(&trio, "read orders").lines().count(), 61);
+    trio.stop_all();
+}
+
+#[test]
+fn retention_reaches_every_replica_and_a_reader_hears_what_it_has_missed() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = founded(dir.path(), &[]);
+    said(&trio, "create clicks --retention-size 2");
+    said(&trio, "ack clicks slow 0");
+    said(&trio, "append clicks a b c d");
+    let read = run(&trio, "read clicks --consumer slow");
+    assert_eq!(stdout(&read), "c\nd\n");
+    assert!(stderr(&read).contains("2 events were removed"), "{}", stderr(&read));
+    // Nobody writes from here on.
+    said(&trio, "alter clicks --retention 500ms");
+    for port in trio.port..trio.port + 3 {
+        eventually("they are gone", || {
+            let (_, stream) = call(port, "GET", "/clicks?level=local", &Value::Null);
+            (stream["events"] == 0 && stream["consumers"][0]["missed"] == 4).then_some(())
+        });
+    }
+    said(&trio, "alter clicks --retention forever");
+    let port = trio.port;
+    let path = "/clicks/events?after=4&wait_ms=50000";
+    let waits = std::thread::spawn(move || call(port, "GET", path, &Value::Null));
+    said(&trio, "append clicks e");
+    let (_, page) = waits.join().expect("it was answered");
+    assert_eq!((&page["events"][0]["value"], &page["through"]), (&json!("e"), &json!(5)), "{page}");
+    trio.stop_all();
+}
+
+#[test]
+fn streams_wait_for_the_last_older_member() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Trio::over(dir.path());
+    for node in 0..3 {
+        let older: &[&str] = if node == 2 { &["--upgrade-entry-types", "1019"] } else { &[] };
+        trio.start(node, binary(), &[&["--cluster-state", "new"][..], older].concat());
+    }
+    trio.all_ready();
+    eventually("it is named", || {
+        (call(trio.port, "PUT", "/orders", &json!({})).1["older_member"] == "n3").then_some(())
+    });
+    trio.stop(2);
+    trio.start(2, binary(), &[]);
+    said(&trio, "create orders");
+    trio.stop_all();
+}
+
+#[test]
+fn what_cannot_be_is_refused_with_its_reason_and_an_append_waits_no_less_than_its_stream_demands() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dev = Dev::start(dir.path(), 1, &[]);
+    let call = |method: &str, path: &str, body: &Value| call(dev.http, method, path, body);
+    assert_eq!(call("POST", "/s/events", &events(&["a"])).1["code"], "stream_not_found");
+    assert_eq!(call("PUT", "/s", &json!({})).0, 201);
+    let at = |ack: &str| json!({ "events": [{ "value_hex": "ff00" }], "ack": ack });
+    for (method, path, body, status, code) in [
+        ("PUT", "/s", json!({}), 409, "stream_exists"),
+        ("PUT", "/a%20b", json!({}), 400, "invalid_argument"),
+        ("PUT", "/t", json!({ "retention_ms": 0 }), 400, "invalid_argument"),
+        ("POST", "/s/events", events(&[]), 400, "invalid_argument"),
+        ("POST", "/s/events", events(&[&"e".repeat(65_537)]), 413, "too_large"),
+        ("POST", "/s/events", at("none"), 400, "invalid_argument"),
+        ("POST", "/s/events", at("all"), 400, "invalid_argument"),
+        ("POST", "/s/events?incarnation=9", events(&["a"]), 412, "wrong_incarnation"),
+        ("POST", "/s/consumers/c", json!({ "through": 1 }), 409, "wrong_version"),
+        ("GET", "/s/events?after=0&consumer=c", Value::Null, 400, "invalid_argument"),
+        ("DELETE", "/s/consumers/c", Value::Null, 404, "consumer_not_found"),
+        ("DELETE", "?group=7", Value::Null, 409, "refused"),
+    ] {
+        let (got, said) = call(method, path, &body);
+        assert_eq!((got, &said["code"]), (status, &json!(code)), "{method} {path}: {said}");
+    }
+    assert_eq!(call("PUT", "/big", &json!({})).0, 201);
+    let spelt_long = "\u{1}".repeat(65_536);
+    assert_eq!(call("POST", "/big/events", &events(&[spelt_long.as_str(); 4])).0, 200);
+    assert_eq!(call("POST", "/s/events", &at("leader")).1["version"], 1);
+    assert_eq!(call("PATCH", "/s", &json!({ "min_ack": "none" })).0, 200);
+    assert_eq!(call("POST", "/s/events", &at("none")).0, 202);
+    let (_, page) = call("GET", "/s/events?after=1&wait_ms=50000", &Value::Null);
+    assert_eq!(page["events"][0]["value_hex"], "ff00", "{page}");
+
+    let image = dir.path().join("image");
+    let exported = dev.run(&["export", image.to_str().expect("UTF-8")]);
+    assert!(stderr(&exported).contains("streams are not in the image"), "{}", stderr(&exported));
+    dev.stop();
+}
+
+#[test]
+fn streams_go_on_while_three_nodes_become_one_without_a_pause() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let trio = founded(dir.path(), &[]);
+    said(&trio, "create orders");
+    said(&trio, "append orders a");
+    for name in ["n3", "n2"] {
+        let args = trio.args(&["cluster", "leave", name, "--timeout", "60", "--json"]);
+        json_of(&args.iter().map(String::as_str).collect::<Vec<_>>());
+    }
+    eventually("both have ended", || (1..3).all(|n| !listens(trio.port + n)).then_some(()));
+    said(&trio, "append orders b --expect 1");
+    assert_eq!(said(&trio, "read orders"), "a\nb\n");
+}
+
+#[test]
+fn streams_whose_group_cannot_run_are_told_of_and_can_be_given_up() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = founded(dir.path(), &[]);
+    let created = |trio: &Trio| {
+        let said: Value = serde_json::from_str(&said(trio, "create s --json")).expect("JSON");
+        said["incarnation"].as_u64().expect("a number")
+    };
+    let first = created(&trio);
+    assert!(stderr(&run(&trio, "abandon --group 1000")).contains("has a majority"));
+    trio.stop_all();
+    for node in 0..3 {
+        std::fs::write(trio.data(node).join("groups/1000/identity"), "?").expect("written");
+    }
+    trio.start_all();
+    eventually("it is told", || {
+        group(&trio, 0).filter(|it| it["healthy"] == false && it.to_string().contains("identity"))
+    });
+    let abandon = || call(trio.port, "DELETE", "?group=1000&timeout_ms=2000", &Value::Null);
+    eventually("they are given up", || Some(abandon()).filter(|it| [200, 409].contains(&it.0)));
+    assert!(created(&trio) > first, "a reader of the old one is not taken in");
+    assert!(trio.data(0).join("groups/1000/log").is_dir(), "nothing is removed");
+    trio.stop_all();
+}

@@ -1,0 +1,58 @@
+//! Stores whose syncs go on while entries are applied, as those of real nodes do. Each write and sync is an event of
+//! its own, so that a crash, a full disk or a failure may come between any two.
+
+use super::{Event, World};
+use crate::check::Verdict;
+use crate::choices::{Actor, Stream};
+use crate::node::TheMachine;
+use holdfast_fsm::Writeback;
+use std::collections::BTreeMap;
+use std::sync::mpsc::{Receiver, channel};
+
+/// By machine, what the store of its process hands out; `None` in a run in which stores wait for their syncs.
+pub(super) type Writebacks = Option<BTreeMap<usize, Receiver<Writeback>>>;
+
+impl World {
+    /// A process has opened its store.
+    pub(super) fn write_behind(&mut self, node: usize, machine: &mut TheMachine) {
+        let Some(writebacks) = &mut self.writebacks else { return };
+        let (hand, handed) = channel();
+        // Nobody listens once the process has ended.
+        machine.write_behind(move |due| drop(hand.send(due)));
+        writebacks.insert(node, handed);
+    }
+
+    /// Plans what a job has left to be done.
+    pub(super) fn plan_writebacks(&mut self, node: usize) {
+        while let Some(due) = self.writebacks.as_ref().and_then(|of| of.get(&node)?.try_recv().ok())
+        {
+            self.plan_writeback(node, due);
+        }
+    }
+
+    fn plan_writeback(&mut self, node: usize, due: Writeback) {
+        self.choices.enter(Stream::Job, Actor::Node(node), "writeback");
+        let mut takes = self.choices.between("takes", 10, 20 * self.setup.disk_latency.max(1));
+        if self.nodes[node].stalled_until > self.now || self.choices.chance("slow", 30) {
+            takes += self.choices.wait("stalls", 80_000);
+        }
+        self.choices.leave();
+        let life = self.nodes[node].life;
+        self.queue.push(self.now + takes, Event::Writeback { node, life, due });
+    }
+
+    pub(super) fn write_back(&mut self, node: usize, life: u64, due: Writeback) -> Verdict {
+        if !self.lives(node, life) {
+            return Ok(());
+        }
+        if self.nodes[node].paused {
+            self.held[node].push(Event::Writeback { node, life, due });
+            return Ok(());
+        }
+        let more = due.step();
+        if !self.blown(node)? && more {
+            self.plan_writeback(node, due);
+        }
+        Ok(())
+    }
+}
