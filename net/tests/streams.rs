@@ -108,7 +108,12 @@ fn retention_reaches_every_replica_and_a_reader_hears_what_it_has_missed() {
     said(&trio, "append clicks e");
     let (_, page) = waits.join().expect("it was answered");
     assert_eq!((&page["events"][0]["value"], &page["through"]), (&json!("e"), &json!(5)), "{page}");
-    trio.stop_all();
+    (1..3).for_each(|node| trio.kill(node));
+    eventually("it has no quorum", || (group(&trio, 0)?["healthy"] == false).then_some(()));
+    assert_eq!(call(port, "GET", "/clicks/events?level=local", &Value::Null).0, 200);
+    let dir = |below: &str| trio.data(1).join(below).to_str().expect("UTF-8").to_owned();
+    assert!(stderr(&holdfast(&["log", "verify", &dir("")])).contains("groups/1000 has a log"));
+    assert_eq!(holdfast(&["explain-restart", &dir("groups/1000")]).status.code(), Some(2));
 }
 
 #[test]
@@ -148,6 +153,7 @@ fn what_cannot_be_is_refused_with_its_reason_and_an_append_waits_no_less_than_it
         ("POST", "/s/events?incarnation=9", events(&["a"]), 412, "wrong_incarnation"),
         ("POST", "/s/consumers/c", json!({ "through": 1 }), 409, "wrong_version"),
         ("GET", "/s/events?after=0&consumer=c", Value::Null, 400, "invalid_argument"),
+        ("GET", "/s/events?after=1", Value::Null, 409, "wrong_version"),
         ("DELETE", "/s/consumers/c", Value::Null, 404, "consumer_not_found"),
         ("DELETE", "?group=7", Value::Null, 409, "refused"),
     ] {

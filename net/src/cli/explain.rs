@@ -43,6 +43,11 @@ pub(super) struct ExplainArgs {
 pub(super) fn run(args: &ExplainArgs) -> Result<(), Failure> {
     contain_panics();
     let dir = &args.dir;
+    let above = dir.canonicalize().ok().and_then(|dir| Some(dir.parent()?.to_owned()));
+    if above.is_some_and(|it| it.ends_with("groups") && it.with_file_name("identity").exists()) {
+        let why = "is the folder of a further group, whose start is not explained";
+        return Err(Failure::usage(format!("{} {why}: use `holdfast log verify`", dir.display())));
+    }
     let settings = args.config.as_deref().map(Settings::read).transpose();
     let settings = settings.map_err(|e| Failure::usage(e.to_string()))?.unwrap_or_default();
     let configured = Configured {

@@ -3,6 +3,7 @@
 use super::dump::Choice;
 use super::show::table;
 use super::{Failure, print_line};
+use crate::stderr::say;
 use clap::Subcommand;
 use holdfast_consensus::{ClusterId, MemberId};
 use holdfast_log::RealDisk;
@@ -108,6 +109,10 @@ pub(super) fn member(report: &Report) -> Option<String> {
 fn verify(dir: &Path, json: bool) -> Result<(), Failure> {
     let report = inspect::verify(&open(dir)?).map_err(|e| failed(dir, &e))?;
     print_line(&if json { report_json(&report).to_string() } else { report_text(&report) });
+    let groups = std::fs::read_dir(dir.join("groups")).into_iter().flatten().flatten();
+    for group in groups.map(|entry| entry.path()).filter(|group| group.join("log").is_dir()) {
+        say(format_args!("{} has a log of its own: verify that folder too", group.display()));
+    }
     if report.healthy() {
         return Ok(());
     }

@@ -16,6 +16,7 @@ use serde_json::{Map, Value, json};
 #[derive(Args)]
 pub(super) struct Of {
     /// Name of the stream
+    #[arg(value_parser = name)]
     name: String,
     /// Only if it is this incarnation, as `describe` shows it, and never one that was created anew
     #[arg(long, value_name = "N")]
@@ -27,7 +28,7 @@ pub(super) struct Of {
 #[derive(Args)]
 pub(super) struct SettingsArgs {
     /// How long events are kept, as in 7d, 12h or 90s, or forever
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = age)]
     retention: Option<Kept>,
     /// Remove the oldest events while the others have so much, as in 500MiB or 2GB, or unlimited
     #[arg(long, value_name = "SIZE", value_parser = size)]
@@ -42,6 +43,7 @@ pub(super) enum StreamCommand {
     /// Create a stream
     Create {
         /// Its name
+        #[arg(value_parser = name)]
         name: String,
         #[command(flatten)]
         settings: SettingsArgs,
@@ -60,6 +62,7 @@ pub(super) enum StreamCommand {
     /// Show a stream, and how far its consumers are
     Describe {
         /// Its name
+        #[arg(value_parser = name)]
         name: String,
         #[command(flatten)]
         client: ClientArgs,
@@ -75,6 +78,7 @@ pub(super) enum StreamCommand {
         #[command(flatten)]
         of: Of,
         /// Name of the consumer
+        #[arg(value_parser = name)]
         consumer: String,
         /// The version
         through: u64,
@@ -87,6 +91,7 @@ pub(super) enum StreamCommand {
         #[command(flatten)]
         of: Of,
         /// Its name
+        #[arg(value_parser = name)]
         consumer: String,
     },
     /// Give up ALL streams, after their group has lost its majority for good
@@ -116,6 +121,15 @@ impl StreamCommand {
     }
 }
 
+fn age(text: &str) -> Result<Kept, String> {
+    let kept = time(text)?;
+    if kept == Kept(Some(0)) { Err("write at least 1ms, or forever".to_owned()) } else { Ok(kept) }
+}
+
+fn name(text: &str) -> Result<String, String> {
+    holdfast_fsm::streams::name(text).map(|()| text.to_owned()).map_err(|rule| rule.to_string())
+}
+
 /// Reads a size as people write it.
 fn size(text: &str) -> Result<Kept, String> {
     let text = text.trim().to_lowercase();
@@ -134,8 +148,9 @@ fn size(text: &str) -> Result<Kept, String> {
         "g" | "gib" => Some(1 << 30),
         _ => None,
     };
-    let bytes = unit.and_then(|unit| unit.checked_mul(number.parse().ok()?));
-    let wrong = "write a whole number of bytes, or with KiB, MiB, GiB, kB, MB or GB, or unlimited";
+    let bytes = unit.and_then(|unit| unit.checked_mul(number.parse().ok()?)).filter(|it| *it > 0);
+    let wrong =
+        "write a number of bytes above 0, or with KiB, MiB, GiB, kB, MB or GB, or unlimited";
     bytes.map(|bytes| Kept(Some(bytes))).ok_or_else(|| wrong.to_owned())
 }
 
@@ -249,7 +264,8 @@ fn stream_table(streams: &[Value]) -> String {
         row.extend([kept(&stream["retention_ms"]), text("retention_bytes"), text("min_ack")]);
         row
     };
-    let head = ["NAME", "INCARNATION", "VERSION", "EVENTS", "BYTES", "KEPT", "SIZE", "MIN ACK"];
+    let head =
+        ["NAME", "INCARNATION", "VERSION", "EVENTS", "BYTES", "MAX AGE", "MAX BYTES", "MIN ACK"];
     let head = head.map(str::to_owned).to_vec();
     table(&[head].into_iter().chain(streams.iter().map(row)).collect::<Vec<_>>())
 }

@@ -129,13 +129,22 @@ pub struct GroupStatus {
     pub stopped: Option<String>,
     /// Its configuration is committed, and no joint one.
     is_settled: bool,
+    /// It has been ready since it was opened.
+    has_caught_up: bool,
 }
 
 impl GroupStatus {
     fn of<M: StateMachine>(group: u64, replica: &Replica<RealLog, M>) -> Self {
         let (at, membership) = replica.core().membership();
         let is_settled = membership.outgoing.is_empty() && at <= replica.core().commit();
-        Self { group, replica: replica.status(clock::now()), stopped: None, is_settled }
+        let replica = replica.status(clock::now());
+        let has_caught_up = replica.not_ready.is_none();
+        Self { group, replica, stopped: None, is_settled, has_caught_up }
+    }
+
+    /// Why nothing may be read here, however old. Without a leader reads go on where they had begun.
+    pub(crate) fn serves_no_reads(&self) -> Option<&str> {
+        self.not_ready().filter(|_| self.stopped.is_some() || !self.has_caught_up)
     }
 
     /// True if this node leads the group.

@@ -338,7 +338,9 @@ impl<M: StateMachine> Runtime<M> {
 
     fn publish(&mut self) {
         self.publish_at = None;
-        self.status.send_replace(Arc::new(GroupStatus::of(self.seat.group, &self.replica)));
+        let mut status = GroupStatus::of(self.seat.group, &self.replica);
+        status.has_caught_up |= self.status.borrow().has_caught_up;
+        self.status.send_replace(Arc::new(status));
     }
 
     /// Waits for what is under way, and writes down how far the group has come.
@@ -356,7 +358,8 @@ impl<M: StateMachine> Runtime<M> {
                 tracing::error!(group, "group {group} is not held at its next start: {e}");
             }
         }
-        let replica = self.replica.status(clock::now());
+        let status = GroupStatus::of(group, &self.replica);
+        let replica = &status.replica;
         let whole = self.stopped.is_none() && replica.held.is_none();
         if let (true, Some(mut log), Some(mut machine)) = (whole, self.log, self.machine) {
             let (proved, commit) = (replica.proved, replica.commit);
@@ -374,7 +377,7 @@ impl<M: StateMachine> Runtime<M> {
             }
             None => "it was asked to stop".to_owned(),
         };
-        let last = GroupStatus { group, replica, stopped: Some(stopped), is_settled: false };
+        let last = GroupStatus { stopped: Some(stopped), ..status };
         self.status.send_replace(Arc::new(last));
     }
 }

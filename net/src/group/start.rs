@@ -269,7 +269,7 @@ fn found(
         true => home.found(cluster, founded.epoch, membership),
         false => {
             tracing::warn!(
-                "the group was founded with other members: this one is empty, and waits until they take it in"
+                "a further group was founded with other members: this one is empty, and waits until they take it in"
             );
             home.adopt(cluster, founded.epoch)
         }

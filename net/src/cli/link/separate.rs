@@ -34,15 +34,19 @@ async fn takers(client: &ClientArgs) -> Result<Vec<(u64, String)>, Failure> {
     Ok(nodes["nodes"].as_array().into_iter().flatten().filter(takes).filter_map(load).collect())
 }
 
-/// Each partition that lies beside its parent's goes to the other node that has the fewest. `None` if there is none.
+/// Each partition that lies beside its parent's goes to the other node that will have the fewest, and among equals to
+/// the next one by name: so an even spread stays even. `None` if there is no other node.
 fn plan(child: &Owners, parent: &Owners, mut takers: Vec<(u64, String)>) -> Option<Owners> {
-    let beside = child.iter().filter(|(partition, node)| parent.get(partition) == Some(node));
+    let beside = || child.iter().filter(|(partition, node)| parent.get(partition) == Some(node));
+    for (count, name) in &mut takers {
+        *count = count.saturating_sub(beside().filter(|(_, node)| *node == name).count() as u64);
+    }
     let mut moves = Owners::new();
-    for (partition, node) in beside {
-        let least = takers.iter_mut().filter(|(_, name)| name != node).min()?;
+    for (partition, node) in beside() {
+        let others = takers.iter_mut().filter(|(_, name)| name != node);
+        let least = others.min_by_key(|(count, name)| (*count, *name < *node, name.clone()))?;
         least.0 += 1;
         moves.insert(*partition, least.1.clone());
-        takers.iter_mut().filter(|it| it.1 == *node).for_each(|it| it.0 = it.0.saturating_sub(1));
     }
     Some(moves)
 }
@@ -91,6 +95,7 @@ mod tests {
         let takers = |names: &[&str]| names.iter().map(|name| (2, (*name).to_owned())).collect();
         let (parent, child): (Owners, Owners) = (owners(&["a", "b"]), owners(&["a", "b", "c"]));
         assert_eq!(plan(&child, &parent, takers(&["a", "b", "c"])), Some(owners(&["b", "a"])));
+        assert_eq!(plan(&child, &child, takers(&["a", "b", "c"])), Some(owners(&["b", "c", "a"])));
         assert_eq!(plan(&child, &parent, takers(&["a"])), None);
     }
 }

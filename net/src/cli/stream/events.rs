@@ -32,7 +32,7 @@ pub(in super::super) struct AppendArgs {
     #[arg(long, value_name = "VERSION")]
     expect: Option<u64>,
     /// What to wait for. With none, events may be lost
-    #[arg(long, value_name = "LEVEL", value_parser = ["quorum", "none"], default_value = "quorum")]
+    #[arg(long, value_name = "LEVEL", value_parser = ["quorum", "leader", "none"], default_value = "quorum")]
     ack: String,
 }
 
@@ -98,7 +98,9 @@ pub(super) async fn append(args: AppendArgs) -> Result<(), Failure> {
     };
     if events.len() > APPENDED_MAX {
         let count = events.len();
-        return Err(too_much(&format!("these are {count} events; give {APPENDED_MAX} at a time")));
+        return Err(too_much(&format!(
+            "these are {count} events; give {APPENDED_MAX} at a time, as `split -l` does"
+        )));
     }
     let event = |bytes: Vec<u8>| match std::str::from_utf8(&bytes) {
         Ok(text) => json!({ "value": text }),

@@ -145,7 +145,10 @@ impl<'a> Way<'a> {
         level: Level,
     ) -> Result<(), ApiError> {
         if level == Level::Local {
-            return group.status().not_ready().map_or(Ok(()), |why| Err(ApiError::not_ready(why)));
+            return group
+                .status()
+                .serves_no_reads()
+                .map_or(Ok(()), |why| Err(ApiError::not_ready(why)));
         }
         match group.barrier(self.left()).await {
             Outcome::Ready { .. } => Ok(()),

@@ -207,6 +207,13 @@ pub(in crate::http) async fn read(
         let found = reading(group.view(), move |view| view.events(&of, &at, limit)).await??;
         let read = found.value.ok_or_else(|| not_found(&name))?;
         must_be(&name, incarnation.replace(read.stream.incarnation), read.stream.incarnation)?;
+        // No reader has been there. Waiting would pass over the events up to it.
+        if read.after > read.stream.version && query.level == Level::Linearizable {
+            let why =
+                format!("there is no version {}: {name} has {}", read.after, read.stream.version);
+            let wrong = ApiError::new(StatusCode::CONFLICT, "wrong_version", why);
+            return Err(wrong.with("version", read.stream.version));
+        }
         let is_empty =
             read.events.is_empty() && (from.is_none() || read.after >= read.stream.trimmed);
         if !is_empty || !group.applies_beyond(found.applied, until).await {
