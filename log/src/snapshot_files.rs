@@ -35,7 +35,7 @@ const KEPT: usize = 2;
 #[derive(Debug)]
 pub struct SnapshotFiles<D: Disk> {
     disk: D,
-    /// Published and verified in this process, oldest first.
+    /// Published, oldest first. The newest was verified in this process.
     published: Arc<Mutex<Vec<SnapshotMeta>>>,
 }
 
@@ -91,8 +91,9 @@ impl<D: Disk> SnapshotFiles<D> {
         Ok(store)
     }
 
-    /// The newest published snapshot that verifies; one that does not is left as it is, and the one before
-    /// it counts. That is all that an older one is kept for, so it is not read otherwise. Nothing is changed.
+    /// The newest published snapshots, oldest first. The last one has verified; one that does not is left as it is,
+    /// and the one before it counts. An older one is verified when it is read, so that a start does not wait for it.
+    /// Nothing is changed.
     pub(crate) fn find(disk: &D) -> Result<Vec<SnapshotMeta>, LogFault> {
         let mut names = match disk.list(DIR) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -102,13 +103,14 @@ impl<D: Disk> SnapshotFiles<D> {
         let mut published = Vec::new();
         for name in names.iter().rev() {
             let path = format!("{DIR}/{name}");
-            match Content::open(disk, &path, Mode::Read).and_then(Content::verify) {
+            let check = if published.is_empty() { Content::verify } else { Content::by_its_footer };
+            match Content::open(disk, &path, Mode::Read).and_then(check) {
                 Ok(meta) if published_path(&meta) == path => published.insert(0, meta),
                 Ok(_) => {}
                 Err(StoreFault::Snapshot(_)) => {}
                 Err(fault) => return Err(poison("open the snapshots", fault)),
             }
-            if !published.is_empty() {
+            if published.len() == KEPT {
                 break;
             }
         }
@@ -378,6 +380,18 @@ impl<F: DiskFile> Content<F> {
     fn verify(mut self) -> Result<SnapshotMeta, StoreFault> {
         while self.next()?.is_some() {}
         Ok(SnapshotMeta { bytes: self.offset, ..self.meta })
+    }
+
+    /// The label with the length that the footer gives; no chunk is read.
+    fn by_its_footer(self) -> Result<SnapshotMeta, StoreFault> {
+        use crate::format::record::{u32_at, u64_at};
+        let mut footer = [0; FOOTER];
+        self.read(self.bytes.saturating_sub(FOOTER as u64), &mut footer)?;
+        let bytes = u64_at(&footer, 8);
+        if footer != encode_footer(bytes, u64_at(&footer, 16), u32_at(&footer, 24)) {
+            return Err(self.bad("the footer does not verify"));
+        }
+        Ok(SnapshotMeta { bytes, ..self.meta })
     }
 
     /// Goes on behind the last chunk that verifies.

@@ -81,6 +81,31 @@ fn no_flipped_bit_of_a_snapshot_goes_unnoticed() {
 }
 
 #[test]
+fn a_flipped_bit_of_the_older_snapshot_is_noticed_by_whoever_reads_it() {
+    let disk = MemDisk::new();
+    let store = SnapshotFiles::open(disk.clone(), None).unwrap();
+    let older = publish(&store, 5, b"some content").unwrap();
+    let newer = publish(&store, 9, b"other content").unwrap();
+    let files = disk.files();
+    let read_older = |files| -> Result<Vec<u8>, StoreFault> {
+        let store = SnapshotFiles::open(MemDisk::from_files(files), None).unwrap();
+        assert_eq!(store.newest().as_ref(), Some(&newer));
+        let (mut reader, mut content) = (store.open(&older, 0)?, Vec::new());
+        while let Some(chunk) = reader.next_chunk()? {
+            content.extend_from_slice(&chunk);
+        }
+        Ok(content)
+    };
+    assert_eq!(read_older(files.clone()).unwrap(), b"some content");
+    let (path, bytes) = files.iter().next().unwrap();
+    for bit in 0..bytes.len() * 8 {
+        let mut bad = files.clone();
+        bad.get_mut(path).unwrap()[bit / 8] ^= 1 << (bit % 8);
+        assert!(read_older(bad).is_err(), "bit {bit}");
+    }
+}
+
+#[test]
 fn a_failed_step_of_publishing_publishes_nothing_and_is_not_resumed() {
     for op in [Op::Sync, Op::Rename, Op::Write] {
         let disk = MemDisk::new();
