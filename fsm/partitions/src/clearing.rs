@@ -17,6 +17,7 @@ use holdfast_disk::Disk;
 pub struct Clearing {
     /// What was clear at the look before.
     earlier: Option<Index>,
+    unreadable: Option<String>,
 }
 
 impl Clearing {
@@ -33,19 +34,27 @@ impl Clearing {
         applied: Index,
     ) -> Result<Option<Index>, PassError> {
         let earlier = self.earlier.take();
-        self.earlier = clear_through(plane, metadata, applied)?;
+        let claims = claims(plane)?;
+        self.unreadable = claims.as_ref().err().cloned();
+        let Ok(claims) = claims else { return Ok(None) };
+        self.earlier = clear_through(claims, metadata, applied)?;
         Ok(earlier.zip(self.earlier).map(|(earlier, now)| earlier.min(now)))
+    }
+
+    /// What the last look could not read, and why. It may need any tombstone, and so holds all of them up.
+    #[must_use]
+    pub fn unreadable(&self) -> Option<&str> {
+        self.unreadable.as_deref()
     }
 }
 
 /// What lives when it is looked at is deleted behind `applied`, if ever.
-fn clear_through<D: Disk>(
-    plane: &Plane<D>,
+fn clear_through(
+    claims: Vec<Claim>,
     metadata: &dyn Metadata,
     applied: Index,
 ) -> Result<Option<Index>, PassError> {
     let mut through = applied;
-    let Some(claims) = claims(plane)? else { return Ok(None) };
     for claim in claims {
         let evidence = metadata.evidence(&claim)?;
         if evidence.trust != Trust::Walked {
@@ -58,16 +67,22 @@ fn clear_through<D: Disk>(
     Ok(Some(through))
 }
 
-/// What will be asked of the guard, some day, about all that is here; `None` if a stamp cannot be read, and may be
+/// What will be asked of the guard, some day, about all that is here; else what cannot be read, and may be
 /// of anything. A copy of another disk is quarantined whatever the metadata say. The trash comes last, so that a copy
 /// on its way there is met.
-fn claims<D: Disk>(plane: &Plane<D>) -> Result<Option<Vec<Claim>>, PassError> {
+fn claims<D: Disk>(plane: &Plane<D>) -> Result<Result<Vec<Claim>, String>, PassError> {
     let is_mine = |copy: &CopyStamp| copy.volume == plane.volume().volume;
     let mut claims = Vec::new();
     for found in plane.list()? {
-        let Ok(copy) = found.stamp else { return Ok(None) };
+        let copy = match found.stamp {
+            Ok(copy) => copy,
+            Err(why) => return Ok(Err(format!("the stamp in {}: {why}", found.place.dir()))),
+        };
         if is_mine(&copy) {
-            let Ok(cursors) = plane.cursors(&copy) else { return Ok(None) };
+            let cursors = match plane.cursors(&copy) {
+                Ok(cursors) => cursors,
+                Err(why) => return Ok(Err(format!("a cursor in {}: {why}", found.place.dir()))),
+            };
             claims.extend(cursors.into_iter().map(|(_, cursor)| Claim::Gone(cursor.attachment)));
             claims.push(Claim::CopyGone(copy));
         }
@@ -76,8 +91,10 @@ fn claims<D: Disk>(plane: &Plane<D>) -> Result<Option<Vec<Claim>>, PassError> {
         match (entry.copy, entry.reason) {
             (Some(Ok(copy)), _) => claims.extend(is_mine(&copy).then_some(Claim::CopyGone(copy))),
             (None, Ok(note)) => claims.push(note.claim),
-            (Some(Err(_)), _) | (None, Err(_)) => return Ok(None),
+            (Some(Err(why)), _) | (None, Err(why)) => {
+                return Ok(Err(format!("{} in the trash: {why}", entry.name)));
+            }
         }
     }
-    Ok(Some(claims))
+    Ok(Ok(claims))
 }

@@ -33,6 +33,12 @@ pub trait Host {
     /// Hears what was done, for logs and metrics.
     fn done(&self, event: Event<'_>);
 
+    /// Hears that the disk failed when something was to go or to come back, and why. It is tried again at the next look; of one
+    /// look only the first failure is told.
+    fn failed(&self, what: &str, why: &Keep) {
+        let _ = (what, why);
+    }
+
     /// How many records a copy has from which its partition has moved away. `None` while somebody may still write
     /// into it: then it stays.
     fn length(&self, place: &Place) -> Option<u64> {
@@ -135,7 +141,17 @@ impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
     pub fn drop_ended_cursors(&self) -> Result<usize, PassError> {
         self.note_epoch()?;
         let permit = |claim| self.guard.prove(claim, &self.metadata, &self.standing());
-        Ok(self.plane.drop_ended_cursors(&self.metadata, permit)?)
+        Ok(self.plane.drop_ended_cursors_with(&self.metadata, permit, self.first_failure())?)
+    }
+
+    /// Hears why things stay, and tells the host of the first for which the disk is to blame.
+    fn first_failure(&self) -> impl FnMut(&str, &Keep) {
+        let mut told = false;
+        move |what, why| {
+            if matches!(why, Keep::Disk(_)) && !std::mem::replace(&mut told, true) {
+                self.host.failed(what, why);
+            }
+        }
     }
 
     /// Makes the directory of a copy, or takes it back from the trash. Where something else stands,
@@ -146,8 +162,10 @@ impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
     pub fn make(&self, copy: &CopyStamp) -> Result<(), PlaneError> {
         match self.plane.create(copy) {
             Ok(place) => self.host.done(Event::Created(&place, copy)),
-            Err(PlaneError::InTrash(_)) => {
-                self.put_back(copy);
+            Err(PlaneError::InTrash(place)) => {
+                if let Err(why) = self.put_back(copy) {
+                    self.first_failure()(&format!("{place} in the trash"), &why);
+                }
             }
             Err(occupied @ PlaneError::Occupied { .. }) => {
                 self.host.done(Event::Occupied(&occupied));
@@ -245,18 +263,21 @@ impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
     pub fn look_through_trash(&self, now: Micros, delay: Micros) -> Result<usize, PlaneError> {
         let trashed = self.plane.trashed()?;
         let (entries, mut questions) = (trashed.len(), REAP_QUESTIONS);
+        let mut stays = self.first_failure();
         for entry in trashed {
             let standing = self.standing();
             if standing.shutting_down {
                 break;
             }
-            if let (None, Ok(reason)) = (&entry.copy, &entry.reason) {
-                // A note that stays is looked at again next time, as a copy is.
-                _ = self.reap_note(&entry.name, reason, now, delay);
+            if let (None, Ok(reason)) = (&entry.copy, &entry.reason)
+                && let Err(why) = self.reap_note(&entry.name, reason, now, delay)
+            {
+                stays(&format!("{} in the trash", entry.name), &why);
             }
             let Some(Ok(copy)) = entry.copy else { continue };
-            if self.put_back(&copy) {
-                continue;
+            match self.put_back(&copy) {
+                Ok(()) => continue,
+                Err(why) => stays(&format!("{} in the trash", entry.name), &why),
             }
             let gone = self.guard.prove(Claim::CopyGone(copy), &self.metadata, &standing);
             let permit = match (gone, entry.reason) {
@@ -273,8 +294,9 @@ impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
             };
             let reaped =
                 permit.and_then(|permit| self.plane.reap(permit, &self.metadata, now, delay));
-            if let Ok(place) = reaped {
-                self.host.done(Event::Reaped(&place));
+            match reaped {
+                Ok(place) => self.host.done(Event::Reaped(&place)),
+                Err(why) => stays(&format!("{} in the trash", entry.name), &why),
             }
         }
         Ok(entries)
@@ -292,9 +314,9 @@ impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
         self.plane.reap_note(permit, name, &self.metadata, now, delay)
     }
 
-    fn put_back(&self, copy: &CopyStamp) -> bool {
-        let Ok(place) = self.plane.put_back(copy, &self.metadata) else { return false };
+    fn put_back(&self, copy: &CopyStamp) -> Result<(), Keep> {
+        let place = self.plane.put_back(copy, &self.metadata)?;
         self.host.done(Event::PutBack(&place));
-        true
+        Ok(())
     }
 }

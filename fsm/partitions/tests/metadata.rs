@@ -8,6 +8,7 @@ use holdfast_consensus::message::{Confirmation, Outcome};
 use holdfast_consensus::traits::Contact;
 use holdfast_consensus::{ClusterId, Index, MemberId, Term};
 use holdfast_disk::MemDisk;
+use holdfast_disk::mem_disk::Op;
 use holdfast_partitions::clearing::Clearing;
 use holdfast_partitions::guard::inquiry::{self, Question, Reply};
 use holdfast_partitions::guard::{Claim, Guard, Keep, Proof, Standing, Verdict};
@@ -241,6 +242,11 @@ impl Host for Node {
         self.length.get()
     }
 
+    fn failed(&self, _what: &str, why: &Keep) {
+        assert!(matches!(why, Keep::Disk(_)), "{why}");
+        self.events.borrow_mut().push("failed");
+    }
+
     fn done(&self, event: Event<'_>) {
         self.events.borrow_mut().push(match event {
             Event::Created(..) => "created",
@@ -355,6 +361,36 @@ fn a_stamp_that_cannot_be_read_may_need_any_tombstone() {
     disk.flip_bit(&format!("{}/stamp", place.dir()), 20, 1).unwrap();
     let (mut clearing, state) = (Clearing::default(), deleted(&copy(0).topic));
     assert_eq!([20, 21].map(|at| clearing.look(&plane, &state, Index(at))), [Ok(None), Ok(None)]);
+    let told = clearing.unreadable().unwrap();
+    assert!(told.contains(&place.dir()), "{told}");
+    disk.flip_bit(&format!("{}/stamp", place.dir()), 20, 1).unwrap();
+    clearing.look(&plane, &state, Index(22)).unwrap();
+    assert_eq!(clearing.unreadable(), None);
+}
+
+/// How often the host has heard of a failure since this was asked last.
+fn failures(host: &Node) -> usize {
+    host.events.take().iter().filter(|event| **event == "failed").count()
+}
+
+#[test]
+fn a_disk_that_fails_to_empty_the_trash_is_told_of_once_a_look() {
+    let disk = MemDisk::new();
+    let plane = Plane::open(disk.clone(), CLUSTER, "n1", DISK).unwrap();
+    let (topic, state) = (copy(0).topic, deleted(&copy(0).topic));
+    let keeper = Keeper::new(plane, state.clone(), Node::default());
+    keeper.make(&copy(0)).unwrap();
+    keeper.sweep(0).unwrap();
+    let permit = keeper.ask_permit(Claim::Gone(topic.clone())).unwrap();
+    assert_eq!(keeper.plane().discard(permit, &state, &topic, 1, b"record").unwrap().count(), 1);
+    let look = |now, failing: &[Op]| {
+        failing.iter().for_each(|op| disk.fail_next(*op, ""));
+        (keeper.look_through_trash(now, 10).unwrap(), failures(keeper.host()))
+    };
+    assert_eq!(look(0, &[]), (2, 0), "too early is no failure");
+    assert_eq!(look(10, &[Op::Rename, Op::Unlink]), (2, 1), "both");
+    assert_eq!(look(10, &[Op::Rename]), (2, 1), "the copy");
+    assert_eq!([look(10, &[]), look(10, &[])], [(1, 0), (0, 0)]);
 }
 
 #[test]
@@ -378,7 +414,8 @@ fn a_tombstone_is_needed_until_its_copy_has_left_the_trash_and_for_one_look_more
 
 #[test]
 fn a_cursor_that_its_broker_forgot_goes_to_the_trash_once_its_link_has_ended() {
-    let plane = Plane::open(MemDisk::new(), CLUSTER, "n1", DISK).unwrap();
+    let disk = MemDisk::new();
+    let plane = Plane::open(disk.clone(), CLUSTER, "n1", DISK).unwrap();
     let (child, link) =
         (stamp(ResourceKind::Topic, "retry", 7), stamp(ResourceKind::Attachment, "retry", 8));
     let live = Fixed(Ok(Evidence { live: vec![link.clone()], ..empty() }));
@@ -392,6 +429,8 @@ fn a_cursor_that_its_broker_forgot_goes_to_the_trash_once_its_link_has_ended() {
     assert_eq!(keeper.drop_ended_cursors(), Ok(0), "it is in force");
     assert_eq!(keeper.plane().cursors(&copy(0)), Ok(vec![(child, cursor)]));
     metadata.becomes(deleted(&link).0.unwrap());
+    disk.fail_next(Op::Write, "");
+    assert_eq!((keeper.drop_ended_cursors(), failures(keeper.host())), (Ok(0), 1));
     assert_eq!(keeper.drop_ended_cursors(), Ok(1));
     assert_eq!(keeper.plane().cursors(&copy(0)), Ok(Vec::new()));
     assert_eq!(keeper.plane().trashed().unwrap().len(), 1);

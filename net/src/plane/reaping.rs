@@ -90,6 +90,9 @@ impl Reaper {
             }
         }
         let Some(through) = self.clearing.look(partitions.plane(), view, applied)? else {
+            if let Some(what) = self.clearing.unreadable() {
+                tracing::warn!("this node holds all tombstones up, since it cannot read {what}");
+            }
             return Ok(());
         };
         let me = self.node.member();

@@ -173,6 +173,10 @@ impl Host for NodeHost {
         closed_length(self.data_dir(), place)
     }
 
+    fn failed(&self, what: &str, why: &Keep) {
+        tracing::error!("{what} stays: {why}");
+    }
+
     fn done(&self, event: Event<'_>) {
         match event {
             Event::Created(place, copy) => {

@@ -76,12 +76,23 @@ impl<D: Disk> Plane<D> {
         view: &dyn Metadata,
         permit: impl Fn(Claim) -> Result<Permit, Keep>,
     ) -> Result<usize, PlaneError> {
+        self.drop_ended_cursors_with(view, permit, |_, _| {})
+    }
+
+    /// The same; `stays` hears what stays, and why.
+    pub(crate) fn drop_ended_cursors_with(
+        &self,
+        view: &dyn Metadata,
+        permit: impl Fn(Claim) -> Result<Permit, Keep>,
+        mut stays: impl FnMut(&str, &Keep),
+    ) -> Result<usize, PlaneError> {
         let mut dropped = 0;
         for copy in self.list()?.into_iter().filter_map(|found| found.stamp.ok()) {
-            for (child, cursor) in self.cursors(&copy).unwrap_or_default() {
+            let mut stays = |why: &Keep| stays(&format!("a cursor in {}", Place::of(&copy)), why);
+            for (child, cursor) in self.cursors(&copy).inspect_err(&mut stays).unwrap_or_default() {
                 let gone = permit(Claim::Gone(cursor.attachment));
                 let done = gone.and_then(|gone| self.drop_cursor(gone, view, &copy, &child));
-                dropped += usize::from(done.is_ok());
+                dropped += usize::from(done.inspect_err(&mut stays).is_ok());
             }
         }
         Ok(dropped)
