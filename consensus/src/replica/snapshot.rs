@@ -15,8 +15,8 @@ const AGAIN: Micros = 5_000_000;
 /// How many times as long as a snapshot took nothing is taken after it. Each writes the whole state, however little
 /// has changed: a large one would else keep the disk busy all the time, and writes wait for the disk.
 const REST: Micros = 9;
-/// The shortest rest, for each of the usual entries between two. A checkpoint follows each snapshot, and nothing is
-/// applied meanwhile: between 2,000 and 16,000 writes a second that happens no more often, however small the state is.
+/// The shortest rest, for each of the usual entries between two. A checkpoint follows each snapshot, and costs
+/// its syncs: between 2,000 and 16,000 writes a second that happens no more often, however small the state is.
 const REST_PER_ENTRY: Micros = 500;
 /// The longest rest, whatever kept the last one.
 const REST_MAX: Micros = 60_000_000;
