@@ -5,6 +5,7 @@
     reason = "the one module that touches std::fs"
 )]
 
+mod inode;
 mod map;
 pub mod mapped;
 mod space;
@@ -12,6 +13,7 @@ mod standing;
 
 use crate::{Disk, DiskFile, Mode};
 use bytes::Bytes;
+use inode::Inode;
 use map::Map;
 use standing::Standing;
 use std::fmt::Debug;
@@ -306,8 +308,7 @@ impl RealFile {
     /// An error if the file was removed, or the directories that lead to it were replaced or unmounted: what
     /// is written to it then is synced without an error, and nobody will ever find it.
     fn still_there(&self) -> io::Result<()> {
-        use std::os::unix::fs::MetadataExt;
-        let why = if self.file.metadata()?.nlink() == 0 {
+        let why = if Inode::of(&self.file)?.names == 0 {
             "it was removed"
         } else if !self.root.standing.holds(&self.root.root) {
             "the data directory was moved, replaced or unmounted"
@@ -334,7 +335,7 @@ impl RealFile {
 
 impl DiskFile for RealFile {
     fn len(&self) -> io::Result<u64> {
-        self.named("stat", self.file.metadata()).map(|m| m.len())
+        self.named("stat", Inode::of(&self.file)).map(|inode| inode.bytes)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
