@@ -1,6 +1,7 @@
 //! A pinned image of the state, streamed while entries go on being applied.
 
 use crate::header::HEADER_KEY;
+use crate::long_reads::Lasting;
 use crate::rows::Walk;
 use crate::snapshot::{RecordFrame, footer_frame, header_frame};
 use crate::store::{Reader, Store};
@@ -14,6 +15,7 @@ use std::sync::Arc;
 /// stay until it is dropped. Ends with a typed error if the store is closed or replaced meanwhile.
 pub struct Image {
     reader: Reader,
+    _lasting: Lasting,
     /// Keeps the store open; it is sealed, not dropped, when it is replaced.
     _store: Arc<Store>,
     stage: Stage,
@@ -29,8 +31,8 @@ enum Stage {
 
 impl Image {
     pub(crate) fn new(store: Arc<Store>) -> Result<Self, StoreFault> {
-        let reader = store.read()?;
-        Ok(Self { reader, _store: store, stage: Stage::Header })
+        let (reader, lasting) = store.read_long()?;
+        Ok(Self { reader, _lasting: lasting, _store: store, stage: Stage::Header })
     }
 
     pub(crate) fn reader(&self) -> &Reader {

@@ -31,6 +31,7 @@ pub mod header;
 mod idle;
 mod image;
 mod lifetimes;
+mod long_reads;
 pub mod metastore;
 mod once;
 mod panic_guard;

@@ -5,6 +5,7 @@ use crate::digest::record_hash;
 use crate::effects::{self, Effects};
 use crate::header::{HEADER_KEY, Header, HeaderFault};
 use crate::idle;
+use crate::long_reads::{Lasting, LongReads};
 use crate::panic_guard::Contained;
 use crate::records::{Counts, Record, TableId};
 use crate::reserve::{GiveUp, Growing};
@@ -134,8 +135,9 @@ pub(crate) fn disk_fault(what: &str, error: &io::Error) -> StoreFault {
 /// One open store file. Sealed before it closes (see [`crate::backend`]).
 #[derive(Debug)]
 pub(crate) struct Store {
-    /// Ends before the database does.
+    /// These two end before the database does.
     newest: SharedReader<Reader>,
+    pub(crate) long_reads: LongReads<Reader>,
     db: Contained<Database>,
     gate: Arc<Gate>,
     /// The file, where there is one.
@@ -238,8 +240,7 @@ impl Store {
                 .set_cache_size(options.cache_bytes)
                 .create_with_backend(InMemoryBackend::new())
         })?;
-        let store =
-            Self { newest: SharedReader::default(), db: Contained::new(db), gate, file: None };
+        let store = Self::of(db, gate, None);
         let mut header = Header {
             cluster: options.cluster,
             epoch: options.epoch,
@@ -284,15 +285,12 @@ impl Store {
                 .create_with_backend(Backend(Arc::clone(&file)))
         })?;
         let growing = Arc::clone(&file) as Arc<dyn File>;
-        Ok((
-            Self {
-                newest: SharedReader::default(),
-                db: Contained::new(db),
-                gate,
-                file: Some(growing),
-            },
-            file,
-        ))
+        Ok((Self::of(db, gate, Some(growing)), file))
+    }
+
+    fn of(db: Database, gate: Arc<Gate>, file: Option<Arc<dyn File>>) -> Self {
+        let (newest, long_reads) = Default::default();
+        Self { newest, long_reads, db: Contained::new(db), gate, file }
     }
 
     fn checked(&self, options: &StoreOptions) -> Result<Header, OpenError> {
@@ -344,6 +342,11 @@ impl Store {
     /// A consistent reader of the state as it is now.
     pub(crate) fn read(&self) -> Result<Reader, StoreFault> {
         Ok(self.reader()?)
+    }
+
+    /// The same for a read of the whole state.
+    pub(crate) fn read_long(&self) -> Result<(Reader, Lasting), StoreFault> {
+        Ok((self.read()?, self.long_reads.begin()))
     }
 
     /// The same for a short read: others use it too.

@@ -115,3 +115,39 @@ fn a_sync_that_fails_meanwhile_closes_the_store_and_its_file_is_not_used_again()
         assert_eq!(machine.reopen().expect("an empty one").last.index, Index(0));
     }
 }
+
+/// The pages that checkpoints read while an image is pinned and after it, and the most that one reads later on. redb
+/// reads one for each transaction whose old pages it frees.
+fn reads_around_a_snapshot(machine: &mut Metastore<MemDisk>) -> (Vec<u64>, u64) {
+    let disk = machine.disk().clone();
+    let round = |machine: &mut Metastore<MemDisk>| {
+        for key in 0..130 {
+            apply_one(machine, None, &put(&format!("k{key}"), &"v".repeat(2500)));
+        }
+        let before = disk.counts().store.reads;
+        machine.checkpoint().expect("it waits");
+        disk.counts().store.reads - before
+    };
+    let rounds = |machine: &mut _, count| (0..count).map(|_| round(machine)).collect::<Vec<_>>();
+    round(machine);
+    let image = machine.pin().expect("pinned");
+    let mut around = rounds(machine, 8);
+    drop(image);
+    around.extend(rounds(machine, 8));
+    let used = disk.used();
+    let later = rounds(machine, 16).into_iter().max().expect("there are some");
+    assert!(disk.used() <= used, "what the image kept is used again");
+    (around, later)
+}
+
+#[test]
+fn no_checkpoint_has_to_free_all_the_pages_that_a_snapshot_has_kept() {
+    let (mut machine, _handed) = behind(&MemDisk::new());
+    let (around, usual) = reads_around_a_snapshot(&mut machine);
+    assert!(around.iter().all(|reads| *reads <= 3 * usual), "{around:?} beside {usual}");
+    // A store that waits for its own syncs does not spread them.
+    let options = StoreOptions { cache_bytes: CACHE, ..options() };
+    let mut machine = Metastore::open(MemDisk::new(), options).expect("the store opens");
+    let (around, usual) = reads_around_a_snapshot(&mut machine);
+    assert!(around.iter().any(|reads| *reads > 3 * usual), "{around:?} beside {usual}");
+}

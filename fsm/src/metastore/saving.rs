@@ -8,12 +8,13 @@ use crate::backlog::{Worker, Writeback};
 use crate::store::{Store, disk_fault};
 use holdfast_consensus::LogId;
 use holdfast_consensus::fault::StoreFault;
+use holdfast_consensus::traits::StateMachine;
 use holdfast_log::disk::Disk;
 use std::sync::Arc;
 
 /// In a store that is larger than its cache each row changes a page of its own, or two. A checkpoint holds up applying
 /// for as long as it takes to hand them over, and keeps them in memory until they are written.
-const CROWDED: usize = 512;
+const CROWDED: usize = 128;
 
 /// The file in use, and its checkpoint.
 #[derive(Default)]
@@ -67,6 +68,7 @@ impl<D: Disk> Metastore<D> {
         }
         self.on_store(|me, store| {
             if me.saving.begun.is_none() {
+                me.brake(store)?;
                 me.saving.gathering(|| store.commit(store.begin(false)?))?;
                 me.saving.rows = 0;
                 me.slot.set_crowded(false);
@@ -80,6 +82,15 @@ impl<D: Disk> Metastore<D> {
         })?;
         self.note_saved();
         Ok(())
+    }
+
+    /// Keeps the next checkpoint from freeing much at once, unless it is space that lacks.
+    fn brake(&self, store: &Store) -> Result<(), StoreFault> {
+        if self.saving.worker.is_none() || self.low() {
+            store.long_reads.release();
+            return Ok(());
+        }
+        store.long_reads.brake(self.saving.rows, || store.read())
     }
 
     /// So many rows were written. Where checkpoints hold up nothing else, many short ones are better than a long one.

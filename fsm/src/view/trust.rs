@@ -3,6 +3,7 @@
 use super::{ReadError, Slot, View};
 use crate::digest::record_hash;
 use crate::header::HEADER_KEY;
+use crate::long_reads::Lasting;
 use crate::records::{Counts, TableId};
 use crate::rows::Walk;
 use crate::store::{Reader, Store};
@@ -26,6 +27,7 @@ pub enum WalkStep {
 pub struct DigestWalk {
     view: View,
     reader: Reader,
+    _lasting: Lasting,
     /// Keeps the store open; it is sealed, not dropped, when it is replaced.
     _store: Arc<Store>,
     generation: u64,
@@ -113,12 +115,13 @@ impl View {
     /// [`ReadError`].
     pub fn walk(&self) -> Result<DigestWalk, ReadError> {
         let (generation, _, store, _) = self.open_store()?;
-        let reader = store
-            .read()
+        let (reader, lasting) = store
+            .read_long()
             .map_err(|fault| self.failed(generation, holdfast_consensus::Index(0), fault))?;
         Ok(DigestWalk {
             view: self.clone(),
             reader,
+            _lasting: lasting,
             _store: store,
             generation,
             behind: Vec::new(),
