@@ -43,6 +43,8 @@ pub(crate) enum Kind {
     HoldfastMapped,
     /// Write and fdatasync of the bare payload.
     Raw,
+    /// The same with as many bytes as Holdfast's format makes of the payload.
+    RawFramed,
     /// raft-engine, the log of TiKV.
     RaftEngine,
     /// okaywal, a write-ahead log.
@@ -55,8 +57,9 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// All of them, the bare disk first: it is what the others are divided by.
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::Raw,
+        Self::RawFramed,
         Self::Holdfast,
         Self::HoldfastMapped,
         Self::RaftEngine,
@@ -76,6 +79,7 @@ impl Kind {
             Self::Holdfast => "holdfast",
             Self::HoldfastMapped => "holdfast-mapped",
             Self::Raw => "raw",
+            Self::RawFramed => "raw-framed",
             Self::RaftEngine => "raft-engine",
             Self::Okaywal => "okaywal",
             Self::Redb => "redb",
@@ -93,6 +97,7 @@ impl Kind {
             Self::Holdfast => Box::new(Holdfast::open(RealDisk::create(dir), true)?),
             Self::HoldfastMapped => Box::new(Holdfast::open(MappedDisk::create(dir), true)?),
             Self::Raw => Box::new(raw::Raw::create(dir)?),
+            Self::RawFramed => Box::new(raw::Framed::create(dir)?),
             Self::RaftEngine => Box::new(RaftEngine::open(dir)?),
             Self::Okaywal => Box::new(okaywal::Okaywal::open(dir)?),
             Self::Redb => Box::new(redb::Redb::open(dir)?),
@@ -127,7 +132,7 @@ impl Kind {
                 let last = log.last()?;
                 Ok((Box::new(log), last))
             }
-            Self::Raw | Self::Okaywal | Self::HoldfastMapped => {
+            Self::Raw | Self::RawFramed | Self::Okaywal | Self::HoldfastMapped => {
                 Err(CompareError::Usage(format!("{} keeps nothing to open again", self.name())))
             }
         }

@@ -37,18 +37,50 @@ impl Raw {
         let file = make().map_err(|e| CompareError::disk("fill", &path, &e))?;
         Ok(Self { file, offset: 0 })
     }
-}
 
-impl Peer for Raw {
-    fn append(&mut self, batch: &Batch) -> Result<(), CompareError> {
-        let len = batch.whole.len() as u64;
+    fn write(&mut self, bytes: &[u8]) -> Result<(), CompareError> {
+        let len = bytes.len() as u64;
         if self.offset + len > FILE {
             self.offset = 0;
         }
-        (self.file.write_all_at(&batch.whole, self.offset))
+        (self.file.write_all_at(bytes, self.offset))
             .and_then(|()| self.file.sync_data())
             .map_err(|e| CompareError::peer("raw", "append", e))?;
         self.offset += len;
         Ok(())
+    }
+}
+
+impl Peer for Raw {
+    fn append(&mut self, batch: &Batch) -> Result<(), CompareError> {
+        self.write(&batch.whole)
+    }
+}
+
+/// The limit that the format of Holdfast's log leaves: as many bytes as it writes, and no work to make them.
+#[derive(Debug)]
+pub(crate) struct Framed {
+    raw: Raw,
+    bytes: Vec<u8>,
+}
+
+impl Framed {
+    /// What an entry has beside its payload: the record's header, time and checksum, and a line of the side index.
+    const ENTRY: usize = 32 + 16 + 8;
+    /// The headers of a batch and of its side index.
+    const BATCH: usize = 104 + 72;
+    /// No write touches a block that holds acknowledged bytes.
+    const BLOCK: usize = 4096;
+
+    pub(crate) fn create(dir: &Path) -> Result<Self, CompareError> {
+        Raw::create(dir).map(|raw| Self { raw, bytes: Vec::new() })
+    }
+}
+
+impl Peer for Framed {
+    fn append(&mut self, batch: &Batch) -> Result<(), CompareError> {
+        let framed = Self::BATCH + batch.len() * (Self::ENTRY + batch.bytes);
+        self.bytes.resize(framed.next_multiple_of(Self::BLOCK), 0xB7);
+        self.raw.write(&self.bytes)
     }
 }

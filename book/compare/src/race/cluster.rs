@@ -15,6 +15,9 @@ const MEMBERS: u16 = 3;
 pub(super) const LOSS_CLIENTS: u64 = 64;
 /// Seconds before and after the loss.
 const LOSS_SECONDS: u64 = 3;
+/// Seconds that those clients wait for an answer, on both sides. etcd holds what it has passed on to a lost leader
+/// for seconds after it has a new one: who waits for that measures its own patience.
+const LOSS_TIMEOUT: &str = "0.2";
 /// How long members may take to be ready.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -195,7 +198,7 @@ impl Cluster {
         Ok(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
     }
 
-    /// Starts a load on all members.
+    /// Starts a load on all members, with `more` flags that both load clients know.
     ///
     /// # Errors
     /// [`CompareError`] if its program cannot be started.
@@ -205,6 +208,7 @@ impl Cluster {
         op: Op,
         clients: u64,
         seconds: u64,
+        more: &[&str],
     ) -> Result<Load, CompareError> {
         let program = match self.side {
             Side::Holdfast => self.program.clone(),
@@ -222,7 +226,7 @@ impl Cluster {
             command.args(["--endpoint", &self.url(n)]);
         }
         command.args(["--op", op.word(), "--clients", &clients.to_string()]);
-        command.args(["--seconds", &seconds.to_string()]).stdin(Stdio::null());
+        command.args(["--seconds", &seconds.to_string()]).args(more).stdin(Stdio::null());
         command.stdout(Stdio::piped()).stderr(Stdio::null());
         Ok(Load(command.spawn().map_err(|e| CompareError::disk("start", &program, &e))?))
     }
@@ -233,7 +237,8 @@ impl Cluster {
     /// [`CompareError`] if there is no leader before, or none after.
     pub(super) fn lose_leader(&mut self, way: Way, planned: bool) -> Result<Figures, CompareError> {
         let leader = self.leader()?;
-        let load = self.load(way, Op::Put, LOSS_CLIENTS, 2 * LOSS_SECONDS)?;
+        let impatient = ["--timeout", LOSS_TIMEOUT];
+        let load = self.load(way, Op::Put, LOSS_CLIENTS, 2 * LOSS_SECONDS, &impatient)?;
         sleep(Duration::from_secs(LOSS_SECONDS));
         let member = &mut self.members[leader];
         let signal = if planned { Signal::TERM } else { Signal::KILL };

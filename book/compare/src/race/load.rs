@@ -14,7 +14,6 @@ use tokio::task::{LocalSet, spawn_local};
 const KEYS: u64 = 10_000;
 /// Connections to one member that clients share: more of them cost etcd time, fewer queue.
 const CONNECTIONS: u64 = 8;
-const GIVE_UP: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub(crate) struct LoadArgs {
@@ -29,11 +28,20 @@ pub(crate) struct LoadArgs {
     op: Op,
     #[arg(long, default_value_t = 256)]
     value_bytes: usize,
+    /// Give up on one request after this many seconds
+    #[arg(long, default_value = "10", value_parser = seconds)]
+    timeout: Duration,
+}
+
+fn seconds(text: &str) -> Result<Duration, String> {
+    let seconds = text.parse().map_err(|_| "no number of seconds")?;
+    Duration::try_from_secs_f64(seconds).map_err(|e| e.to_string())
 }
 
 struct Shared {
     op: Op,
     value_bytes: usize,
+    timeout: Duration,
     until: Instant,
     /// By member, then by connection.
     connections: Vec<Vec<Client>>,
@@ -85,7 +93,7 @@ async fn client(shared: Rc<Shared>, id: u64) {
                 op => connection.get(key, op == Op::Read).await.map(drop),
             }
         };
-        if matches!(tokio::time::timeout(GIVE_UP, call).await, Ok(Ok(()))) {
+        if matches!(tokio::time::timeout(shared.timeout, call).await, Ok(Ok(()))) {
             let (now, mut seen) = (Instant::now(), shared.seen.borrow_mut());
             let micros = u64::try_from((now - began).as_micros()).unwrap_or(u64::MAX);
             seen.micros.saturating_record(micros.max(1));
@@ -113,6 +121,7 @@ async fn all(args: LoadArgs) -> Result<String, CompareError> {
     let shared = Rc::new(Shared {
         op: args.op,
         value_bytes: args.value_bytes,
+        timeout: args.timeout,
         until: began + Duration::from_secs(args.seconds),
         connections,
         seen: RefCell::new(Seen { micros, last: began, gap: Duration::ZERO }),

@@ -180,7 +180,7 @@ pub(crate) fn run(args: &RaceArgs) -> Result<(), CompareError> {
                 for way in Way::all(op == Op::Put) {
                     let side = &sides[way.side()];
                     let before = side.cpu()?;
-                    let figures = side.load(way, op, clients, args.seconds)?.figures()?;
+                    let figures = side.load(way, op, clients, args.seconds, &[])?.figures()?;
                     seen[way as usize].push((figures, side.cpu()?.saturating_sub(before)));
                 }
             }
