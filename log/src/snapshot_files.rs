@@ -68,6 +68,11 @@ fn partial_path(meta: &SnapshotMeta) -> String {
     format!("{DIR}/{:020}-{:020}-{:032x}.partial", meta.last.index.0, meta.last.term.0, meta.digest)
 }
 
+/// The last index of the snapshot whose file has this name.
+fn index_in(name: &str) -> Option<u64> {
+    name.get(..20)?.parse().ok()
+}
+
 impl<D: Disk> SnapshotFiles<D> {
     /// Opens the directory, or makes it. `found` is what [`SnapshotFiles::find`] has found in it, if
     /// it was asked already.
@@ -87,8 +92,17 @@ impl<D: Disk> SnapshotFiles<D> {
         let store = Self { disk, published: Arc::new(Mutex::new(published)) };
         // What an earlier process began and nobody will go on with. If it cannot be removed now,
         // the next snapshot removes it.
-        store.prune(&keep, false).ok();
+        store.prune(&keep, false).and_then(|()| store.prune_unfinished()).ok();
         Ok(store)
+    }
+
+    /// Removes all partial files but the newest, which a transfer may go on with. Each start that is cut short
+    /// while a snapshot is taken leaves one more.
+    fn prune_unfinished(&self) -> io::Result<()> {
+        let mut names = self.disk.list(DIR)?;
+        names.retain(|name| name.ends_with(".partial") && index_in(name).is_some());
+        names.pop();
+        names.iter().try_for_each(|name| self.disk.unlink(&format!("{DIR}/{name}")))
     }
 
     /// The newest published snapshots, oldest first. The last one has verified; one that does not is left as it is,
@@ -129,8 +143,7 @@ impl<D: Disk> SnapshotFiles<D> {
         let mut removed = false;
         for name in self.disk.list(DIR)? {
             let path = format!("{DIR}/{name}");
-            let index = name.get(..20).and_then(|digits| digits.parse::<u64>().ok());
-            let old = index.is_some_and(|index| index <= newest);
+            let old = index_in(&name).is_some_and(|index| index <= newest);
             let published = older && name.ends_with(".snap") && !kept.contains(&path);
             if old && (published || name.ends_with(".partial")) {
                 self.disk.unlink(&path)?;
@@ -342,22 +355,28 @@ impl<F: DiskFile> Content<F> {
 
     /// The next chunk, verified; `None` at a footer that verifies.
     fn next(&mut self) -> Result<Option<Bytes>, StoreFault> {
+        let mut chunk = Vec::new();
+        Ok(self.next_into(&mut chunk)?.then(|| chunk.into()))
+    }
+
+    /// The same into a buffer that is there; false at the footer.
+    fn next_into(&mut self, chunk: &mut Vec<u8>) -> Result<bool, StoreFault> {
         let (len, crc) = self.head()?;
         if len == 0 {
             let mut footer = [0; FOOTER];
             self.read(self.at, &mut footer)?;
             let expected = encode_footer(self.offset, self.chunks, self.crc);
             let complete = footer == expected && self.at + FOOTER as u64 == self.bytes;
-            return if complete { Ok(None) } else { Err(self.bad("the footer does not verify")) };
+            return if complete { Ok(false) } else { Err(self.bad("the footer does not verify")) };
         }
-        let mut chunk = vec![0; len];
-        self.read(self.at + CHUNK_HEAD as u64, &mut chunk)?;
-        if chunk_crc(self.offset, &chunk) != crc {
+        chunk.resize(len, 0);
+        self.read(self.at + CHUNK_HEAD as u64, chunk)?;
+        if chunk_crc(self.offset, chunk) != crc {
             return Err(self.bad("a chunk does not verify"));
         }
-        self.crc = crc32c::crc32c_append(self.crc, &chunk);
+        self.crc = crc32c::crc32c_append(self.crc, chunk);
         self.advance(len);
-        Ok(Some(chunk.into()))
+        Ok(true)
     }
 
     /// Steps over the next chunk; `None` at the footer. The running CRC is not kept.
@@ -378,7 +397,8 @@ impl<F: DiskFile> Content<F> {
 
     /// Reads everything; the label with the length of the content.
     fn verify(mut self) -> Result<SnapshotMeta, StoreFault> {
-        while self.next()?.is_some() {}
+        let mut chunk = Vec::new();
+        while self.next_into(&mut chunk)? {}
         Ok(SnapshotMeta { bytes: self.offset, ..self.meta })
     }
 

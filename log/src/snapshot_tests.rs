@@ -174,3 +174,16 @@ fn a_snapshot_of_impossible_length_is_refused_before_it_is_written() {
     let store = SnapshotFiles::open(crate::RealDisk::open(dir.path()).unwrap(), None).unwrap();
     assert!(store.create(&SnapshotMeta { bytes: u64::MAX, ..label_of(9) }).is_err());
 }
+
+/// A node that is killed again and again while it takes a snapshot must not fill its disk with them.
+#[test]
+fn of_the_unfinished_snapshots_a_start_keeps_only_the_newest() {
+    let disk = MemDisk::new();
+    for index in [8, 11, 9, 10] {
+        let store = SnapshotFiles::open(disk.clone(), None).unwrap();
+        store.create(&label_of(index)).unwrap().put_chunk(0, b"half").unwrap();
+    }
+    let store = SnapshotFiles::open(disk.clone(), None).unwrap();
+    assert_eq!(disk.files().into_keys().collect::<Vec<_>>(), [partial_path(&label_of(11))]);
+    assert_eq!(store.create(&label_of(11)).unwrap().offset(), 4);
+}
