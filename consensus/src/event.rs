@@ -158,7 +158,7 @@ pub enum Event {
         /// Length of its content in bytes.
         bytes: u64,
     },
-    /// A snapshot could not be taken, or there is no space for one from the leader; tried again.
+    /// A snapshot could not be taken or read, or there is no space for one from the leader; tried again.
     SnapshotFailed {
         /// The fault.
         why: String,

@@ -84,6 +84,33 @@ fn a_follower_that_is_far_behind_installs_a_snapshot() {
 }
 
 #[test]
+fn a_snapshot_that_has_rotted_is_taken_anew_when_a_follower_needs_it() {
+    let mut world = cluster(3);
+    let leader = world.leader().expect("a leader");
+    let follower = other_than(leader);
+    world.crash(follower);
+    write(&mut world, leader, 200);
+    pass(&mut world, 5 * SECOND);
+    let rot = |world: &World| assert!(world.members[leader].log.snapshots().corrupt());
+    rot(&world);
+    world.start(follower);
+    // The new one rots as well, and nothing was applied since it was taken.
+    let taken = world.status(leader).snapshot;
+    for _ in 0..20_000 {
+        pass(&mut world, MS);
+        if world.status(leader).snapshot != taken {
+            rot(&world);
+            break;
+        }
+    }
+    assert_ne!(world.status(leader).snapshot, taken, "{:?}", world.tally);
+    assert_eq!(world.tally.get("installed"), 0);
+    pass(&mut world, 20 * SECOND);
+    assert_eq!(world.tally.get("installed"), 1, "{:?}", world.tally);
+    world.check_converged();
+}
+
+#[test]
 fn a_member_that_was_away_is_not_ready_before_it_has_what_was_committed_meanwhile() {
     for away in [20, 200] {
         let mut world = cluster(3);

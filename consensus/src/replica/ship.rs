@@ -199,8 +199,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             }
             // All was read: the receiver verifies, and is offered again until it says more.
             SideDone::Chunk(_, _, None) => shipping.stage = SendStage::Offered,
-            SideDone::Failed(_) => {
+            SideDone::Failed(fault) => {
+                let last = shipping.meta.last.index;
                 self.mark("snapshot-unreadable");
+                self.on_snapshot_unreadable(last, &fault);
                 self.end_shipping(to, false);
             }
             _ => {

@@ -36,6 +36,8 @@ pub(super) struct Build {
     rested: Micros,
     /// Last bound that a compaction was asked for.
     compacted: Index,
+    /// The newest snapshot could not be read for somebody who needs it.
+    unreadable: bool,
 }
 
 impl Build {
@@ -54,6 +56,12 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         self.apply.applied.last.index.0.saturating_sub(self.snapshot_index().0)
     }
 
+    /// True once enough was applied, or the newest one has to be replaced: never by an older one.
+    fn snapshot_wanted(&self) -> bool {
+        self.entries_since_snapshot() >= self.config.snapshot_entries.max(1)
+            || self.build.unreadable && self.apply.applied.last.index >= self.snapshot_index()
+    }
+
     /// True if the state should be pinned for a snapshot now. Like a checkpoint, it holds only
     /// what the log holds durably.
     pub(super) fn snapshot_due(&self) -> bool {
@@ -63,7 +71,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             && (self.now >= self.build.rested || self.snapshot_late())
             && matches!(self.install, Install::Idle)
             && !self.receiving()
-            && self.entries_since_snapshot() >= self.config.snapshot_entries.max(1)
+            && self.snapshot_wanted()
             && self.core.durable().index >= self.apply.applied.last.index
     }
 
@@ -74,9 +82,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     pub(super) fn snapshot_deadline(&self) -> Option<Micros> {
         let rested = if self.snapshot_late() { 0 } else { self.build.rested };
         let next = self.build.not_before.max(rested);
-        let waits = !self.build.busy
-            && next > self.now
-            && self.entries_since_snapshot() >= self.config.snapshot_entries.max(1);
+        let waits = !self.build.busy && next > self.now && self.snapshot_wanted();
         waits.then_some(next)
     }
 
@@ -118,10 +124,19 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         self.observe(Event::SnapshotFailed { why: fault.to_string() });
     }
 
+    /// This snapshot could not be read. Without writes no other one would follow it, and whoever needs it would wait
+    /// for ever.
+    pub(super) fn on_snapshot_unreadable(&mut self, last: Index, fault: &StoreFault) {
+        if last == self.snapshot_index() && !std::mem::replace(&mut self.build.unreadable, true) {
+            self.observe(Event::SnapshotFailed { why: format!("it cannot be sent: {fault}") });
+        }
+    }
+
     /// A snapshot was published, built here or received.
     pub(super) fn note_snapshot(&mut self, meta: &SnapshotMeta) {
-        if meta.last.index > self.snapshot_index() {
+        if meta.last.index >= self.snapshot_index() {
             self.newest = Some(meta.clone());
+            self.build.unreadable = false;
         }
     }
 

@@ -79,9 +79,7 @@ fn storage(event: &Event, name: &dyn Fn(&MemberId) -> String, metrics: &Metrics,
         Event::SnapshotFailed { why } => {
             metrics.event("snapshot_failed");
             if said.is_due("snapshot", "") {
-                tracing::error!(
-                    "a snapshot could not be taken: {why}; the next interval tries again"
-                );
+                tracing::error!("a snapshot has failed: {why}; another one will be taken");
             }
         }
         Event::TransferBegan { .. } | Event::TransferEnded { .. } => {
