@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 /// Rows between two brakes at least.
-const APART: usize = 128;
+const APART: usize = 64;
 /// A read that never ends gets no more brakes than this.
 const BRAKES_MAX: usize = 4096;
 /// Rows whose pages are freed for each one that is written: more than one, or the brakes would never end.

@@ -21,7 +21,7 @@ const RETRY_MAX: Micros = 5_000_000;
 /// Longest pause while it is space that is wanted.
 const RETRY_FULL: Micros = 1_000_000;
 /// The soonest that a machine gets a checkpoint for the asking: the log waits for the same disk.
-const EARLY_AFTER: Micros = 200_000;
+const EARLY_AFTER: Micros = 100_000;
 /// A machine that has applied nothing for so long is asked whether its checkpoint has ended.
 const ASK_AFTER: Micros = 20_000;
 

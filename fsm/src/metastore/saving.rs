@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// In a store that is larger than its cache each row changes a page of its own, or two. A checkpoint holds up applying
 /// for as long as it takes to hand them over, and keeps them in memory until they are written.
-const CROWDED: usize = 128;
+const CROWDED: usize = 64;
 
 /// The file in use, and its checkpoint.
 #[derive(Default)]
