@@ -164,6 +164,25 @@ def sent(leader, joiner, stack):
         print(f"  memory of the {role}: {most[node]:.0f} MiB at most, before it {before[node]:.0f}")
 
 
+def installed_alone(node):
+    """Without its store a node installs its own snapshot, and no entries come in beside that."""
+    whole, most = node.size("snap/*.snap"), 0
+    node.end(orderly=True)
+    (node.dir / "store/meta.redb").unlink()
+    node.start()
+    until("it lives", lambda: node.get("/livez"))
+
+    def look():
+        nonlocal most
+        memory = node.memory()
+        if node.size("store/meta.redb") > whole / 2:
+            return True
+        most = max(most, memory)
+
+    until("it is installed again", look, 0.005)
+    print(f"installed with nothing else to do: {most:.0f} MiB at most, all that the process has")
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--bin", default="target/release/holdfast")
@@ -196,6 +215,9 @@ def main():
         held(before, first.metrics())
         until("it has caught up", lambda: second.state()[0] == first.state()[0])
         equal = second.state() == first.state()
+        installed_alone(second)
+        until("it has caught up", lambda: second.get("/readyz") and second.state()[0] == first.state()[0])
+        equal = equal and second.state() == first.state()
         print(f"the states are {'equal' if equal else 'NOT equal'}")
         return 0 if equal and not said["errors"] else 1
 
