@@ -218,7 +218,7 @@ impl World {
     }
 
     /// Demands progress; `false` if there is none and faults alone explain it, which ends the run
-    /// without a violation.
+    /// without a violation, or if the first mode has ended over it.
     pub(super) fn demand(&mut self, timeouts: u64) -> Result<bool, Violation> {
         let verdict = self.progress.check(self.now, self.setup.election_max(), timeouts, || {
             let blame = match self.blame() {
@@ -227,7 +227,14 @@ impl World {
             format!("{blame}; {}", self.who_waits())
         });
         let Err(violation) = verdict else { return Ok(true) };
+        let is_broken = |node| self.liveness.broken(node).is_some();
         match self.blame() {
+            // A change that was on its way has left the majority to the broken, whom no client asks.
+            Blame::Code(_) if self.phase == Phase::Core && !self.can_do_without(is_broken) => {
+                self.mend();
+                self.progress.moved(self.now);
+                Ok(false)
+            }
             Blame::Code(_) => Err(violation),
             Blame::Faults(why) => {
                 self.note(None, || why);
