@@ -96,6 +96,18 @@ fn every_type_of_entry_takes_effect_under_faults_as_on_a_replica_without_any() {
     );
 }
 
+#[test]
+fn what_went_wrong_under_commands_of_every_type_does_so_no_more() {
+    let seeds = [
+        (58362, "a change left the majority to those that were broken, and no client asked them"),
+        (72614, "a new type was used while an older build, on its way out, still led"),
+    ];
+    for (seed, story) in seeds {
+        let run = run_seed(COMMANDS | seed, Profile::Default, false);
+        assert_eq!(run.violation, None, "seed {seed}: {story}");
+    }
+}
+
 /// Each of these went wrong once, in the product or in what judges it.
 #[test]
 fn what_went_wrong_while_members_came_and_went_does_so_no_more() {

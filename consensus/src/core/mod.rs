@@ -47,6 +47,7 @@ pub(crate) use repair::tells;
 use role::{Follower, Role, Transition};
 use shared::Shared;
 pub use status::PeerStatus;
+use std::collections::BTreeMap;
 
 /// The pure Raft core: time and input in, effects out.
 #[derive(Clone, Debug)]
@@ -420,6 +421,18 @@ impl Core {
     #[must_use]
     pub fn membership(&self) -> (Index, &Membership) {
         self.shared.log.membership()
+    }
+
+    /// The others whom the configuration in force names no more, while that is not known to be committed. They may yet
+    /// be handed entries, and be needed for a majority.
+    #[must_use]
+    pub fn leaving(&self) -> BTreeMap<MemberId, String> {
+        let all = self.shared.log.memberships();
+        let committed = all.partition_point(|(at, _)| *at <= self.commit());
+        let (_, newest) = self.membership();
+        let named = all[committed.saturating_sub(1)..].iter().flat_map(|(_, m)| &m.names);
+        let left = named.filter(|(id, _)| **id != self.member() && !newest.names.contains_key(id));
+        left.map(|(id, name)| (*id, name.clone())).collect()
     }
 
     /// The last entry of this log whose configuration names this member, once it certainly was one; zero

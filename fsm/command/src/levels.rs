@@ -19,8 +19,8 @@ pub fn to_be_known(command: &[u8], used: impl FnOnce() -> u16) -> Option<u16> {
     (kind > TYPE_OF_FIRST_RELEASE && kind > used()).then_some(kind)
 }
 
-/// Whether `me` may be the first to use a type. `members` are those of its configuration, each with the newest type
-/// that it was heard to know.
+/// Whether `me` may be the first to use a type. `members` are those of its configuration and those whose removal is
+/// not committed yet, each with the newest type that it was heard to know.
 ///
 /// # Errors
 /// A member that may not know it. If the configuration does not name `me`, it is an old one or none, and says nothing

@@ -68,10 +68,12 @@ impl Level {
 }
 
 impl Node {
-    /// What each member runs, this one included, in the order of their names.
+    /// What each member runs, in the order of their names: this one too, and those whose removal is not committed.
     pub(crate) fn levels(&self) -> Vec<Level> {
         let (published, seen, me) = (self.published(), self.peers.seen(), self.peers.me());
+        let leaving = self.state.leaving();
         let members = published.replica.iter().flat_map(|replica| &replica.membership.names);
+        let members = members.chain(&leaving);
         let level = |(member, name): (&MemberId, &String)| {
             let hello = match *member == me.member {
                 true => Some(&me),

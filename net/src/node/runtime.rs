@@ -476,6 +476,7 @@ impl Runtime {
         let core = self.replica.core();
         let leased = u64::from(core.leased(now).is_some());
         self.metrics.leased.store(leased, Ordering::Relaxed);
+        self.state.set_leaving(core.leaving());
         self.tell_compared();
         let (at, _) = core.membership();
         // The log may give up the entry that named it.

@@ -2,8 +2,9 @@
 //! without entering it.
 
 use super::preferred::Preferred;
-use holdfast_consensus::Micros;
 use holdfast_consensus::replica::ReplicaStatus;
+use holdfast_consensus::{MemberId, Micros};
+use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
 /// Where the node is in its life.
@@ -78,6 +79,8 @@ pub(crate) struct State {
     dispute: RwLock<Option<String>>,
     /// For the core loop, which needs it when it stops and reads no store.
     preferred: RwLock<Preferred>,
+    /// Whose removal is not committed yet. Written before the configuration without them is published.
+    leaving: RwLock<BTreeMap<MemberId, String>>,
 }
 
 impl State {
@@ -92,6 +95,7 @@ impl State {
             published: RwLock::new(Arc::new(first)),
             dispute: RwLock::default(),
             preferred: RwLock::default(),
+            leaving: RwLock::default(),
         }
     }
 
@@ -111,6 +115,14 @@ impl State {
 
     pub(super) fn set_preferred(&self, preferred: Preferred) {
         *self.preferred.write().unwrap_or_else(PoisonError::into_inner) = preferred;
+    }
+
+    pub(super) fn leaving(&self) -> BTreeMap<MemberId, String> {
+        self.leaving.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(super) fn set_leaving(&self, leaving: BTreeMap<MemberId, String>) {
+        *self.leaving.write().unwrap_or_else(PoisonError::into_inner) = leaving;
     }
 
     pub(super) fn dispute(&self) -> Option<String> {

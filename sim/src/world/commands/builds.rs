@@ -71,8 +71,9 @@ impl World {
             true => Some(builds.of(node, at)),
             false => builds.heard.get(&(node, at.life, *member)).copied(),
         };
-        let names = &process.replica.core().membership().1.names;
-        let members: Vec<_> = names.iter().map(|(id, name)| (name.as_str(), heard(id))).collect();
+        let (core, leaving) = (process.replica.core(), process.replica.core().leaving());
+        let names = core.membership().1.names.iter().chain(&leaving);
+        let members: Vec<_> = names.map(|(id, name)| (name.as_str(), heard(id))).collect();
         let may = may_use(kind, &at.name, &members).is_ok();
         if !may && !builds.older.is_empty() {
             self.summary.marks.insert(super::HELD_BACK);
