@@ -132,7 +132,10 @@ impl<D: Disk> Log<D> {
             found = Some(published);
             admit(&recovered).map_err(LogFault::Refused)
         })?;
-        let snapshots = SnapshotFiles::open(disk.clone(), found)?;
+        let snapshots = match opened.held {
+            Some(_) => SnapshotFiles::look(disk.clone())?,
+            None => SnapshotFiles::open(disk.clone(), found)?,
+        };
         let table = Table::of(&opened.state, &opened.segments);
         let mut log = Self {
             disk,

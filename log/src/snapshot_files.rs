@@ -96,6 +96,12 @@ impl<D: Disk> SnapshotFiles<D> {
         Ok(store)
     }
 
+    /// The directory of a member that is held: nothing of it is changed.
+    pub(crate) fn look(disk: D) -> Result<Self, LogFault> {
+        let published = Arc::new(Mutex::new(Self::find(&disk)?));
+        Ok(Self { disk, published })
+    }
+
     /// Removes all partial files but the newest, which a transfer may go on with. Each start that is cut short
     /// while a snapshot is taken leaves one more.
     fn prune_unfinished(&self) -> io::Result<()> {

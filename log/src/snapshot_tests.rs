@@ -187,3 +187,21 @@ fn of_the_unfinished_snapshots_a_start_keeps_only_the_newest() {
     assert_eq!(disk.files().into_keys().collect::<Vec<_>>(), [partial_path(&label_of(11))]);
     assert_eq!(store.create(&label_of(11)).unwrap().offset(), 4);
 }
+
+#[test]
+fn a_member_that_is_held_keeps_its_unfinished_snapshots() {
+    use holdfast_consensus::traits::LogStore;
+    let disk = MemDisk::new();
+    let owner = crate::Owner { member: MemberId(7), ..crate::Owner::default() };
+    let options = crate::LogOptions { segment_bytes: crate::LogOptions::SEGMENT_MIN };
+    let open = || crate::Log::open(disk.clone(), owner, options.clone()).unwrap();
+    let store = open().snapshots();
+    publish(&store, 5, b"whole").unwrap();
+    for index in [4, 8, 9] {
+        store.create(&label_of(index)).unwrap().put_chunk(0, b"half").unwrap();
+    }
+    crate::recovery::hold(&disk, "it was put back").unwrap();
+    let before = disk.files();
+    assert!(open().recovered().held.is_some());
+    assert!(disk.files() == before, "{:?}", disk.files().keys());
+}
