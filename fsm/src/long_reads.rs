@@ -76,9 +76,9 @@ impl<R> LongReads<R> {
         Ok(())
     }
 
-    /// Lets every brake go.
-    pub(crate) fn release(&self) {
-        self.state().brakes.clear();
+    /// Lets every brake go; false if there was none.
+    pub(crate) fn release(&self) -> bool {
+        !std::mem::take(&mut self.state().brakes).is_empty()
     }
 
     fn state(&self) -> MutexGuard<'_, State<R>> {

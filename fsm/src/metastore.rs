@@ -325,6 +325,9 @@ impl<D: Disk> Metastore<D> {
         let weight = (rows, entries.weight() as u64);
         let free = || self.on_store(|_, store| store.free());
         let admitted = reserve.admit(weight, file, free);
+        if matches!(admitted, Err(StoreFault::Full { .. })) {
+            self.free_what_is_kept()?;
+        }
         self.refused = admitted.is_err();
         admitted
     }
@@ -369,7 +372,7 @@ impl<D: Disk> Metastore<D> {
             self.slot.note_reserved();
         }
         self.slot.versions.raise(touched);
-        self.note_written(store, usize::try_from(changes).unwrap_or(0).max(entries.len()));
+        self.note_written(store, entries, usize::try_from(changes).unwrap_or(0));
         self.header = header;
         self.notes_idle = true;
         Ok(replies)

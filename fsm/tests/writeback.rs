@@ -151,3 +151,30 @@ fn no_checkpoint_has_to_free_all_the_pages_that_a_snapshot_has_kept() {
     let (around, usual) = reads_around_a_snapshot(&mut machine);
     assert!(around.iter().any(|reads| *reads > 3 * usual), "{around:?} beside {usual}");
 }
+
+#[test]
+fn a_full_disk_gets_at_once_what_a_snapshot_has_kept() {
+    let disk = MemDisk::new();
+    let options = StoreOptions { reserve: true, ..options() };
+    let mut machine = Metastore::open(disk.clone(), options).expect("the store opens");
+    machine.write_behind(drop);
+    let puts = |machine: &mut Metastore<_>, count: u64| {
+        let from = machine.applied().last.index.0 + 1;
+        let put = |n| command(from + n, None, &put(&format!("k{n}"), &"v".repeat(30_000)));
+        machine.apply(&run((0..count).map(put).collect()), &mut Vec::new()).map(drop)
+    };
+    let image = machine.pin().expect("pinned");
+    for _ in 0..40 {
+        puts(&mut machine, 10).and_then(|()| machine.checkpoint()).expect("there is space");
+    }
+    drop(image);
+    machine.give_room();
+    disk.set_budget(Some(disk.used()));
+    let refused = puts(&mut machine, 40);
+    assert!(matches!(refused, Err(StoreFault::Full { .. })), "{refused:?}");
+    machine.reopen().and_then(|_| machine.checkpoint()).expect("it stays open");
+    puts(&mut machine, 40).expect("the old pages are free");
+    machine.checkpoint().expect("it waits");
+    drop(machine);
+    open(&disk.crash(&mut LoseAll)).view().verify_digest().expect("it is whole");
+}

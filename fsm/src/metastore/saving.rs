@@ -6,15 +6,17 @@ use super::Metastore;
 use crate::backend::Deferring;
 use crate::backlog::{Worker, Writeback};
 use crate::store::{Store, disk_fault};
-use holdfast_consensus::LogId;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::StateMachine;
+use holdfast_consensus::{Entry, LogId};
 use holdfast_log::disk::Disk;
 use std::sync::Arc;
 
 /// In a store that is larger than its cache each row changes a page of its own, or two. A checkpoint holds up applying
 /// for as long as it takes to hand them over, and keeps them in memory until they are written.
 const CROWDED: usize = 64;
+/// Bytes of a page.
+const PAGE: usize = 4096;
 
 /// The file in use, and its checkpoint.
 #[derive(Default)]
@@ -93,9 +95,23 @@ impl<D: Disk> Metastore<D> {
         store.long_reads.brake(self.saving.rows, || store.read())
     }
 
-    /// So many rows were written. Where checkpoints hold up nothing else, many short ones are better than a long one.
-    pub(super) fn note_written(&mut self, store: &Store, rows: usize) {
-        self.saving.rows += rows;
+    /// Entries were refused for want of space. What brakes keep is freed by a commit, and no checkpoint would come while
+    /// nothing is applied. This one makes nothing durable that was not.
+    pub(super) fn free_what_is_kept(&mut self) -> Result<(), StoreFault> {
+        self.on_store(|me, store| {
+            if me.durable == me.header.last && store.long_reads.release() {
+                me.saving.gathering(|| store.commit(store.begin(false)?))?;
+                me.reserve.iter().for_each(|reserve| reserve.saved());
+            }
+            Ok(())
+        })
+    }
+
+    /// These entries have changed so many rows; a long value counts as one for each of its pages. Where checkpoints hold
+    /// up nothing else, many short ones are better than a long one.
+    pub(super) fn note_written(&mut self, store: &Store, entries: &[Entry], rows: usize) {
+        let pages = entries.iter().map(|entry| entry.weight() / PAGE).sum::<usize>();
+        self.saving.rows += rows.max(entries.len()) + pages;
         let is_large = store.gate().len() > self.options.cache_bytes as u64;
         let is_behind = self.saving.worker.is_some();
         self.slot.set_crowded(is_behind && is_large && self.saving.rows >= CROWDED);
