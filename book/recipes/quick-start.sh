@@ -9,8 +9,8 @@ typed
 
 section 'Kill the leader'
 typed
-within 10 grep -q 'this starts it again' $work/dev.log
-restart=$(grep -A 1 'this starts it again' $work/dev.log | tail -n 1)
+within 10 grep -q 'to start it again' $work/dev.log
+restart=$(grep -A 1 'to start it again' $work/dev.log | tail -n 1)
 $restart 2>$work/again.log &
 again=$!
 all_agree() { # three members, one digest
