@@ -52,8 +52,9 @@ pub fn entry_crc(id: LogId, form: u8, time: Micros, content: &[u8]) -> u32 {
     let mut head = Head([0; 25]);
     head.0[0..8].copy_from_slice(&id.term.0.to_le_bytes());
     head.0[8..16].copy_from_slice(&id.index.0.to_le_bytes());
-    head.0[16] = form;
-    head.0[17..25].copy_from_slice(&time.to_le_bytes());
+    // Stored in the words that it is read in: a word that is read from two stores waits for both.
+    head.0[16..24].copy_from_slice(&(time << 8 | u64::from(form)).to_le_bytes());
+    head.0[24] = time.to_le_bytes()[7];
     crc32c::crc32c_append(crc32c::crc32c(&head.0), content)
 }
 

@@ -19,6 +19,7 @@ use holdfast_consensus::{
     Body, Entry, HardState, Index, LogId, MemberId, Membership, Micros, SnapshotMeta, Term,
 };
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 
 /// Bytes of a record header.
 pub(crate) const RECORD_HEADER: usize = 32;
@@ -119,12 +120,13 @@ pub(crate) struct Meta {
 
 /// Something to write.
 #[derive(Clone, Debug)]
-pub(crate) enum Item {
+pub(crate) enum Item<'a> {
     Entry {
         id: LogId,
         time: Micros,
         tag: u8,
-        payload: Bytes,
+        /// Borrowed where it can be: sharing it would cost two atomic operations an entry.
+        payload: Cow<'a, [u8]>,
         crc: u32,
         weight: u32,
         /// Boxed: a command is moved several times on its way, and has none.
@@ -154,18 +156,19 @@ pub(crate) enum Item {
     /// The encoded side index of the batches before.
     Index(Bytes),
     /// An entry that fills a hole; always an [`Item::Entry`].
-    Repair(Box<Item>),
+    Repair(Box<Item<'a>>),
 }
 
 /// A value that cannot be written.
 #[derive(Debug)]
 pub(crate) struct TooLarge(pub(crate) String);
 
-impl Item {
-    pub(crate) fn entry(entry: &Entry) -> Result<Self, TooLarge> {
+impl<'a> Item<'a> {
+    #[inline(always)]
+    pub(crate) fn entry(entry: &'a Entry) -> Result<Self, TooLarge> {
         let (tag, payload, membership) = match &entry.body {
-            Body::Blank => (0, Bytes::new(), None),
-            Body::Command(bytes) => (COMMAND, bytes.clone(), None),
+            Body::Blank => (0, Cow::default(), None),
+            Body::Command(bytes) => (COMMAND, Cow::Borrowed(&bytes[..]), None),
             Body::Membership(m) => {
                 let bytes =
                     codec::encode("configuration", m).map_err(|e| TooLarge(e.to_string()))?;
@@ -180,6 +183,16 @@ impl Item {
         Ok(Self::Entry { id: entry.id, time: entry.time, tag, payload, crc, weight, membership })
     }
 
+    /// As [`Item::entry`], with a copy of the payload.
+    pub(crate) fn owned_entry(entry: &Entry) -> Result<Self, TooLarge> {
+        let Item::Entry { id, time, tag, payload, crc, weight, membership } = Item::entry(entry)?
+        else {
+            unreachable!("an entry is written as one")
+        };
+        let payload = Cow::Owned(payload.into_owned());
+        Ok(Self::Entry { id, time, tag, payload, crc, weight, membership })
+    }
+
     pub(crate) fn base(meta: &SnapshotMeta, kept: bool) -> Result<Self, TooLarge> {
         let encoded = codec::encode("snapshot label", meta).map_err(|e| TooLarge(e.to_string()))?;
         let meta = Box::new(meta.clone());
@@ -191,6 +204,7 @@ impl Item {
         Ok(Self::Meta(encoded.into()))
     }
 
+    #[inline]
     fn body_len(&self) -> usize {
         match self {
             Self::Entry { payload, .. } => ENTRY_PREFIX + payload.len(),
@@ -205,6 +219,7 @@ impl Item {
     }
 
     /// Bytes that the record takes.
+    #[inline]
     pub(crate) fn size(&self) -> u64 {
         record_size(self.body_len())
     }
@@ -243,7 +258,7 @@ pub(crate) fn encode_batch(
     out: &mut Vec<u8>,
     mut at: At,
     head: &BatchHead,
-    items: &[Item],
+    items: &[Item<'_>],
 ) -> (Vec<u64>, u32) {
     let len: u64 = BATCH_RECORD as u64 + items.iter().map(Item::size).sum::<u64>();
     let crcs = items.iter().filter_map(|item| match item {
@@ -283,7 +298,8 @@ pub(crate) fn encode_batch(
 }
 
 /// Hands over the header fields and the body of an item, piece by piece.
-pub(crate) fn with_parts<R>(item: &Item, put: impl FnOnce(Top, &[&[u8]]) -> R) -> R {
+#[inline(always)]
+pub(crate) fn with_parts<R>(item: &Item<'_>, put: impl FnOnce(Top, &[&[u8]]) -> R) -> R {
     let (item, repair) = match item {
         Item::Repair(entry) => (entry.as_ref(), true),
         item => (item, false),
@@ -327,40 +343,39 @@ pub(crate) struct Top {
     pub(crate) id: LogId,
 }
 
+#[inline(always)]
 fn put_record(out: &mut Vec<u8>, at: At, top: Top, parts: &[&[u8]]) -> u32 {
     let start = out.len();
     let len: usize = parts.iter().map(|p| p.len()).sum();
     assert!(len <= BODY_MAX, "record bodies are bounded where items are made");
-    let mut head = [0; RECORD_HEADER];
-    head[0] = MAGIC;
-    head[1] = top.kind as u8;
-    head[2..4].copy_from_slice(&top.flags.to_le_bytes());
-    head[4..8].copy_from_slice(&u32::try_from(len).unwrap_or(u32::MAX).to_le_bytes());
-    head[8..16].copy_from_slice(&top.id.term.0.to_le_bytes());
-    head[16..24].copy_from_slice(&top.id.index.0.to_le_bytes());
-    head[24..28].copy_from_slice(&at.chain.to_le_bytes());
-    out.extend_from_slice(&head);
+    let first = u64::from(MAGIC) | (top.kind as u64) << 8 | u64::from(top.flags) << 16;
+    let words = [first | (len as u64) << 32, top.id.term.0, top.id.index.0, at.chain.into()];
+    for word in words {
+        out.extend_from_slice(&word.to_le_bytes());
+    }
     for part in parts {
         out.extend_from_slice(part);
     }
-    out.extend_from_slice(&[0; 8][..len.next_multiple_of(8) - len]);
-    let crc = record_crc(at.unique, at.origin + start as u64, &out[start..]);
+    out.resize(start + RECORD_HEADER + len.next_multiple_of(8), 0);
+    let crc = crc_of(at.unique, at.origin + start as u64, words, &out[start + RECORD_HEADER..]);
     out[start + 28..start + 32].copy_from_slice(&crc.to_le_bytes());
     crc
 }
 
 /// Aligned, so that the checksum takes whole words of it: every record pays for this.
 #[repr(align(8))]
-struct Salt([u8; 44]);
+struct Salt([[u8; 8]; 6]);
 
 /// CRC of a whole record (header, body, padding) at this offset of the segment with this unique id.
 pub(crate) fn record_crc(unique: u64, offset: u64, record: &[u8]) -> u32 {
-    let mut salt = Salt([0; 44]);
-    salt.0[0..8].copy_from_slice(&unique.to_le_bytes());
-    salt.0[8..16].copy_from_slice(&offset.to_le_bytes());
-    salt.0[16..44].copy_from_slice(&record[..28]);
-    let sum = crc32c::crc32c(&salt.0);
-    crc32c::crc32c_append(sum, &record[RECORD_HEADER..])
+    crc_of(unique, offset, [0, 8, 16, 24].map(|at| u64_at(record, at)), &record[RECORD_HEADER..])
+}
+
+/// The same from the words of the header, whose last four bytes are the CRC itself and do not count.
+#[inline]
+fn crc_of(unique: u64, offset: u64, head: [u64; 4], body: &[u8]) -> u32 {
+    let salt = Salt([unique, offset, head[0], head[1], head[2], head[3]].map(u64::to_le_bytes));
+    crc32c::crc32c_append(crc32c::crc32c(&salt.0.as_flattened()[..44]), body)
 }
 
 /// A record header as it stands on disk; nothing of it is proved yet.

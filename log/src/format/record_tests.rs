@@ -16,8 +16,8 @@ fn voter() -> Membership {
     Membership::of_voters([(MemberId(7), "a".to_owned())])
 }
 
-fn entry(term: u64, index: u64, time: Micros, body: Body) -> Item {
-    Item::entry(&Entry { id: LogId::new(term, index), time, body }).unwrap()
+fn entry(term: u64, index: u64, time: Micros, body: Body) -> Item<'static> {
+    Item::owned_entry(&Entry { id: LogId::new(term, index), time, body }).unwrap()
 }
 
 fn head() -> BatchHead {
@@ -35,7 +35,7 @@ fn at(chain: u32) -> At {
 }
 
 /// One record of every kind and form.
-fn every_kind() -> Vec<Item> {
+fn every_kind() -> Vec<Item<'static>> {
     let label = SnapshotMeta {
         last: LogId::new(3, 9),
         time: 90,
@@ -296,7 +296,7 @@ fn records_of_another_segment_or_another_history_do_not_verify() {
 
 #[test]
 fn an_entry_whose_own_checksum_does_not_fit_is_never_given_to_anybody() {
-    let item = Item::entry(&Entry {
+    let item = Item::owned_entry(&Entry {
         id: LogId::new(3, 9),
         time: 7,
         body: Body::Command(Bytes::from_static(b"payload")),
@@ -348,7 +348,7 @@ proptest! {
     ) {
         let body = payload.map_or(Body::Blank, |p| Body::Command(p.into()));
         let entry = Entry { id: LogId::new(term, index), time, body };
-        let item = Item::entry(&entry).unwrap();
+        let item = Item::owned_entry(&entry).unwrap();
         let mut bytes = Vec::new();
         let (offsets, _) = encode_batch(&mut bytes, At { unique, origin: 0, chain }, &head(), &[item]);
         let record = Bytes::from(bytes.split_off(usize::try_from(offsets[0]).unwrap()));

@@ -46,7 +46,7 @@ pub(crate) struct Pending {
 
 impl Pending {
     /// Takes in a batch that was written at this place, behind `prev`.
-    pub(crate) fn batch(&mut self, at: Position, prev: LogId, items: &[Item]) {
+    pub(crate) fn batch(&mut self, at: Position, prev: LogId, items: &[Item<'_>]) {
         self.begin(at, prev);
         self.bytes.reserve(8 * items.len());
         for item in items {
@@ -148,13 +148,13 @@ impl Pending {
     }
 
     /// The record for the next batch; nothing is pending afterwards.
-    pub(crate) fn take(&mut self) -> Option<Item> {
+    pub(crate) fn take(&mut self) -> Option<Item<'static>> {
         let bytes = std::mem::take(&mut self.bytes);
         (!bytes.is_empty()).then(|| Item::Index(bytes.into()))
     }
 
     /// Most bytes that an item adds to the side index, to plan with.
-    pub(crate) fn cost(item: &Item) -> u64 {
+    pub(crate) fn cost(item: &Item<'_>) -> u64 {
         let body = match item {
             Item::Entry { .. } | Item::Repair(_) => 0,
             other => other.size(),
@@ -176,7 +176,7 @@ fn word(size: u64, kind: u8) -> u32 {
 }
 
 /// The item that a control record was made from.
-fn as_item(top: Top, content: &Content) -> Option<Item> {
+fn as_item(top: Top, content: &Content) -> Option<Item<'static>> {
     Some(match content {
         Content::Truncate { needs } => Item::Truncate { from: top.id.index, needs: *needs },
         Content::Watermark { at, commit } => Item::Watermark { at: *at, commit: *commit },

@@ -2,19 +2,19 @@ use super::*;
 use crate::format::record::{Meta, RECORD_HEADER, encode_batch};
 use holdfast_consensus::{Body, Entry, HardState, Index, MemberId, Membership, Term};
 
-fn entry(term: u64, index: u64, payload: &'static [u8]) -> Item {
+fn entry(term: u64, index: u64, payload: &'static [u8]) -> Item<'static> {
     let body = Body::Command(Bytes::from_static(payload));
-    Item::entry(&Entry { id: LogId::new(term, index), time: 5, body }).unwrap()
+    Item::owned_entry(&Entry { id: LogId::new(term, index), time: 5, body }).unwrap()
 }
 
-fn items() -> Vec<Item> {
+fn items() -> Vec<Item<'static>> {
     let meta = Meta { boot: 3, ..Meta::default() };
     let voter = Membership::of_voters([(MemberId(7), "a".to_owned())]);
     let voter = Entry { id: LogId::new(2, 9), time: 6, body: Body::Membership(voter.into()) };
     vec![
         Item::meta(&meta).unwrap(),
         entry(2, 8, b"hello"),
-        Item::entry(&voter).unwrap(),
+        Item::owned_entry(&voter).unwrap(),
         Item::Truncate { from: Index(9), needs: 1 },
         entry(3, 9, b""),
         Item::Watermark { at: Position::new(4, 8192), commit: Index(7) },
@@ -67,7 +67,7 @@ fn the_side_index_says_of_every_record_what_it_is_and_where() {
 #[test]
 fn an_entry_costs_eight_bytes_in_the_side_index() {
     let size = |count: u64| {
-        let items: Vec<Item> = (1..=count).map(|at| entry(1, at, b"x")).collect();
+        let items: Vec<_> = (1..=count).map(|at| entry(1, at, b"x")).collect();
         let mut pending = Pending::default();
         pending.batch(Position::new(1, 8192), LogId::default(), &items);
         pending.size()
@@ -79,7 +79,7 @@ fn an_entry_costs_eight_bytes_in_the_side_index() {
 
 #[test]
 fn what_recovery_found_gives_the_same_side_index_as_what_was_written() {
-    let items: Vec<Item> = items().into_iter().filter(|i| !matches!(i, Item::Index(_))).collect();
+    let items: Vec<_> = items().into_iter().filter(|i| !matches!(i, Item::Index(_))).collect();
     let (at, prev) = (Position::new(5, 8192), LogId::new(2, 7));
     let mut written = Pending::default();
     written.batch(at, prev, &items);

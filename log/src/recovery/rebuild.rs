@@ -102,7 +102,7 @@ impl<F: DiskFile> Opened<F> {
 /// The content of the fresh segment.
 pub(super) struct Fresh {
     header: SegmentHeader,
-    items: Vec<Item>,
+    items: Vec<Item<'static>>,
     pending: Pending,
 }
 
@@ -117,7 +117,7 @@ impl Fresh {
         let kept = ends.kept;
         let prev = state.id_at(kept).unwrap_or(state.base);
         let too_large = |e: crate::format::record::TooLarge| poison("copy the end of the log", e.0);
-        let mut items: Vec<Item> = cut.pending(proof).take().into_iter().collect();
+        let mut items: Vec<_> = cut.pending(proof).take().into_iter().collect();
         items.push(Item::meta(&state.meta_at(prev)).map_err(too_large)?);
         let mut cleared = false;
         if let Some((segment, offset, meta)) = &state.rebased
@@ -142,7 +142,7 @@ impl Fresh {
             if stays {
                 continue;
             }
-            let item = Item::entry(&entry_at(found, index, at)?).map_err(too_large)?;
+            let item = Item::owned_entry(&entry_at(found, index, at)?).map_err(too_large)?;
             // What filled a hole before the cut fills it again.
             items.push(if index <= kept { Item::Repair(Box::new(item)) } else { item });
         }

@@ -84,6 +84,7 @@ impl EntryTable {
         })
     }
 
+    #[inline(always)]
     pub(crate) fn push(&mut self, at: EntryAt) {
         self.tail.push(at);
         if self.tail.len() == CHUNK {

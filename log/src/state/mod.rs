@@ -103,6 +103,7 @@ impl State {
         }
     }
 
+    #[inline(always)]
     pub(crate) fn append(
         &mut self,
         id: LogId,
@@ -289,7 +290,13 @@ impl State {
     }
 
     /// Takes in an item that was written at `offset` of `segment`.
-    pub(crate) fn written(&mut self, segment: u64, offset: u64, item: &Item) -> Result<(), String> {
+    #[inline(always)]
+    pub(crate) fn written(
+        &mut self,
+        segment: u64,
+        offset: u64,
+        item: &Item<'_>,
+    ) -> Result<(), String> {
         match item {
             Item::Entry { id, time, weight, membership, crc, .. } => {
                 let (size, weight, time, crc) = (item.size(), *weight, *time, *crc);

@@ -27,29 +27,30 @@ fn room_for_votes(segment: u64) -> u64 {
 
 /// Records that are to be written, and what they take together.
 #[derive(Debug, Default)]
-pub(crate) struct Planned {
-    items: Vec<Item>,
+pub(crate) struct Planned<'a> {
+    items: Vec<Item<'a>>,
     /// Bytes of all of them.
     pub(crate) bytes: u64,
     /// There is a truncation among them.
     cuts: bool,
 }
 
-impl Planned {
-    pub(crate) fn of(items: Vec<Item>) -> Self {
+impl<'a> Planned<'a> {
+    pub(crate) fn of(items: Vec<Item<'a>>) -> Self {
         let mut planned = Self::default();
         items.into_iter().for_each(|item| planned.push(item));
         planned
     }
 
-    fn push(&mut self, item: Item) {
+    #[inline(always)]
+    fn push(&mut self, item: Item<'a>) {
         self.bytes += item.size();
         self.cuts |= matches!(item, Item::Truncate { .. });
         self.items.push(item);
     }
 
     /// What a fresh segment says first.
-    pub(crate) fn begin_with(&mut self, item: Item) {
+    pub(crate) fn begin_with(&mut self, item: Item<'a>) {
         self.bytes += item.size();
         self.items.insert(0, item);
     }
@@ -86,7 +87,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// The records of these batches, checked against the log before anything is written.
-    fn plan(&self, batches: &[Persist]) -> Result<Planned, LogFault> {
+    fn plan<'a>(&self, batches: &'a [Persist]) -> Result<Planned<'a>, LogFault> {
         let mut planned = Planned::default();
         // With a truncation for each, and the side index that comes first.
         planned.items.reserve(1 + batches.iter().map(|b| b.append.len() + 1).sum::<usize>());
@@ -132,10 +133,10 @@ impl<D: Disk> Log<D> {
 
     /// The records that fill holes, and the indexes that they fill. Refuses what cannot be the
     /// entry that was damaged, before anything is written.
-    pub(crate) fn plan_repair(
+    pub(crate) fn plan_repair<'a>(
         &mut self,
-        entries: &[Entry],
-    ) -> Result<(Vec<Item>, Vec<Index>), LogFault> {
+        entries: &'a [Entry],
+    ) -> Result<(Vec<Item<'a>>, Vec<Index>), LogFault> {
         let mut entries: Vec<&Entry> = entries.iter().collect();
         entries.sort_by_key(|e| e.id.index);
         entries.dedup_by_key(|e| e.id.index);
@@ -186,7 +187,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Sizes of the fresh segments that these records need; rather one too many than too few.
-    pub(crate) fn segments_wanted(&self, planned: &Planned) -> Vec<u64> {
+    pub(crate) fn segments_wanted(&self, planned: &Planned<'_>) -> Vec<u64> {
         if !planned.cuts && self.fits(self.overhead() + planned.bytes) {
             return Vec::new();
         }
@@ -280,7 +281,7 @@ impl<D: Disk> Log<D> {
     /// Commands leave room for votes, and for the entries that open a term or change a
     /// configuration, in a segment that may be the last one: a full disk must not
     /// keep a cluster from electing the member that has space.
-    fn leave_room(&mut self, planned: &Planned) -> Result<(), LogFault> {
+    fn leave_room(&mut self, planned: &Planned<'_>) -> Result<(), LogFault> {
         if !self.takes_commands(self.overhead() + planned.bytes) {
             let spare = self.make_spare(0)?;
             self.spares.insert(0, spare);
@@ -289,7 +290,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Writes records as one batch, or as several if a segment ends among them, and syncs.
-    pub(crate) fn write_and_sync(&mut self, planned: Planned) -> Result<(), LogFault> {
+    pub(crate) fn write_and_sync(&mut self, planned: Planned<'_>) -> Result<(), LogFault> {
         self.touched = true;
         let Planned { mut items, bytes, cuts } = planned;
         let (mut part, mut size) = (Vec::new(), self.overhead());
@@ -324,7 +325,7 @@ impl<D: Disk> Log<D> {
     /// Seals the active segment and enters a fresh one, whose first batch begins with the returned
     /// records. A cut that comes next is carried out before: it never reaches below the first
     /// index of its own segment, so that this stands alone when older ones are gone.
-    fn roll(&mut self, cut: Option<Index>) -> Result<Vec<Item>, LogFault> {
+    fn roll(&mut self, cut: Option<Index>) -> Result<Vec<Item<'static>>, LogFault> {
         self.seal(self.state.hard)?;
         if let Some(from) = cut {
             self.state.truncate(from).map_err(LogFault::Refused)?;
@@ -336,7 +337,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Writes one batch behind what is there, padded to whole sectors, without a sync.
-    fn write_part(&mut self, items: &mut Vec<Item>) -> Result<(), LogFault> {
+    fn write_part(&mut self, items: &mut Vec<Item<'_>>) -> Result<(), LogFault> {
         let segment = self.active.header.unique;
         let (prev, durable, seq) = (self.state.last, self.durable, self.seq.0);
         let head = BatchHead { hard: self.state.hard, durable, seq, prev };
@@ -353,18 +354,19 @@ impl<D: Disk> Log<D> {
         self.buffer.resize(padded, 0);
         (self.active.file.write_at(self.offset, &self.buffer))
             .map_err(|e| poison("write the log", e))?;
-        for (item, at) in items.drain(..).zip(offsets) {
-            self.state.written(segment, self.offset + at, &item).map_err(LogFault::Refused)?;
+        for (item, at) in items.iter().zip(offsets) {
+            self.state.written(segment, self.offset + at, item).map_err(LogFault::Refused)?;
             match item {
-                Item::Truncate { from, .. } => self.changes.cut(from),
+                Item::Truncate { from, .. } => self.changes.cut(*from),
                 Item::Repair(entry) => {
-                    if let Item::Entry { id, .. } = *entry {
+                    if let Item::Entry { id, .. } = **entry {
                         self.changes.fill(id.index);
                     }
                 }
                 _ => {}
             }
         }
+        items.clear();
         (self.offset, self.chain) = (end, chain);
         // One huge batch must not keep its memory for ever.
         self.buffer.shrink_to(1 << 20);
