@@ -19,6 +19,7 @@ pub struct Entries {
 impl Entries {
     /// No entries.
     #[must_use]
+    #[inline]
     pub fn empty() -> Self {
         Self { shared: None, range: 0..0 }
     }
@@ -40,6 +41,7 @@ impl Entries {
 
     /// The entries as a slice.
     #[must_use]
+    #[inline]
     pub fn as_slice(&self) -> &[Entry] {
         self.shared.as_ref().map_or(&[], |shared| &shared[self.range.clone()])
     }
@@ -58,26 +60,45 @@ impl Entries {
 
     /// Identity of the first entry.
     #[must_use]
+    #[inline]
     pub fn first(&self) -> Option<LogId> {
         self.as_slice().first().map(|e| e.id)
     }
 
     /// Identity of the last entry.
     #[must_use]
+    #[inline]
     pub fn last(&self) -> Option<LogId> {
         self.as_slice().last().map(|e| e.id)
     }
 
     /// The entries whose index is at least `from`.
     #[must_use]
+    #[inline]
     pub fn starting_at(&self, from: Index) -> Self {
-        let skip = match self.first() {
-            Some(first) if from > first.index => {
-                usize::try_from(from.0 - first.index.0).unwrap_or(usize::MAX).min(self.len())
-            }
-            _ => 0,
-        };
-        Self { shared: self.shared.clone(), range: self.range.start + skip..self.range.end }
+        self.share(from, usize::MAX)
+    }
+
+    /// At most `count` of the entries whose index is at least `from`.
+    #[inline]
+    pub(crate) fn share(&self, from: Index, count: usize) -> Self {
+        let start = self.range.start + self.below(from);
+        let range = start..start + count.min(self.range.end - start);
+        Self { shared: self.shared.clone(), range }
+    }
+
+    /// The entries `from..=to`, borrowed: sharing costs two atomic operations.
+    #[inline]
+    pub(crate) fn between(&self, from: Index, to: Index) -> &[Entry] {
+        let end = self.below(Index(to.0.saturating_add(1)));
+        &self.as_slice()[self.below(from).min(end)..end]
+    }
+
+    /// How many have a lower index.
+    #[inline]
+    fn below(&self, index: Index) -> usize {
+        let count = self.first().map_or(0, |first| index.0.saturating_sub(first.index.0));
+        usize::try_from(count).unwrap_or(usize::MAX).min(self.len())
     }
 
     /// The first `count` entries (all if there are fewer).
@@ -90,28 +111,31 @@ impl Entries {
     /// The longest prefix of weight at most `max_bytes`, but always at least one entry if any.
     #[must_use]
     pub fn within(&self, max_bytes: usize) -> Self {
-        let mut sum = 0usize;
-        let fit = self
-            .as_slice()
-            .iter()
-            .take_while(|e| {
-                sum = sum.saturating_add(e.weight());
-                sum <= max_bytes
-            })
-            .count();
-        self.take(fit.max(1))
+        self.take(fitting(self, max_bytes))
     }
 
     /// Sum of the entries' weights.
     #[must_use]
+    #[inline]
     pub fn weight(&self) -> usize {
         self.as_slice().iter().map(Entry::weight).sum()
     }
 
     /// Iterates over the entries.
+    #[inline]
     pub fn iter(&self) -> std::slice::Iter<'_, Entry> {
         self.as_slice().iter()
     }
+}
+
+/// How many of these entries weigh at most `max_bytes` together; the first one always fits.
+pub(crate) fn fitting<'a>(entries: impl IntoIterator<Item = &'a Entry>, max_bytes: usize) -> usize {
+    let mut sum = 0usize;
+    let fits = |(n, entry): &(usize, &Entry)| {
+        sum = sum.saturating_add(entry.weight());
+        sum <= max_bytes || *n == 0
+    };
+    entries.into_iter().enumerate().take_while(fits).count()
 }
 
 impl Default for Entries {

@@ -138,6 +138,7 @@ impl Entry {
     /// Bytes that this entry is charged with in every budget: its payload and a fixed overhead.
     /// The same measure is used when bytes are added and when they are released.
     #[must_use]
+    #[inline]
     pub fn weight(&self) -> usize {
         match &self.body {
             Body::Blank => Self::OVERHEAD,

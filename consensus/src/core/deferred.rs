@@ -31,6 +31,7 @@ impl DeferredReplies {
     }
 
     /// Keeps a reply back until `seq` is durable.
+    #[inline]
     pub(crate) fn defer(&mut self, seq: Seq, reply: DeferredReply) {
         for (write, waiting) in &mut self.waiting {
             if *write == seq && waiting.merge(&reply) {
@@ -82,19 +83,13 @@ impl DeferredReplies {
         self.kept_back.take_if(|reply| reply.term() != hard.term);
     }
 
-    /// Takes every reply whose write is durable; acknowledgements to one receiver merge.
-    pub(crate) fn release(&mut self, done: Seq) -> Vec<DeferredReply> {
-        let mut released: Vec<DeferredReply> = Vec::new();
-        self.waiting.retain(|(seq, reply)| {
-            if *seq > done {
-                return true;
-            }
-            if !released.iter_mut().any(|r| r.merge(reply)) {
-                released.push(reply.clone());
-            }
-            false
-        });
-        released
+    /// Takes the next reply whose write is durable; acknowledgements to one receiver merge.
+    #[inline]
+    pub(crate) fn release(&mut self, done: Seq) -> Option<DeferredReply> {
+        let at = self.waiting.iter().position(|(seq, _)| *seq <= done)?;
+        let (_, mut released) = self.waiting.remove(at);
+        self.waiting.retain(|(seq, reply)| *seq > done || !released.merge(reply));
+        Some(released)
     }
 }
 

@@ -136,15 +136,16 @@ impl Disk {
     }
 
     /// Wants entries appended.
-    pub(crate) fn stage_append(&mut self, entries: &Entries) {
+    #[inline]
+    pub(crate) fn stage_append(&mut self, entries: Entries) {
+        self.staged.end = entries.last();
         if self.staged.append.is_empty() {
-            self.staged.append = entries.clone();
+            self.staged.append = entries;
         } else {
             let mut all = self.staged.append.as_slice().to_vec();
             all.extend_from_slice(entries.as_slice());
             self.staged.append = Entries::new(all).expect("appends of one step are contiguous");
         }
-        self.staged.end = entries.last();
     }
 
     fn lower(&mut self, to: LogId) {
@@ -162,11 +163,14 @@ impl Disk {
 
     /// The batch of this step, if it wants one written. While the log is poisoned nothing is
     /// handed out: [`Disk::reopened`] writes what memory holds.
+    #[inline]
     pub(crate) fn flush(&mut self, now: Micros) -> Option<Persist> {
+        let Staged { truncate_from, append, hard, .. } = &self.staged;
+        if truncate_from.is_none() && append.is_empty() && hard.is_none() {
+            return None;
+        }
         let staged = std::mem::take(&mut self.staged);
-        let nothing =
-            staged.truncate_from.is_none() && staged.append.is_empty() && staged.hard.is_none();
-        if nothing || self.poisoned {
+        if self.poisoned {
             return None;
         }
         let seq = self.issue(staged.end, staged.hard, now);
@@ -174,6 +178,7 @@ impl Disk {
         Some(Persist { seq, truncate_from, append, hard })
     }
 
+    #[inline]
     fn issue(&mut self, end: Option<LogId>, hard: Option<HardState>, now: Micros) -> Seq {
         let seq = self.next;
         self.next = seq.next();

@@ -13,12 +13,12 @@ use crate::types::{Body, Index, LogId, MemberId, Term};
 
 /// An append of the current term.
 #[derive(Clone, Debug)]
-pub(crate) struct Append {
+pub(crate) struct Append<'a> {
     pub(crate) round: u64,
     pub(crate) prev: LogId,
     pub(crate) commit: Index,
     pub(crate) own_term: bool,
-    pub(crate) entries: Entries,
+    pub(crate) entries: &'a Entries,
 }
 
 /// What an append turned out to be.
@@ -47,7 +47,7 @@ impl Core {
     }
 
     /// An append of the current term from its leader.
-    pub(crate) fn on_append(&mut self, from: MemberId, append: Append) {
+    pub(crate) fn on_append(&mut self, from: MemberId, append: Append<'_>) {
         if !append.is_well_formed(self.shared.term()) {
             self.shared.drop_with("malformed-append");
             return;
@@ -87,7 +87,7 @@ impl Core {
     }
 }
 
-impl Append {
+impl Append<'_> {
     fn is_well_formed(&self, term: Term) -> bool {
         let follows = self.entries.first().is_none_or(|first| {
             first.index == self.prev.index.next() && first.term >= self.prev.term
@@ -135,7 +135,11 @@ impl Shared {
     /// Compares an append with the log and takes what is new. The conflict is found before
     /// anything is cut, and only a real conflict cuts: a late, shorter append must not take back
     /// what was acknowledged. `greets` is true for the first append of a leader.
-    fn take_append(&mut self, append: &Append, greets: bool) -> Result<AppendOutcome, StopReason> {
+    fn take_append(
+        &mut self,
+        append: &Append<'_>,
+        greets: bool,
+    ) -> Result<AppendOutcome, StopReason> {
         let settled = self.commit();
         if append.prev.index < settled {
             // A prefix at or below the commit index is committed, so it matches by leader
@@ -159,7 +163,7 @@ impl Shared {
             }
             return Ok(AppendOutcome::Conflict(self.conflict_at(append.prev)));
         }
-        let rest = append.entries.starting_at(settled.next());
+        let rest = append.entries.between(settled.next(), append.end().index);
         let news = rest
             .iter()
             .find(|e| !self.log.may_hold(e.id))
@@ -172,7 +176,7 @@ impl Shared {
             self.drop_with("append-while-poisoned");
             return Ok(AppendOutcome::Silent);
         }
-        let fresh = rest.starting_at(from);
+        let fresh = append.entries.starting_at(from.max(settled.next()));
         if self.disk_full && fresh.iter().any(|e| matches!(e.body, Body::Command(_))) {
             // An entry that finds no space would hold up the next vote behind it.
             self.drop_with("append-without-space");
@@ -181,7 +185,7 @@ impl Shared {
         if from <= self.log.last().index {
             self.cut(from);
         }
-        self.append(&fresh);
+        self.append(fresh);
         Ok(AppendOutcome::Matched(append.end()))
     }
 

@@ -25,11 +25,13 @@ impl LogView {
     }
 
     /// True for a hole of unknown identity: its term is unknown.
+    #[inline]
     pub(crate) fn is_unknown(&self, index: Index) -> bool {
         self.hole_at(index).is_some_and(|hole| hole.known.is_none())
     }
 
     /// The nearest entry at or below an index of the log whose term is known.
+    #[inline]
     pub(crate) fn known_at_or_below(&self, index: Index) -> LogId {
         let mut index = index.min(self.last().index);
         loop {
@@ -57,6 +59,7 @@ impl LogView {
     }
 
     /// True if the entry is the log's, or a hole that may be it: its neighbours allow the term.
+    #[inline]
     pub(crate) fn may_hold(&self, id: LogId) -> bool {
         match self.term_at(id.index) {
             Some(term) => term == id.term,

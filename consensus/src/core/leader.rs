@@ -28,6 +28,9 @@ pub(crate) struct Leader {
     pub(crate) peers: BTreeMap<MemberId, Progress>,
     /// The entry of the configuration that `peers` follow.
     pub(crate) followed: Option<Index>,
+    /// The quorum of that configuration is not lost before this. Answers only put that off, so nobody counts them
+    /// until then.
+    pub(crate) quorum_until: Micros,
     /// Rounds of this term so far; every append takes the next one.
     pub(crate) round: u64,
     /// When the next heartbeat is due.
@@ -54,6 +57,7 @@ impl Leader {
             term_start: last.next(),
             peers: BTreeMap::new(),
             followed: None,
+            quorum_until: 0,
             round: 0,
             heartbeat_at: shared.now,
             uncommitted: shared.log.tail().weight_of(charged_from, last),
@@ -89,7 +93,7 @@ impl Leader {
         let entries: Vec<_> = bodies.into_iter().map(entry).collect();
         let entries = Entries::new(entries).expect("a leader's entries are consecutive");
         self.uncommitted += entries.weight();
-        shared.append(&entries);
+        shared.append(entries);
     }
 
     /// Appends proposals, all of them as one write, and tells each its place.
@@ -151,6 +155,9 @@ impl Leader {
     /// Commits what a quorum holds durably, but only by counting entries of this term (Raft 5.4.2).
     /// The leader counts itself by its own durable watermark, and only if it votes.
     fn advance_commit(&mut self, shared: &mut Shared) {
+        if shared.commit() == shared.log.last().index {
+            return;
+        }
         let (_, membership) = shared.log.membership();
         let me = shared.config.member;
         let own = shared.unbound(shared.durable()).index;
@@ -214,7 +221,7 @@ impl Leader {
         self.lease.note(self.round, shared);
         self.advance_commit(shared);
         self.leave_joint(shared);
-        let confirmed = self.confirmed_round(shared);
+        let confirmed = if self.reads.len() == 0 { 0 } else { self.confirmed_round(shared) };
         self.reads.serve(confirmed, shared);
         if self.reads.wants_round(confirmed) {
             self.heartbeats(shared);
@@ -259,7 +266,7 @@ impl Leader {
         if shared.write_stalled() {
             return Transition::StepDown(StepDown::WriteStalled);
         }
-        if shared.now >= self.quorum_deadline(shared) {
+        if self.has_lost_quorum(shared) {
             return Transition::StepDown(StepDown::LostQuorum);
         }
         if self.is_in_the_way(shared) {
@@ -272,6 +279,13 @@ impl Leader {
             self.heartbeats(shared);
         }
         self.retire(shared)
+    }
+
+    fn has_lost_quorum(&mut self, shared: &Shared) -> bool {
+        if shared.now >= self.quorum_until {
+            self.quorum_until = self.quorum_deadline(shared);
+        }
+        shared.now >= self.quorum_until
     }
 
     fn quorum_deadline(&self, shared: &Shared) -> Micros {

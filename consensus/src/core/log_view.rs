@@ -74,6 +74,7 @@ impl LogView {
 
     /// Term of the entry at `index`; `None` if it was compacted, does not exist, or is a hole of
     /// unknown identity.
+    #[inline]
     pub(crate) fn term_at(&self, index: Index) -> Option<Term> {
         if index == self.base.index {
             return Some(self.base.term);
@@ -81,11 +82,15 @@ impl LogView {
         if index < self.base.index || index > self.last.index || self.is_unknown(index) {
             return None;
         }
+        if let Some(newest) = self.terms.last().filter(|first| first.index <= index) {
+            return Some(newest.term);
+        }
         let run = self.terms.partition_point(|first| first.index <= index);
         run.checked_sub(1).and_then(|n| self.terms.get(n)).map(|first| first.term)
     }
 
     /// Identity of the entry at `index`, if its term is known.
+    #[inline]
     pub(crate) fn id_at(&self, index: Index) -> Option<LogId> {
         self.term_at(index).map(|term| LogId { term, index })
     }
@@ -113,11 +118,13 @@ impl LogView {
     }
 
     /// First index that is cached; one behind the end if nothing is.
+    #[inline]
     pub(crate) fn cached_from(&self) -> Index {
         self.tail.first().unwrap_or_else(|| self.last.index.next())
     }
 
     /// Cached entries of `from..=to` within a byte budget (at least one, if any is cached).
+    #[inline]
     pub(crate) fn cached(&self, from: Index, to: Index, max_bytes: usize) -> Entries {
         self.tail.slice(from, to, max_bytes)
     }
@@ -246,6 +253,7 @@ impl LogView {
     }
 
     /// Drops cached entries beyond `max_bytes`, oldest first, but none above `through`.
+    #[inline]
     pub(crate) fn evict(&mut self, max_bytes: usize, through: Index) {
         while self.tail.weight() > max_bytes && self.tail.evict_oldest(through) {}
     }

@@ -8,6 +8,7 @@
 mod catch_up;
 mod deferred;
 mod disk;
+mod effects;
 mod election;
 mod fingerprint;
 mod follower;
@@ -85,6 +86,7 @@ impl Core {
     ///
     /// The commit index that recovery proved is announced by the first step. After
     /// [`Effect::Stop`] nothing is accepted any more; calls are refused.
+    #[inline]
     pub fn step(&mut self, now: Micros, input: Input, out: &mut Vec<Effect>) {
         self.step_before(now, input, false, out);
     }
@@ -100,27 +102,33 @@ impl Core {
         out: &mut Vec<Effect>,
     ) {
         self.shared.now = self.shared.now.max(now);
+        self.shared.effects.continue_in(out);
         if self.shared.stopped {
             self.refuse_stopped(input);
-            out.append(&mut self.shared.effects);
-            return;
+            return self.shared.effects.hand_out(out);
         }
         if std::mem::take(&mut self.shared.announce) {
             let through = self.shared.commit_id();
             self.shared.effects.push(Effect::Commit { through });
         }
-        self.dispatch(input);
+        match input {
+            _ if self.shared.held => self.refuse_held(input),
+            // Most inputs. They are read where they are: an input is large, and these use little of it.
+            Input::Message { from, ref message } => self.on_message(from, message),
+            Input::Persisted { through } => self.on_persisted(through),
+            _ => self.dispatch(input),
+        }
         if !self.shared.stopped {
             self.finish_step(more);
         }
-        out.append(&mut self.shared.effects);
+        self.shared.effects.hand_out(out);
     }
 
+    #[inline(never)]
     fn dispatch(&mut self, input: Input) {
         match input {
-            input if self.shared.held => self.refuse_held(input),
             Input::Wake => {}
-            Input::Message { from, message } => self.on_message(from, message),
+            Input::Message { from, ref message } => self.on_message(from, message),
             Input::PeerReset { peer } => self.on_peer_reset(peer),
             Input::Propose { batch } => self.on_propose(batch, false),
             Input::Free { batch } => self.on_propose(batch, true),
@@ -207,12 +215,12 @@ impl Core {
         shared.log.compact(first);
     }
 
-    fn on_message(&mut self, from: MemberId, message: Message) {
+    fn on_message(&mut self, from: MemberId, message: &Message) {
         if !message.leaves_room() {
             return self.shared.drop_with("number-out-of-range");
         }
         self.shared.note_sender(from);
-        match message {
+        match *message {
             Message::Vote { term, pre, last, transfer } => {
                 self.on_vote(from, VoteRequest { term, pre, last, transfer });
             }
@@ -229,21 +237,21 @@ impl Core {
                     self.on_timeout_now(from, last, within);
                 }
             }
-            Message::Append { term, round, prev, commit, commit_own_term, entries } => {
+            Message::Append { term, round, prev, commit, commit_own_term, ref entries } => {
                 if !self.enter(term, from) {
                     return self.reject_append(from, round, prev);
                 }
                 let own_term = commit_own_term;
                 self.on_append(from, Append { round, prev, commit, own_term, entries });
             }
-            Message::SnapshotOffer { term: LENT, transfer, meta } => {
-                self.on_lent(from, transfer, meta);
+            Message::SnapshotOffer { term: LENT, transfer, ref meta } => {
+                self.on_lent(from, transfer, meta.clone());
             }
-            Message::SnapshotOffer { term, transfer, meta } => {
+            Message::SnapshotOffer { term, transfer, ref meta } => {
                 if !self.enter(term, from) {
                     return self.reject_offer(from, transfer);
                 }
-                self.on_offer(from, transfer, meta);
+                self.on_offer(from, transfer, meta.clone());
             }
             Message::AppendReply { term, round, result, promise, low } => {
                 if term > self.shared.term() {
@@ -252,8 +260,8 @@ impl Core {
                     self.on_append_answer(from, round, result, (promise, low));
                 }
             }
-            Message::Repair { wants, .. } => self.on_repair_asked(from, &wants),
-            Message::RepairReply { ask, entries } => self.on_repair_reply(from, ask, entries),
+            Message::Repair { ref wants, .. } => self.on_repair_asked(from, wants),
+            Message::RepairReply { ask, ref entries } => self.on_repair_reply(from, ask, entries),
             Message::SnapshotChunk { .. }
             | Message::SnapshotAck { .. }
             | Message::Forward { .. }
@@ -288,6 +296,7 @@ impl Core {
     }
 
     /// Carries a transition out.
+    #[inline]
     pub(crate) fn transition(&mut self, transition: Transition) {
         match transition {
             Transition::Stay => {}

@@ -125,6 +125,7 @@ impl Leader {
             return;
         }
         self.followed = Some(at);
+        self.quorum_until = 0;
         let mut members = membership.members();
         members.retain(|m| *m != shared.config.member);
         if self.transfer.as_ref().is_some_and(|t| !membership.voters.contains(&t.to)) {

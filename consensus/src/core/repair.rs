@@ -112,10 +112,13 @@ impl Shared {
     }
 
     /// Somebody sent a message.
+    #[inline]
     pub(crate) fn note_sender(&mut self, from: MemberId) {
         let met = &mut self.repair.met;
         if self.log.holes().is_empty() {
-            met.clear();
+            if !met.is_empty() {
+                met.clear();
+            }
         } else if met.len() < MET_MAX && met.insert(from) && !self.log.membership().1.is_voter(from)
         {
             // Somebody new to ask: no reason to wait any longer.
@@ -186,6 +189,7 @@ pub(crate) fn tells(
 
 impl Core {
     /// Asks for damaged entries, and gives up on who does not answer.
+    #[inline]
     pub(crate) fn on_repair_clock(&mut self) {
         let shared = &mut self.shared;
         if !shared.damaged() {
@@ -204,7 +208,7 @@ impl Core {
     /// A member gave entries back. Each is taken only for the hole that was asked about, and only
     /// if it is the entry that was damaged: by its identity; where that is unknown, since nobody
     /// answers who cannot tell (see [`tells`]).
-    pub(crate) fn on_repair_reply(&mut self, from: MemberId, ask: u64, entries: Vec<Entry>) {
+    pub(crate) fn on_repair_reply(&mut self, from: MemberId, ask: u64, entries: &[Entry]) {
         let shared = &mut self.shared;
         let current = ask == shared.repair.ask
             && shared.repair.asked.as_ref().is_some_and(|asked| asked.to == from);
@@ -218,8 +222,8 @@ impl Core {
                 continue;
             }
             let follows = taken.last().is_none_or(|before| before.id < entry.id);
-            if shared.log.fits(&entry) && follows {
-                taken.push(entry);
+            if shared.log.fits(entry) && follows {
+                taken.push(entry.clone());
             } else {
                 // Where the leader's entry cannot stand here, this log departs from the leader's
                 // before it, and the leader's appends will replace what follows.

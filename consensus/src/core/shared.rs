@@ -2,6 +2,7 @@
 
 use super::deferred::{DeferredReplies, DeferredReply, granted};
 use super::disk::Disk;
+use super::effects::Effects;
 use super::election::PutOff;
 use super::lease::Promises;
 use super::log_view::LogView;
@@ -72,7 +73,7 @@ pub(crate) struct Shared {
     /// The commit index of recovery has not been announced yet.
     pub(crate) announce: bool,
     /// Effects of the current step.
-    pub(crate) effects: Vec<Effect>,
+    pub(crate) effects: Effects,
 }
 
 impl Shared {
@@ -118,7 +119,7 @@ impl Shared {
             put_off: None,
             stopped: false,
             announce: commit > Index(0),
-            effects: Vec::new(),
+            effects: Effects::default(),
         }
     }
 
@@ -168,6 +169,7 @@ impl Shared {
 
     /// Raises the commit index, as far as terms are known: it stops short of a hole of unknown
     /// identity until that is filled, or until it can pass it.
+    #[inline]
     pub(crate) fn commit_through(&mut self, index: Index) {
         assert!(index <= self.log.last().index, "commit {index} is behind the end of the log");
         let through = self.log.known_at_or_below(index);
@@ -208,9 +210,9 @@ impl Shared {
     }
 
     /// Appends to memory and asks for durability.
-    pub(crate) fn append(&mut self, entries: &Entries) {
+    pub(crate) fn append(&mut self, entries: Entries) {
         let (old, _) = self.log.membership();
-        self.log.append(entries);
+        self.log.append(&entries);
         self.disk.stage_append(entries);
         let (at, _) = self.log.membership();
         if at != old {
@@ -219,6 +221,7 @@ impl Shared {
     }
 
     /// Hands out what the step wants written, as one batch.
+    #[inline]
     pub(crate) fn flush(&mut self) {
         if let Some(persist) = self.disk.flush(self.now) {
             self.effects.push(Effect::Persist(persist));
@@ -230,6 +233,7 @@ impl Shared {
         self.log.id_at(self.commit).expect("the commit index lies between base and end")
     }
 
+    #[inline(always)]
     pub(crate) fn observe(&mut self, event: Event) {
         self.effects.push(Effect::Observe(event));
     }
@@ -242,6 +246,7 @@ impl Shared {
         self.observe(Event::Dropped { reason });
     }
 
+    #[inline(always)]
     pub(crate) fn urgent(&mut self, to: MemberId, message: Message) {
         self.effects.push(Effect::Send { to, message, lane: SendLane::Urgent });
     }
@@ -276,6 +281,7 @@ impl Shared {
     }
 
     /// Sends a reply once the write it depends on is durable: at once if it is already.
+    #[inline]
     pub(crate) fn send_when_durable(&mut self, seq: Seq, reply: DeferredReply) {
         if seq <= self.disk.done() {
             self.send_deferred(reply);
@@ -286,7 +292,7 @@ impl Shared {
 
     /// Sends every deferred reply whose write is durable by now.
     pub(crate) fn release(&mut self) {
-        for reply in self.deferred.release(self.disk.done()) {
+        while let Some(reply) = self.deferred.release(self.disk.done()) {
             self.send_deferred(reply);
         }
     }

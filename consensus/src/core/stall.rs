@@ -31,7 +31,7 @@ impl WriteTimes {
         self.since += 1;
         if self.since >= EVERY || self.newest.len() <= EVERY {
             self.since = 0;
-            self.p99 = p99(self.newest.iter().copied().collect());
+            self.p99 = p99(self.newest.iter().copied());
         }
     }
 
@@ -41,9 +41,13 @@ impl WriteTimes {
     }
 }
 
-fn p99(mut times: Vec<Micros>) -> Micros {
-    let at = (times.len() * 99).div_ceil(100).saturating_sub(1);
-    if times.is_empty() { 0 } else { *times.select_nth_unstable(at).1 }
+/// Of fewer than two hundred: the worst, and from a hundred on the second worst.
+fn p99(times: impl ExactSizeIterator<Item = Micros>) -> Micros {
+    const { assert!(KEPT < 200) };
+    let spares_one = times.len() >= 100;
+    let (worst, second) =
+        times.fold((0, 0), |(worst, second), took| (took.max(worst), took.min(worst).max(second)));
+    if spares_one { second } else { worst }
 }
 
 impl Shared {
@@ -66,7 +70,9 @@ mod tests {
 
     #[test]
     fn the_percentile_leaves_out_the_worst_of_a_hundred() {
+        let p99 = |times: Vec<Micros>| p99(times.into_iter());
         assert_eq!(p99(Vec::new()), 0);
+        assert_eq!(p99((1..=99).collect()), 99);
         assert_eq!(p99(vec![7]), 7);
         assert_eq!(p99((1..=100).collect()), 99);
         assert_eq!(p99((1..=128).rev().collect()), 127);

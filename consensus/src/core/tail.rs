@@ -1,6 +1,6 @@
 //! The newest entries in memory: what followers, the applier and a reopened log are fed from.
 
-use crate::entries::Entries;
+use crate::entries::{Entries, fitting};
 use crate::types::{Entry, Index};
 use std::collections::VecDeque;
 
@@ -37,18 +37,17 @@ impl Tail {
 
     /// Weight of the entries `from..=to` that are held.
     pub(crate) fn weight_of(&self, from: Index, to: Index) -> usize {
-        let at = self.run_of(from);
-        let entries = self.runs.range(at..).flat_map(Entries::iter);
-        let entries = entries.skip_while(|entry| entry.id.index < from);
-        entries.take_while(|entry| entry.id.index <= to).map(Entry::weight).sum()
+        self.between(self.run_of(from), from, to).map(Entry::weight).sum()
     }
 
     /// Position of the first run that reaches `index`. Nearly every question is about the newest ones, and a
     /// search through thousands misses the processor's cache at each step.
+    #[inline]
     fn run_of(&self, index: Index) -> usize {
         let is_before = |run: &Entries| run.last().is_some_and(|last| last.index < index);
-        match self.runs.iter().rev().take(NEWEST).position(is_before) {
-            Some(behind) => self.runs.len() - behind,
+        let all = self.runs.len();
+        match (all.saturating_sub(NEWEST)..all).rfind(|at| is_before(&self.runs[*at])) {
+            Some(before) => before + 1,
             None => self.runs.partition_point(is_before),
         }
     }
@@ -105,38 +104,36 @@ impl Tail {
 
     /// The entries `from..=to` that are held, stopping after `max_bytes` of weight but returning
     /// at least one if any. They start at `from`, or at the first entry held if that is later.
+    #[inline]
     pub(crate) fn slice(&self, from: Index, to: Index, max_bytes: usize) -> Entries {
         let at = self.run_of(from);
-        let mut picked: Vec<Entry> = Vec::new();
-        let mut left = max_bytes;
-        for (n, run) in self.runs.iter().enumerate().skip(at) {
-            let run = until(&run.starting_at(from), to);
-            if run.is_empty() {
-                break;
-            }
-            let more = self.runs.get(n + 1).and_then(Entries::first).is_some_and(|f| f.index <= to);
-            let part = run.within(left);
-            let complete = part.len() == run.len();
-            if picked.is_empty() && (!more || !complete) {
-                return part;
-            }
-            if !picked.is_empty() && part.weight() > left {
-                break;
-            }
-            left = left.saturating_sub(part.weight());
-            picked.extend_from_slice(part.as_slice());
-            if !complete || left == 0 {
-                break;
-            }
+        let Some(run) = self.runs.get(at) else { return Entries::empty() };
+        let wanted = run.between(from, to);
+        let fit = fitting(wanted, max_bytes);
+        let more = at + 1 < self.runs.len() && run.last().is_some_and(|last| last.index < to);
+        if fit == wanted.len() && more {
+            return self.across_runs(at, from, to, max_bytes);
         }
+        run.share(from, fit)
+    }
+
+    /// As [`Tail::slice`], where the run at `at` may not be all of it.
+    fn across_runs(&self, at: usize, from: Index, to: Index, max_bytes: usize) -> Entries {
+        let count = fitting(self.between(at, from, to), max_bytes);
+        let first = self.runs[at].share(from, count);
+        if first.len() == count {
+            return first;
+        }
+        let mut picked = Vec::with_capacity(count);
+        picked.extend(self.between(at, from, to).take(count).cloned());
         Entries::new(picked).expect("the tail is contiguous and ordered")
     }
-}
 
-/// The entries of a run whose index is at most `to`.
-fn until(run: &Entries, to: Index) -> Entries {
-    let count = run.first().map_or(0, |first| (to.0 + 1).saturating_sub(first.index.0));
-    run.take(usize::try_from(count).unwrap_or(usize::MAX))
+    /// The entries `from..=to` of the runs from `at` on.
+    fn between(&self, at: usize, from: Index, to: Index) -> impl Iterator<Item = &Entry> {
+        let parts = self.runs.range(at..).map(move |run| run.between(from, to));
+        parts.take_while(|part| !part.is_empty()).flatten()
+    }
 }
 
 #[cfg(test)]
@@ -168,6 +165,23 @@ mod tests {
         assert_eq!(tail.weight_of(Index(10), Index(12)), 0);
         assert!(tail.slice(Index(10), Index(12), 1000).is_empty());
         assert!(tail.slice(Index(1), Index(2), 1000).is_empty());
+    }
+
+    #[test]
+    fn every_slice_is_the_longest_that_fits() {
+        let mut tail = Tail::default();
+        for (from, to) in [(2, 4), (5, 5), (6, 7), (8, 8), (9, 9), (10, 12), (13, 13)] {
+            tail.push(run(from, to));
+        }
+        let weight = run(1, 1).weight();
+        for (from, to) in (0..16).flat_map(|from| (0..16).map(move |to| (from, to))) {
+            let held = run(from.max(2), to.min(13));
+            assert_eq!(tail.weight_of(Index(from), Index(to)), held.weight());
+            for halves in 0..28 {
+                let slice = tail.slice(Index(from), Index(to), halves * weight / 2);
+                assert_eq!(slice, held.take((halves / 2).max(1)), "{from}..={to}, {halves}");
+            }
+        }
     }
 
     #[test]

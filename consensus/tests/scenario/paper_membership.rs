@@ -446,3 +446,19 @@ fn a_leader_that_leaves_under_load_asks_one_voter_alone() {
         assert_eq!(asked.len(), 1, "{asked:?} split the vote");
     }
 }
+
+#[test]
+fn a_quorum_is_lost_by_the_configuration_in_force_however_well_the_one_before_answers() {
+    const MS: Micros = 1_000;
+    let mut rig = leader_of(&[1, 2, 3], &[], &[2, 3]);
+    rig.after(100 * MS);
+    all_from(&mut rig, &[3]);
+    rig.after(150 * MS);
+    all_from(&mut rig, &[2]);
+    rig.after(50 * MS);
+    begin(&mut rig, &[1, 3], &[]);
+    rig.after(100 * MS - 1);
+    assert_eq!(rig.core.role(), RoleKind::Leader);
+    let why = StepDown::LostQuorum;
+    assert!(events(&rig.after(1)).contains(&Event::SteppedDown { term: Term(5), why }));
+}
