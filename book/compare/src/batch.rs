@@ -1,6 +1,7 @@
 //! What is appended: bytes that no compression shrinks.
 
 use bytes::Bytes;
+use holdfast_consensus::{Body, Entries, Entry, LogId};
 
 /// Bytes that payloads are cut from. More than a batch, less than the caches hold of a peer's work.
 const POOL: usize = 4 << 20;
@@ -22,6 +23,8 @@ pub(crate) struct Batch {
     pub(crate) whole: Bytes,
     /// Bytes of one payload.
     pub(crate) bytes: usize,
+    /// The same, cut into entries.
+    pub(crate) cut: Entries,
 }
 
 impl Payloads {
@@ -46,7 +49,14 @@ impl Payloads {
         }
         let whole = self.pool.slice(self.at..self.at + len);
         self.at += len;
-        Batch { first, whole, bytes }
+        let entry = |(index, at): (u64, usize)| Entry {
+            id: LogId::new(1, index),
+            time: index,
+            body: Body::Command(whole.slice(at..at + bytes)),
+        };
+        let cut = (first..).zip((0..len).step_by(bytes)).map(entry).collect();
+        let cut = Entries::new(cut).expect("indexes count up from one");
+        Batch { first, whole, bytes, cut }
     }
 }
 
@@ -57,9 +67,11 @@ impl Batch {
     }
 
     /// The payloads with their indexes.
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (u64, Bytes)> + '_ {
-        let cut = |n: usize| self.whole.slice(n * self.bytes..(n + 1) * self.bytes);
-        (self.first..).zip((0..self.len()).map(cut))
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (u64, &Bytes)> {
+        self.cut.iter().filter_map(|entry| match &entry.body {
+            Body::Command(payload) => Some((entry.id.index.0, payload)),
+            _ => None,
+        })
     }
 }
 

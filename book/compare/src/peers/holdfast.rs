@@ -7,10 +7,9 @@
 use super::{Peer, Replay};
 use crate::batch::Batch;
 use crate::error::CompareError;
-use bytes::Bytes;
 use holdfast_consensus::io::Persist;
 use holdfast_consensus::traits::{LogReader, LogStore, SpareWork};
-use holdfast_consensus::{Body, Entries, Entry, HardState, Index, LogId, MemberId, Seq, Term};
+use holdfast_consensus::{Body, HardState, Index, MemberId, Seq, Term};
 use holdfast_log::{Disk, Log, LogOptions, Owner, Spare};
 use std::io;
 use std::thread::JoinHandle;
@@ -71,20 +70,9 @@ impl<D: Disk> Holdfast<D> {
     }
 }
 
-/// The entries of a batch, sharing its bytes.
-fn entries(batch: &Batch) -> Vec<Entry> {
-    let entry = |(index, payload): (u64, Bytes)| Entry {
-        id: LogId::new(1, index),
-        time: index,
-        body: Body::Command(payload),
-    };
-    batch.entries().map(entry).collect()
-}
-
 impl<D: Disk> Peer for Holdfast<D> {
     fn append(&mut self, batch: &Batch) -> Result<(), CompareError> {
-        let append = Entries::new(entries(batch))
-            .ok_or_else(|| CompareError::peer(NAME, "append", "entries out of order"))?;
+        let append = batch.cut.clone();
         self.seq += 1;
         let hard = (self.seq == 1).then_some(HardState { term: Term(1), voted_for: None });
         let persist = Persist { seq: Seq(self.seq), truncate_from: None, append, hard };

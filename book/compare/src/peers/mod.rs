@@ -45,6 +45,8 @@ pub(crate) enum Kind {
     Raw,
     /// The same with as many bytes as Holdfast's format makes of the payload.
     RawFramed,
+    /// The same with the copy and the two checksums that the format asks for each payload.
+    RawSummed,
     /// raft-engine, the log of TiKV.
     RaftEngine,
     /// okaywal, a write-ahead log.
@@ -57,9 +59,10 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// All of them, the bare disk first: it is what the others are divided by.
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Raw,
         Self::RawFramed,
+        Self::RawSummed,
         Self::Holdfast,
         Self::HoldfastMapped,
         Self::RaftEngine,
@@ -80,6 +83,7 @@ impl Kind {
             Self::HoldfastMapped => "holdfast-mapped",
             Self::Raw => "raw",
             Self::RawFramed => "raw-framed",
+            Self::RawSummed => "raw-summed",
             Self::RaftEngine => "raft-engine",
             Self::Okaywal => "okaywal",
             Self::Redb => "redb",
@@ -97,7 +101,8 @@ impl Kind {
             Self::Holdfast => Box::new(Holdfast::open(RealDisk::create(dir), true)?),
             Self::HoldfastMapped => Box::new(Holdfast::open(MappedDisk::create(dir), true)?),
             Self::Raw => Box::new(raw::Raw::create(dir)?),
-            Self::RawFramed => Box::new(raw::Framed::create(dir)?),
+            Self::RawFramed => Box::new(raw::Framed::create(dir, false)?),
+            Self::RawSummed => Box::new(raw::Framed::create(dir, true)?),
             Self::RaftEngine => Box::new(RaftEngine::open(dir)?),
             Self::Okaywal => Box::new(okaywal::Okaywal::open(dir)?),
             Self::Redb => Box::new(redb::Redb::open(dir)?),
@@ -132,7 +137,11 @@ impl Kind {
                 let last = log.last()?;
                 Ok((Box::new(log), last))
             }
-            Self::Raw | Self::RawFramed | Self::Okaywal | Self::HoldfastMapped => {
+            Self::Raw
+            | Self::RawFramed
+            | Self::RawSummed
+            | Self::Okaywal
+            | Self::HoldfastMapped => {
                 Err(CompareError::Usage(format!("{} keeps nothing to open again", self.name())))
             }
         }

@@ -30,7 +30,7 @@ impl Peer for Okaywal {
         let append = || {
             let mut entry = self.log.begin_entry()?;
             for (_, payload) in batch.entries() {
-                entry.write_chunk(&payload)?;
+                entry.write_chunk(payload)?;
             }
             entry.commit()
         };

@@ -69,7 +69,8 @@ impl RaftEngine {
 
 impl Peer for RaftEngine {
     fn append(&mut self, batch: &Batch) -> Result<(), CompareError> {
-        let messages: Vec<BytesValue> = batch.entries().map(message).collect();
+        let entries = batch.entries().map(|(index, payload)| (index, payload.clone()));
+        let messages: Vec<BytesValue> = entries.map(message).collect();
         let result = self.batch.add_entries::<Payload>(GROUP, &messages);
         result.map_err(|e| CompareError::peer(NAME, "append", e))?;
         let written = self.engine.write(&mut self.batch, true);

@@ -57,11 +57,14 @@ impl Peer for Raw {
     }
 }
 
-/// The limit that the format of Holdfast's log leaves: as many bytes as it writes, and no work to make them.
+/// The limit that the format of Holdfast's log leaves: as many bytes as it writes.
 #[derive(Debug)]
 pub(crate) struct Framed {
     raw: Raw,
     bytes: Vec<u8>,
+    /// With the work that no writer of this format is spared: each payload is copied between the headers, and
+    /// summed twice, as an entry and as a record.
+    sums: bool,
 }
 
 impl Framed {
@@ -72,8 +75,8 @@ impl Framed {
     /// No write touches a block that holds acknowledged bytes.
     const BLOCK: usize = 4096;
 
-    pub(crate) fn create(dir: &Path) -> Result<Self, CompareError> {
-        Raw::create(dir).map(|raw| Self { raw, bytes: Vec::new() })
+    pub(crate) fn create(dir: &Path, sums: bool) -> Result<Self, CompareError> {
+        Raw::create(dir).map(|raw| Self { raw, bytes: Vec::new(), sums })
     }
 }
 
@@ -81,6 +84,16 @@ impl Peer for Framed {
     fn append(&mut self, batch: &Batch) -> Result<(), CompareError> {
         let framed = Self::BATCH + batch.len() * (Self::ENTRY + batch.bytes);
         self.bytes.resize(framed.next_multiple_of(Self::BLOCK), 0xB7);
+        if self.sums {
+            let records = self.bytes.chunks_exact_mut(Self::ENTRY + batch.bytes);
+            for (record, payload) in records.zip(batch.whole.chunks(batch.bytes)) {
+                record[Self::ENTRY..].copy_from_slice(payload);
+                let entry = crc32c::crc32c(&record[Self::ENTRY - 24..]);
+                record[4..8].copy_from_slice(&entry.to_le_bytes());
+                let whole = crc32c::crc32c(record);
+                record[..4].copy_from_slice(&whole.to_le_bytes());
+            }
+        }
         self.raw.write(&self.bytes)
     }
 }
