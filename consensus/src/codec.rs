@@ -2,6 +2,8 @@
 //! byte consumed.
 
 use bincode::config::{Configuration, Fixint, Limit, LittleEndian};
+use bincode::enc::write::SizeWriter;
+use bincode::error::EncodeError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -49,13 +51,17 @@ pub enum CodecError {
 /// [`CodecError::Unencodable`] if the value exceeds [`DECODE_MAX_BYTES`].
 pub fn encode<T: Serialize>(what: &'static str, value: &T) -> Result<Vec<u8>, CodecError> {
     let config = limited::<DECODE_MAX_BYTES>();
-    let bytes = bincode::serde::encode_to_vec(value, config)
-        .map_err(|e| CodecError::Unencodable { what, why: e.to_string() })?;
+    let unencodable = |e: EncodeError| CodecError::Unencodable { what, why: e.to_string() };
+    // Counting first is cheaper than a vector that grows five times.
+    let mut size = SizeWriter::default();
+    bincode::serde::encode_into_writer(value, &mut size, config).map_err(unencodable)?;
     // bincode applies its limit to decoding alone; nothing may leave that could not be read back.
-    if bytes.len() > DECODE_MAX_BYTES {
-        let why = format!("{} bytes, at most {DECODE_MAX_BYTES}", bytes.len());
+    if size.bytes_written > DECODE_MAX_BYTES {
+        let why = format!("{} bytes, at most {DECODE_MAX_BYTES}", size.bytes_written);
         return Err(CodecError::Unencodable { what, why });
     }
+    let mut bytes = Vec::with_capacity(size.bytes_written);
+    bincode::serde::encode_into_std_write(value, &mut bytes, config).map_err(unencodable)?;
     Ok(bytes)
 }
 

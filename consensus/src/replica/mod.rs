@@ -183,6 +183,8 @@ pub struct Replica<L: LogStore, M: StateMachine> {
     now: Micros,
     /// Inputs that the core is still to be given in this step.
     inputs: VecDeque<Input>,
+    /// Room for the effects of the core; empty between its steps.
+    effects: Vec<Effect>,
     /// Effects of this step.
     out: Vec<ReplicaEffect<L, M>>,
 }
@@ -254,6 +256,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             low: false,
             now,
             inputs: VecDeque::new(),
+            effects: Vec::new(),
             out: Vec::new(),
         };
         replica.tell_low();
@@ -481,7 +484,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
 
     /// Gives the core what waits for it. With `more`, other inputs follow in the same step.
     fn drive_core(&mut self, more: bool) {
-        let mut effects = Vec::new();
+        let mut effects = std::mem::take(&mut self.effects);
         while let Some(input) = self.inputs.pop_front() {
             let more = more || !self.inputs.is_empty();
             self.core.step_before(self.now, input, more, &mut effects);
@@ -492,6 +495,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 self.on_effect(effect);
             }
         }
+        self.effects = effects;
     }
 
     fn on_effect(&mut self, effect: Effect) {

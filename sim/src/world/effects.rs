@@ -17,7 +17,7 @@ use holdfast_consensus::{Index, LogId, MemberId, Micros};
 /// Longest time that a process is busy.
 const BUSY_MAX: Micros = 400;
 
-type Effect = ReplicaEffect<TheLog, TheMachine>;
+pub(super) type Effect = ReplicaEffect<TheLog, TheMachine>;
 
 impl World {
     /// Hands an input to a replica: at once, or with all that comes while its process is busy.
@@ -28,7 +28,10 @@ impl World {
             process.gathered.push(input);
             return Ok(());
         }
-        self.take(node, vec![input])
+        let answered = Self::answers(&input);
+        self.step_with(node, answered.as_slice(), |replica, shown, out| {
+            replica.step(shown, input, out);
+        })
     }
 
     fn is_busy(&mut self, node: usize) -> bool {
@@ -75,7 +78,7 @@ impl World {
         answered: &[MemberId],
         act: impl FnOnce(&mut TheReplica, Micros, &mut Vec<Effect>),
     ) -> Verdict {
-        let mut out = Vec::new();
+        let mut out = std::mem::take(&mut self.effects);
         let shown = self.nodes[node].clock.show(self.now);
         let n = &mut self.nodes[node];
         n.configured.is_new = false;
@@ -103,7 +106,7 @@ impl World {
         n.marks.on_commit(&n.name, LogId { term, index: commit })?;
         self.stepped(node, answered)?;
         self.tells_configuration(node, commit);
-        for effect in out {
+        for effect in out.drain(..) {
             if let Effect::Observe(_) = effect {
                 continue;
             }
@@ -112,6 +115,7 @@ impl World {
             }
             self.carry_out(node, effect)?;
         }
+        self.effects = out;
         self.plan_wake(node);
         Ok(())
     }

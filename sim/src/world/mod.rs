@@ -163,6 +163,8 @@ pub struct Io {
 pub struct World {
     now: Micros,
     queue: Queue<Event>,
+    /// Room for the effects of a replica; empty between its steps.
+    effects: Vec<effects::Effect>,
     choices: Choices,
     setup: Setup,
     names: Vec<String>,
@@ -229,6 +231,7 @@ impl World {
         Self {
             now: 0,
             queue: Queue::default(),
+            effects: Vec::new(),
             choices,
             names,
             nodes,
