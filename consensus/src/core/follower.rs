@@ -176,7 +176,7 @@ impl Shared {
             self.drop_with("append-while-poisoned");
             return Ok(AppendOutcome::Silent);
         }
-        let fresh = append.entries.starting_at(from.max(settled.next()));
+        let fresh = append.entries.starting_at(from);
         if self.disk_full && fresh.iter().any(|e| matches!(e.body, Body::Command(_))) {
             // An entry that finds no space would hold up the next vote behind it.
             self.drop_with("append-without-space");

@@ -97,7 +97,7 @@ impl Core {
     pub(crate) fn step_before(
         &mut self,
         now: Micros,
-        input: Input,
+        mut input: Input,
         more: bool,
         out: &mut Vec<Effect>,
     ) {
@@ -111,42 +111,42 @@ impl Core {
             let through = self.shared.commit_id();
             self.shared.effects.push(Effect::Commit { through });
         }
-        match input {
-            _ if self.shared.held => self.refuse_held(input),
-            // Most inputs. They are read where they are: an input is large, and these use little of it.
-            Input::Message { from, ref message } => self.on_message(from, message),
-            Input::Persisted { through } => self.on_persisted(through),
-            _ => self.dispatch(input),
-        }
+        self.dispatch(&mut input);
         if !self.shared.stopped {
             self.finish_step(more);
         }
         self.shared.effects.hand_out(out);
     }
 
-    #[inline(never)]
-    fn dispatch(&mut self, input: Input) {
-        match input {
+    /// An input is large, and most use little of it: it stays where it is, and what is kept of it is taken out.
+    fn dispatch(&mut self, input: &mut Input) {
+        use std::mem::{replace, take};
+        match *input {
+            _ if self.shared.held => self.refuse_held(input),
             Input::Wake => {}
             Input::Message { from, ref message } => self.on_message(from, message),
             Input::PeerReset { peer } => self.on_peer_reset(peer),
-            Input::Propose { batch } => self.on_propose(batch, false),
-            Input::Free { batch } => self.on_propose(batch, true),
+            Input::Propose { ref mut batch } => self.on_propose(take(batch), false),
+            Input::Free { ref mut batch } => self.on_propose(take(batch), true),
             Input::ReadIndex { ticket, deadline } => self.on_read(ticket, deadline),
             Input::Persisted { through } => self.on_persisted(through),
             Input::PersistFailed { at, .. } => self.on_persist_failed(at),
-            Input::Reopened { last, hard, holes } => self.on_reopened(last, hard, holes),
-            Input::NoSpace { log } => self.on_no_space(&log),
+            Input::Reopened { last, hard, ref mut holes } => {
+                self.on_reopened(last, hard, take(holes))
+            }
+            Input::NoSpace { ref log } => self.on_no_space(log),
             Input::Room { has } => self.shared.disk_full = !has,
-            Input::Damaged { holes } => self.on_damaged(&holes),
-            Input::Repaired { filled } => self.on_repaired(&filled),
-            Input::Fetched { fetch, entries } => self.on_fetched(fetch, entries),
+            Input::Damaged { ref holes } => self.on_damaged(holes),
+            Input::Repaired { ref filled } => self.on_repaired(filled),
+            Input::Fetched { fetch, ref mut entries } => {
+                self.on_fetched(fetch, replace(entries, Ok(Entries::empty())))
+            }
             // The applier reads what is not cached from the log, so nothing waits for it here.
             Input::Applied { .. } => {}
-            Input::Snapshotted { meta } => self.shared.log.offer(meta),
+            Input::Snapshotted { ref mut meta } => self.shared.log.offer(take(meta)),
             Input::Compacted { first } => self.on_compacted(first),
             Input::TransferEnded { transfer, ok } => self.on_transfer_ended(transfer, ok),
-            Input::SnapshotReceived { meta } => self.on_snapshot_received(meta),
+            Input::SnapshotReceived { ref mut meta } => self.on_snapshot_received(take(meta)),
             Input::SnapshotAborted { transfer } => self.on_snapshot_aborted(transfer),
             Input::Headroom { low } => self.on_headroom(low),
             Input::Transfer { to } => self.on_transfer(to),
@@ -186,11 +186,11 @@ impl Core {
     }
 
     /// A held member proves nothing, so it promises nothing: it neither votes nor follows.
-    fn refuse_held(&mut self, input: Input) {
+    fn refuse_held(&mut self, input: &Input) {
         let why = || Refusal::NotLeader { hint: None };
-        match input {
-            Input::Propose { batch } | Input::Free { batch } => {
-                for (ticket, _) in batch {
+        match *input {
+            Input::Propose { ref batch } | Input::Free { ref batch } => {
+                for &(ticket, _) in batch {
                     self.shared.refuse(ticket, why());
                 }
             }
