@@ -310,9 +310,6 @@ impl RealFile {
     fn still_there(&self) -> io::Result<()> {
         let why = if Inode::of(&self.file)?.names == 0 {
             "it was removed"
-        } else if self.dir.stands_at(holder(&self.path)) {
-            // It would be found again, whatever leads there: a sync pays for one look at a path, not two.
-            return Ok(());
         } else if !self.root.standing.holds(&self.root.root) {
             "the data directory was moved, replaced or unmounted"
         } else if self.dir.is_another(holder(&self.path)) {

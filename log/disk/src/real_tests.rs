@@ -237,6 +237,11 @@ fn a_file_that_nobody_will_find_again_is_not_synced() {
     let aside = dir.path().with_extension("aside");
     fs::rename(dir.path(), &aside).unwrap();
     assert!(said(&file).contains("the data directory was moved"), "{}", said(&file));
+    // Its own directory under the old path is not enough: all beside it is gone.
+    fs::create_dir(dir.path()).unwrap();
+    fs::rename(aside.join("log"), dir.path().join("log")).unwrap();
+    assert!(said(&file).contains("the data directory was moved"), "{}", said(&file));
+    fs::rename(dir.path().join("log"), aside.join("log")).unwrap();
     fs::rename(&aside, dir.path()).unwrap();
     file.sync().unwrap();
 }

@@ -25,11 +25,6 @@ impl Standing {
         fs::metadata(path).map(|meta| Self { device: meta.dev(), inode: meta.ino() })
     }
 
-    /// True if the path is seen to lead to it.
-    pub(super) fn stands_at(self, path: &Path) -> bool {
-        Self::now(path).is_ok_and(|now| now == self)
-    }
-
     /// True if the path leads to it. What cannot be looked at for another reason than that it is gone says
     /// nothing.
     pub(super) fn holds(self, path: &Path) -> bool {
