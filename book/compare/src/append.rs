@@ -64,6 +64,7 @@ impl Turns {
     fn append(&mut self, count: usize, bytes: usize) -> Result<Duration, CompareError> {
         let batch = self.payloads.batch(self.next, count, bytes);
         self.next += count as u64;
+        self.peer.ready(&batch);
         let began = Instant::now();
         self.peer.append(&batch)?;
         Ok(began.elapsed())

@@ -41,14 +41,20 @@ impl Payloads {
         Self { pool: pool.into(), at: 0 }
     }
 
-    /// The next `count` payloads of `bytes` bytes each, for entries from `first` on.
-    pub(crate) fn batch(&mut self, first: u64, count: usize, bytes: usize) -> Batch {
-        let len = count * bytes;
+    /// The next `len` bytes.
+    pub(crate) fn bytes(&mut self, len: usize) -> Bytes {
         if self.at + len > self.pool.len() {
             self.at = 0;
         }
         let whole = self.pool.slice(self.at..self.at + len);
         self.at += len;
+        whole
+    }
+
+    /// The next `count` payloads of `bytes` bytes each, for entries from `first` on.
+    pub(crate) fn batch(&mut self, first: u64, count: usize, bytes: usize) -> Batch {
+        let len = count * bytes;
+        let whole = self.bytes(len);
         let entry = |(index, at): (u64, usize)| Entry {
             id: LogId::new(1, index),
             time: index,

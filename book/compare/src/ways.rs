@@ -141,11 +141,11 @@ impl Turns {
 
     /// Makes so many bytes durable, where the next ones belong.
     fn write(&mut self, bytes: usize) -> Result<(), CompareError> {
-        let batch = self.payloads.batch(0, 1, bytes);
+        let payload = self.payloads.bytes(bytes);
         if self.next + bytes as u64 > FILE {
             self.next = 0;
         }
-        (self.file.put(self.next, &batch.whole))
+        (self.file.put(self.next, &payload))
             .map_err(|e| CompareError::peer(self.way, "write", e))?;
         self.next += bytes as u64;
         Ok(())

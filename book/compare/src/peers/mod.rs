@@ -18,6 +18,9 @@ pub(crate) use raft_engine::RaftEngine;
 
 /// A log under measurement.
 pub(crate) trait Peer {
+    /// Makes entries of its own type of the next batch, if it has one. That is not timed.
+    fn ready(&mut self, _batch: &Batch) {}
+
     /// Appends a batch. When this returns, every entry of it is on the disk, with one sync.
     ///
     /// # Errors

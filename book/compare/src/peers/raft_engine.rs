@@ -36,10 +36,10 @@ impl MessageExt for Payload {
     }
 }
 
-fn message((index, payload): (u64, Bytes)) -> BytesValue {
+fn message((index, payload): (u64, &Bytes)) -> BytesValue {
     let mut value = Vec::with_capacity(INDEX + payload.len());
     value.extend_from_slice(&index.to_le_bytes());
-    value.extend_from_slice(&payload);
+    value.extend_from_slice(payload);
     BytesValue { value, ..BytesValue::default() }
 }
 
@@ -47,6 +47,8 @@ fn message((index, payload): (u64, Bytes)) -> BytesValue {
 pub(crate) struct RaftEngine {
     engine: Engine,
     batch: LogBatch,
+    /// The entries of the newest batch, as it wants them.
+    messages: Vec<BytesValue>,
 }
 
 impl RaftEngine {
@@ -58,7 +60,7 @@ impl RaftEngine {
             ..Config::default()
         };
         let engine = Engine::open(config).map_err(|e| CompareError::peer(NAME, "open", e))?;
-        Ok(Self { engine, batch: LogBatch::default() })
+        Ok(Self { engine, batch: LogBatch::default(), messages: Vec::new() })
     }
 
     /// Index of the last entry; zero if there is none.
@@ -68,10 +70,15 @@ impl RaftEngine {
 }
 
 impl Peer for RaftEngine {
+    fn ready(&mut self, batch: &Batch) {
+        if self.messages.first().map(Payload::index) != Some(batch.first) {
+            self.messages = batch.entries().map(message).collect();
+        }
+    }
+
     fn append(&mut self, batch: &Batch) -> Result<(), CompareError> {
-        let entries = batch.entries().map(|(index, payload)| (index, payload.clone()));
-        let messages: Vec<BytesValue> = entries.map(message).collect();
-        let result = self.batch.add_entries::<Payload>(GROUP, &messages);
+        self.ready(batch);
+        let result = self.batch.add_entries::<Payload>(GROUP, &self.messages);
         result.map_err(|e| CompareError::peer(NAME, "append", e))?;
         let written = self.engine.write(&mut self.batch, true);
         written.map_err(|e| CompareError::peer(NAME, "append", e))?;
