@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn an_entry_knows_its_index_and_keeps_its_payload() {
-        let entry = message((0x0102_0304, Bytes::from_static(b"payload")));
+        let entry = message((0x0102_0304, &Bytes::from_static(b"payload")));
         assert_eq!(Payload::index(&entry), 0x0102_0304);
         assert_eq!(&entry.value[INDEX..], b"payload");
     }
