@@ -14,7 +14,8 @@ if [ "${3:-}" != inside ]; then
   exec "$scripts/layer.sh" bash "$scripts/served.sh" "$(realpath "$1")" "$(realpath "$2")" inside
 fi
 holdfast=$1 promtool=$2
-cd /tmp
+# Not /tmp itself: a log that somebody left there may say "ready" before this node is.
+cd "$(mktemp -d)"
 
 python3 -m kubernetes_validate --strict --no-warn "$deploy/kubernetes.yaml"
 "$promtool" check rules "$deploy/alerts.yml"
@@ -31,7 +32,7 @@ END
 
 head -c 32 /dev/urandom | od -An -tx1 | tr -d ' \n' >remotes.key
 HOLDFAST_REMOTES_KEY_FILE=$PWD/remotes.key "$holdfast" dev >dev.log 2>&1 &
-until grep -qx ready dev.log; do
+until grep -qsx ready dev.log; do
   kill -0 $! || { cat dev.log; exit 1; }
   sleep 0.1
 done
