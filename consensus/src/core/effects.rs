@@ -1,7 +1,7 @@
 //! The effects of the current step.
 //!
-//! An effect is as large as the label of a snapshot, and most of them use a few words of that. Moving them
-//! whole cost a quarter of a step, so each is written once, in the place where the caller finds it.
+//! An effect is as large as the label of a snapshot, and most of them use a few words of that. Moving one
+//! copies all of it, so each is written once, in the place where the caller finds it.
 
 use crate::io::Effect;
 use std::iter::once_with;
