@@ -3,7 +3,7 @@
 
 In a checkout of the release, for each of its crates:
   cargo +nightly rustdoc -p holdfast-consensus --lib -- -Z unstable-options --output-format json
-Then: items.py target/doc consensus log fsm net sim >COMMIT.rs
+Then, with the names of all library crates: items.py target/doc consensus disk log ... >COMMIT.rs
 """
 import json
 import sys

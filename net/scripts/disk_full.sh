@@ -8,7 +8,7 @@
 #                            [--http-base 7660] [--peer-base 7760] [--mib 128] [--hold 15]
 #
 # `ext4` puts each node on a loop-mounted image file. Both forms mount, so they need root; without
-# it the script says so and ends with 0, having shown nothing, unless FULL_REQUIRED=1 is set.
+# it the script prints SKIPPED and exits with 0, or with 3 if CI or FULL_REQUIRED=1 is set.
 # --hold is how long, in seconds, the first node stays full. Exit status: 0 good, 1 something is
 # wrong, 2 usage, 3 otherwise.
 set -u -o pipefail
@@ -107,8 +107,8 @@ for i in 1 2 3; do
 done
 for i in 1 2 3; do
   if ! mount_one "n$i" 2>"$dir/mount.err"; then
-    echo "disk_full: no file system of its own for n$i ($(tail -1 "$dir/mount.err")): this needs root; nothing was shown" >&2
-    [ "${FULL_REQUIRED:-0}" = 0 ] && exit 0 || exit 3
+    echo "SKIPPED disk_full: no file system of its own for n$i ($(tail -1 "$dir/mount.err")): this needs root; nothing was shown" >&2
+    [ "${FULL_REQUIRED:-0}" = 0 ] && [ -z "${CI:-}" ] && exit 0 || exit 3
   fi
   mounted+=("$dir/n$i")
   cat >"$dir/n$i.toml" <<EOF

@@ -219,7 +219,7 @@ fn command_line_and_http_answer_as_they_did_when_they_were_released() {
 #[test]
 fn the_contract_is_what_the_released_program_keeps() {
     let dir = tempfile::tempdir().expect("a directory");
-    let Some(program) = released::program(dir.path()) else { return };
+    let Some(program) = released::Release::R8d5372e.program() else { return };
     keeps(&|| released::command(&program), dir.path());
 }
 

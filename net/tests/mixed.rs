@@ -1,15 +1,13 @@
-//! Clusters in which some nodes run version 8d5372e and some run today's: they form, each of the two
-//! leads the other and sends it a snapshot, and under load the released nodes are replaced one by one.
-//! Nothing that was acknowledged is lost.
-//!
-//! Where the released program is missing (`released/mod.rs` says where it belongs), a test says so and
-//! shows nothing. `scripts/rolling_upgrade.sh` is the same at length.
+//! Clusters in which some nodes run a release and some run this build. The cluster bootstraps, each version leads
+//! the other and sends it a snapshot, and the released nodes are upgraded one by one under load. No acknowledged
+//! write is lost. `scripts/rolling_upgrade.sh` is a longer run of the same kind.
 
 use crate::common;
 use crate::common::{
     Process, binary, eventually, holdfast, http, http_with, kill, listens, metric, stderr,
 };
 use crate::released;
+use crate::released::Release::{self, R01fa7c2, R8d5372e};
 use crate::released::Trio;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -164,9 +162,9 @@ fn report(mut load: Process) -> Value {
 }
 
 /// What a cluster with one node that differs goes through, until all run today's version.
-fn upgraded(versions: [Version; 3]) {
+fn upgraded(release: Release, versions: [Version; 3]) {
     let dir = tempfile::tempdir().expect("a directory");
-    let Some(program) = released::program(dir.path()) else { return };
+    let Some(program) = release.program() else { return };
     let ledger = dir.path().join("acked");
     let ledger = ledger.to_str().expect("UTF-8");
     let mut mixed = Mixed::form(dir.path(), program, versions);
@@ -190,18 +188,24 @@ fn upgraded(versions: [Version; 3]) {
 
 #[test]
 fn two_released_nodes_and_one_of_today_form_a_cluster_and_are_upgraded_under_load() {
-    upgraded([Released, Released, Today]);
+    upgraded(R8d5372e, [Released, Released, Today]);
 }
 
 #[test]
 fn two_nodes_of_today_and_a_released_one_form_a_cluster_and_are_upgraded_under_load() {
-    upgraded([Today, Today, Released]);
+    upgraded(R8d5372e, [Today, Today, Released]);
+}
+
+#[test]
+fn this_build_and_01fa7c2_lead_each_other_and_exchange_snapshots() {
+    upgraded(R01fa7c2, [Released, Released, Today]);
+    upgraded(R01fa7c2, [Today, Today, Released]);
 }
 
 #[test]
 fn a_cluster_of_the_release_is_upgraded_and_grows_to_five_under_load() {
     let dir = tempfile::tempdir().expect("a directory");
-    let Some(program) = released::program(dir.path()) else { return };
+    let Some(program) = R8d5372e.program() else { return };
     let ledger = dir.path().join("acked");
     let ledger = ledger.to_str().expect("UTF-8");
     let mut mixed = Mixed::form(dir.path(), program, [Released; 3]);
@@ -264,7 +268,7 @@ fn no_call_fails(endpoints: &[String], end: &AtomicBool, calls: &AtomicU64) {
 #[test]
 fn a_cluster_of_the_release_is_upgraded_without_a_failed_call_and_uses_new_features_by_itself() {
     let dir = tempfile::tempdir().expect("a directory");
-    let Some(program) = released::program(dir.path()) else { return };
+    let Some(program) = R8d5372e.program() else { return };
     let mut mixed = Mixed::form(dir.path(), program, [Released; 3]);
     let port = mixed.trio.port;
     let with_key =
@@ -292,5 +296,72 @@ fn a_cluster_of_the_release_is_upgraded_without_a_failed_call_and_uses_new_featu
         steady.join().expect("every call succeeds");
     });
     eprintln!("{} calls, none failed", calls.into_inner());
+    mixed.trio.stop_all();
+}
+
+/// Writes keys with a TTL and appends events until it is told to end. Every call must succeed at its first attempt.
+fn every_call_succeeds(program: &dyn Fn() -> Command, endpoints: &[String], load: &Load) {
+    while !load.end.load(Ordering::Relaxed) {
+        let value = load.rounds.load(Ordering::Relaxed).to_string();
+        let calls: [&[&str]; 4] = [
+            &["kv", "put", "steady", &value, "--ttl", "1h"],
+            &["kv", "get", "steady", "--linearizable"],
+            &["stream", "append", "events", &value],
+            &["topic", "list"],
+        ];
+        for call in calls {
+            let output = program().args(call).args(endpoints).args(["--timeout", "60"]).output();
+            let output = output.expect("it runs");
+            assert!(output.status.success(), "{call:?}: {}", stderr(&output));
+        }
+        load.rounds.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+#[derive(Default)]
+struct Load {
+    end: AtomicBool,
+    rounds: AtomicU64,
+}
+
+#[test]
+fn a_cluster_of_01fa7c2_is_upgraded_under_load_without_a_failed_call() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let Some(program) = R01fa7c2.program() else { return };
+    let ledger = dir.path().join("acked");
+    let ledger = ledger.to_str().expect("UTF-8");
+    let mut mixed = Mixed::form(dir.path(), program.clone(), [Released; 3]);
+    let (endpoints, old) = (mixed.trio.args(&[]), || released::command(&program));
+    let create =
+        old().args(["stream", "create", "events", "--timeout", "60"]).args(&endpoints).output();
+    crate::users::done(&create.expect("it runs"));
+    let (bench, loads) = (mixed.load(old(), ledger), [Load::default(), Load::default()]);
+    let rounds = |client: usize| loads[client].rounds.load(Ordering::Relaxed);
+    std::thread::scope(|scope| {
+        let ends = loads.each_ref().map(|load| Ends(&load.end));
+        let clients = [
+            scope.spawn(|| every_call_succeeds(&old, &endpoints, &loads[0])),
+            scope.spawn(|| every_call_succeeds(&binary, &endpoints, &loads[1])),
+        ];
+        for node in 0..=3 {
+            for (at, client) in clients.iter().enumerate() {
+                let before = rounds(at);
+                eventually("the client continues", || {
+                    (client.is_finished() || rounds(at) > before + 1).then_some(())
+                });
+            }
+            if node < 3 {
+                mixed.replace(node, Today);
+            }
+        }
+        drop(ends);
+    });
+    let describe =
+        binary().args(["stream", "describe", "events", "--json"]).args(&endpoints).output();
+    let stream: Value =
+        serde_json::from_str(&crate::users::done(&describe.expect("it runs"))).expect("JSON");
+    assert_eq!(stream["version"], rounds(0) + rounds(1), "every append took effect once");
+    eprintln!("{} calls, none failed", 4 * (rounds(0) + rounds(1)));
+    mixed.nothing_is_lost(bench, ledger);
     mixed.trio.stop_all();
 }

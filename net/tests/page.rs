@@ -1,6 +1,7 @@
 //! The page for browsers, in one if there is one.
 
-use crate::common::{binary, http};
+use crate::common::{binary, eventually, http};
+use crate::prerequisite;
 use crate::released::Trio;
 use std::path::Path;
 use std::process::Command;
@@ -31,7 +32,7 @@ fn shown(url: &str) -> Option<String> {
     match browser.output() {
         Ok(output) => Some(String::from_utf8_lossy(&output.stdout).into_owned()),
         Err(e) => {
-            eprintln!("the page is not tested in a browser: chromium: {e}");
+            prerequisite::missing(&format!("a browser (chromium: {e})"), "install chromium");
             None
         }
     }
@@ -49,9 +50,12 @@ fn a_browser_shows_who_is_well_and_who_is_not() {
     assert_eq!(status, 200);
     assert!(!page.contains("<script>") && page.contains("status.js"), "no script within: {page}");
     let url = format!("http://127.0.0.1:{}/", trio.port);
-    let Some(shown_well) = shown(&url) else { return };
-    assert!(shown_well.contains("All 3 members are well"), "{shown_well}");
+    if shown(&url).is_none() {
+        return;
+    }
+    // On a busy machine a member may respond too late for one poll, and the page then rightly reports it.
+    let shows = |text: &str| eventually(text, || shown(&url).filter(|page| page.contains(text)));
+    shows("All 3 members are well");
     trio.kill(2);
-    let shown_ill = shown(&url).expect("as before");
-    assert!(shown_ill.contains("n3 needs a look"), "{shown_ill}");
+    shows("n3 needs a look");
 }

@@ -188,5 +188,8 @@ fn a_released_log_that_proves_too_little_holds_its_member_and_stays_as_it_is() {
     (trio.port..trio.port + 2).for_each(|port| holds(port, &demands));
     assert_eq!(http(trio.port, "PUT", "/v1/kv/after", b"x").0, 200);
     trio.stop_all();
-    assert!(released::contents(&third) == evidence, "not a byte has changed");
+    let after = released::contents(&third);
+    let paths = after.keys().chain(evidence.keys());
+    let changed: Vec<_> = paths.filter(|path| after.get(*path) != evidence.get(*path)).collect();
+    assert!(changed.is_empty(), "a fenced member changed {changed:?}");
 }

@@ -165,7 +165,7 @@ fn an_order_that_has_changed_nothing_does_not_say_that_it_has() {
 #[test]
 fn a_change_is_refused_beside_a_node_of_the_release_whoever_leads() {
     let dir = tempfile::tempdir().expect("a directory");
-    let Some(program) = released::program(dir.path()) else { return };
+    let Some(program) = released::Release::R8d5372e.program() else { return };
     let mut trio = Trio::over(dir.path());
     for (node, program) in (0..).zip([binary(), binary(), released::command(&program)]) {
         trio.start(node, program, &["--cluster-state", "new"]);

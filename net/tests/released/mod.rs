@@ -1,10 +1,10 @@
-//! What version 8d5372e left to its users: data directories, and the program itself.
+//! What each release left to its users: data directories and the `holdfast` binary.
 //!
-//! The directories are under `fixtures/8d5372e`. The program is too large for the repository: whoever
-//! has it puts `compat/8d5372e/holdfast.xz` into a folder `shared` beside the checkout.
+//! The directories are under `fixtures`. The binaries are too large for the repository; see [`Release::program`].
 #![allow(dead_code, reason = "each test file uses its own part of this module")]
 
 use super::common::{Process, binary, eventually, free_ports, http, kill, listens};
+use super::prerequisite;
 use lzma_rust2::XzReader;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -14,13 +14,68 @@ use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 
-/// Unpacks an archive of `fixtures/8d5372e`.
+/// A released version, by its commit.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Release {
+    R8d5372e,
+    R01fa7c2,
+}
+
+impl Release {
+    const fn commit(self) -> &'static str {
+        match self {
+            Self::R8d5372e => "8d5372e",
+            Self::R01fa7c2 => "01fa7c2",
+        }
+    }
+
+    /// Unpacks one of its archives in `fixtures`.
+    pub(crate) fn unpack(self, archive: &str, into: &Path) {
+        let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
+        let file = fs::File::open(fixtures.join(self.commit()).join(archive));
+        let bytes = XzReader::new(BufReader::new(file.expect("the fixture exists")), true);
+        tar::Archive::new(bytes).unpack(into).expect("the archive is intact");
+    }
+
+    /// Its binary: the one that `.ci/released/build` made, or `shared/compat/COMMIT/holdfast.xz` beside the checkout.
+    /// Without either, the test is [skipped or fails](prerequisite::missing).
+    pub(crate) fn program(self) -> Option<PathBuf> {
+        static FOUND: [OnceLock<Option<PathBuf>>; 2] = [OnceLock::new(), OnceLock::new()];
+        let found = FOUND[self as usize].get_or_init(|| self.find_program()).clone();
+        if found.is_none() {
+            let commit = self.commit();
+            let remedy = format!("run .ci/released/build {commit}");
+            prerequisite::missing(&format!("the binary of release {commit}"), &remedy);
+        }
+        found
+    }
+
+    fn find_program(self) -> Option<PathBuf> {
+        let (root, commit) = (Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), self.commit());
+        let built = root.join(format!("target/releases/{commit}/holdfast"));
+        if built.exists() {
+            return Some(built);
+        }
+        let packed = fs::File::open(root.join(format!("../shared/compat/{commit}/holdfast.xz")));
+        let mut bytes = XzReader::new(BufReader::new(packed.ok()?), true);
+        let dir = Path::new(env!("CARGO_TARGET_TMPDIR"));
+        let mut file = tempfile::NamedTempFile::new_in(dir).expect("a file");
+        std::io::copy(&mut bytes, &mut file).expect("the archive is intact");
+        let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
+        fs::set_permissions(file.path(), mode).expect("the file is ours");
+        let program = dir.join(format!("holdfast-{commit}"));
+        drop(file.persist(&program).expect("renamed"));
+        // A process that another test spawned meanwhile has the file open for writing until it calls exec.
+        eventually("the binary runs", || command(&program).arg("--version").output().ok());
+        Some(program)
+    }
+}
+
+/// Unpacks an archive of the first release.
 pub(crate) fn unpack(archive: &str, into: &Path) {
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/8d5372e");
-    let file = fs::File::open(fixtures.join(archive)).expect("the fixture is in the repository");
-    let bytes = XzReader::new(BufReader::new(file), true);
-    tar::Archive::new(bytes).unpack(into).expect("the archive is whole");
+    Release::R8d5372e.unpack(archive, into);
 }
 
 /// Three nodes that were formed by the released program, or their successors.
@@ -194,25 +249,6 @@ pub(crate) fn holds(port: u16, demands: &BTreeMap<String, (u64, String)>) {
     for (key, demand) in demands {
         assert_eq!(read(port, key).as_ref(), Some(demand), "{key} at port {port}");
     }
-}
-
-/// The released program, unpacked into `dir`; `None`, and a line that says so, where it is missing.
-pub(crate) fn program(dir: &Path) -> Option<PathBuf> {
-    let packed =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/compat/8d5372e/holdfast.xz");
-    let Ok(file) = fs::File::open(packed) else {
-        eprintln!("skipped: shared/compat/8d5372e/holdfast.xz is not beside this checkout");
-        return None;
-    };
-    let mut bytes = Vec::new();
-    XzReader::new(BufReader::new(file), true)
-        .read_to_end(&mut bytes)
-        .expect("the archive is whole");
-    let program = dir.join("holdfast");
-    fs::write(&program, bytes).expect("written");
-    let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-    fs::set_permissions(&program, mode).expect("ours");
-    Some(program)
 }
 
 /// The released program, with nothing of the caller's environment.
