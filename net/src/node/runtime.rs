@@ -172,6 +172,8 @@ impl Runtime {
     pub(super) fn run(&mut self) -> End {
         let mut now = clock::now();
         self.step(now, ReplicaInput::Wake);
+        // Invariant: a running node has published whether it is fenced. Tasks write to its directory otherwise.
+        self.publish(now);
         self.state.update(|p| p.phase = Phase::Running);
         let mut inputs = Vec::new();
         loop {
