@@ -436,7 +436,7 @@ impl<D: Disk> StateMachine for Metastore<D> {
         let kind = |envelope: Envelope<'_>| match envelope.kind {
             kind::ONCE => Once::open(&envelope).map_or(kind::ONCE, |(_, command)| command.kind()),
             kind::TRANSACTION => match Transaction::open(&envelope) {
-                Ok((_, transaction)) if transaction.only_frees() => KV_DELETE,
+                Ok((_, transaction)) if transaction.adds_no_data() => KV_DELETE,
                 _ => kind::TRANSACTION,
             },
             kind::STREAM => match StreamCommand::open(&envelope) {

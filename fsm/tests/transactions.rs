@@ -254,6 +254,8 @@ fn what_only_deletes_frees_space() {
     assert!(frees(then(vec![remove("a")]).encode(None, 1).unwrap()));
     assert!(!frees(then(vec![put_for("a", "", None)]).encode(None, 1).unwrap()));
     assert!(frees(Expire::default().encode(1).unwrap()));
+    let renewal = Operation::Renew { key: bytes("a"), ttl_ms: 1000 };
+    assert!(frees(then(vec![renewal]).encode(None, 1).unwrap()), "a full disk ends no lease");
 }
 
 #[test]

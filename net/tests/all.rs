@@ -45,6 +45,7 @@ mod states;
 mod strangers;
 mod streams;
 mod supervisors;
+mod time_to_live;
 mod tls;
 mod tombstones;
 mod tools;

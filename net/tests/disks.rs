@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// A cluster of one, behind `before`, words of a shell that end in a blank or a semicolon.
-fn alone(before: &str, dir: &Path, more: &[&str]) -> (Process, u16) {
+pub(crate) fn alone(before: &str, dir: &Path, more: &[&str]) -> (Process, u16) {
     let port = free_ports(2);
     let mut command = Command::new("sh");
     command.args(["-c", &format!("{before}exec \"$0\" \"$@\"")]).arg(binary().get_program());

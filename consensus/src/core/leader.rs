@@ -40,7 +40,7 @@ pub(crate) struct Leader {
     /// First index that is charged: entries before it were uncommitted but not cached when this
     /// leader was elected, and are released as they were charged, with nothing.
     charged_from: Index,
-    /// Log time and clock at the election: log time grows from here by our own clock alone.
+    /// Log time of the last entry before the election, and our clock when that entry arrived.
     epoch: (Micros, Micros),
     pub(crate) reads: Reads,
     pub(crate) transfer: Option<Transfer>,
@@ -62,7 +62,7 @@ impl Leader {
             heartbeat_at: shared.now,
             uncommitted: shared.log.tail().weight_of(charged_from, last),
             charged_from,
-            epoch: (shared.log.last_time(), shared.now),
+            epoch: shared.log_clock.epoch(&shared.log, shared.now),
             reads: Reads::default(),
             transfer: None,
             lease: Lease::default(),
@@ -74,8 +74,8 @@ impl Leader {
         self.uncommitted
     }
 
-    /// Log time of an entry appended now: never before the last entry, and grown from the
-    /// election on by our monotonic clock only, so that no wall clock can jump it ahead.
+    /// Log time of an entry appended now: never before the last entry. It grows by our monotonic
+    /// clock only, so that no wall clock can move it ahead.
     fn log_time(&self, shared: &Shared) -> Micros {
         let (base, since) = self.epoch;
         shared.log.last_time().max(base + shared.now.saturating_sub(since))

@@ -15,6 +15,7 @@ mod follower;
 mod holes;
 mod leader;
 mod lease;
+mod log_clock;
 mod log_view;
 mod membership;
 mod memory_use;
@@ -115,6 +116,7 @@ impl Core {
         if !self.shared.stopped {
             self.finish_step(more);
         }
+        self.shared.log_clock.follow(&self.shared.log, self.shared.now);
         self.shared.effects.hand_out(out);
     }
 

@@ -5,6 +5,7 @@ use super::disk::Disk;
 use super::effects::Effects;
 use super::election::PutOff;
 use super::lease::Promises;
+use super::log_clock::LogClock;
 use super::log_view::LogView;
 use super::repair::Repair;
 use crate::entries::Entries;
@@ -39,6 +40,7 @@ pub(crate) struct Shared {
     /// The write that makes `hard` durable.
     hard_seq: Seq,
     pub(crate) log: LogView,
+    pub(crate) log_clock: LogClock,
     pub(crate) disk: Disk,
     /// Invariant: never falls; `log.base().index <= commit <= log.last().index`.
     commit: Index,
@@ -99,6 +101,7 @@ impl Shared {
             hard,
             hard_seq: Seq(0),
             disk: Disk::new(log.last(), hard),
+            log_clock: LogClock::new(&log, now),
             log,
             commit,
             leader: None,

@@ -319,6 +319,23 @@ fn log_time_grows_by_the_leaders_own_clock_only() {
     assert_eq!(write.append.as_slice()[0].time, 5_700);
 }
 
+/// Idle time counts, or each change of leader would restart every TTL. Time before the last entry arrived does not
+/// count, or a TTL that this entry set would end early.
+#[test]
+fn a_new_leader_continues_log_time_from_when_it_received_the_last_entry() {
+    let mut rig = Rig::follower(3, 4, &[(4, 1)]);
+    rig.now += 50_000;
+    rig.deliver(B, append(4, 1, (4, 1), 1, &[(4, 2)]));
+    rig.sync();
+    let received = rig.now;
+    for round in 2..40 {
+        rig.now += 50_000;
+        rig.deliver(B, append(4, round, (4, 2), 2, &[]));
+    }
+    let blank = persist(&rig.elect(3, 5)).expect("its first entry").append.as_slice()[0].clone();
+    assert_eq!(blank.time, entry(4, 2).time + (rig.now - received));
+}
+
 #[test]
 fn the_cache_gives_up_only_what_is_durable_and_committed() {
     let config = CoreConfig { cache_bytes: 0, ..CoreConfig::new(ME) };

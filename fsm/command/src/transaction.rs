@@ -238,6 +238,13 @@ impl Transaction {
         self.then.iter().chain(&self.otherwise).all(frees)
     }
 
+    /// True if it only reads, deletes and renews keys, whichever branch is taken. A cluster with a full disk still
+    /// accepts such a transaction, so that leases and locks survive.
+    #[must_use]
+    pub fn adds_no_data(&self) -> bool {
+        !self.then.iter().chain(&self.otherwise).any(|o| matches!(o, Operation::Put { .. }))
+    }
+
     /// The bytes of an entry's command, with a request id as
     /// [`Command::encode_unique`](crate::Command::encode_unique) takes it.
     ///

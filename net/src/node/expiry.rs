@@ -1,9 +1,8 @@
-//! Keys whose time to live is over: the leader names them in an entry, and every replica deletes those that still
-//! are due by the log time of that entry. So they go on an idle cluster too, in one order with all other changes.
+//! Expiry of keys with a TTL. The leader names them in an entry, and every replica deletes those that are still due at
+//! the log time of that entry. So keys expire on an idle cluster too, in one order with all other changes.
 //!
-//! Each node follows log time as far as it can tell: that of the last entry that it has applied, and its own clock
-//! since. A leader's entries are at least as late as that, so it never names a key too soon for nothing; a new one
-//! may once, and then knows better.
+//! Each node estimates log time as that of its last applied entry plus its own clock since. A leader's next entry is
+//! at least that late, so the leader never proposes an expiry in vain.
 
 use super::Node;
 use super::state::Phase;
@@ -19,6 +18,9 @@ use std::time::Duration;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Pause behind an entry that deleted nothing.
 const AGAIN: Duration = Duration::from_secs(1);
+/// While any key has a TTL, an idle leader writes an empty entry this often. A node that restarts counts log time
+/// from its last entry, so this bounds the time that a restart can lose.
+const RECORD_EVERY: Micros = 5_000_000;
 /// How long one entry may take before the next look.
 const WITHIN: Duration = Duration::from_secs(5);
 
@@ -63,6 +65,7 @@ impl Node {
 /// Runs until the node stops.
 pub(super) async fn run(node: Arc<Node>) {
     let (mut looked, mut going, mut pause) = (None, Vec::new(), LOOK_EVERY);
+    let mut recorded = 0;
     loop {
         tokio::time::sleep(std::mem::replace(&mut pause, LOOK_EVERY)).await;
         let published = node.published();
@@ -80,7 +83,7 @@ pub(super) async fn run(node: Arc<Node>) {
             // A closed store is opened again, and looked at next time.
             let Ok(read) = read else { continue };
             node.log_clock.see(read.applied, read.value.now, clock::now());
-            (looked, going) = (Some(applied), read.value.keys);
+            (looked, going, recorded) = (Some(applied), read.value.keys, read.value.now);
         }
         if replica.role != RoleKind::Leader {
             continue;
@@ -94,6 +97,9 @@ pub(super) async fn run(node: Arc<Node>) {
         if !over.is_empty() {
             pause = if expire(&node, over).await { Duration::ZERO } else { AGAIN };
             looked = None;
+        } else if !going.is_empty() && now >= recorded.saturating_add(RECORD_EVERY) {
+            expire(&node, Vec::new()).await;
+            recorded = now;
         }
     }
 }
@@ -107,7 +113,7 @@ async fn expire(node: &Node, keys: Vec<Expired>) -> bool {
         }
         // Whoever leads by then looks again.
         other => {
-            tracing::debug!("keys whose time is over stay for a moment: {other:?}");
+            tracing::debug!("failed to expire keys, will retry: {other:?}");
             false
         }
     }
@@ -124,7 +130,7 @@ mod tests {
         clock.see(Index(7), 100, 1000);
         clock.see(Index(7), 100, 2000);
         assert_eq!((clock.at(1000, 0), clock.at(1500, 0), clock.at(1500, 700)), (100, 600, 700));
-        // There was no leader for a while: log time stood still.
+        // The next leader had restarted, and counted less time.
         clock.see(Index(8), 150, 3000);
         assert_eq!(clock.at(3010, 0), 160);
     }

@@ -1,0 +1,69 @@
+//! A TTL ends on time whatever happens to leaders, and a full disk does not end it early.
+
+use crate::common::{binary, eventually, http, metric};
+use crate::disks::alone;
+use crate::released::Trio;
+use serde_json::{Value, json};
+use std::time::{Duration, Instant};
+
+#[test]
+fn a_key_expires_on_an_idle_cluster_whose_leader_keeps_changing_and_never_early() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Trio::over(dir.path());
+    for node in 0..3 {
+        trio.start(node, binary(), &["--cluster-state", "new"]);
+    }
+    trio.all_ready();
+    let before = Instant::now();
+    eventually("the key is written", || {
+        (http(trio.port, "PUT", "/v1/kv/k?ttl_ms=3000", b"v").0 == 200).then_some(())
+    });
+    let mut leader = 0;
+    // No leader lasts for the whole TTL, so the key would live forever if each one restarted it.
+    eventually("the key expires", || {
+        std::thread::sleep(Duration::from_millis(500));
+        leader = leader % 3 + 1;
+        let mut transfer = binary();
+        transfer.args(trio.args(&["cluster", "transfer", &format!("n{leader}")]));
+        transfer.output().expect("it runs");
+        (http(trio.port, "GET", "/v1/kv/k?level=linearizable", b"").0 == 404).then_some(())
+    });
+    assert!(before.elapsed() >= Duration::from_secs(3), "it expired early");
+}
+
+/// A restarted node counts log time from its last entry.
+#[test]
+fn an_idle_leader_records_log_time_while_a_key_has_a_ttl() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (_node, port) = alone("", dir.path(), &[]);
+    let (_, written) = http(port, "PUT", "/v1/kv/k?ttl_ms=3600000", b"v");
+    let written: Value = serde_json::from_str(&written).expect("JSON");
+    let index = written["index"].as_u64().expect("an index");
+    eventually("two more entries", || {
+        (metric(port, "holdfast_last_applied_index") >= index + 2).then_some(())
+    });
+    assert_eq!(http(port, "GET", "/v1/kv/k", b""), (200, "v".to_owned()));
+}
+
+#[test]
+fn a_broker_renews_its_lease_on_a_full_disk() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let limited = "trap '' XFSZ; ulimit -f 4096; ";
+    let (node, port) = alone(limited, dir.path(), &["--segment-bytes", "262144"]);
+    let registration = br#"{"instance":"a","address":"b","lease_ms":600000}"#;
+    let (status, lease) = http(port, "PUT", "/v1/brokers/n1", registration);
+    assert_eq!(status, 201, "{lease}");
+    let lease: Value = serde_json::from_str(&lease).expect("JSON");
+    let mut written = 0;
+    let mut put = || {
+        written += 1;
+        http(port, "PUT", &format!("/v1/kv/k{written}?timeout_ms=3000"), &[b'x'; 20_000]).0
+    };
+    eventually("the disk is full", || (put() == 507).then_some(()));
+    let heartbeat = json!({ "instance": "a", "fence": lease["fence"] }).to_string();
+    for _ in 0..10 {
+        let renewed = http(port, "POST", "/v1/brokers/n1/heartbeat", heartbeat.as_bytes());
+        assert_eq!(renewed.0, 200, "{}\n{}", renewed.1, node.text());
+    }
+    assert_eq!(put(), 507, "the disk is still full");
+}
