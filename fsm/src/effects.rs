@@ -16,7 +16,8 @@ use redb::{
     Database, ReadableDatabase, ReadableTable, TableDefinition, TableError, WriteTransaction,
 };
 
-const EFFECTS: TableDefinition<'static, u64, &'static [u8]> = TableDefinition::new("effects");
+pub(crate) const EFFECTS: TableDefinition<'static, u64, &'static [u8]> =
+    TableDefinition::new("effects");
 /// Fewest bytes that a part of a transaction takes.
 const PART_BYTES: usize = 12;
 

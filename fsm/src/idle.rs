@@ -14,7 +14,7 @@ use redb::{
 };
 
 /// Indexes of such entries; under zero the index from which on none is missing.
-const IDLE: TableDefinition<'static, u64, u64> = TableDefinition::new("idle");
+pub(crate) const IDLE: TableDefinition<'static, u64, u64> = TableDefinition::new("idle");
 /// Entries behind which an idle one is forgotten.
 pub(crate) const KEPT: u64 = 1 << 17;
 

@@ -17,7 +17,9 @@ pub struct Image {
     reader: Reader,
     _lasting: Lasting,
     /// Keeps the store open; it is sealed, not dropped, when it is replaced.
-    _store: Arc<Store>,
+    store: Arc<Store>,
+    /// Bytes of records so far.
+    bytes: u64,
     stage: Stage,
 }
 
@@ -32,7 +34,7 @@ enum Stage {
 impl Image {
     pub(crate) fn new(store: Arc<Store>) -> Result<Self, StoreFault> {
         let (reader, lasting) = store.read_long()?;
-        Ok(Self { reader, _lasting: lasting, _store: store, stage: Stage::Header })
+        Ok(Self { reader, _lasting: lasting, store, bytes: 0, stage: Stage::Header })
     }
 
     pub(crate) fn reader(&self) -> &Reader {
@@ -76,14 +78,16 @@ impl SnapshotSource for Image {
                 Stage::Records(behind) => {
                     let (chunk, last) = self.records(behind)?;
                     self.stage = last.map_or(Stage::Footer, Stage::Records);
-                    if chunk.is_some() {
-                        return Ok(chunk);
+                    if let Some(chunk) = chunk {
+                        self.bytes += chunk.len() as u64;
+                        return Ok(Some(chunk));
                     }
                 }
                 Stage::Footer => {
                     let header = &self.reader.header;
                     let chunk = footer_frame(header.digest, &header.counts);
                     self.stage = Stage::End;
+                    self.store.note_image(self.bytes);
                     return Ok(Some(chunk));
                 }
                 Stage::End => return Ok(None),

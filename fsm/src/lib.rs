@@ -24,6 +24,7 @@ mod apply;
 mod backend;
 mod backlog;
 pub mod backup;
+mod compaction;
 mod corruption_marker;
 pub mod digest;
 mod effects;
@@ -59,6 +60,7 @@ pub use startup::preflight as entrance;
 
 pub use altered::{Contradicted, altered_store, contradicted};
 pub use backlog::Writeback;
+pub use compaction::Compaction;
 pub use corruption_marker::{DISTRUST_FILE, distrust};
 pub use effects::Effects;
 pub use holdfast_command::{

@@ -1,5 +1,6 @@
 //! The metastore: entries in, state and answers out, on one redb file.
 
+mod compacting;
 mod saving;
 
 use crate::apply;
@@ -17,6 +18,7 @@ use crate::rows::Rows;
 use crate::store::{NEW_FILE, OpenError, STORE_DIR, STORE_FILE, Store, StoreOptions, disk_fault};
 use crate::view::{Slot, View};
 use bytes::Bytes;
+use compacting::Compacting;
 use holdfast_command::streams::StreamCommand;
 use holdfast_command::{Once, Transaction};
 use holdfast_consensus::fault::StoreFault;
@@ -41,6 +43,7 @@ pub struct Metastore<D: Disk> {
     /// Last entry covered by a completed checkpoint of the file in use.
     durable: LogId,
     saving: Saving,
+    compacting: Compacting,
     skipped: u64,
     /// Restores begun since open; names their files.
     restores: u64,
@@ -101,6 +104,7 @@ impl<D: Disk> Metastore<D> {
             header: Header::default(),
             durable: LogId::default(),
             saving: Saving::default(),
+            compacting: Compacting::default(),
             skipped: 0,
             restores: 0,
             restoring: None,
@@ -145,6 +149,7 @@ impl<D: Disk> Metastore<D> {
             header,
             durable,
             saving: Saving::default(),
+            compacting: Compacting::default(),
             skipped: 0,
             restores: 0,
             restoring: None,
@@ -204,6 +209,7 @@ impl<D: Disk> Metastore<D> {
     /// Opens the file (or makes a fresh one if it is condemned) and puts it in place.
     fn start(&mut self) -> Result<(), OpenError> {
         self.retire();
+        self.abandon_compaction()?;
         if self.condemned {
             self.replace_with_empty()?;
         }
@@ -338,6 +344,7 @@ impl<D: Disk> Metastore<D> {
         let (mut replies, mut answered) = (Vec::with_capacity(entries.len()), 0);
         let txn = store.begin(true)?;
         let mut rows = Rows::open(&txn, store.gate(), &header)?;
+        rows.journal = self.compacting.is_copying().then(Vec::new);
         let (mut idle, mut noted, mut changes) = (Vec::new(), Vec::new(), 0);
         for entry in entries {
             if answered >= ANSWERS_MAX {
@@ -356,6 +363,7 @@ impl<D: Disk> Metastore<D> {
             changes = rows.changes();
         }
         let (reserved, touched) = (rows.changed_reserved(), std::mem::take(&mut rows.touched));
+        self.compacting.note(rows.growth, rows.journal.take().unwrap_or_default());
         rows.finish(&mut header)?;
         if !self.notes_idle {
             idle::begin(&txn, store.gate(), self.header.last.index.next())?;
@@ -487,6 +495,7 @@ impl<D: Disk> StateMachine for Metastore<D> {
                 meta.cluster, meta.epoch, meta.group, options.cluster, options.epoch, options.group,
             )));
         }
+        self.abandon_compaction()?;
         remove_leftovers(&self.disk)?;
         self.give_room();
         self.restores += 1;
@@ -564,6 +573,7 @@ impl<D: Disk> StateMachine for Metastore<D> {
         // It may be the store beside this one that found no space.
         let beside = self.restoring.as_ref().is_some_and(|gate| gate.missed() > 0);
         if beside {
+            self.abandon_compaction()?;
             remove_leftovers(&self.disk)?;
         }
         if (std::mem::take(&mut self.refused) || beside) && self.slot.store().is_ok() {

@@ -31,6 +31,10 @@ pub(crate) struct Rows<'txn> {
     effects: Option<Effects>,
     /// Whose counters are to rise once this transaction is committed.
     pub(crate) touched: Touched,
+    /// Bytes of records that were added, less those that were removed.
+    pub(crate) growth: i64,
+    /// The full keys of all records that were written or removed, if the caller wants them.
+    pub(crate) journal: Option<Vec<Vec<u8>>>,
 }
 
 impl<'txn> Rows<'txn> {
@@ -49,6 +53,8 @@ impl<'txn> Rows<'txn> {
             reserved: false,
             effects: None,
             touched: Touched::default(),
+            growth: 0,
+            journal: None,
         })
     }
 
@@ -67,6 +73,9 @@ impl<'txn> Rows<'txn> {
 
     /// Notes a change of a record by its full key.
     fn note(&mut self, key: &[u8]) {
+        if let Some(journal) = &mut self.journal {
+            journal.push(key.to_vec());
+        }
         let value = key.strip_prefix(&[TableId::Kv as u8]);
         self.reserved |= value.is_some_and(|key| key.starts_with(KV_RESERVED)) && !is_lifetime(key);
     }
@@ -124,33 +133,43 @@ impl<'txn> Rows<'txn> {
         let gate = self.gate;
         let old = gate.run("write a record", || {
             let old = self.table.insert(key, value)?;
-            Ok::<_, StorageError>(old.map(|old| record_hash(table as u8, &key[1..], old.value())))
+            Ok::<_, StorageError>(old.map(|old| measure(table, key, old.value())))
         })?;
         self.note_change(table, key);
         match old {
-            Some(hash) => self.digest = self.digest.wrapping_sub(hash),
+            Some(old) => self.subtract(old),
             None => self.counts.0[table.position()] += 1,
         }
-        self.digest = self.digest.wrapping_add(record_hash(table as u8, &key[1..], value));
+        let (hash, bytes) = measure(table, key, value);
+        self.digest = self.digest.wrapping_add(hash);
+        self.growth += bytes;
         Ok(())
     }
 
     /// Removes a record; true if there was one.
     pub(crate) fn remove<R: Record>(&mut self, key: &[u8]) -> Result<bool, StoreFault> {
         debug_assert_eq!(key.first(), Some(&(R::TABLE as u8)));
+        self.remove_raw(R::TABLE, key)
+    }
+
+    /// Removes a record by its full key; true if there was one.
+    pub(crate) fn remove_raw(&mut self, table: TableId, key: &[u8]) -> Result<bool, StoreFault> {
         self.note(key);
         let gate = self.gate;
         let old = gate.run("remove a record", || {
             let old = self.table.remove(key)?;
-            Ok::<_, StorageError>(
-                old.map(|old| record_hash(R::TABLE as u8, &key[1..], old.value())),
-            )
+            Ok::<_, StorageError>(old.map(|old| measure(table, key, old.value())))
         })?;
-        let Some(hash) = old else { return Ok(false) };
-        self.note_change(R::TABLE, key);
-        self.digest = self.digest.wrapping_sub(hash);
-        self.counts.0[R::TABLE.position()] -= 1;
+        let Some(old) = old else { return Ok(false) };
+        self.note_change(table, key);
+        self.subtract(old);
+        self.counts.0[table.position()] -= 1;
         Ok(true)
+    }
+
+    fn subtract(&mut self, (hash, bytes): (u128, i64)) {
+        self.digest = self.digest.wrapping_sub(hash);
+        self.growth -= bytes;
     }
 
     /// Calls `visit` with the key and value of every record of one table, in key order.
@@ -235,6 +254,11 @@ impl<'txn> Rows<'txn> {
             self.table.insert(HEADER_KEY.as_slice(), bytes.as_slice()).map(drop)
         })
     }
+}
+
+/// The hash of a record, and its size in bytes.
+fn measure(table: TableId, key: &[u8], value: &[u8]) -> (u128, i64) {
+    (record_hash(table as u8, &key[1..], value), (key.len() + value.len()) as i64)
 }
 
 /// True for the full key of a row that says how long a key lives: it comes and goes with that one.

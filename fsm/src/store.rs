@@ -16,11 +16,11 @@ use holdfast_consensus::{ClusterId, Index, LogId};
 use holdfast_log::disk::{Disk, DiskFile, Mode, is_full};
 use redb::backends::InMemoryBackend;
 use redb::{
-    Builder, Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTableMetadata,
-    WriteTransaction,
+    Builder, Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable,
+    ReadableTableMetadata, StorageError, TableDefinition, TableError, Value, WriteTransaction,
 };
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use thiserror::Error;
 
 /// Directory of the store, below the root of the disk.
@@ -142,6 +142,8 @@ pub(crate) struct Store {
     gate: Arc<Gate>,
     /// The file, where there is one.
     file: Option<Arc<dyn File>>,
+    /// Size of the first complete image that was read from it.
+    image_bytes: OnceLock<u64>,
 }
 
 /// What is asked of a store's file beside redb.
@@ -289,8 +291,8 @@ impl Store {
     }
 
     fn of(db: Database, gate: Arc<Gate>, file: Option<Arc<dyn File>>) -> Self {
-        let (newest, long_reads) = Default::default();
-        Self { newest, long_reads, db: Contained::new(db), gate, file }
+        let (newest, long_reads, image_bytes) = Default::default();
+        Self { newest, long_reads, db: Contained::new(db), gate, file, image_bytes }
     }
 
     fn checked(&self, options: &StoreOptions) -> Result<Header, OpenError> {
@@ -368,6 +370,51 @@ impl Store {
         effects::among(&self.db, &self.gate, from, to)
     }
 
+    /// All rows of a table of per-entry notes, encoded.
+    pub(crate) fn read_notes<V: Value + 'static>(
+        &self,
+        table: TableDefinition<'static, u64, V>,
+    ) -> Result<Vec<(u64, Vec<u8>)>, StoreFault> {
+        self.gate.run("read the notes of entries", || {
+            let table = match self.db.begin_read()?.open_table(table) {
+                Err(TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
+                table => table?,
+            };
+            let mut notes = Vec::new();
+            for row in table.iter()? {
+                let (index, note) = row?;
+                notes.push((index.value(), V::as_bytes(&note.value()).as_ref().to_vec()));
+            }
+            Ok::<_, redb::Error>(notes)
+        })
+    }
+
+    /// Writes what [`Self::read_notes`] read from another store.
+    pub(crate) fn write_notes<V: Value + 'static>(
+        &self,
+        txn: &WriteTransaction,
+        table: TableDefinition<'static, u64, V>,
+        notes: &[(u64, Vec<u8>)],
+    ) -> Result<(), StoreFault> {
+        let table = self.gate.run("open the notes of entries", || txn.open_table(table))?;
+        let mut table = Contained::new(table);
+        self.gate.run("write the notes of entries", || {
+            for (index, note) in notes {
+                table.insert(*index, V::from_bytes(note))?;
+            }
+            Ok::<_, StorageError>(())
+        })
+    }
+
+    /// Size of the first complete image that was read from this file since it was opened.
+    pub(crate) fn image_bytes(&self) -> Option<u64> {
+        self.image_bytes.get().copied()
+    }
+
+    pub(crate) fn note_image(&self, bytes: u64) {
+        self.image_bytes.get_or_init(|| bytes);
+    }
+
     fn reader(&self) -> Result<Reader, OpenError> {
         Reader::new(&self.db, Arc::clone(&self.gate))
     }
@@ -422,6 +469,14 @@ impl Reader {
         debug_assert_eq!(key.first(), Some(&(R::TABLE as u8)));
         let found = self.gate.run("read a record", || self.table.get(key))?;
         found.map(|guard| seen(&self.gate, &Contained::new(guard), decode)).transpose()
+    }
+
+    /// The encoded record under a full key.
+    pub(crate) fn get_raw(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
+        let found = self.gate.run("read a record", || self.table.get(key))?;
+        found
+            .map(|row| seen(&self.gate, &Contained::new(row), |bytes| Ok(bytes.to_vec())))
+            .transpose()
     }
 
     /// Visits records from `from` on (inclusive) in key order, header and all tables, until

@@ -160,6 +160,14 @@ impl Slot {
         self.versions.raise_all();
     }
 
+    /// Replaces the open store by another file with the same state. The generation stays, and reads in progress
+    /// finish on the old file. A store that a reader has closed meanwhile stays closed.
+    pub(crate) fn exchange(&self, store: Arc<Store>) {
+        let old =
+            self.with(|state| state.store.as_mut().map(|open| std::mem::replace(open, store)));
+        drop(old);
+    }
+
     /// Says that a reserved key may hold something else than before.
     pub(crate) fn note_reserved(&self) {
         self.reserved.fetch_add(1, Ordering::Release);

@@ -3,6 +3,7 @@
 
 mod commands;
 mod common;
+mod compaction;
 mod conformance;
 mod crash;
 mod entrance;

@@ -70,8 +70,10 @@ impl<D: Disk> Metastore<D> {
         }
         self.on_store(|me, store| {
             if me.saving.begun.is_none() {
-                me.brake(store)?;
-                me.saving.gathering(|| store.commit(store.begin(false)?))?;
+                if !me.compact(store)? {
+                    me.brake(store)?;
+                    me.saving.gathering(|| store.commit(store.begin(false)?))?;
+                }
                 me.saving.rows = 0;
                 me.slot.set_crowded(false);
                 me.saving.begun = Some((me.header.last, me.saving.counts().1));

@@ -5,7 +5,7 @@ use super::{Input, RealLog, RealStore, inbox};
 use crate::clock;
 use crate::metrics::Metrics;
 use holdfast_consensus::job::{ApplyJob, Done, Job, Lane, LogJob, SideJob};
-use holdfast_fsm::Writeback;
+use holdfast_fsm::{Compaction, Writeback};
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -37,6 +37,15 @@ pub(crate) fn write_behind(store: &mut RealStore, metrics: &Arc<Metrics>) -> io:
         }
     })?;
     store.write_behind(move |due| hand.send(due).expect("the thread ends only with the store"));
+    store.report_compactions(|outcome| match outcome {
+        Compaction::Done { before, after } => {
+            tracing::info!("compacted a store file from {before} to {after} bytes");
+        }
+        Compaction::Failed(fault) => {
+            tracing::warn!("failed to compact a store file, will retry: {fault}")
+        }
+        other => tracing::info!("compaction of a store file: {other:?}"),
+    });
     Ok(())
 }
 

@@ -1,0 +1,141 @@
+//! A compact copy of the store, built in slices beside the live file while entries are applied.
+//!
+//! redb reuses freed pages, but shrinks its file only from the end, and its own compaction needs exclusive access.
+//! So after large deletes the records are copied into a new file, which then replaces the old one.
+//!
+//! Invariant: a record at or below the cursor is equal in both files, unless its key is in `changed`. The copy is
+//! complete only if its own digest and counts equal those of the live store.
+
+use crate::effects::EFFECTS;
+use crate::header::{HEADER_KEY, Header};
+use crate::idle::IDLE;
+use crate::records::TableId;
+use crate::rows::{Rows, Walk};
+use crate::store::{Reader, Store};
+use holdfast_consensus::fault::StoreFault;
+use std::collections::BTreeSet;
+
+/// What a record costs to copy beyond its bytes.
+const RECORD_COST: usize = 64;
+
+/// The outcome of one compaction of the store's file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Compaction {
+    /// A compact file replaced the old one.
+    Done {
+        /// Length of the old file, in bytes.
+        before: u64,
+        /// Length of the new file, in bytes.
+        after: u64,
+    },
+    /// The copy could not be written. The old file stays in use, and the store retries later.
+    Failed(StoreFault),
+}
+
+/// Records that were read from the live store for one step.
+pub(crate) struct Slice {
+    /// Full keys with their values; `None` for a record that was removed.
+    records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    /// Present in the last slice.
+    end: Option<End>,
+}
+
+/// What the store holds beside its records.
+struct End {
+    header: Header,
+    idle: Vec<(u64, Vec<u8>)>,
+    effects: Vec<(u64, Vec<u8>)>,
+}
+
+/// The copy under construction. Its header says that nothing was applied until it is complete.
+pub(crate) struct StoreCopy {
+    target: Store,
+    written: Header,
+    /// The last key that was copied.
+    cursor: Vec<u8>,
+    changed: BTreeSet<Vec<u8>>,
+}
+
+impl StoreCopy {
+    /// Starts a copy into an empty store.
+    pub(crate) fn new(target: Store) -> Self {
+        let (cursor, changed) = (HEADER_KEY.to_vec(), BTreeSet::new());
+        Self { target, written: Header::default(), cursor, changed }
+    }
+
+    /// Notes records that were written or removed in the live store.
+    pub(crate) fn note(&mut self, keys: Vec<Vec<u8>>) {
+        self.changed.extend(keys.into_iter().filter(|key| *key <= self.cursor));
+    }
+
+    /// Reads the changed records, and about `bytes` of those after the cursor. A fault is one of the live store.
+    pub(crate) fn read(&mut self, live: &Store, bytes: usize) -> Result<Slice, StoreFault> {
+        let reader = live.read()?;
+        let mut records = Vec::new();
+        for key in std::mem::take(&mut self.changed) {
+            let value = reader.get_raw(&key)?;
+            records.push((key, value));
+        }
+        let end = match self.read_on(&reader, bytes, &mut records)? {
+            Walk::Stop => None,
+            Walk::On => Some(End {
+                header: reader.header,
+                idle: live.read_notes(IDLE)?,
+                effects: live.read_notes(EFFECTS)?,
+            }),
+        };
+        Ok(Slice { records, end })
+    }
+
+    /// Moves the cursor. Returns [`Walk::Stop`] if it stopped before the end.
+    fn read_on(
+        &mut self,
+        reader: &Reader,
+        mut bytes: usize,
+        records: &mut Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    ) -> Result<Walk, StoreFault> {
+        let (from, mut walk) = (self.cursor.clone(), Walk::On);
+        reader.walk(&from, |key, value| {
+            if bytes == 0 {
+                walk = Walk::Stop;
+            } else if key != from {
+                bytes = bytes.saturating_sub(key.len() + value.len() + RECORD_COST);
+                records.push((key.to_vec(), Some(value.to_vec())));
+                key.clone_into(&mut self.cursor);
+            }
+            Ok(walk)
+        })?;
+        Ok(walk)
+    }
+
+    /// Writes a slice durably. Returns true once the copy is complete. A fault is one of the copy alone.
+    pub(crate) fn write(&mut self, slice: Slice) -> Result<bool, StoreFault> {
+        let (txn, gate) = (self.target.begin(false)?, self.target.gate());
+        let mut rows = Rows::open(&txn, gate, &self.written)?;
+        for (key, value) in &slice.records {
+            let table = key.first().copied().and_then(TableId::from_number);
+            let unknown = || StoreFault::Untrusted(format!("a record has the unknown key {key:?}"));
+            let table = table.ok_or_else(unknown)?;
+            match value {
+                Some(value) => rows.put_raw(table, key, value)?,
+                None => drop(rows.remove_raw(table, key)?),
+            }
+        }
+        if let Some(end) = &slice.end {
+            self.written.clone_from(&end.header);
+        }
+        // This puts the copy's own digest and counts into the header.
+        rows.finish(&mut self.written)?;
+        if let Some(end) = &slice.end {
+            if self.written != end.header {
+                let why = "the copied records do not match the store's digest";
+                return Err(StoreFault::Untrusted(why.to_owned()));
+            }
+            self.target.write_notes(&txn, IDLE, &end.idle)?;
+            self.target.write_notes(&txn, EFFECTS, &end.effects)?;
+        }
+        self.target.commit(txn)?;
+        Ok(slice.end.is_some())
+    }
+}

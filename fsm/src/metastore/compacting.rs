@@ -1,0 +1,156 @@
+//! When the store's file is compacted, and how the [copy](crate::compaction) replaces it.
+//!
+//! Invariant: the copy replaces the live file only in place of a checkpoint, so the log already holds every entry in
+//! it durably. A crash before the rename leaves the old file, and a leftover that the next start removes.
+
+use super::{Metastore, RESTORE_CACHE, remove, sync_dir};
+use crate::compaction::{Compaction, Slice, StoreCopy};
+use crate::header::Header;
+use crate::reserve::GiveUp;
+use crate::store::{NEW_FILE, STORE_FILE, Store, StoreOptions, disk_fault};
+use holdfast_consensus::fault::StoreFault;
+use holdfast_log::disk::Disk;
+use std::sync::Arc;
+
+/// Compaction starts once the records have shrunk by this fraction of the file. A file is two to four times its
+/// records, so the work is proportional to what was deleted.
+const FILE_SHARE: u64 = 8;
+/// They must also have shrunk by this fraction of the cache: 4 MiB on a real node.
+const CACHE_SHARE: u64 = 16;
+/// Each checkpoint copies this fraction of the cache: 1 MiB on a real node.
+const SLICE_SHARE: usize = 64;
+/// Checkpoints between a failed attempt and the next one.
+const RETRY_AFTER: u32 = 64;
+
+type Report = Box<dyn Fn(Compaction) + Send + Sync>;
+
+/// The compaction state of the file in use.
+#[derive(Default)]
+pub(super) struct Compacting {
+    /// Bytes by which the records are below their peak since the last compaction started.
+    vacated: u64,
+    /// The file was compared with its first snapshot. That finds deletes from before it was opened.
+    measured: bool,
+    pause: u32,
+    copy: Option<StoreCopy>,
+    report: Option<Report>,
+}
+
+impl Compacting {
+    /// True if [`Self::note`] needs the keys that change.
+    pub(super) const fn is_copying(&self) -> bool {
+        self.copy.is_some()
+    }
+
+    /// A transaction changed these keys, and the total size of the records by `growth` bytes.
+    pub(super) fn note(&mut self, growth: i64, keys: Vec<Vec<u8>>) {
+        self.vacated = self.vacated.saturating_add_signed(-growth);
+        if let Some(copy) = &mut self.copy {
+            copy.note(keys);
+        }
+    }
+
+    fn is_due(&mut self, store: &Store, options: &StoreOptions) -> bool {
+        let (file, least) = (store.gate().len(), options.cache_bytes as u64 / CACHE_SHARE);
+        if let Some(live) = store.image_bytes().filter(|_| !self.measured) {
+            self.measured = true;
+            if file > live.saturating_add(least).saturating_mul(FILE_SHARE) {
+                self.vacated = file;
+            }
+        }
+        self.pause = self.pause.saturating_sub(1);
+        self.pause == 0 && self.vacated >= least.max(file / FILE_SHARE)
+    }
+
+    fn report(&self, outcome: Compaction) {
+        if let Some(report) = &self.report {
+            report(outcome);
+        }
+    }
+}
+
+impl<D: Disk> Metastore<D> {
+    /// Calls `report` after each attempt to compact the store's file. Compaction is automatic: it starts after large
+    /// deletes, and advances with each checkpoint.
+    pub fn report_compactions(&mut self, report: impl Fn(Compaction) + Send + Sync + 'static) {
+        self.compacting.report = Some(Box::new(report));
+    }
+
+    /// Runs before a checkpoint, and copies one slice if a compaction is due or in progress. Returns true if the copy
+    /// replaced the live file: everything that was applied is then durable.
+    pub(super) fn compact(&mut self, live: &Arc<Store>) -> Result<bool, StoreFault> {
+        let mut copy = match self.compacting.copy.take() {
+            Some(copy) => copy,
+            None if !self.compacting.is_due(live, &self.options) => return Ok(false),
+            None => match self.create_copy() {
+                Ok(copy) => copy,
+                Err(fault) => return self.postpone(live, fault),
+            },
+        };
+        let slice = copy.read(live, (self.options.cache_bytes / SLICE_SHARE).max(1))?;
+        match self.advance(copy, slice) {
+            Ok(None) => Ok(false),
+            Ok(Some(compact)) => self.switch(live, compact).map(|()| true),
+            Err(fault) => self.postpone(live, fault),
+        }
+    }
+
+    /// Abandons the copy, if there is one.
+    pub(super) fn abandon_compaction(&mut self) -> Result<(), StoreFault> {
+        self.compacting.measured = false;
+        match self.compacting.copy.take() {
+            Some(_) => remove(&self.disk, NEW_FILE),
+            None => Ok(()),
+        }
+    }
+
+    fn create_copy(&mut self) -> Result<StoreCopy, StoreFault> {
+        remove(&self.disk, NEW_FILE)?;
+        let cache_bytes = self.options.cache_bytes.min(RESTORE_CACHE);
+        let options = StoreOptions { cache_bytes, ..self.options.clone() };
+        let target = Store::create(&self.disk, NEW_FILE, &options, &mut Header::default(), 0)?;
+        self.compacting.vacated = 0;
+        Ok(StoreCopy::new(target))
+    }
+
+    /// Writes a slice. A complete copy is opened as every store is, with all checks, and returned.
+    fn advance(&mut self, mut copy: StoreCopy, slice: Slice) -> Result<Option<Store>, StoreFault> {
+        if !copy.write(slice)? {
+            self.compacting.copy = Some(copy);
+            return Ok(None);
+        }
+        drop(copy);
+        let keeps = self.reserve.clone().map(|reserve| reserve as Arc<dyn GiveUp>);
+        // A copy whose sync fails is removed, so it needs no mark.
+        let (compact, header) =
+            Store::open(&self.disk, NEW_FILE, &self.options, keeps, &mut false)?;
+        assert_eq!(header, self.header, "the compact file holds exactly the applied state");
+        Ok(Some(compact))
+    }
+
+    /// Readers of the old file finish on it undisturbed: it closes with the last of them.
+    fn switch(&mut self, live: &Arc<Store>, compact: Store) -> Result<(), StoreFault> {
+        self.disk
+            .rename(NEW_FILE, STORE_FILE)
+            .map_err(|e| disk_fault(&format!("rename {NEW_FILE}"), &e))?;
+        sync_dir(&self.disk)?;
+        let (before, after) = (live.gate().len(), compact.gate().len());
+        self.saving.follow(&compact);
+        self.slot.exchange(Arc::new(compact));
+        if let Some(reserve) = &self.reserve {
+            // It was sized for the old file.
+            reserve.give_up();
+        }
+        self.compacting.report(Compaction::Done { before, after });
+        Ok(())
+    }
+
+    fn postpone(&mut self, live: &Store, fault: StoreFault) -> Result<bool, StoreFault> {
+        (self.compacting.vacated, self.compacting.pause) = (live.gate().len(), RETRY_AFTER);
+        self.compacting.report(Compaction::Failed(fault));
+        if let Err(fault) = remove(&self.disk, NEW_FILE) {
+            self.compacting.report(Compaction::Failed(fault));
+        }
+        Ok(false)
+    }
+}
