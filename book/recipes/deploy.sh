@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 section 'Deploy a cluster'
-section 'What each machine needs'
+section 'Requirements'
 
 section '1. Install'
 typed
@@ -11,7 +11,7 @@ userdel holdfast
 rm -rf /etc/holdfast
 typed
 
-section '2. Make a token'
+section '2. Create a peer token'
 typed
 
 section '3. Write the configuration'
@@ -19,7 +19,7 @@ shown toml >/etc/holdfast/holdfast.toml
 typed >/dev/null
 
 section '4. Start the service'
-# The three machines are addresses of this one.
+# Three addresses on this machine stand in for the three machines.
 for n in 1 2 3; do
   ip addr add "10.0.0.$n/24" dev lo
   install -d -o holdfast "/var/lib/holdfast-$n"
@@ -32,18 +32,18 @@ for n in 1 2 3; do within 30 curl -fs "http://10.0.0.$n:7600/readyz"; done
 grep -q 'waiting for' $work/n?.log
 grep -q 'founded cluster' $work/n1.log
 
-section '5. Make an administrator'
-left 'it asks for a password, and the directories have other names here'
+section '5. Create an administrator'
+left 'it prompts for a password, and the data directories differ here'
 echo 'correct horse' | sudo -u holdfast holdfast user add alice --admin --data-dir /var/lib/holdfast-1
 echo 'correct horse' | holdfast login alice --endpoint http://10.0.0.1:7600 --endpoint http://10.0.0.2:7600 \
   --endpoint http://10.0.0.3:7600
 
-section '6. Check it'
+section '6. Verify the cluster'
 typed
 
-section '7. Close the door'
+section '7. Disable bootstrap'
 section 'On Kubernetes'
 left 'there is neither a container engine nor a cluster here'
 section 'Size the disk'
 section 'Upgrade'
-section 'Remove'
+section 'Uninstall'

@@ -1,12 +1,12 @@
-# What the recipes are written in; `run` starts it in a layer: lib.sh PAGE BINARY
+# The functions that recipes use. `run` starts this in an overlay: lib.sh PAGE BINARY
 #
-#   section TITLE     the heading of the page that comes next
-#   typed             runs its next shell block, as it stands
-#   typed_beside LOG  the same beside what follows, as process $beside, with its output in LOG.log
-#   shown             prints its next block that is no shell
-#   left WHY          passes over the rest of the section
+#   section TITLE     selects the section with this heading
+#   typed             runs the section's next shell block verbatim
+#   typed_beside LOG  the same in the background, as process $beside, with its output in LOG.log
+#   shown KIND        prints the section's next block of this kind
+#   left WHY          skips the rest of the section
 #
-# The end of a page checks that no heading and no shell block of it was forgotten.
+# A recipe fails if it does not cover every heading and every shell block of its page.
 # shellcheck shell=bash
 set -eEuo pipefail
 shopt -s expand_aliases
@@ -25,14 +25,17 @@ export PATH=$work/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/b
 trap 'echo "FAILED: $page.md, $title, line $LINENO of the recipe" >&2; tail -n 5 $work/*.log >&2 2>/dev/null' ERR
 
 echo 0 >$work/blocks/seen # awk tells two files apart only if the first has a line
-# Each block into a file with its number and kind; `headings` has them all, `of` the heading of each block.
+# A page includes its subpages, PAGE/*.md. Headings must be unique across them.
+sources=("$here/../src/$page.md")
+[ ! -d "$here/../src/$page" ] || sources+=("$here/../src/$page"/*.md)
+# Write each block to a file named by its number and kind. `headings` lists all headings, `of` that of each block.
 awk -v to=$work/blocks '
   /^```/ && !inside { kind = substr($0, 4); file = sprintf("%s/%03d.%s", to, n++, kind == "" ? "text" : kind)
                       printf "" > file; print kind "\t" heading > (to "/of"); inside = 1; next }
   /^```/ { close(file); inside = 0; next }
   inside { print > file; next }
   /^#/ { heading = $0; sub(/^#+ /, "", heading); print heading > (to "/headings") }
-' "$here/../src/$page.md"
+' "${sources[@]}"
 
 section() {
   title=$1

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# A cluster of `dev` and what happens to it, in the order of the page.
+# Runs the procedures of operate.md and operate/*.md on one `dev` cluster.
 section 'Operate a cluster'
 holdfast dev >$work/dev.log 2>&1 &
 within 30 grep -qx ready $work/dev.log
@@ -18,11 +18,10 @@ stop() { # stop NAME [SIGNAL]
 start() { # start NAME [FLAG...]
   holdfast serve --config "$dev/$1.toml" "${@:2}" 2>>"$work/$1.log" &
 }
-refused() { # refused TEXT COMMAND...: it ends by itself, and says this
+refused() { # refused TEXT COMMAND...: the command must fail and print TEXT
   if "${@:2}" >$work/refused.log 2>&1; then false; else grep -q "$1" $work/refused.log; fi
 }
 
-section 'Everyday tasks'
 section 'Stop and start a node'
 stop n3
 is n3 2 unreachable
@@ -37,24 +36,26 @@ start n3
 within 10 well n1 n2 n3
 is n3 11 http://127.0.0.1:7612
 
-section 'Change the members'
+section 'Add and remove members'
 typed
 n4=$!
 within 10 well n4
 holdfast cluster transfer n2
 is n2 2 leader
-section 'A node ends because it was removed'
+section 'A node exits because it was removed'
 holdfast cluster leave n4
 wait $n4 # with status 0
 
 section 'Move partitions'
 holdfast topic create orders --partitions 6
+section 'Drain a node'
 typed
 [ "$(holdfast node list | awk '$1 == "n2" { print $2 }')" = 0 ]
+section 'Rebalance'
 typed
 [ "$(holdfast node list | awk '$1 == "n2" { print $2 }')" = 2 ]
 
-section 'Let nodes join and be replaced by themselves'
+section 'Join and replace nodes automatically'
 typed
 holdfast serve --name n5 --data-dir n5 --http-addr 127.0.0.1:7604 --peer-addr 127.0.0.1:7704 \
   --initial-members n1=127.0.0.1:7700 2>$work/n5.log &
@@ -64,22 +65,22 @@ holdfast cluster rules --join ask --replace-after never
 holdfast cluster leave n5
 wait $n5
 
-section 'Choose who leads'
+section 'Set preferred leaders'
 typed
 preferred() { [[ $(holdfast status) == 'leader n'[23]* ]]; }
 within 15 preferred
 holdfast cluster rules --prefer-leaders none
 
-section 'Read at the leader alone'
+section 'Enable lease reads'
 typed
 holdfast topic list --linearizable
 holdfast cluster rules --lease-reads off
 
-section 'Replace a lost node'
+section 'Replace a dead node'
 stop n3 KILL
 mv n3-elsewhere lost
 start n3
-section 'The name is in the configuration under another member id'
+section 'The name is registered under another member id'
 within 10 grep -q 'under another member id' $work/n3.log
 holdfast cluster replace n3
 within 10 well n1 n2 n3
@@ -94,7 +95,7 @@ mv new-disk n3-elsewhere
 start n3
 within 10 well n1 n2 n3
 
-section 'A node runs twice'
+section 'A cloned node is running'
 stop n3
 cp -a n3-elsewhere twin
 start n3
@@ -108,15 +109,15 @@ wait $twin
 rm -r twin
 within 10 well n1 n2 n3
 
-section 'The store is damaged'
+section 'The store is corrupt'
 stop n3
 printf 'no store at all' | dd of=n3-elsewhere/store/meta.redb conv=notrunc status=none
 start n3
-again() { well n3 || { gone $! && start n3; false; }; } # it may end once
+again() { well n3 || { gone $! && start n3; false; }; } # the node may exit once
 within 15 again
 
-section 'Starts that refuse'
-section 'A port is taken'
+section 'Startup problems'
+section 'A port is in use'
 refused 'http-addr' holdfast serve --name n9 --data-dir n9 --http-addr 127.0.0.1:7600 \
   --initial-members n9=127.0.0.1:7709
 section 'The data directory is locked'
@@ -125,7 +126,7 @@ refused 'another process' holdfast serve --config $dev/n2.toml --http-addr 127.0
 section 'The directory belongs to another node or cluster'
 stop n3
 refused 'n3' holdfast serve --config $dev/n3.toml --name n2
-section 'Log, store, snapshot or identity do not belong together'
+section 'The log, store, snapshot and identity do not match'
 holdfast explain-restart n3-elsewhere
 start n3
 
@@ -145,12 +146,14 @@ mv /backup/*.image /backup/2026-12-22.image
 # shellcheck disable=SC2046 # process ids
 kill $(jobs -p)
 wait
+
+section 'Restore from a backup'
 typed_beside restored
 within 15 holdfast kv get colour
 [ "$(holdfast kv get colour)" = green ]
 stop n1
 
-section 'A majority is lost for good'
+section 'Recover from permanent quorum loss'
 rm -r $dev/n2 n3-elsewhere
 refused "holds the state through" holdfast recover $dev/n1
 holdfast recover $dev/n1 --others-are-lost
@@ -161,25 +164,34 @@ start n2
 holdfast cluster join n2
 within 15 well n1 n2
 
-# The rest is about damage, which tests do to a node, or needs no commands.
+# The remaining sections have no commands, or need fault injection that the named tests provide.
 while IFS='|' read -r heading why; do
   section "$heading"
   [ -z "$why" ] || left "$why"
 done <<'END'
-Follow a request|net/tests/traces.rs has a collector
-Upgrade|net/scripts/rolling_upgrade.sh does it, with an older build
-The cluster|
-Leadership changes again and again|needs a slow network; net/scripts/slow_disk.sh has a slow disk
-A member lags behind|it catches up by itself
-Replicas hold different states|net/tests/states.rs changes a store
-`log diff` says SAFETY VIOLATION|no node comes to this
-Disks|
-Disk full|net/scripts/disk_full.sh does it, on disks of its own
-A sync failed|needs a disk that fails: log/tests/failed_sync.rs has one
-Damaged entries|net/tests/damage.rs damages a log
-The member is held|net/tests/damage.rs damages a log
-The others have a cluster without this node|`cluster join` is above
-A peer belongs to another cluster|net/tests/strangers.rs has one
-The node stops at an entry type that it does not know|needs a newer build
-Directories of partitions|
+Tasks|
+Diagnostic tools|
+Maintain nodes|
+Manage membership|
+Monitor and abort moves|
+Reassign the partitions of a lost disk|
+Backup and disaster recovery|
+Tune and trace|
+Trace requests|needs a collector; see net/tests/traces.rs
+Troubleshooting|
+Cluster problems|
+Frequent leader changes|needs a slow network or disk; see net/scripts/slow_disk.sh
+A member is lagging|the member catches up automatically
+Replicas have diverged|needs a modified store; see net/tests/states.rs
+`log diff` reports a safety violation|a correct node cannot reach this state
+Storage problems|
+Disk full|needs dedicated disks; see net/scripts/disk_full.sh
+An fsync failed|needs a failing disk; see log/tests/failed_sync.rs
+The data directory disappeared|
+Corrupt log entries|needs a corrupt log; see net/tests/damage.rs
+A member is fenced|needs a corrupt log; see net/tests/damage.rs
+Partition directories are not deleted|
+The cluster already exists without this node|`cluster join` is run above
+A peer belongs to another cluster|needs a second cluster; see net/tests/strangers.rs
+A node stops at an unknown entry type|needs a newer build
 END
