@@ -18,22 +18,27 @@ use std::time::Duration;
 use tokio_rustls::TlsConnector;
 
 /// An authority that exists in memory alone.
-struct Authority {
-    pem: String,
+pub(crate) struct Authority {
+    pub(crate) pem: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Authority {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
+        Self::with(|_| {})
+    }
+
+    pub(crate) fn with(change: impl Fn(&mut CertificateParams)) -> Self {
         let key = KeyPair::generate().expect("a key");
         let mut params = CertificateParams::new(Vec::new()).expect("no names");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        change(&mut params);
         let pem = params.self_signed(&key).expect("signed").pem();
         Self { pem, issuer: Issuer::new(params, key) }
     }
 
     /// Writes a certificate and its key for these names as `NAME.crt` and `NAME.key`.
-    fn issue(
+    pub(crate) fn issue(
         &self,
         dir: &Path,
         name: &str,
@@ -50,11 +55,11 @@ impl Authority {
     }
 }
 
-fn write(file: &Path, text: &str) {
+pub(crate) fn write(file: &Path, text: &str) {
     std::fs::write(file, text).expect("written");
 }
 
-fn at(dir: &Path, name: &str) -> String {
+pub(crate) fn at(dir: &Path, name: &str) -> String {
     dir.join(name).to_str().expect("UTF-8").to_owned()
 }
 
@@ -145,7 +150,7 @@ async fn certificates_and_authorities_are_exchanged_under_load() {
 }
 
 /// A node of its own with the files `n1.crt`, `n1.key` and `ca.crt` of a directory.
-fn alone(dir: &Path, more: &[&str]) -> (Process, u16) {
+pub(crate) fn alone(dir: &Path, more: &[&str]) -> (Process, u16) {
     let port = free_ports(2);
     let mut command = binary();
     let member = format!("n1=127.0.0.1:{}", port + 1);
@@ -200,26 +205,13 @@ fn what_is_refused_is_named_with_its_cause_and_remedy() {
         line.contains("a client at 127.0.0.1") && line.contains("signed by no authority")
     });
 
-    let exchange = |names: &[&str], change: &dyn Fn(&mut CertificateParams)| {
-        let count = || node.text().matches("the certificates have changed").count();
-        let before = count();
-        good.issue(dir, "n1", names, change);
-        kill(node.pid(), Signal::HUP);
-        eventually("the new certificate counts", || (count() > before).then_some(()));
-    };
-    exchange(&["127.0.0.1"], &|params| params.not_after = rcgen::date_time_ymd(2026, 1, 1));
-    refused("ca.crt", Some("client"), &["expired", "renew it", &url]);
-    node.wait_for_line("it tells of it", |line| line.contains("n1.crt has expired"));
-    exchange(&["n1.example", "10.0.0.1"], &|_| {});
-    refused("ca.crt", Some("client"), &["for n1.example, 10.0.0.1", "not for 127.0.0.1"]);
-
     // What cannot be used changes nothing, and is named.
     write(&dir.join("n1.key"), "no key");
     kill(node.pid(), Signal::HUP);
     node.wait_for_line("the bad file", |line| {
-        line.contains("n1.key: holds no private key") && line.contains("what was read before")
+        line.contains("n1.key: holds no private key") && line.contains("previous files")
     });
-    refused("ca.crt", Some("client"), &["for n1.example"]);
+    assert_eq!(ask("ca.crt", Some("client")), (Some(0), String::new()));
 }
 
 /// What the node and a client that offers these protocols agree on.

@@ -2,10 +2,11 @@
 
 use super::show::table;
 use super::{Failure, print_line};
+use crate::clock;
 use crate::config::environment::{Environment, tidy};
 use crate::config::tables::{TABLES, Tables};
 use crate::config::text::read_text;
-use crate::config::{Checked, ConfigError, File, KEYS, Settings, path};
+use crate::config::{Checked, ConfigError, File, KEYS, Note, Settings, path};
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 use std::path::{Path, PathBuf};
@@ -143,7 +144,8 @@ fn values(file: &File) -> Result<Map<String, Value>, Failure> {
 pub(super) fn run(command: &ConfigCommand) -> Result<(), Failure> {
     let ConfigCommand::Check(args) = command;
     let layers = args.sources.clone().read()?;
-    let checked = layers.check()?;
+    let mut checked = layers.check()?;
+    checked.notes.extend(expiring(&checked));
     let (flags, variables) = (values(&layers.flags)?, values(&layers.environment.said())?);
     let in_file = layers.file.as_ref().map(|(_, file)| values(file)).transpose()?;
     let text = layers.file.as_ref().and_then(|(file, _)| read_text(file).ok()).unwrap_or_default();
@@ -178,6 +180,14 @@ pub(super) fn run(command: &ConfigCommand) -> Result<(), Failure> {
         print_line(&format!("\n{}: {}", if note.warning { "warning" } else { "note" }, note.text));
     }
     Ok(())
+}
+
+/// Warnings about certificates that expire soon, which a running node logs periodically.
+fn expiring(checked: &Checked) -> Vec<Note> {
+    let now = clock::wall_millis() / 1000;
+    let all = checked.security.iter().flat_map(|security| security.expiry());
+    let soon = all.filter(|expiry| expiry.until > now).filter_map(|expiry| expiry.warning(now));
+    soon.map(|text| Note { warning: true, text }).collect()
 }
 
 /// As in [`values`], in the order in which they are declared.

@@ -7,10 +7,10 @@ use super::text::read_text;
 use super::{
     ClusterState, Config, ConfigError, File, MemberEntry, Note, Settings, level, path, wrong,
 };
-use crate::address::HostPort;
+use crate::address::{BaseUrl, HostPort};
 use crate::peer::auth::Token;
 use crate::peer::is_loopback;
-use crate::tls::Security;
+use crate::tls::{Names, Security};
 use crate::traces;
 use holdfast_consensus::replica::Lag;
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
@@ -55,7 +55,7 @@ impl Settings {
     /// # Errors
     /// The first [`ConfigError`].
     pub(crate) fn check_with(self, tables: Tables) -> Result<Checked, ConfigError> {
-        let security = Security::of(&tables.tls)?.map(Arc::new);
+        let security = Security::of(&tables.tls)?;
         let (traces, remotes) = (traces::check(&tables.traces)?, tables.remotes.checked()?);
         let tables = Tables { traces, remotes, ..tables };
         let (newest_type, lag) = (tables.upgrade.newest_type()?, tables.ready.lag()?);
@@ -81,7 +81,7 @@ impl Settings {
         let (own, others): (Vec<_>, Vec<_>) = places.into_iter().partition(|(n, _)| *n == name);
         let own = own.into_iter().next().map(|(_, place)| place);
         let (http, peer) = listeners(self.http_addr, self.peer_addr, own.as_ref())?;
-        let token = read_token(self.peer_token_file.as_deref())?;
+        let token = read_token(self.peer_token_file.as_deref(), &mut notes)?;
         let timing = Timing::new(self.heartbeat_ms, self.election_min_ms, self.election_max_ms)?;
         let snapshot_entries = at_least("snapshot_entries", self.snapshot_entries, 8192, 1)?;
         let kept_entries = at_least("kept_entries", self.kept_entries, snapshot_entries, 0)?;
@@ -119,14 +119,37 @@ impl Settings {
             log_format: self.log_format.unwrap_or_default(),
             log,
         };
-        let checked =
-            Checked { config, given, tables, security, http, peer, newest_type, lag, notes };
-        checked.peer.literal().map_or(Ok(()), |addr| checked.check_token(&addr))?;
-        Ok(checked)
+        let security = security.map(|tls| with_names(tls, &config, own.as_ref(), &peer));
+        Checked { config, given, tables, security, http, peer, newest_type, lag, notes }.finished()
     }
 }
 
+/// Tells `security` the names under which others connect. `listed` is this node's entry in `initial_members`.
+fn with_names(
+    security: Security,
+    config: &Config,
+    listed: Option<&HostPort>,
+    listener: &HostPort,
+) -> Arc<Security> {
+    let hosts = listed.into_iter().chain([listener]).filter(|at| !at.is_any());
+    let mut peer: Vec<_> = hosts.map(|at| at.host.clone()).collect();
+    if !peer.is_empty() {
+        peer.push(config.name.clone());
+        peer.dedup();
+    }
+    let url = BaseUrl::parse(&config.http_advertise).filter(|url| url.tls && !url.at.is_any());
+    Arc::new(security.reached_as(Names { peer, http: url.map(|url| url.at.host) }))
+}
+
 impl Checked {
+    /// Runs the checks that need the complete configuration.
+    fn finished(mut self) -> Result<Self, ConfigError> {
+        self.peer.literal().map_or(Ok(()), |addr| self.check_token(&addr))?;
+        let warnings = self.security.iter().flat_map(|security| security.warnings());
+        self.notes.extend(warnings.map(Note::warning));
+        Ok(self)
+    }
+
     /// The configuration, which may lack the addresses of the listeners.
     pub(crate) fn config(&self) -> &Config {
         &self.config
@@ -295,12 +318,20 @@ fn whole_data_dir(dir: &Path, notes: &mut Vec<Note>) -> Result<PathBuf, ConfigEr
     Ok(whole)
 }
 
-fn read_token(file: Option<&Path>) -> Result<Option<Token>, ConfigError> {
+fn read_token(file: Option<&Path>, notes: &mut Vec<Note>) -> Result<Option<Token>, ConfigError> {
     const KEY: &str = "peer_token_file";
     let Some(file) = file else { return Ok(None) };
     let file = path::whole(KEY, file)?;
     let text = read_text(&file).map_err(|why| wrong(KEY, why))?;
     let token = Token::parse(&text).map_err(|e| wrong(KEY, format!("{}: {e}", file.display())))?;
+    // Removing these characters would change the token of a running cluster in the middle of an upgrade.
+    if text.trim().contains(['\r', '\0', '\u{feff}', '"']) {
+        notes.push(Note::warning(format!(
+            "{KEY}: the token in {} contains quotes or invisible characters, which are part of it; copy this file \
+             to every node unchanged, or use one line of plain ASCII on all of them",
+            file.display()
+        )));
+    }
     Ok(Some(token))
 }
 

@@ -1,6 +1,10 @@
 //! Text files as editors save them, and words that people misspell.
 
+use std::io::Read;
 use std::path::Path;
+
+/// Largest configuration or secret file.
+const FILE_MAX: u64 = 1 << 20;
 
 /// The remedy where something else stands in the place of a number.
 pub(super) const WHOLE_NUMBER: &str = "a whole number is due, without a sign, a unit or quotes";
@@ -14,13 +18,21 @@ const ALIKE: f64 = 0.75;
 /// # Errors
 /// Why it cannot be read, with the remedy.
 pub(crate) fn read_text(path: &Path) -> Result<String, String> {
-    let bytes = std::fs::read(path).map_err(|e| format!("cannot read {}: {e}", path.display()))?;
-    decode(&bytes).ok_or_else(|| {
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)
+        .and_then(|file| file.take(FILE_MAX + 1).read_to_end(&mut bytes))
+        .map_err(|e| format!("cannot read {}: {e}", path.display()))?;
+    if bytes.len() as u64 > FILE_MAX {
+        return Err(format!("{} is larger than 1 MiB; check the path", path.display()));
+    }
+    // Concatenating files leaves their byte order marks at the start of a line.
+    decode(&bytes).map(|text| text.replace("\n\u{feff}", "\n")).ok_or_else(|| {
         format!("{} is no UTF-8 text; save it again in that encoding", path.display())
     })
 }
 
-fn decode(bytes: &[u8]) -> Option<String> {
+/// Decodes UTF-8, or UTF-16 with a byte order mark. The mark is removed.
+pub(crate) fn decode(bytes: &[u8]) -> Option<String> {
     let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, odd) = rest.as_chunks::<2>();
         let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();

@@ -2,6 +2,7 @@
 
 use super::{Plan, Seen};
 use holdfast_client::tls::BadFile;
+use rustls::pki_types::CertificateDer;
 use x509_cert::Certificate;
 use x509_cert::der::Decode;
 
@@ -24,7 +25,7 @@ pub(crate) struct Expiry {
 impl Expiry {
     /// What to say of it at this time, in seconds, if anything. Certificates that live for days are renewed in
     /// their last third: that is no news either.
-    pub(super) fn warning(&self, now: u64) -> Option<String> {
+    pub(crate) fn warning(&self, now: u64) -> Option<String> {
         let Self { what, file, from, until } = self;
         let soon = SOON.min(until.saturating_sub(*from) / 5);
         let left = until.saturating_sub(now);
@@ -47,25 +48,29 @@ impl Expiry {
 /// A time in days, or in smaller units if there are few of them.
 pub(super) fn span(seconds: u64) -> String {
     match seconds {
-        0..7200 => format!("{} minutes", seconds / 60),
+        0..120 => format!("{seconds} s"),
+        120..7200 => format!("{} minutes", seconds / 60),
         7200..172_800 => format!("{} hours", seconds / 3600),
         _ => format!("{} days", seconds / DAY),
     }
 }
 
-/// What can expire. A chain ends with its first certificate that does, and the authorities with the last: two of
-/// them stand there while one replaces the other.
+/// What can expire. A chain expires with its earliest certificate. Of the CAs, only those that issued the chain
+/// count, and the latest of them: the file holds two while one replaces the other.
 pub(super) fn of(plan: &Plan, seen: &Seen) -> Result<Vec<Expiry>, BadFile> {
     let mut all = Vec::new();
-    if let (Some(key), Some(file)) = (seen.node.identity(&plan.files)?, &plan.files.cert) {
-        let chain = key.cert.iter().filter_map(|der| validity(der));
-        let first = chain.min_by_key(|(_, until)| *until);
+    let chain = parsed(&seen.node.identity(&plan.files)?.map(|key| key.cert).unwrap_or_default());
+    if let Some(file) = &plan.files.cert {
+        let first = chain.iter().map(validity).min_by_key(|(_, until)| *until);
         all.extend(first.map(|(from, until)| ("certificate", file, from, until)));
     }
     if let Some(file) = &plan.files.ca {
-        let authorities = seen.node.authorities(&plan.files)?;
-        let last =
-            authorities.iter().filter_map(|der| validity(der)).max_by_key(|(_, until)| *until);
+        let issued = |ca: &Certificate| {
+            let subject = ca.tbs_certificate().subject();
+            chain.iter().any(|link| link.tbs_certificate().issuer() == subject)
+        };
+        let authorities = parsed(&seen.node.authorities(&plan.files)?);
+        let last = authorities.iter().max_by_key(|ca| (issued(ca), validity(ca).1)).map(validity);
         all.extend(last.map(|(from, until)| ("authority", file, from, until)));
     }
     let expiry = |(what, file, from, until): (_, &std::path::PathBuf, _, _)| Expiry {
@@ -77,12 +82,15 @@ pub(super) fn of(plan: &Plan, seen: &Seen) -> Result<Vec<Expiry>, BadFile> {
     Ok(all.into_iter().map(expiry).collect())
 }
 
-/// From when until when a certificate is valid, in seconds of Unix time.
-fn validity(der: &[u8]) -> Option<(u64, u64)> {
-    let certificate = Certificate::from_der(der).ok()?;
+fn parsed(all: &[CertificateDer<'_>]) -> Vec<Certificate> {
+    all.iter().filter_map(|der| Certificate::from_der(der).ok()).collect()
+}
+
+/// Start and end of a certificate's validity, in seconds of Unix time.
+fn validity(certificate: &Certificate) -> (u64, u64) {
     let validity = certificate.tbs_certificate().validity();
     let [from, until] = [validity.not_before, validity.not_after].map(|t| t.to_unix_duration());
-    Some((from.as_secs(), until.as_secs()))
+    (from.as_secs(), until.as_secs())
 }
 
 #[cfg(test)]

@@ -6,22 +6,28 @@
 pub(crate) mod authority;
 mod door;
 mod expiry;
+mod own;
 mod plan;
+mod verifier;
 mod watch;
 
 pub(crate) use door::{Entered, HANDSHAKE, NoTls};
 pub(crate) use expiry::Expiry;
+pub(crate) use own::Names;
 pub(crate) use plan::Plan;
 pub(crate) use watch::run as watch;
 
+use crate::clock;
 use crate::config::{ClientCerts, ConfigError, TlsTable, wrong};
 use crate::said::Said;
-use holdfast_client::tls::{BadFile, Files, Material, Tls, provider};
-use rustls::server::WebPkiClientVerifier;
-use rustls::server::danger::ClientCertVerifier;
+use holdfast_client::tls::{Anchors, BadFile, Material, Tls, provider};
+use rustls::ServerConfig;
+use rustls::pki_types::UnixTime;
+use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
-use rustls::{RootCertStore, ServerConfig};
 use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+use verifier::Verifier;
 
 /// What clients may speak behind a handshake, the best first. The binary protocol names none.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -30,6 +36,7 @@ const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 #[derive(Debug)]
 pub struct Security {
     plan: Plan,
+    names: Names,
     current: RwLock<Arc<Current>>,
     /// For the peers and APIs that this node dials.
     dialler: Tls,
@@ -66,7 +73,22 @@ impl Security {
         let seen = plan.read()?;
         let dialler = Tls::of(plan.files.clone(), seen.node.clone())?;
         let current = RwLock::new(Arc::new(Current::of(&plan, seen)?));
-        Ok(Self { plan, current, dialler, said: Said::default() })
+        Ok(Self { plan, names: Names::default(), current, dialler, said: Said::default() })
+    }
+
+    /// Sets the names that this node's certificate must be valid for.
+    pub(crate) fn reached_as(self, names: Names) -> Self {
+        Self { names, ..self }
+    }
+
+    /// Why others will reject this node's certificate.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let file = self.plan.files.cert.as_deref();
+        let found = match own::defects(&self.plan, &self.current().seen, &self.names, now()) {
+            Ok(defects) => defects.into_iter().map(|one| BadFile::new(file, one.text)).collect(),
+            Err(bad) => vec![bad],
+        };
+        found.iter().map(|bad| format!("tls.cert: {bad}")).collect()
     }
 
     pub(crate) fn plan(&self) -> &Plan {
@@ -93,6 +115,12 @@ impl Security {
         if seen == self.current().seen {
             return Ok(false);
         }
+        let now = now();
+        let in_use = own::defects(&self.plan, &self.current().seen, &self.names, now)?;
+        let new = own::defects(&self.plan, &seen, &self.names, now)?;
+        if let Some(defect) = own::regression(&in_use, &new) {
+            return Err(BadFile::new(self.plan.files.cert.as_deref(), defect.text.clone()));
+        }
         let current = Arc::new(Current::of(&self.plan, seen)?);
         self.dialler.take(current.seen.node.clone())?;
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = current;
@@ -100,20 +128,27 @@ impl Security {
     }
 }
 
+fn now() -> UnixTime {
+    UnixTime::since_unix_epoch(Duration::from_millis(clock::wall_millis()))
+}
+
 impl Current {
     fn of(plan: &Plan, seen: Seen) -> Result<Self, BadFile> {
-        let members = plan.files.ca.as_ref().map(|_| seen.node.roots(&plan.files)).transpose()?;
-        let mut clients = members.clone().unwrap_or_else(RootCertStore::empty);
+        let mut members = Anchors::default();
+        if plan.files.ca.is_some() {
+            members.add(&plan.files, &seen.node)?;
+        }
+        let mut clients = members.clone();
         if plan.clients.ca.is_some() {
-            clients.roots.extend(seen.clients.roots(&plan.clients)?.roots);
+            clients.add(&plan.clients, &seen.clients)?;
         }
         let http = match plan.client_certs {
             ClientCerts::None => None,
-            asked => Some(verifier(clients, asked, &plan.files)?),
+            asked => Some(Verifier::new(clients, asked, &plan.files)?),
         };
         let http = server(plan, &seen, http, &PROTOCOLS)?;
-        let peers = match members {
-            Some(members) => Some(verifier(members, ClientCerts::Required, &plan.files)?),
+        let peers = match plan.files.ca {
+            Some(_) => Some(Verifier::new(members, ClientCerts::Required, &plan.files)?),
             None => None,
         };
         let peers = server(plan, &seen, peers, &[])?;
@@ -122,24 +157,10 @@ impl Current {
     }
 }
 
-/// Judges the certificates of those who dial this node.
-fn verifier(
-    roots: RootCertStore,
-    asked: ClientCerts,
-    files: &Files,
-) -> Result<Arc<dyn ClientCertVerifier>, BadFile> {
-    let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
-    let builder = match asked {
-        ClientCerts::Required => builder,
-        ClientCerts::None | ClientCerts::Optional => builder.allow_unauthenticated(),
-    };
-    builder.build().map_err(|e| BadFile::new(files.ca.as_deref(), e.to_string()))
-}
-
 fn server(
     plan: &Plan,
     seen: &Seen,
-    verifier: Option<Arc<dyn ClientCertVerifier>>,
+    verifier: Option<Arc<Verifier>>,
     protocols: &[&[u8]],
 ) -> Result<Arc<ServerConfig>, BadFile> {
     let file = plan.files.cert.as_deref();
@@ -148,11 +169,17 @@ fn server(
     let builder = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|e| BadFile::new(file, e.to_string()))?;
+    let verifies_clients = verifier.is_some();
     let builder = match verifier {
         Some(verifier) => builder.with_client_cert_verifier(verifier),
         None => builder.with_no_client_auth(),
     };
     let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
     config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
+    if verifies_clients {
+        // A resumed session skips certificate verification, so it would outlive the client's certificate.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+    }
     Ok(Arc::new(config))
 }

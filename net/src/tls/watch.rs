@@ -42,6 +42,7 @@ pub(crate) async fn run(security: Arc<Security>, metrics: Arc<Metrics>) {
                     metrics.count(RELOADS, "result", "taken");
                     let until = security.until(clock::wall_millis() / 1000);
                     tracing::info!("the certificates have changed, and count from now on{until}");
+                    security.warnings().iter().for_each(|text| tracing::warn!("{text}"));
                 }
             }
             // Certificate and key are replaced one after the other: a pair that does not fit yet is no news.
@@ -51,7 +52,7 @@ pub(crate) async fn run(security: Arc<Security>, metrics: Arc<Metrics>) {
                 let text = bad.to_string();
                 if asked == Asked::BySignal || security.said.is_due("files", &text) {
                     metrics.count(RELOADS, "result", "refused");
-                    tracing::warn!("{text}; what was read before goes on to count");
+                    tracing::warn!("certificate reload failed, keeping the previous files: {text}");
                 }
             }
         }

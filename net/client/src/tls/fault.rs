@@ -1,6 +1,7 @@
 //! What went wrong in a handshake, in words that say what to do.
 
 use super::Files;
+use super::anchors::ExpiredCa;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 use std::io;
 
@@ -85,8 +86,32 @@ fn theirs(why: &CertificateError, side: Side, files: &Files) -> String {
             let purpose = if side == Side::Dialler { "server" } else { "client" };
             format!("its certificate may not be used by a {purpose}: renew it with that purpose (extended key usage)")
         }
+        CertificateError::Other(other) if other.0.is::<ExpiredCa>() => {
+            "its certificate is signed by an authority whose own certificate has expired: renew the CA \
+             certificate in the CA file of every node and client"
+                .to_owned()
+        }
+        CertificateError::Other(other) => unclassified(&other.0.to_string()),
         other => format!("its certificate cannot be accepted: {other}"),
     }
+}
+
+/// Explains an error that rustls passes through from webpki, which is only available by name.
+fn unclassified(name: &str) -> String {
+    let why = match name {
+        "CaUsedAsEndEntity" => {
+            "is a certificate authority (CA:TRUE), as self-signed certificates from `openssl req -x509` are: \
+             issue a separate certificate with that CA, or create it with -addext basicConstraints=CA:FALSE"
+        }
+        "EndEntityUsedAsCa" => {
+            "is signed by a certificate that is not a CA: reissue the intermediate with basicConstraints=CA:TRUE"
+        }
+        "UnsupportedCertVersion" => {
+            "is not X.509 version 3: reissue it with extensions, including a subjectAltName"
+        }
+        _ => return format!("its certificate cannot be accepted: {name}"),
+    };
+    format!("its certificate {why}")
 }
 
 /// What the other side says of us.

@@ -73,7 +73,30 @@ fn read(file: Option<&PathBuf>) -> Result<Vec<u8>, BadFile> {
     if bytes.len() as u64 > FILE_MAX {
         return Err(BadFile::new(Some(file), "is too large for a file with certificates"));
     }
-    Ok(bytes)
+    Ok(normalized(&bytes))
+}
+
+/// Undoes what editors and `cat` do to PEM text. The parser would silently skip the affected blocks.
+///
+/// PEM is ASCII, so dropping NUL and non-ASCII bytes removes byte order marks and decodes UTF-16, even in a
+/// bundle that was concatenated from files with different encodings.
+fn normalized(bytes: &[u8]) -> Vec<u8> {
+    let ascii = bytes.iter().filter(|byte| byte.is_ascii() && **byte != 0);
+    let text: String = ascii.map(|byte| char::from(*byte)).collect();
+    // A file without a final newline was concatenated with the next one.
+    let text = text.replace("----------BEGIN ", "-----\n-----BEGIN ");
+    let lines = text.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
+    lines.flat_map(|line| line.bytes().chain(*b"\n")).collect()
+}
+
+/// Describes a PEM error. The parser's own message can quote the file, which may contain a private key.
+fn malformed(error: &pem::Error) -> String {
+    let why = match error {
+        pem::Error::MissingSectionEnd { .. } => "a block has no END line",
+        pem::Error::IllegalSectionStart { .. } => "a BEGIN line is malformed",
+        _ => "a block is not valid base64",
+    };
+    format!("is not valid PEM: {why}; check that the file is complete and has its line breaks")
 }
 
 impl Files {
@@ -106,7 +129,7 @@ impl Files {
 /// The certificates in a file.
 fn certificates(file: Option<&Path>, text: &[u8]) -> Result<Vec<CertificateDer<'static>>, BadFile> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text).collect();
-    let found = found.map_err(|e| BadFile::new(file, format!("is no PEM file: {e}")))?;
+    let found = found.map_err(|e| BadFile::new(file, malformed(&e)))?;
     if found.is_empty() {
         let why =
             "holds no certificate; it must be in the PEM format (-----BEGIN CERTIFICATE-----)";
@@ -154,7 +177,7 @@ impl Material {
                     "holds no private key; it must be in the PEM format, without a password"
                         .to_owned()
                 }
-                other => format!("is no PEM file: {other}"),
+                other => malformed(&other),
             };
             BadFile::new(Some(key), why)
         })?;

@@ -3,22 +3,24 @@
 //! The files are read again when they change, so a program that runs for years never has to be started anew
 //! for a new certificate. Files that cannot be used change nothing: what was read before goes on to count.
 
+mod anchors;
 mod fault;
 mod files;
 mod verifier;
 
+pub use anchors::Anchors;
 pub use fault::{Side, cause};
 pub use files::{BadFile, Files, Material, provider};
 
 use crate::stream::Stream;
-use rustls::client::WebPkiServerVerifier;
+use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, TlsStream};
-use verifier::EitherName;
+use verifier::Verifier;
 
 /// What a client proves itself with, and whom it trusts. Clones share it.
 #[derive(Clone, Debug)]
@@ -46,6 +48,8 @@ struct Current {
 struct Ready {
     config: ClientConfig,
     verifier: Arc<WebPkiServerVerifier>,
+    /// The certificates of the CA file; empty if the system's CAs are trusted.
+    anchors: Arc<Anchors>,
 }
 
 impl Tls {
@@ -119,7 +123,7 @@ impl Tls {
             tokio::task::spawn_blocking(move || tls.look()).await?;
         }
         let ready = self.current().ready.clone();
-        let Ready { mut config, verifier } = ready.ok_or_else(|| {
+        let Ready { mut config, verifier, anchors } = ready.ok_or_else(|| {
             io::Error::other("this system trusts no authority: name the file with one (--ca)")
         })?;
         let name = |text: &str| ServerName::try_from(text.to_owned()).ok();
@@ -129,10 +133,8 @@ impl Tls {
             let why = format!("{host} is no name that a certificate could be for");
             io::Error::new(io::ErrorKind::InvalidInput, why)
         })?;
-        if let Some(also) = also.and_then(name) {
-            let either = EitherName { verifier, also };
-            config.dangerous().set_certificate_verifier(Arc::new(either));
-        }
+        let verifier = Verifier { verifier, anchors, also: also.and_then(name) };
+        config.dangerous().set_certificate_verifier(Arc::new(verifier));
         let connector = TlsConnector::from(Arc::new(config));
         let stream = connector.connect(server, stream).await?;
         Ok(Stream::Tls(Box::new(TlsStream::Client(stream))))
@@ -167,8 +169,12 @@ impl Tls {
 }
 
 fn ready(files: &Files, material: &Material) -> Result<Option<Ready>, BadFile> {
+    let mut anchors = Anchors::default();
     let roots = match &files.ca {
-        Some(_) => material.roots(files)?,
+        Some(_) => {
+            anchors.add(files, material)?;
+            anchors.roots()
+        }
         None => roots_of_system(),
     };
     if roots.is_empty() {
@@ -181,13 +187,15 @@ fn ready(files: &Files, material: &Material) -> Result<Option<Ready>, BadFile> {
         .with_safe_default_protocol_versions()
         .map_err(|e| BadFile::new(None, e.to_string()))?
         .with_webpki_verifier(Arc::clone(&verifier));
-    let config = match material.identity(files)? {
+    let mut config = match material.identity(files)? {
         Some(key) => {
             builder.with_client_cert_resolver(Arc::new(rustls::sign::SingleCertAndKey::from(key)))
         }
         None => builder.with_no_client_auth(),
     };
-    Ok(Some(Ready { config, verifier }))
+    // A resumed session would skip the verification of the server's certificate.
+    config.resumption = Resumption::disabled();
+    Ok(Some(Ready { config, verifier, anchors: Arc::new(anchors) }))
 }
 
 /// An authority that cannot be read is left out: whoever needs it is told at the handshake.

@@ -1,19 +1,22 @@
-//! A server that may be known by either of two names.
+//! Verifies the certificate of a server.
 
-use rustls::client::WebPkiServerVerifier;
+use super::{Anchors, provider};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 use std::sync::Arc;
 
-/// Checks everything that the usual verifier checks, and takes a certificate for one more name.
+/// The standard verifier, which also rejects certificates whose CA has expired and can accept a second name.
 #[derive(Debug)]
-pub(super) struct EitherName {
+pub(super) struct Verifier {
     pub(super) verifier: Arc<WebPkiServerVerifier>,
-    pub(super) also: ServerName<'static>,
+    pub(super) anchors: Arc<Anchors>,
+    pub(super) also: Option<ServerName<'static>>,
 }
 
-impl ServerCertVerifier for EitherName {
+impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -25,12 +28,19 @@ impl ServerCertVerifier for EitherName {
         let verify = |name: &ServerName<'_>| {
             self.verifier.verify_server_cert(end_entity, intermediates, name, ocsp_response, now)
         };
-        verify(server_name).or_else(|error| match error {
+        let verified = verify(server_name).or_else(|error| match error {
             Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            ) => verify(&self.also).map_err(|_| error),
+            ) => self.also.as_ref().and_then(|also| verify(also).ok()).ok_or(error),
             other => Err(other),
-        })
+        })?;
+        let leaf = ParsedCertificate::try_from(end_entity)?;
+        self.anchors.reject_expired(now, |roots| {
+            let algorithms = provider().signature_verification_algorithms.all;
+            verify_server_cert_signed_by_trust_anchor(&leaf, &roots, intermediates, now, algorithms)
+                .is_ok()
+        })?;
+        Ok(verified)
     }
 
     fn verify_tls12_signature(
