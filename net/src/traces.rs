@@ -4,6 +4,7 @@
 //! follows. A span carries the route and never what a caller put into a path, a header or a body.
 
 mod collector;
+mod environment;
 
 use crate::address::BaseUrl;
 use crate::clock;
@@ -56,13 +57,18 @@ pub(crate) fn check(table: &TracesTable) -> Result<TracesTable, ConfigError> {
         ));
     }
     checked.endpoint = Some(url.to_string());
-    checked.one_in = Some(table.one_in.unwrap_or(ONE_IN));
+    // The default must not hide that the operator left the choice to OTEL_TRACES_SAMPLER.
+    checked.one_in = table.one_in.or((!environment::has_sampler()).then_some(ONE_IN));
     Ok(checked)
 }
 
 /// Begins to trace, if the configuration wants it. Must run inside the runtime that serves requests.
 pub(crate) fn start(table: &TracesTable, node: &str) -> Result<Option<Traces>, String> {
     let Some(endpoint) = &table.endpoint else { return Ok(None) };
+    if environment::disabled() {
+        tracing::info!("tracing is disabled by OTEL_SDK_DISABLED");
+        return Ok(None);
+    }
     let exporter = SpanExporter::builder()
         .with_http()
         .with_http_client(Collector::new(tokio::runtime::Handle::current()))
@@ -70,13 +76,20 @@ pub(crate) fn start(table: &TracesTable, node: &str) -> Result<Option<Traces>, S
         .build()
         .map_err(|e| format!("traces cannot be sent to {endpoint}: {e}"))?;
     let resource = Resource::builder()
-        .with_service_name("holdfast")
+        .with_service_name(environment::service_name())
         .with_attribute(KeyValue::new("service.instance.id", node.to_owned()))
         .with_attribute(KeyValue::new("service.version", env!("CARGO_PKG_VERSION")))
         .build();
-    let share = 1.0 / f64::from(table.one_in.unwrap_or(ONE_IN));
+    if table.one_in.is_some() && environment::has_sampler() {
+        tracing::warn!("ignoring OTEL_TRACES_SAMPLER, because traces.one_in is set");
+    }
+    let sampler =
+        table.one_in.is_none().then(environment::sampler).flatten().unwrap_or_else(|| {
+            let share = 1.0 / f64::from(table.one_in.unwrap_or(ONE_IN));
+            Sampler::ParentBased(Box::new(Sampler::TraceIdRatioBased(share)))
+        });
     let provider = SdkTracerProvider::builder()
-        .with_sampler(Sampler::ParentBased(Box::new(Sampler::TraceIdRatioBased(share))))
+        .with_sampler(sampler)
         .with_resource(resource)
         .with_batch_exporter(exporter)
         .build();

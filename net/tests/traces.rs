@@ -1,15 +1,18 @@
 //! Traces that a collector of OpenTelemetry takes.
 
-use crate::common::{Process, binary, eventually, free_ports, http, http_with, listens};
+use crate::common::{Process, binary, eventually, free_ports, http, http_with, kill, listens};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message;
+use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 
-/// A collector that keeps what it is sent.
+const PARENT: &str = "traceparent: 00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+
+/// A collector that keeps the spans it receives, each with the attributes of its resource.
 fn collector() -> (u16, Arc<Mutex<Vec<Span>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = listener.local_addr().expect("bound").port();
@@ -29,8 +32,13 @@ fn collector() -> (u16, Arc<Mutex<Vec<Span>>>) {
             let mut body = vec![0; length.expect("a length").parse().expect("a number")];
             stream.read_exact(&mut body).expect("a body");
             let request = ExportTraceServiceRequest::decode(&*body).expect("OTLP");
-            let scopes = request.resource_spans.into_iter().flat_map(|of| of.scope_spans);
-            kept.lock().expect("unpoisoned").extend(scopes.flat_map(|scope| scope.spans));
+            for of in request.resource_spans {
+                let resource = of.resource.unwrap_or_default().attributes;
+                for mut span in of.scope_spans.into_iter().flat_map(|scope| scope.spans) {
+                    span.attributes.extend(resource.iter().cloned());
+                    kept.lock().expect("unpoisoned").push(span);
+                }
+            }
             let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
             stream.get_mut().write_all(answer).expect("answered");
         }
@@ -45,7 +53,6 @@ fn text<'a>(span: &'a Span, key: &str) -> Option<&'a Value> {
 
 #[test]
 fn a_request_that_its_caller_traces_shows_where_its_time_went() {
-    const PARENT: &str = "traceparent: 00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     let (collector, spans) = collector();
     let dir = tempfile::tempdir().expect("a directory");
     let port = free_ports(2);
@@ -108,4 +115,52 @@ fn a_collector_that_is_not_there_costs_a_line_and_no_request() {
     assert_eq!(http(port, "PUT", "/v1/kv/a", b"1").0, 200);
     node.wait_for_line("it says so", |line| line.contains("traces are lost until"));
     assert_eq!(http(port, "PUT", "/v1/kv/a", b"2").0, 200);
+}
+
+/// Runs a node with these variables for one request that its caller samples and one without a parent.
+/// Returns the spans of the two requests, and the log.
+fn traced_with(variables: &[(&str, &str)], flags: &[&str]) -> (Vec<Span>, String) {
+    let (collector, spans) = collector();
+    let (dir, port) = (tempfile::tempdir().expect("a directory"), free_ports(2));
+    let mut node = binary();
+    node.envs(variables.iter().copied()).arg("serve").args(flags).arg("--data-dir").arg(dir.path());
+    node.args(["--name=n1", &format!("--http-addr=127.0.0.1:{port}"), "--cluster-state=new"]);
+    node.arg(format!("--initial-members=n1=127.0.0.1:{}", port + 1));
+    node.arg(format!("--traces-endpoint=http://127.0.0.1:{collector}"));
+    let mut node = Process::start(node);
+    node.wait_for_line("it leads", |line| line.contains("this node is leader"));
+    for headers in [&[PARENT][..], &[]] {
+        assert_eq!(http_with(port, "GET", "/v1/status", headers, b"").0, 200);
+    }
+    // A node flushes its spans when it stops.
+    kill(node.pid(), Signal::TERM);
+    assert_eq!(node.ended(), Some(0));
+    let mut spans = spans.lock().expect("unpoisoned").clone();
+    spans.retain(|span| span.name == "GET /v1/status");
+    (spans, node.text())
+}
+
+#[test]
+fn standard_opentelemetry_variables_are_honoured() {
+    const SAMPLER: &str = "OTEL_TRACES_SAMPLER";
+    const ARG: &str = "OTEL_TRACES_SAMPLER_ARG";
+    let named = |name: &str| Value::StringValue(name.to_owned());
+    let (spans, _) = traced_with(&[(SAMPLER, "Always_On"), ("OTEL_SERVICE_NAME", "meta")], &[]);
+    assert_eq!(spans.len(), 2);
+    assert_eq!(text(&spans[0], "service.name"), Some(&named("meta")));
+    assert_eq!(traced_with(&[(SAMPLER, "always_on"), ("OTEL_SDK_DISABLED", "TRUE")], &[]).0, []);
+    assert_eq!(traced_with(&[(SAMPLER, "traceidratio"), (ARG, "0")], &[]).0, []);
+
+    let (spans, _) = traced_with(&[(SAMPLER, "parentbased_traceidratio"), (ARG, "0")], &[]);
+    assert_eq!(spans.len(), 1);
+    assert_eq!(text(&spans[0], "service.name"), Some(&named("holdfast")));
+
+    let invalid = [(SAMPLER, "traceidratio"), (ARG, "-1"), ("OTEL_SDK_DISABLED", "1")];
+    let (spans, log) = traced_with(&invalid, &[]);
+    assert_eq!(spans.len(), 2);
+    assert!(log.contains("ignoring OTEL_SDK_DISABLED") && log.contains(ARG), "{log}");
+
+    let (spans, log) = traced_with(&[(SAMPLER, "always_off")], &["--traces-one-in=1"]);
+    assert_eq!(spans.len(), 2);
+    assert!(log.contains("because traces.one_in is set"), "{log}");
 }
