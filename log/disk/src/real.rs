@@ -8,6 +8,7 @@
 mod inode;
 mod map;
 pub mod mapped;
+mod private;
 mod space;
 mod standing;
 
@@ -229,9 +230,9 @@ impl Disk for RealDisk {
         fs::remove_file(&path).map_err(|e| named("remove", &path, &e))
     }
 
-    fn make_dir(&self, path: &str) -> io::Result<()> {
-        let path = self.path(path)?;
-        match fs::create_dir(&path) {
+    fn make_dir(&self, relative: &str) -> io::Result<()> {
+        let path = self.path(relative)?;
+        match private::create_dir(relative, &path) {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
             result => result.map_err(|e| named("create directory", &path, &e)),
         }

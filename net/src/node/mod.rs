@@ -14,6 +14,7 @@ mod members;
 mod milestones;
 mod observe;
 mod preferred;
+mod private;
 mod probation;
 mod reach;
 mod remembered;

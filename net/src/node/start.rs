@@ -386,6 +386,7 @@ impl Core {
         // Why a node never started is the last line of its process, and said once.
         let mut directory =
             open_directory(&self.node.config, self.disk.clone()).inspect_err(stopped)?;
+        super::private::restrict(&self.node.config.data_dir);
         let newest_type = self.node.levels.newest;
         refuse_newer(&self.disk, directory.identity(), newest_type).inspect_err(stopped)?;
         let me = hello(&self.node.config, newest_type, &mut directory);

@@ -1,0 +1,51 @@
+//! Who may read a data directory.
+
+use crate::common::{Dev, eventually, holdfast, stderr};
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+fn mode(path: &Path) -> u32 {
+    fs::metadata(path).unwrap_or_else(|e| panic!("{}: {e}", path.display())).permissions().mode()
+        & 0o777
+}
+
+#[test]
+fn state_is_private_and_partition_data_follows_the_umask() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (data, image) = (dir.path().join("n1"), dir.path().join("image"));
+    let dev = Dev::start(dir.path(), 1, &[]);
+    let image = image.to_str().expect("UTF-8");
+    for words in [&["stream", "create", "s", "--timeout", "60"][..], &["export", image]] {
+        let output = dev.run(words);
+        assert!(output.status.success(), "{}", stderr(&output));
+    }
+    let port = dev.http;
+    dev.stop();
+    let mut private = vec![data.join("log"), data.join("store"), data.join("groups/1000/log")];
+    for path in &private {
+        assert_eq!(mode(path), 0o700, "{}", path.display());
+    }
+    let plain = dir.path().join("plain");
+    fs::create_dir(&plain).expect("created");
+    for shared in [data.clone(), data.join("data"), data.join("data/topics")] {
+        assert_eq!(mode(&shared), mode(&plain), "{}", shared.display());
+    }
+
+    let imported = dir.path().join("imported");
+    let target = imported.to_str().expect("UTF-8");
+    let output = holdfast(&["import", image, "--name", "n1", "--data-dir", target]);
+    assert!(output.status.success(), "{}", stderr(&output));
+    assert_eq!(mode(&imported.join("snap")), 0o700);
+
+    // As an earlier release left them.
+    private.push(data.join("before-recovery-1/snap"));
+    for path in &private {
+        fs::create_dir_all(path).expect("created");
+        fs::set_permissions(path, Permissions::from_mode(0o755)).expect("changed");
+    }
+    let dev = Dev::start_at(dir.path(), 1, port, &[]);
+    eventually("all are private", || private.iter().all(|path| mode(path) == 0o700).then_some(()));
+    assert_eq!(mode(&data.join("data")), mode(&plain));
+    dev.stop();
+}
