@@ -1,137 +1,119 @@
-//! Checks documents by the JSON Schemas of topics.
+//! Checks documents against the JSON Schemas of topics.
 //!
-//! Whoever adds a schema chooses what a check costs, so it is bounded from outside: references to other documents are
-//! refused and never fetched, patterns match in linear time, and a check that takes too long is ended wherever it is.
+//! The author of a schema decides what it costs, so each job runs in a child process with limits on CPU time and
+//! memory. References to other documents are rejected and never fetched, and patterns match in linear time.
 
+mod evaluate;
 mod metered;
+mod numbers;
+mod worker;
 
-use jsonschema::{PatternOptions, ValidationError, Validator};
-use metered::Metered;
-use serde_json::Value;
+pub use worker::schema_worker;
+
+use bytes::Bytes;
+use evaluate::{Stage, evaluate};
+use serde::{Deserialize, Serialize};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-/// Longest check.
-const WITHIN: Duration = Duration::from_secs(1);
-/// Checks at a time, so that nobody takes all the processors, and how long others wait for a place.
+/// Concurrent jobs, and how long another one waits for its turn.
 static PLACES: Semaphore = Semaphore::const_new(2);
 const PLACE_WITHIN: Duration = Duration::from_secs(5);
-/// Stack of a check: a schema may refer from one part to the next as often as it has room for. Only what is used of
-/// it takes memory.
+/// Stack of a job: a chain of references can be as long as the schema. Only the used part takes memory.
 const STACK: usize = 512 << 20;
-/// Most patterns in a schema, and what one may take once it is compiled, in bytes.
-const PATTERNS_MAX: usize = 200;
-const PATTERN_SIZE: usize = 256 << 10;
-/// Longest reason that is given, in bytes.
-const WHY_MAX: usize = 500;
+/// Limits without a worker process: validation time, and the size of a compiled pattern in bytes.
+const IN_PROCESS_WITHIN: Duration = Duration::from_secs(1);
+const IN_PROCESS_PATTERN_SIZE: usize = 256 << 10;
 
-/// Why a document does not fit.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A schema to compile, and optionally a document to validate. Both are valid JSON.
+struct Job {
+    schema: Bytes,
+    document: Option<Bytes>,
+}
+
+/// `Ok(None)` if the schema is usable and the document is valid.
+type Outcome = Result<Option<Misfit>, Unchecked>;
+
+/// Why a document is not valid.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Misfit {
     /// The part of the document, as a JSON pointer.
     pub(crate) at: String,
     pub(crate) why: String,
 }
 
-/// Why there is no answer.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+/// Why there is no result.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub(crate) enum Unchecked {
-    #[error("this is no JSON Schema that can be used here: {0}")]
+    #[error("the JSON Schema cannot be used: {0}")]
     Schema(String),
-    #[error(
-        "the check took longer than a second, and was given up: simplify the schema, or check a smaller document"
-    )]
+    #[error("the check took more than a second; simplify the schema or check a smaller document")]
     TooLong,
-    #[error("too many checks are under way; try again in a moment")]
+    #[error(
+        "the check needs more than {0} MiB of memory; simplify the schema or check a smaller document"
+    )]
+    TooLarge(u64),
+    #[error(
+        "the number {0} does not fit in a 64-bit integer, so this check cannot be exact; use a string instead"
+    )]
+    Inexact(String),
+    #[error("too many checks are running; try again shortly")]
     Busy,
-    #[error("the check could not be made: {0}")]
+    #[error("the check failed: {0}")]
     Failed(String),
 }
 
-/// Whether the schema can be used, and the document fits if there is one.
-pub(crate) async fn check(
-    schema: Value,
-    document: Option<Value>,
-) -> Result<Option<Misfit>, Unchecked> {
+/// Compiles the schema, and validates the document if there is one. Both must be valid JSON.
+pub(crate) async fn check(schema: Bytes, document: Option<Bytes>) -> Outcome {
     let place = timeout(PLACE_WITHIN, PLACES.acquire()).await;
     let place = place.ok().and_then(Result::ok).ok_or(Unchecked::Busy)?;
-    let (tell, told) = tokio::sync::oneshot::channel();
-    let run = move || {
-        let found = catch_unwind(AssertUnwindSafe(|| judged(&schema, document.as_ref())));
-        let found = found.unwrap_or_else(|panic| {
-            Err(match panic.is::<metered::TimeIsUp>() {
-                true => Unchecked::TooLong,
-                false => Unchecked::Failed("the schema is too strange".to_owned()),
-            })
-        });
+    let job = Job { schema, document };
+    if worker::is_available() {
+        return worker::run(job).await;
+    }
+    let (send, outcome) = tokio::sync::oneshot::channel();
+    let spawned = spawn_thread(move || {
+        let outcome = in_process(&job);
         drop(place);
-        // Whoever asked may have gone.
-        drop(tell.send(found));
-    };
-    let thread = std::thread::Builder::new().name("holdfast-schema".to_owned()).stack_size(STACK);
-    thread.spawn(run).map_err(|e| Unchecked::Failed(e.to_string()))?;
-    told.await.map_err(|e| Unchecked::Failed(e.to_string()))?
-}
-
-fn judged(schema: &Value, document: Option<&Value>) -> Result<Option<Misfit>, Unchecked> {
-    if patterns(schema) > PATTERNS_MAX {
-        return Err(Unchecked::Schema(format!("it has more than {PATTERNS_MAX} patterns")));
-    }
-    let validator = compiled(schema)?;
-    let Some(document) = document else { return Ok(None) };
-    let found = metered::within(WITHIN, || {
-        let misfit = |e: ValidationError<'_>| Misfit {
-            at: e.instance_path().to_string(),
-            // Without the value itself, which may be large, and is known to whoever asks.
-            why: shortened(e.masked().to_string()),
-        };
-        validator.validate(Metered::over(document)).err().map(misfit)
+        // The caller may be gone.
+        drop(send.send(outcome));
     });
-    Ok(found)
+    spawned.map_err(|e| Unchecked::Failed(e.to_string()))?;
+    outcome.await.map_err(|e| Unchecked::Failed(e.to_string()))?
 }
 
-fn compiled(schema: &Value) -> Result<Validator<Metered>, Unchecked> {
-    let patterns = PatternOptions::regex().size_limit(PATTERN_SIZE).dfa_size_limit(PATTERN_SIZE);
-    let options = jsonschema::options_for::<Metered>().offline().with_pattern_options(patterns);
-    // A format is a remark, as in the newest drafts, whatever draft a schema is written in.
-    let built = options.should_validate_formats(false).build(schema);
-    built.map_err(|e| {
-        Unchecked::Schema(shortened(format!(
-            "{} (at {:?})",
-            e.masked(),
-            e.instance_path().as_str()
-        )))
-    })
+fn spawn_thread(run: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
+    let thread = std::thread::Builder::new().name("holdfast-schema".to_owned()).stack_size(STACK);
+    thread.spawn(run).map(drop)
 }
 
-/// Regular expressions in a schema, wherever they stand.
-fn patterns(schema: &Value) -> usize {
-    match schema {
-        Value::Array(items) => items.iter().map(patterns).sum(),
-        Value::Object(members) => {
-            let own = usize::from(members.contains_key("pattern"));
-            let named = members.get("patternProperties").and_then(Value::as_object);
-            own + named.map_or(0, serde_json::Map::len)
-                + members.values().map(patterns).sum::<usize>()
+/// Runs a job in a program that embeds a node and does not call [`schema_worker`].
+fn in_process(job: &Job) -> Outcome {
+    let reached = |stage| {
+        if stage == Stage::Validating {
+            metered::limit(IN_PROCESS_WITHIN);
         }
-        _ => 0,
-    }
-}
-
-fn shortened(mut text: String) -> String {
-    if text.len() > WHY_MAX {
-        text.truncate(text.floor_char_boundary(WHY_MAX));
-        text.push_str("...");
-    }
-    text
+    };
+    let run = AssertUnwindSafe(|| evaluate(job, IN_PROCESS_PATTERN_SIZE, reached));
+    catch_unwind(run).unwrap_or_else(|panic| {
+        Err(match panic.is::<metered::TimeIsUp>() {
+            true => Unchecked::TooLong,
+            false => Unchecked::Failed("the schema library panicked".to_owned()),
+        })
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use serde_json::json;
+    use super::evaluate::PATTERNS_MAX;
+    use super::{Outcome, Unchecked};
+    use serde_json::{Value, json};
+
+    async fn check(schema: Value, document: Option<Value>) -> Outcome {
+        super::check(schema.to_string().into(), document.map(|it| it.to_string().into())).await
+    }
 
     #[tokio::test]
     async fn a_document_fits_or_is_told_where_it_does_not() {
@@ -164,16 +146,15 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_check_without_an_end_is_ended() {
+    #[tokio::test]
+    async fn a_check_without_an_end_is_ended() {
         // Each item is held against each of many schemas, of which the last one fits.
         let items = vec![json!({ "a": "b" }); 50_000];
         let each = |n: usize| json!({ "properties": { "a": { "minLength": n } } });
         let mut schemas: Vec<Value> = (2..3002).map(each).collect();
         schemas.push(json!({ "required": ["a"] }));
         let schema = json!({ "items": { "anyOf": schemas } });
-        let ended = catch_unwind(|| judged(&schema, Some(&Value::from(items))));
-        assert!(ended.is_err_and(|panic| panic.is::<metered::TimeIsUp>()));
+        assert_eq!(check(schema, Some(Value::from(items))).await, Err(Unchecked::TooLong));
     }
 
     #[tokio::test]

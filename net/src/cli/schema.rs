@@ -5,6 +5,7 @@ use super::data::{ReadArgs, all_pages, done, level, shown};
 use super::show::table;
 use super::{ClientArgs, Failure, print_line};
 use crate::client::escape;
+use crate::config::text::decode;
 use bytes::Bytes;
 use clap::Subcommand;
 use hyper::Method;
@@ -87,7 +88,9 @@ fn document(file: Option<&Path>) -> Result<Bytes, Failure> {
         }
     };
     read.map_err(|e| Failure::environment(format!("cannot read {name}: {e}")))?;
-    Ok(bytes.into())
+    // The node rejects input that is too long or not text, so that is passed on unchanged.
+    let text = decode(&bytes).filter(|_| (bytes.len() as u64) < DOCUMENT_MAX);
+    Ok(text.map_or_else(|| bytes.into(), Bytes::from))
 }
 
 pub(super) async fn schema(command: SchemaCommand) -> Result<(), Failure> {

@@ -19,6 +19,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::header::{CONTENT_TYPE, LOCATION};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
+use bytes::Bytes;
 use holdfast_fsm::topics::{AddSchema, SCHEMA_MAX, TopicAnswer, TopicCommand, TopicRule};
 use holdfast_fsm::view::{At, Schema, WholeTopic};
 use holdfast_fsm::{ReadError, View, rules};
@@ -51,22 +52,25 @@ impl From<Unchecked> for ApiError {
             Unchecked::Schema(_) => {
                 Self::new(StatusCode::UNPROCESSABLE_ENTITY, "unusable_schema", text)
             }
-            Unchecked::TooLong => {
+            Unchecked::TooLong | Unchecked::TooLarge(_) => {
                 Self::new(StatusCode::UNPROCESSABLE_ENTITY, "check_too_long", text)
             }
+            Unchecked::Inexact(_) => Self::invalid(text),
             Unchecked::Busy => Self::busy(),
             Unchecked::Failed(_) => Self::internal(text),
         }
     }
 }
 
-fn parsed(what: &str, bytes: &[u8]) -> Result<Value, ApiError> {
-    serde_json::from_slice(bytes).map_err(|e| ApiError::invalid(format!("{what} is no JSON: {e}")))
+fn valid_json(what: &str, text: Bytes) -> Result<Bytes, ApiError> {
+    serde_json::from_slice::<Value>(&text)
+        .map_err(|e| ApiError::invalid(format!("{what} is not valid JSON: {e}")))?;
+    Ok(text)
 }
 
-/// Refuses a document that is no schema, before it is there for ever.
+/// Rejects an unusable schema before it is stored permanently.
 pub(super) async fn must_be_usable(document: &[u8]) -> Result<(), ApiError> {
-    schema::check(parsed("the schema", document)?, None).await?;
+    schema::check(valid_json("the schema", Bytes::copy_from_slice(document))?, None).await?;
     Ok(())
 }
 
@@ -197,8 +201,8 @@ pub(super) async fn check(
 ) -> Result<impl IntoResponse, ApiError> {
     let (Path(path), Query(query)) = (path?, query?);
     let (applied, age, found) = find(&node, path, query).await?;
-    let document = parsed("the document", &json_body(body).await?)?;
-    let misfit = schema::check(parsed("the schema", &found.document)?, Some(document)).await?;
+    let document = valid_json("the document", json_body(body).await?)?;
+    let misfit = schema::check(valid_json("the schema", found.document)?, Some(document)).await?;
     let mut answer = json!({ "fits": misfit.is_none(), "schema": found.version });
     if let Some(misfit) = misfit {
         answer["at"] = misfit.at.into();

@@ -21,12 +21,9 @@ thread_local! {
 /// What a check is ended with: it unwinds to whoever began it.
 pub(super) struct TimeIsUp;
 
-/// Runs a check that is ended when its time is up.
-pub(super) fn within<T>(most: Duration, check: impl FnOnce() -> T) -> T {
+/// Aborts validation on this thread after `most`.
+pub(super) fn limit(most: Duration) {
     UNTIL.set(Some(Instant::now() + most));
-    let found = check();
-    UNTIL.set(None);
-    found
 }
 
 fn look() {
@@ -180,11 +177,8 @@ mod tests {
     fn whoever_looks_for_too_long_is_ended() {
         let document = Value::from(vec![1]);
         let look_on = || {
-            within::<()>(Duration::from_millis(1), || {
-                loop {
-                    assert_eq!(Metered::over(&document).json_type(), JsonType::Array);
-                }
-            });
+            limit(Duration::from_millis(1));
+            while Metered::over(&document).json_type() == JsonType::Array {}
         };
         let ended = catch_unwind(look_on).expect_err("it has no end of its own");
         assert!(ended.is::<TimeIsUp>());
