@@ -29,6 +29,7 @@ mod traces;
 mod vital;
 
 pub(crate) use holdfast_client::address;
+pub use schema::schema_worker;
 
 /// Threads for sockets, those of clients and of peers; the core loop and the lanes have their own.
 const IO_THREADS: usize = 4;

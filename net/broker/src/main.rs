@@ -66,6 +66,9 @@ enum Guard {
 }
 
 fn main() -> ExitCode {
+    if let Some(code) = holdfast_net::schema_worker() {
+        return code;
+    }
     let args = Args::parse();
     let say = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

@@ -307,6 +307,9 @@ fn refuse(error: &clap::Error, args: &[String]) -> ExitCode {
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
+    if let Some(code) = crate::schema_worker() {
+        return code;
+    }
     let args = std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned());
     let args: Vec<String> = args.collect();
     speak_json(args.first().is_some_and(|verb| verb == "serve") && config::logs_json(&args));
