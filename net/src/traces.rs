@@ -47,13 +47,15 @@ pub(crate) fn check(table: &TracesTable) -> Result<TracesTable, ConfigError> {
         return Ok(checked);
     }
     let Some(url) = BaseUrl::parse(endpoint) else {
-        let why = format!("{endpoint:?} leads nowhere; write http://HOST:PORT, mostly port 4318");
+        let why = format!(
+            "{endpoint:?} is not a valid URL; use http://HOST:PORT, usually with port 4318"
+        );
         return Err(wrong("traces.endpoint", why));
     };
     if table.one_in == Some(0) {
         return Err(wrong(
             "traces.one_in",
-            "must be at least 1; leave out `endpoint` for no traces",
+            "must be at least 1; omit `endpoint` to turn tracing off",
         ));
     }
     checked.endpoint = Some(url.to_string());
@@ -94,9 +96,9 @@ pub(crate) fn start(table: &TracesTable, node: &str) -> Result<Option<Traces>, S
         .with_batch_exporter(exporter)
         .build();
     if TRACER.set(provider.tracer("holdfast")).is_err() {
-        return Err("this process traces already".to_owned());
+        return Err("tracing is already started in this process".to_owned());
     }
-    tracing::info!("traces go to {endpoint}");
+    tracing::info!("sending traces to {endpoint}");
     Ok(Some(Traces(provider)))
 }
 

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 #[derive(Subcommand)]
 pub(super) enum ConfigCommand {
-    /// Print what `serve` would run with, and where each value comes from
+    /// Validate the configuration and certificates, and print each value with its source
     Check(CheckArgs),
 }
 

@@ -19,11 +19,11 @@ const DOCUMENT_MAX: u64 = (256 << 10) + 1;
 
 #[derive(Subcommand)]
 pub(super) enum SchemaCommand {
-    /// Add a version behind the latest one
+    /// Add a new version of the schema
     Add {
         /// The topic
         topic: String,
-        /// File with the JSON Schema; - or nothing reads standard input
+        /// File with the JSON Schema; standard input if - or omitted
         file: Option<PathBuf>,
         #[command(flatten)]
         client: ClientArgs,
@@ -41,7 +41,7 @@ pub(super) enum SchemaCommand {
     Show {
         /// The topic
         topic: String,
-        /// Its version
+        /// Schema version
         #[arg(long, value_name = "N", default_value = "latest")]
         schema: String,
         #[command(flatten)]
@@ -49,13 +49,13 @@ pub(super) enum SchemaCommand {
         #[command(flatten)]
         read: ReadArgs,
     },
-    /// Say whether a document fits: exit 0 if it does, and 1 if not
+    /// Validate a document: exit 0 if it is valid, 1 if not
     Check {
         /// The topic
         topic: String,
-        /// File with the document; - or nothing reads standard input
+        /// File with the document; standard input if - or omitted
         file: Option<PathBuf>,
-        /// The version to hold it against
+        /// Schema version to validate against
         #[arg(long, value_name = "N", default_value = "latest")]
         schema: String,
         #[command(flatten)]

@@ -8,13 +8,13 @@ use std::path::PathBuf;
 
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct TlsArgs {
-    /// Authorities that https:// endpoints are checked against (PEM) [default: those of the system]
+    /// CA certificates for verifying https:// endpoints (PEM) [default: the system's]
     #[arg(id = "trusted_ca", long = "ca", value_name = "FILE", env = "HOLDFAST_CA")]
     ca: Option<PathBuf>,
-    /// Certificate to show to nodes that demand one (PEM)
+    /// Client certificate, for nodes that require one (PEM)
     #[arg(id = "shown_cert", long = "cert", value_name = "FILE", env = "HOLDFAST_CERT")]
     cert: Option<PathBuf>,
-    /// Private key of that certificate (PEM)
+    /// Private key of the client certificate (PEM)
     #[arg(id = "shown_key", long = "key", value_name = "FILE", env = "HOLDFAST_KEY")]
     key: Option<PathBuf>,
 }

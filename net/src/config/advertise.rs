@@ -26,14 +26,14 @@ impl Places<'_> {
     /// The base URL that others are told, and what to say of it at the start.
     ///
     /// # Errors
-    /// `http_advertise` is no base URL.
+    /// `http_advertise` is not a valid base URL.
     pub(super) fn advertised(&self) -> Result<(String, Vec<Note>), ConfigError> {
         let Some(given) = self.given.map(str::trim) else { return Ok(self.derived()) };
         let url = check_url(KEY, "", given)?;
         let mut notes = Vec::new();
         if self.tls && !url.tls {
             notes.push(Note::warning(format!(
-                "{KEY}: {given} is for plain text, which the HTTP API refuses: give an https:// URL, or leave it out"
+                "{KEY}: {given} is a plaintext URL, but the HTTP API requires TLS: give an https:// URL, or leave it out"
             )));
         }
         if url.tls && !self.trusts {

@@ -64,7 +64,7 @@ impl Settings {
         check_name("name", &name)?;
         let data_dir = self.data_dir.filter(|dir| !dir.as_os_str().is_empty());
         let data_dir = data_dir
-            .ok_or_else(|| wrong("data_dir", "is missing; say where this node keeps its data"))?;
+            .ok_or_else(|| wrong("data_dir", "is missing; set it to this node's data directory"))?;
         let mut members = self.initial_members.unwrap_or_default();
         let (places, mut notes) = check_members(&mut members)?;
         let state = self.cluster_state.unwrap_or_default();
@@ -257,7 +257,7 @@ fn listeners(
     };
     let http = at("http_addr", http.as_deref().unwrap_or("127.0.0.1:7600"))?;
     if http.clashes(&peer) {
-        let problem = format!("{http} and peer_addr {peer} are one port for two listeners");
+        let problem = format!("{http} and peer_addr {peer} use the same port");
         return Err(wrong("http_addr", format!("{problem}; give one of them another port")));
     }
     Ok((http, peer))
@@ -268,7 +268,9 @@ pub(crate) fn check_name(key: &str, name: &str) -> Result<(), ConfigError> {
     if name.is_empty() || name.len() > 64 || !name.chars().all(good) {
         return Err(wrong(
             key,
-            format!("{name:?} is no node name; use 1 to 64 letters, digits, dots, - and _"),
+            format!(
+                "{name:?} is not a valid node name; use 1 to 64 letters, digits, dots, - and _"
+            ),
         ));
     }
     Ok(())
@@ -288,8 +290,8 @@ fn check_members(members: &mut [MemberEntry]) -> Result<(Vec<Place>, Vec<Note>),
         // A cluster of one is dialled by nobody.
         if place.port == 0 && count > 1 {
             let problem =
-                format!("{}: peer {place} has port 0, which nobody can dial", member.name);
-            return Err(wrong(MEMBERS, format!("{problem}; write HOST:PORT with a port above it")));
+                format!("{}: peer {place} has port 0, which peers cannot connect to", member.name);
+            return Err(wrong(MEMBERS, format!("{problem}; use HOST:PORT with a fixed port")));
         }
         member.http = member.http.take().map(|url| url.trim().to_owned());
         notes.extend(check_hint(member)?);
@@ -310,7 +312,7 @@ fn whole_data_dir(dir: &Path, notes: &mut Vec<Note>) -> Result<PathBuf, ConfigEr
     let whole = path::whole("data_dir", dir)?;
     if dir.is_relative() && !dir.starts_with("~") {
         notes.push(Note::warning(format!(
-            "data_dir: {} is {} only as long as the node is started from the same directory; write the whole path",
+            "data_dir: {} is {} only as long as the node is started from the same directory; use an absolute path",
             dir.display(),
             whole.display()
         )));

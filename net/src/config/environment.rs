@@ -61,15 +61,14 @@ impl Environment {
                 continue;
             }
             let name = format!("{PREFIX}{word}");
-            let text =
-                value.to_str().ok_or_else(|| wrong(&name, "is no UTF-8 text; write it anew"))?;
+            let text = value.to_str().ok_or_else(|| wrong(&name, "is not valid UTF-8"))?;
             let (text, quoted) = tidy(text);
             if text.is_empty() {
                 continue;
             }
             if quoted {
                 found.notes.push(Note::info(format!(
-                    "{name}: the quotes around the value do not count: {key} is {text}"
+                    "{name}: ignoring the quotes around the value: {key} is {text}"
                 )));
             }
             if key == FILE_KEY {
@@ -152,10 +151,10 @@ fn reading<T: DeserializeOwned>(
         let why = first.message();
         let why = match why.rsplit_once("expected ") {
             Some((_, "u64")) => WHOLE_NUMBER,
-            Some((_, "a boolean")) => "true or false is due",
+            Some((_, "a boolean")) => "expected true or false",
             _ => why,
         };
-        format!("{text:?} is no value for it: {why}")
+        format!("invalid value {text:?}: {why}")
     })
 }
 
@@ -177,10 +176,10 @@ fn stranger(word: &str, key: &str, value: &str) -> Option<Note> {
     let known = KEYS.iter().copied().chain([FILE_KEY]).chain(flat_keys());
     Some(match nearest(key, known) {
         Some(meant) => Note::warning(format!(
-            "the variable {name} means nothing here and is passed over; is {PREFIX}{} meant?",
+            "ignoring unknown variable {name}; is {PREFIX}{} meant?",
             meant.to_ascii_uppercase()
         )),
-        None => Note::info(format!("the variable {name} is no setting and is passed over")),
+        None => Note::info(format!("ignoring unknown variable {name}")),
     })
 }
 

@@ -138,7 +138,7 @@ fn meant(text: &str, slip: &str) -> Option<String> {
     let holds = |table: &str| file.get(table).is_some_and(|found| found.get(slip).is_some());
     let inside = TABLES.iter().find(|(table, _)| holds(table));
     if KEYS.contains(&slip) {
-        return inside.map(|_| format!("{slip} belongs to no table; move it above the first one"));
+        return inside.map(|_| format!("{slip} is a top-level key; move it above the first one"));
     }
     let owner = TABLES.iter().find(|(_, keys)| keys.contains(&slip));
     if let Some((table, key)) = owner.map(|(table, _)| (*table, slip)).or_else(|| key_of(slip)) {
@@ -148,7 +148,7 @@ fn meant(text: &str, slip: &str) -> Option<String> {
         Some((_, keys)) => nearest(slip, keys.iter().copied()),
         None => nearest(slip, KEYS.iter().copied().chain(TABLES.iter().map(|(table, _)| *table))),
     };
-    meant.map(|meant| format!("{slip} is no key; is {meant} meant?"))
+    meant.map(|meant| format!("unknown key {slip}; is {meant} meant?"))
 }
 
 #[cfg(test)]

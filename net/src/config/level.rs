@@ -53,7 +53,7 @@ pub(super) fn directives(text: &str) -> (String, Vec<Note>) {
             None if level(part).is_some() => general = level(part),
             None if is_module(part) => others.push(part.to_owned()),
             None => notes.push(Note::warning(format!(
-                "log: {part:?} is no level and is passed over; the levels are error, warn, info, debug, trace and off"
+                "log: ignoring unknown level {part:?}; the levels are error, warn, info, debug, trace and off"
             ))),
         }
     }

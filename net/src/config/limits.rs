@@ -76,7 +76,7 @@ pub(super) fn segment_bytes(value: Option<u64>) -> Result<u64, ConfigError> {
     if !value.is_multiple_of(4096) || value > 1 << 30 {
         return Err(wrong(
             KEY,
-            format!("{value} is no multiple of 4096 up to 1073741824; 16777216 is a good value"),
+            format!("{value} is not a multiple of 4096 up to 1073741824; 16777216 is a good value"),
         ));
     }
     Ok(value)

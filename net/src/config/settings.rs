@@ -50,26 +50,26 @@ pub struct Settings {
     /// Take a snapshot after this many entries [default: 8192]
     #[arg(long, env = "HOLDFAST_SNAPSHOT_ENTRIES")]
     pub snapshot_entries: Option<u64>,
-    /// Keep this many entries behind a snapshot [default: snapshot_entries]
+    /// Log entries to keep after compaction [default: snapshot_entries]
     #[arg(long, env = "HOLDFAST_KEPT_ENTRIES")]
     pub kept_entries: Option<u64>,
     /// Size of a log segment in bytes, a multiple of 4096 [default: 16777216]
     #[arg(long, env = "HOLDFAST_SEGMENT_BYTES")]
     pub segment_bytes: Option<u64>,
-    /// How fast sealed segments of the log are verified in the background, in MiB a second, up to
-    /// 1024; 0 for never [default: 4]
+    /// Rate of background verification of sealed log segments in MiB/s, up to 1024; 0 turns it off
+    /// [default: 4]
     #[arg(long, env = "HOLDFAST_SCRUB_MIB_PER_S")]
     pub scrub_mib_per_s: Option<u64>,
-    /// How long a write waits for its outcome unless the call says otherwise [default: 10000]
+    /// Default timeout of a write in milliseconds [default: 10000]
     #[arg(long, env = "HOLDFAST_WRITE_TIMEOUT_MS")]
     pub write_timeout_ms: Option<u64>,
-    /// Connections that the HTTP API serves at once, from 8 [default: 512]
+    /// Maximum concurrent HTTP connections, at least 8 [default: 512]
     #[arg(long, env = "HOLDFAST_HTTP_CONNECTIONS")]
     pub http_connections: Option<u64>,
     /// Log lines as text or json [default: text]
     #[arg(long, env = "HOLDFAST_LOG_FORMAT", ignore_case = true)]
     pub log_format: Option<LogFormat>,
-    /// What is logged, as in RUST_LOG [default: info]
+    /// Log filter, in the syntax of RUST_LOG [default: info]
     #[arg(long, env = "HOLDFAST_LOG")]
     pub log: Option<String>,
 }

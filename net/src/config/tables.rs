@@ -20,15 +20,15 @@ use std::path::PathBuf;
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct Tables {
-    /// How connections are protected.
+    /// TLS.
     #[command(flatten)]
     #[serde(skip_serializing_if = "TlsTable::is_empty")]
     pub tls: TlsTable,
-    /// Whom requests are traced for.
+    /// OpenTelemetry tracing.
     #[command(flatten)]
     #[serde(skip_serializing_if = "TracesTable::is_empty")]
     pub traces: TracesTable,
-    /// How a cluster moves to another build.
+    /// Rolling upgrades.
     #[command(flatten)]
     #[serde(skip_serializing_if = "UpgradeTable::is_empty")]
     pub upgrade: UpgradeTable,
@@ -36,7 +36,7 @@ pub struct Tables {
     #[command(flatten)]
     #[serde(skip_serializing_if = "ReadyTable::is_empty")]
     pub ready: ReadyTable,
-    /// How the credentials of other clusters are kept.
+    /// Encryption of the credentials of remote clusters.
     #[command(flatten)]
     #[serde(skip_serializing_if = "RemotesTable::is_empty")]
     pub remotes: RemotesTable,
@@ -47,7 +47,7 @@ pub struct Tables {
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct RemotesTable {
-    /// File with the keys for the credentials of remotes, one a line and the same on all nodes; the first one seals
+    /// Keys that encrypt the credentials of remotes, one per line, the same on all nodes; the first encrypts, all decrypt
     #[arg(
         id = "remotes_key_file",
         long = "remotes-key-file",
@@ -78,7 +78,7 @@ impl RemotesTable {
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct ReadyTable {
-    /// Not ready while more committed entries than these are not applied here [default: 10000]
+    /// Report not ready while more than N committed entries are unapplied [default: 10000]
     #[arg(
         id = "ready_lag_entries",
         long = "ready-lag-entries",
@@ -87,7 +87,7 @@ pub struct ReadyTable {
     )]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lag_entries: Option<u64>,
-    /// Not ready while a committed entry waits longer than this to be applied here [default: 3000]
+    /// Report not ready while a committed entry stays unapplied for longer than this [default: 3000]
     #[arg(
         id = "ready_lag_ms",
         long = "ready-lag-ms",
@@ -128,8 +128,8 @@ impl ReadyTable {
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct UpgradeTable {
-    /// Act as a build whose newest entry type is this one: no newer one is used while a member does
-    /// [default: that of this build]
+    /// Act as a build that knows entry types only up to TYPE, so that the cluster uses no newer one
+    /// [default: this build's newest]
     #[arg(
         id = "upgrade_entry_types",
         long = "upgrade-entry-types",
@@ -168,7 +168,7 @@ impl UpgradeTable {
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct TlsTable {
-    /// Certificate of this node, with those between it and its authority (PEM)
+    /// This node's certificate, followed by any intermediates (PEM)
     #[arg(id = "tls_cert", long = "tls-cert", env = "HOLDFAST_TLS_CERT", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cert: Option<PathBuf>,
@@ -176,11 +176,11 @@ pub struct TlsTable {
     #[arg(id = "tls_key", long = "tls-key", env = "HOLDFAST_TLS_KEY", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<PathBuf>,
-    /// Authorities that the members' certificates are checked against (PEM); there may be several
+    /// One or more CA certificates for verifying members (PEM)
     #[arg(id = "tls_ca", long = "tls-ca", env = "HOLDFAST_TLS_CA", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<PathBuf>,
-    /// Further authorities, for the certificates of clients alone (PEM)
+    /// Additional CA certificates, for verifying clients only (PEM)
     #[arg(
         id = "tls_client_ca",
         long = "tls-client-ca",
@@ -189,7 +189,7 @@ pub struct TlsTable {
     )]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_ca: Option<PathBuf>,
-    /// Whether clients show a certificate [default: none]
+    /// Whether clients must present a certificate [default: none]
     #[arg(
         id = "tls_client_certs",
         long = "tls-client-certs",
@@ -198,11 +198,11 @@ pub struct TlsTable {
     )]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_certs: Option<ClientCerts>,
-    /// Which ports speak TLS [default: all]
+    /// Which ports use TLS [default: all]
     #[arg(id = "tls_ports", long = "tls-ports", env = "HOLDFAST_TLS_PORTS", ignore_case = true)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ports: Option<Ports>,
-    /// Plain text beside TLS: `accept` while a cluster moves to TLS, else `refuse` [default: refuse]
+    /// Plaintext on TLS ports: `accept` only while migrating a cluster to TLS [default: refuse]
     #[arg(
         id = "tls_plaintext",
         long = "tls-plaintext",
@@ -224,7 +224,7 @@ impl TlsTable {
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct TracesTable {
-    /// Collector that takes traces by OTLP over HTTP, as http://127.0.0.1:4318 [default: none, and no traces]
+    /// OTLP/HTTP collector, such as http://127.0.0.1:4318 [default: tracing is off]
     #[arg(
         id = "traces_endpoint",
         long = "traces-endpoint",
@@ -233,7 +233,7 @@ pub struct TracesTable {
     )]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
-    /// Trace one request in so many, beside those that their caller traces [default: 100]
+    /// Trace one in N requests, plus those sampled by the caller; overrides OTEL_TRACES_SAMPLER [default: 100]
     #[arg(
         id = "traces_one_in",
         long = "traces-one-in",
@@ -250,16 +250,16 @@ impl TracesTable {
     }
 }
 
-/// Whether clients prove themselves by a certificate.
+/// Whether clients authenticate with a certificate.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum ClientCerts {
-    /// They are not asked.
+    /// No certificate is requested.
     #[default]
     None,
-    /// One that they show must be good.
+    /// A certificate is verified if the client presents one.
     Optional,
-    /// Nobody is served without one.
+    /// Every client needs a valid certificate.
     Required,
 }
 
@@ -270,20 +270,20 @@ pub enum Ports {
     /// Both.
     #[default]
     All,
-    /// That of the peers: a proxy protects the other one.
+    /// Only the peer port, for example behind a proxy that terminates TLS.
     Peers,
-    /// That of the clients.
+    /// Only the HTTP port.
     Http,
 }
 
-/// What becomes of connections without TLS where it is spoken.
+/// How a TLS port treats plaintext connections.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Plaintext {
-    /// They are refused.
+    /// Reject them.
     #[default]
     Refuse,
-    /// They are served, and peers without TLS are dialled without.
+    /// Accept them, and fall back to plaintext for peers without TLS.
     Accept,
 }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 const FILE_MAX: u64 = 1 << 20;
 
 /// The remedy where something else stands in the place of a number.
-pub(super) const WHOLE_NUMBER: &str = "a whole number is due, without a sign, a unit or quotes";
+pub(super) const WHOLE_NUMBER: &str = "expected a whole number without a sign, a unit or quotes";
 
 /// Words that are less alike than this have nothing to do with each other.
 const ALIKE: f64 = 0.75;
@@ -26,9 +26,9 @@ pub(crate) fn read_text(path: &Path) -> Result<String, String> {
         return Err(format!("{} is larger than 1 MiB; check the path", path.display()));
     }
     // Concatenating files leaves their byte order marks at the start of a line.
-    decode(&bytes).map(|text| text.replace("\n\u{feff}", "\n")).ok_or_else(|| {
-        format!("{} is no UTF-8 text; save it again in that encoding", path.display())
-    })
+    decode(&bytes)
+        .map(|text| text.replace("\n\u{feff}", "\n"))
+        .ok_or_else(|| format!("{} is not UTF-8 text; save it as UTF-8", path.display()))
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark. The mark is removed.

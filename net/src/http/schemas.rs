@@ -158,9 +158,10 @@ pub(super) async fn list(
 fn version(text: &str) -> Result<Option<u32>, ApiError> {
     match text {
         "latest" => Ok(None),
-        _ => text.parse().map(Some).map_err(|_| {
-            ApiError::invalid("the version of a schema is a number from 1 on, or latest")
-        }),
+        _ => text
+            .parse()
+            .map(Some)
+            .map_err(|_| ApiError::invalid("a schema version is a positive integer or latest")),
     }
 }
 

@@ -25,7 +25,7 @@ pub(crate) struct Authority {
 }
 
 fn failed(what: impl Display) -> io::Error {
-    io::Error::other(format!("no certificate could be made: {what}"))
+    io::Error::other(format!("cannot create a certificate: {what}"))
 }
 
 fn params(name: &str, names: &[&str], days: i64) -> io::Result<CertificateParams> {

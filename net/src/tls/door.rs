@@ -80,8 +80,8 @@ impl Security {
         match self.enter(stream, Arc::clone(&self.current().peers)).await? {
             Entered::Stream(stream) => Ok(stream),
             Entered::Plain(_) => Err(NoTls::error(
-                "it speaks no TLS, and this node demands it: give it a [tls] table as well, or set tls.plaintext = \
-                 \"accept\" here until it has one",
+                "it speaks no TLS, and this node requires it: configure [tls] on that node, or set tls.plaintext = \
+                 \"accept\" here until then",
             )),
         }
     }

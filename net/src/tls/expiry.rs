@@ -34,11 +34,10 @@ impl Expiry {
         }
         Some(match left {
             0 => format!(
-                "the {what} in {file} has expired, and others refuse it: put a new one there, it is read without a \
-                 restart"
+                "the {what} in {file} has expired and is rejected: replace the file; no restart is needed"
             ),
             _ => format!(
-                "the {what} in {file} expires in {}: put a new one there, it is read without a restart",
+                "the {what} in {file} expires in {}: replace the file; no restart is needed",
                 span(left)
             ),
         })

@@ -1,7 +1,7 @@
-//! TLS of a node: what it proves itself with, whom it lets in, and how it moves there from plain text.
+//! A node's TLS: its certificate, the CAs that it trusts, and migration from plaintext.
 //!
-//! Keeps: a connection that stands is never cut because a file changed, and files that cannot be used change
-//! nothing. What was read last counts for every connection that begins afterwards.
+//! Invariants: a reload affects only new connections, and it changes nothing if the new files are unusable or
+//! would make peers reject this node.
 
 pub(crate) mod authority;
 mod door;
@@ -32,7 +32,7 @@ use verifier::Verifier;
 /// What clients may speak behind a handshake, the best first. The binary protocol names none.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
-/// The TLS of one node.
+/// A node's TLS configuration, which is reloaded when its files change.
 #[derive(Debug)]
 pub struct Security {
     plan: Plan,

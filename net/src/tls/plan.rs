@@ -38,11 +38,12 @@ impl Plan {
         };
         let clients = Files { ca: whole("tls.client_ca", &table.client_ca)?, ..Files::default() };
         if files.cert.is_none() {
-            let why = "is missing beside the other keys of [tls]; name the file with this node's certificate";
+            let why =
+                "is required when [tls] is configured; set it to this node's certificate file";
             return Err(wrong("tls.cert", why));
         }
         if files.key.is_none() {
-            return Err(wrong("tls.key", "is missing; name the file with the key of tls.cert"));
+            return Err(wrong("tls.key", "is missing; set it to the private key file of tls.cert"));
         }
         let plan = Self {
             files,
@@ -52,14 +53,14 @@ impl Plan {
             ports: table.ports.unwrap_or_default(),
         };
         if plan.files.ca.is_none() && plan.peers() {
-            let why = "is missing; name the file with the authority that signs the members' certificates, or set \
+            let why = "is missing; set it to the CA file that signs the members' certificates, or set \
                        tls.ports = \"http\"";
             return Err(wrong("tls.ca", why));
         }
         let judges = plan.files.ca.is_some() || plan.clients.ca.is_some();
         if plan.client_certs != ClientCerts::None && !judges {
-            let why = "is missing, and tls.client_certs asks clients for certificates; name the file with their \
-                       authority";
+            let why = "is required by tls.client_certs; set it to the CA file that signs the clients' \
+                       certificates";
             return Err(wrong("tls.client_ca", why));
         }
         Ok(Some(plan))

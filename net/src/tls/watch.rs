@@ -41,7 +41,9 @@ pub(crate) async fn run(security: Arc<Security>, metrics: Arc<Metrics>) {
                 if new {
                     metrics.count(RELOADS, "result", "taken");
                     let until = security.until(clock::wall_millis() / 1000);
-                    tracing::info!("the certificates have changed, and count from now on{until}");
+                    tracing::info!(
+                        "the certificates have changed and are used for new connections{until}"
+                    );
                     security.warnings().iter().for_each(|text| tracing::warn!("{text}"));
                 }
             }
@@ -85,7 +87,10 @@ impl Security {
     fn until(&self, now: u64) -> String {
         let mine = self.expiry().into_iter().find(|expiry| expiry.what == "certificate");
         mine.map_or_else(String::new, |mine| {
-            format!("; this node's is valid for {}", expiry::span(mine.until.saturating_sub(now)))
+            format!(
+                "; this node's certificate expires in {}",
+                expiry::span(mine.until.saturating_sub(now))
+            )
         })
     }
 }

@@ -28,9 +28,9 @@ impl Collector {
         let worked = self.works.swap(failure.is_none(), Ordering::Relaxed);
         match failure {
             Some(why) if worked => {
-                tracing::warn!("traces are lost until their collector takes them: {why}")
+                tracing::warn!("traces are lost until the collector accepts them: {why}")
             }
-            None if !worked => tracing::info!("the collector takes traces again"),
+            None if !worked => tracing::info!("the collector accepts traces again"),
             _ => {}
         }
     }
@@ -60,7 +60,7 @@ impl HttpClient for Collector {
         };
         match &sent {
             Ok(answer) if answer.status().is_success() => self.note(None),
-            Ok(answer) => self.note(Some(&format!("it answers {}", answer.status()))),
+            Ok(answer) => self.note(Some(&format!("it responded with {}", answer.status()))),
             Err(why) => self.note(Some(&why.to_string())),
         }
         sent

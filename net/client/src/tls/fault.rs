@@ -1,16 +1,16 @@
-//! What went wrong in a handshake, in words that say what to do.
+//! Explains handshake errors, with a remedy.
 
 use super::Files;
 use super::anchors::ExpiredCa;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 use std::io;
 
-/// Which end of the connection asks.
+/// Which end of the connection this is.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Side {
-    /// It dialled.
+    /// The client.
     Dialler,
-    /// It was dialled.
+    /// The server.
     Listener,
 }
 
@@ -41,7 +41,7 @@ pub fn cause(
         Error::InvalidCertificate(why) => theirs(why, side, files),
         Error::AlertReceived(alert) => ours(*alert, files),
         Error::NoCertificatesPresented => {
-            "it shows no certificate, and this node demands one: give it a certificate and its key"
+            "it presented no certificate, and this node requires one: configure it with a certificate and key"
                 .to_owned()
         }
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => match side {
@@ -57,12 +57,12 @@ fn theirs(why: &CertificateError, side: Side, files: &Files) -> String {
     match why {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => match &files.ca {
             Some(ca) => format!(
-                "its certificate is signed by no authority in {}: add the authority to that file, or renew the \
-                 certificate with one of these",
+                "its certificate is signed by no authority in {}: add the issuing CA to that file, or \
+                 reissue the certificate with a CA in it",
                 ca.display()
             ),
-            None => "its certificate is signed by no authority that this system trusts: name the file with its \
-                     authority (--ca)"
+            None => "its certificate is signed by no authority that this system trusts: pass its CA \
+                     certificate with --ca"
                 .to_owned(),
         },
         CertificateError::ExpiredContext { time, not_after } => format!(
@@ -70,7 +70,7 @@ fn theirs(why: &CertificateError, side: Side, files: &Files) -> String {
             span(time.as_secs().saturating_sub(not_after.as_secs()))
         ),
         CertificateError::NotValidYetContext { time, not_before } => format!(
-            "its certificate is valid only in {}: set the clocks of both machines, or wait",
+            "its certificate is not valid for another {}: check the clocks of both machines",
             span(not_before.as_secs().saturating_sub(time.as_secs()))
         ),
         CertificateError::NotValidForNameContext { expected, presented } => {
@@ -118,28 +118,28 @@ fn unclassified(name: &str) -> String {
 fn ours(alert: AlertDescription, files: &Files) -> String {
     let shown = match &files.cert {
         Some(cert) => format!("the certificate in {}", cert.display()),
-        None => "this side, which shows no certificate".to_owned(),
+        None => "this client, which has no certificate".to_owned(),
     };
     match alert {
         AlertDescription::CertificateRequired | AlertDescription::HandshakeFailure
             if files.cert.is_none() =>
         {
-            "it demands a certificate: name one and its key (--cert and --key)".to_owned()
+            "it demands a certificate: pass one with --cert and --key".to_owned()
         }
         AlertDescription::UnknownCA | AlertDescription::DecryptError => {
-            format!(
-                "it does not trust the authority of {shown}: add that authority to those that it trusts"
-            )
+            format!("it does not trust the authority of {shown}: add the issuing CA to its CA file")
         }
         AlertDescription::CertificateExpired => {
-            format!("it refuses {shown}, which is not valid now: renew it, or set the clock")
+            format!(
+                "it rejected {shown} as expired or not yet valid: renew it, or check the clocks"
+            )
         }
         AlertDescription::BadCertificate
         | AlertDescription::CertificateUnknown
         | AlertDescription::UnsupportedCertificate
         | AlertDescription::CertificateRequired
-        | AlertDescription::AccessDenied => format!("it refuses {shown} ({alert:?})"),
-        other => format!("it ended the TLS handshake ({other:?}); its log says why"),
+        | AlertDescription::AccessDenied => format!("it rejected {shown} ({alert:?}); see its log"),
+        other => format!("it aborted the TLS handshake ({other:?}); see its log"),
     }
 }
 

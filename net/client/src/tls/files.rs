@@ -13,14 +13,14 @@ use thiserror::Error;
 /// Larger files hold no certificates: the authorities of a whole system fit in a quarter of it.
 const FILE_MAX: u64 = 1 << 20;
 
-/// Where certificates are, each in the PEM format.
+/// Paths of the PEM files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Files {
-    /// The authorities that are trusted; there may be several.
+    /// One or more trusted CA certificates.
     pub ca: Option<PathBuf>,
-    /// What this side shows of itself: its certificate, and those between it and the authority.
+    /// This side's certificate, followed by any intermediate certificates.
     pub cert: Option<PathBuf>,
-    /// The private key of that.
+    /// The private key of that certificate.
     pub key: Option<PathBuf>,
 }
 
@@ -41,7 +41,7 @@ impl BadFile {
     }
 }
 
-/// What the files hold.
+/// The content of the files.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Material {
     ca: Vec<u8>,
@@ -56,7 +56,7 @@ impl std::fmt::Debug for Material {
     }
 }
 
-/// The cryptography of every connection.
+/// The cryptography provider that all connections use.
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: OnceLock<Arc<CryptoProvider>> = OnceLock::new();
@@ -71,7 +71,7 @@ fn read(file: Option<&PathBuf>) -> Result<Vec<u8>, BadFile> {
     let opened = std::fs::File::open(file).map_err(|e| bad(&e))?;
     opened.take(FILE_MAX + 1).read_to_end(&mut bytes).map_err(|e| bad(&e))?;
     if bytes.len() as u64 > FILE_MAX {
-        return Err(BadFile::new(Some(file), "is too large for a file with certificates"));
+        return Err(BadFile::new(Some(file), "is larger than 1 MiB; check the path"));
     }
     Ok(normalized(&bytes))
 }
@@ -100,7 +100,7 @@ fn malformed(error: &pem::Error) -> String {
 }
 
 impl Files {
-    /// Those that the variables `HOLDFAST_CA`, `HOLDFAST_CERT` and `HOLDFAST_KEY` name.
+    /// The files that the variables `HOLDFAST_CA`, `HOLDFAST_CERT` and `HOLDFAST_KEY` name.
     #[must_use]
     pub fn from_environment() -> Self {
         let file = |name| std::env::var_os(name).filter(|file| !file.is_empty()).map(PathBuf::from);
@@ -110,14 +110,20 @@ impl Files {
     /// Reads all of them.
     ///
     /// # Errors
-    /// [`BadFile`] names the first one that cannot be read, or that is missing beside another.
+    /// [`BadFile`] names the first unreadable file, or a certificate or key that lacks its counterpart.
     pub fn read(&self) -> Result<Material, BadFile> {
         match (&self.cert, &self.key) {
             (Some(cert), None) => {
-                return Err(BadFile::new(Some(cert), "is a certificate without a key: name both"));
+                return Err(BadFile::new(
+                    Some(cert),
+                    "is a certificate without a key: specify both",
+                ));
             }
             (None, Some(key)) => {
-                return Err(BadFile::new(Some(key), "is a key without a certificate: name both"));
+                return Err(BadFile::new(
+                    Some(key),
+                    "is a key without a certificate: specify both",
+                ));
             }
             _ => {}
         }
@@ -139,7 +145,7 @@ fn certificates(file: Option<&Path>, text: &[u8]) -> Result<Vec<CertificateDer<'
 }
 
 impl Material {
-    /// The authorities.
+    /// The CA certificates.
     ///
     /// # Errors
     /// [`BadFile`].
@@ -147,7 +153,7 @@ impl Material {
         certificates(files.ca.as_deref(), &self.ca)
     }
 
-    /// The authorities, ready to judge others by.
+    /// The CA certificates as trust anchors, including expired ones. See [`super::Anchors`].
     ///
     /// # Errors
     /// [`BadFile`].
@@ -157,14 +163,14 @@ impl Material {
             roots.add(authority).map_err(|e| {
                 BadFile::new(
                     files.ca.as_deref(),
-                    format!("certificate {} is no authority: {e}", n + 1),
+                    format!("certificate {} is not a usable CA certificate: {e}", n + 1),
                 )
             })?;
         }
         Ok(roots)
     }
 
-    /// What this side proves itself with, if anything.
+    /// This side's certificate chain and key, if they are configured.
     ///
     /// # Errors
     /// [`BadFile`], also if the key belongs to another certificate.
@@ -186,7 +192,7 @@ impl Material {
             rustls::Error::InconsistentKeys(_) => BadFile::new(
                 Some(key),
                 format!(
-                    "is not the key of {}: put the two that belong together there",
+                    "does not match the certificate {}: install the matching key",
                     cert.display()
                 ),
             ),

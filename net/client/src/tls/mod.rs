@@ -1,7 +1,7 @@
-//! TLS for whoever dials a node: whom it trusts, and what it proves itself with.
+//! TLS for clients of a node: the trusted CAs and the client certificate.
 //!
-//! The files are read again when they change, so a program that runs for years never has to be started anew
-//! for a new certificate. Files that cannot be used change nothing: what was read before goes on to count.
+//! The files are reloaded when they change, so a certificate can be renewed without a restart. If the new files
+//! are unusable, the previous ones stay in use.
 
 mod anchors;
 mod fault;
@@ -22,7 +22,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, TlsStream};
 use verifier::Verifier;
 
-/// What a client proves itself with, and whom it trusts. Clones share it.
+/// A client's certificate and trusted CAs. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Tls(Arc<Shared>);
 
@@ -53,16 +53,16 @@ struct Ready {
 }
 
 impl Tls {
-    /// Reads these files. Without authorities, those that the system trusts count.
+    /// Reads these files. Without a CA file, the system's CAs are trusted.
     ///
     /// # Errors
-    /// [`BadFile`] names the one that cannot be used.
+    /// [`BadFile`] names the unusable file.
     pub fn new(files: Files) -> Result<Self, BadFile> {
         let seen = files.read()?;
         Self::with(files, seen, true)
     }
 
-    /// As [`Tls::new`], of files that somebody else reads: what they hold later is handed to [`Tls::take`].
+    /// Like [`Tls::new`], but the caller reads the files and passes later changes to [`Tls::take`].
     ///
     /// # Errors
     /// As [`Tls::new`].
@@ -76,10 +76,10 @@ impl Tls {
         Ok(Self(Arc::new(Shared { files, follows, current })))
     }
 
-    /// What the files hold now counts for every connection from here on.
+    /// Uses this content of the files for all new connections.
     ///
     /// # Errors
-    /// [`BadFile`] names the one that cannot be used; what was there before goes on to count.
+    /// [`BadFile`] names the unusable file. The previous content stays in use.
     pub fn take(&self, found: Material) -> Result<(), BadFile> {
         let mut current = self.current();
         if found == current.seen {
@@ -99,15 +99,15 @@ impl Tls {
         }
     }
 
-    /// Begins TLS on a connection to `host`, whose certificate must be for that name or address.
+    /// Performs the TLS handshake with `host`, whose certificate must be valid for that name or address.
     ///
     /// # Errors
-    /// Why there is no TLS, in one sentence with the remedy.
+    /// The handshake failed. [`Tls::explain`] gives the cause and the remedy.
     pub async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<Stream> {
         self.connect_to(host, None, stream).await
     }
 
-    /// As [`Tls::connect`]; a certificate for the name `also` is good as well.
+    /// Like [`Tls::connect`], but also accepts a certificate for the name `also`.
     ///
     /// # Errors
     /// As [`Tls::connect`]. The error of rustls is inside.
@@ -124,13 +124,13 @@ impl Tls {
         }
         let ready = self.current().ready.clone();
         let Ready { mut config, verifier, anchors } = ready.ok_or_else(|| {
-            io::Error::other("this system trusts no authority: name the file with one (--ca)")
+            io::Error::other("this system has no trusted CA certificates: pass a CA file with --ca")
         })?;
         let name = |text: &str| ServerName::try_from(text.to_owned()).ok();
         // The zone of a link-local address is no part of a certificate.
         let host = host.split('%').next().unwrap_or_default();
         let server = name(host).ok_or_else(|| {
-            let why = format!("{host} is no name that a certificate could be for");
+            let why = format!("{host} is not a valid host name or IP address for TLS");
             io::Error::new(io::ErrorKind::InvalidInput, why)
         })?;
         let verifier = Verifier { verifier, anchors, also: also.and_then(name) };
@@ -146,7 +146,9 @@ impl Tls {
         let why = cause(error, Side::Dialler, &self.0.files)?;
         let fault = self.current().fault.clone();
         Some(match fault {
-            Some(fault) => format!("{why} (and {fault}: what was read before counts)"),
+            Some(fault) => format!(
+                "{why} (the previous files are still in use, because reloading failed: {fault})"
+            ),
             None => why,
         })
     }
