@@ -107,12 +107,14 @@ fn stamp(body: ConfirmBody, held: &Held) -> Result<Stamp, ApiError> {
     let bad = |key: &str, text: &str| ApiError::invalid(format!("{key}: {text:?} is no hex id"));
     let cluster = match &body.cluster {
         None => held.cluster,
+        Some(text) if text.starts_with('+') => return Err(bad("cluster", text)),
         Some(text) => {
             u128::from_str_radix(text, 16).map(ClusterId).map_err(|_| bad("cluster", text))?
         }
     };
     let epoch = match &body.epoch {
         None => held.state_epoch,
+        Some(text) if text.starts_with('+') => return Err(bad("epoch", text)),
         Some(text) => u64::from_str_radix(text, 16).map_err(|_| bad("epoch", text))?,
     };
     Ok(Stamp { cluster, epoch, group: 0, kind, name: body.name, incarnation: body.incarnation })
