@@ -36,7 +36,7 @@ impl HostPort {
         }
         // Without brackets the last part is the port if an address stands before it, as in fd00::2:7700.
         let bare = text.rsplit_once(':').and_then(|(host, port)| {
-            host.parse::<Ipv6Addr>().ok()?;
+            host.parse::<Ipv6Addr>().ok().filter(|_| !port.starts_with('+'))?;
             Some(Self { host: host.to_owned(), port: port.parse().ok()? })
         });
         if let Some(bare) = bare {

@@ -397,7 +397,7 @@ impl Client {
 
     /// Asks until there is an answer or the time is up. Keeps: what may have taken effect is not sent again
     /// unless it is `repeatable`; then the answer comes with the doubt about the attempts before it.
-    async fn ask(
+    pub(crate) async fn ask(
         &self,
         to: To,
         ask: &Ask,

@@ -13,6 +13,8 @@ pub(crate) enum To {
     Leader,
     /// The first endpoint that is there.
     Nearest,
+    /// The usable connection at this position, counted in a circle.
+    Nth(usize),
 }
 
 #[derive(Default)]
@@ -62,7 +64,13 @@ impl Routes {
                 let mut links = table.links.values().filter(good);
                 links.find(|link| link.node.member == table.leader)
             };
-            let led = if to == To::Leader { leader() } else { None };
+            let led = match to {
+                To::Leader => leader(),
+                To::Nearest => None,
+                To::Nth(n) => {
+                    table.links.values().filter(good).cycle().nth(n % table.links.len().max(1))
+                }
+            };
             let any = || table.links.values().find(good).or_else(|| table.links.values().next());
             led.or_else(any).cloned()
         })

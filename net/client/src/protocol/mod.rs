@@ -42,6 +42,7 @@ pub const GREETING_MAX: usize = 4 << 10;
 /// A frame that is this long takes no more items.
 const FRAME_FULL: usize = 256 << 10;
 const ITEM_HEADER: usize = 13;
+const _: () = assert!(FRAME_FULL + ITEM_HEADER + crate::transaction::ENCODED_MAX <= REQUESTS_BYTES);
 
 /// The first frame of each side. A node names its cluster, epoch and member in the header of the frame.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,7 +107,8 @@ impl Identity {
 /// What a client wants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ask {
-    /// To write: the bytes of a [`Command`](holdfast_command::Command), with its session if it has one.
+    /// To write: the bytes of a [`Command`](holdfast_command::Command), with its session if it has one,
+    /// or of a [`Transaction`](crate::Transaction).
     Write(Bytes),
     /// To read.
     Read(Level, Query),
@@ -132,7 +134,8 @@ pub enum Said {
     Written {
         /// Index of its entry.
         index: u64,
-        /// The bytes of an [`Answer`](holdfast_command::Answer).
+        /// The bytes of an [`Answer`](holdfast_command::Answer), or for a transaction of an
+        /// [`OnceAnswer`](holdfast_command::OnceAnswer).
         answer: Bytes,
     },
     /// This was read.
