@@ -28,7 +28,7 @@ pub(crate) enum Who {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Caller {
     pub(crate) who: Who,
-    pub(super) grants: Vec<Grant>,
+    pub(crate) grants: Vec<Grant>,
 }
 
 impl Caller {

@@ -13,7 +13,7 @@ const PREFIX: &str = "HOLDFAST_";
 /// Names the configuration file.
 const FILE_KEY: &str = "config";
 /// Those that the commands of a client read: no slips, if a node is started in the same environment.
-const FOR_CLIENTS: [&str; 3] = ["ca", "cert", "key"];
+const FOR_CLIENTS: [&str; 4] = ["ca", "cert", "endpoint", "key"];
 
 /// What the environment says.
 #[derive(Debug, Default)]

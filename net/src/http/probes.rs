@@ -13,10 +13,13 @@ use std::sync::Arc;
 
 /// Header by which a node says how a write may be sent again: an older one would carry it out twice.
 pub(crate) const RETRIES: &str = "holdfast-retries";
+/// Header with the id of the node's cluster. A client checks it before it sends a saved token.
+pub(crate) const CLUSTER: &str = "holdfast-cluster";
 
 /// Process-local: a node without a quorum is alive, and restarting it would not help.
-pub(super) async fn live() -> impl IntoResponse {
-    ([(RETRIES, "idempotency-key")], "alive\n")
+pub(super) async fn live(State(node): State<Arc<Node>>) -> impl IntoResponse {
+    let cluster = [(CLUSTER, node.peers().me().cluster.to_string())];
+    ([(RETRIES, "idempotency-key")], cluster, "alive\n")
 }
 
 pub(super) async fn ready(State(node): State<Arc<Node>>) -> impl IntoResponse {
