@@ -45,6 +45,8 @@ def wrong(base, document, path, method):
     for parameter in operation["parameters"]:
         if parameter["in"] == "path":
             path = path.replace("{%s}" % parameter["name"], quote(parameter["example"]))
+    if (path, method) == ("/v1/kv", "delete"):
+        path += "?prefix=drafts/"
     body = None
     for kind, media in operation.get("requestBody", {}).get("content", {}).items():
         example = media["example"]

@@ -197,7 +197,7 @@ fn every_route_tells_what_it_takes_and_no_answer_is_kept() {
     for (path, allowed) in [
         ("/v1/topics", "get,head,post,options"),
         ("/v1/topics/t", "get,head,patch,delete,options"),
-        ("/v1/kv", "get,head,options"),
+        ("/v1/kv", "get,head,delete,options"),
         ("/v1/kv/a", "get,head,put,delete,options"),
         ("/v1/confirm", "post,options"),
         ("/v1/status", "get,head,options"),

@@ -30,6 +30,7 @@ mod openapi;
 mod page;
 mod partitions;
 mod preconditions;
+mod prefix;
 mod probes;
 mod remotes;
 pub(crate) mod routes;
@@ -43,11 +44,13 @@ mod topics;
 mod txn;
 mod users;
 mod watch;
+mod whoami;
 
 pub(crate) use alter::changed;
 pub use error::ApiError;
+pub(crate) use kv::asks_for_reserved;
 pub(crate) use once::IDEMPOTENCY_KEY;
-pub(crate) use probes::RETRIES;
+pub(crate) use probes::{CLUSTER, RETRIES};
 pub use server::Server;
 pub use status::{ClusterStatus, LocalStatus, MemberStatus, PeerView};
 

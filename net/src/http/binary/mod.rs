@@ -93,6 +93,7 @@ struct Connection {
     caller: Mutex<Arc<Caller>>,
     /// Writes under way that the audit log is to have, by their numbers.
     deeds: Mutex<HashMap<u32, String>>,
+    transactions: super::txn::binary::Transactions,
 }
 
 /// What the writer is to do beside passing outcomes on.
@@ -151,6 +152,7 @@ async fn converse(
         from,
         caller: Mutex::new(Arc::new(Caller::nobody())),
         deeds: Mutex::default(),
+        transactions: Default::default(),
     };
     let traffic = async {
         tokio::select! {
@@ -367,6 +369,9 @@ impl Connection {
             ApiError::invalid("the command cannot be read: its client may be newer than this node")
         };
         let envelope = Envelope::open(given).map_err(|_| strange())?;
+        if envelope.kind == kind::TRANSACTION {
+            return self.transactions.admit(&self.node, caller, id, &envelope);
+        }
         if !FOR_CLIENTS.contains(&envelope.kind) {
             return Err(ApiError::invalid("clients do not write commands of this type"));
         }
@@ -451,6 +456,7 @@ impl Connection {
                 match u32::try_from(number) {
                     Ok(id) => {
                         let said = self.written(outcome);
+                        self.transactions.answered(id);
                         if let Some(did) = deeds.remove(&id) {
                             self.note(&did, became(&said));
                         }

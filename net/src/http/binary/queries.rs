@@ -50,7 +50,8 @@ pub(super) fn read(view: &View, caller: &Caller, query: &Query) -> Result<(u64, 
             (found.applied.0, Found::Key(found.value.map(value)))
         }
         Query::Keys { prefix, after, limit } => {
-            let found = scan(view, caller.hidden(), prefix, after.as_deref(), page(*limit))?;
+            let hidden = crate::http::kv::omitted(caller, prefix);
+            let found = scan(view, hidden, prefix, after.as_deref(), page(*limit))?;
             let keys = found.value.into_iter().map(|(key, held)| (key, value(held)));
             (found.applied.0, Found::Keys(keys.collect()))
         }

@@ -172,6 +172,8 @@ pub(super) struct TopicDeleted {
 #[derive(JsonSchema)]
 pub(super) struct Keys {
     keys: Vec<Key>,
+    /// Present if `next` is not UTF-8: pass it as `after_hex`.
+    next_hex: Option<String>,
     /// Where the next page begins; null at the end.
     next: Option<String>,
     applied: u64,
@@ -180,10 +182,16 @@ pub(super) struct Keys {
 #[derive(JsonSchema)]
 struct Key {
     key: String,
+    /// The exact key, if it is not UTF-8.
+    key_hex: Option<String>,
     /// Length of its value.
     bytes: u64,
     /// The index of the entry that wrote it.
     modified: u64,
+    /// With `values=true`: the value, if it is UTF-8.
+    value: Option<String>,
+    /// With `values=true`: any other value, in hexadecimal.
+    value_hex: Option<String>,
 }
 
 #[derive(JsonSchema)]

@@ -100,6 +100,11 @@ const IF_NONE_MATCH: Header = ("If-None-Match", "`*`: only if there is no such k
 pub(super) fn shape(route: &Route) -> Option<Shape> {
     match route.path.split('/').nth(2) {
         Some("links") => of_links(route),
+        Some("whoami") => Some(json::<crate::http::whoami::Identity>()),
+        Some("kv") if route.path == "/v1/kv" && route.method == "DELETE" => {
+            use crate::http::prefix::{PrefixDeleted, PrefixQuery};
+            Some(json::<PrefixDeleted>().query::<PrefixQuery>().headers(&[ONCE]))
+        }
         Some("streams") => of_streams(route),
         Some("brokers") => of_brokers(route),
         Some("remotes" | "reseal") => of_remotes(route),
