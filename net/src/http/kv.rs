@@ -4,10 +4,12 @@ use super::guard::{caller, scan};
 use super::intake::{unescaped, whole};
 use super::once::{IdempotencyKey, first_answer, keep, write_once};
 use super::preconditions::{Preconditions, tag};
+use super::prefix::reject_reserved;
 use super::{
     ApiError, Level, MODIFIED, TTL, deadline, hex, newest_view, number_header, reading, txn,
     unexpected, unhex, view, write,
 };
+use crate::auth::caller::Caller;
 use crate::auth::grants::{Access, Subject};
 use crate::node::Node;
 use axum::Json;
@@ -20,6 +22,8 @@ use axum::response::IntoResponse;
 use bytes::Bytes;
 use holdfast_consensus::LogId;
 use holdfast_fsm::answer::CURRENT_VALUE_MAX;
+use holdfast_fsm::records::KvValue;
+use holdfast_fsm::rules::KV_RESERVED;
 use holdfast_fsm::transaction::Repeated;
 use holdfast_fsm::view::Living;
 use holdfast_fsm::{Answer, Command, Current, OnceAnswer, ReadError, Rule, Ticket, View, rules};
@@ -31,6 +35,8 @@ use std::time::Instant;
 
 /// Keys in one page unless the caller asks for fewer.
 const PAGE: usize = 1000;
+/// The most bytes of values in one page.
+const PAGE_BYTES: usize = 1 << 20;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -38,7 +44,12 @@ pub(super) struct ListQuery {
     /// Only keys that begin with this text.
     #[serde(default)]
     prefix: String,
+    /// Also return the values. A page then has at most 1 MiB of them.
+    #[serde(default)]
+    values: bool,
     after: Option<String>,
+    /// In place of `after`: `next_hex` of the previous page.
+    after_hex: Option<String>,
     limit: Option<usize>,
     #[serde(default)]
     level: Level,
@@ -102,6 +113,16 @@ fn key_of(uri: &Uri) -> Result<String, ApiError> {
     Ok(key)
 }
 
+/// True if a listing of this prefix asks for the cluster's own keys.
+pub(crate) fn asks_for_reserved(prefix: &[u8]) -> bool {
+    prefix.starts_with(KV_RESERVED.strip_suffix(b"/").unwrap_or(KV_RESERVED))
+}
+
+/// The ranges that a listing of this prefix omits for this caller.
+pub(super) fn omitted(caller: &Caller, prefix: &[u8]) -> &'static [&'static [u8]] {
+    if asks_for_reserved(prefix) { caller.hidden() } else { &[KV_RESERVED] }
+}
+
 pub(super) async fn list(
     State(node): State<Arc<Node>>,
     query: Result<Query<ListQuery>, QueryRejection>,
@@ -111,13 +132,30 @@ pub(super) async fn list(
         return Err(ApiError::invalid("limit must be at least 1"));
     }
     let limit = query.limit.unwrap_or(PAGE).min(PAGE);
-    let caller = caller()?;
+    let after =
+        match (query.after, query.after_hex) {
+            (after, None) => after.map(Bytes::from),
+            (None, Some(digits)) => Some(unhex(&digits).ok_or_else(|| {
+                ApiError::invalid("after_hex must be pairs of hexadecimal digits")
+            })?),
+            (Some(_), Some(_)) => {
+                return Err(ApiError::invalid("give only one of after and after_hex"));
+            }
+        };
+    let (caller, values) = (caller()?, query.values);
+    if values {
+        reject_reserved(&query.prefix)?;
+    }
     caller.must(Access::Read, Subject::Keys(query.prefix.as_bytes()))?;
     let (view, age) = view(&node, query.level, query.max_age_ms, query.timeout_ms).await?;
     let (found, more) = reading(&view, move |view| {
-        let (prefix, hidden) = (query.prefix.as_bytes(), caller.hidden());
-        let after = query.after.as_deref().map(str::as_bytes);
-        let found = scan(view, hidden, prefix, after, limit)?;
+        let prefix = query.prefix.as_bytes();
+        let hidden = if values { &[KV_RESERVED] } else { omitted(&caller, prefix) };
+        let (mut found, mut bytes) = (scan(view, hidden, prefix, after.as_deref(), limit)?, 0);
+        found.value.retain(|(_, held)| {
+            bytes += held.value.len();
+            !values || bytes <= PAGE_BYTES
+        });
         // Large values end a page early: only a look behind it tells whether it was the last one.
         let more = match found.value.last() {
             Some(_) if found.value.len() == limit => true,
@@ -127,18 +165,36 @@ pub(super) async fn list(
         Ok::<_, ApiError>((found, more))
     })
     .await??;
-    let last = found.value.last().map(|(key, _)| key);
-    // Keys come in as text, in a path.
-    let text = |key: &Bytes| String::from_utf8_lossy(key).into_owned();
-    let keys = found.value.iter().map(|(key, held)| {
-        json!({ "key": text(key), "bytes": held.value.len(), "modified": held.modified })
-    });
-    let body = json!({
-        "keys": keys.collect::<Vec<_>>(),
-        "next": last.filter(|_| more).map(text),
+    let next = found.value.last().map(|(key, _)| key).filter(|_| more);
+    let mut body = json!({
+        "keys": found.value.iter().map(|(key, held)| row(key, held, values)).collect::<Value>(),
+        "next": next.map(|key| String::from_utf8_lossy(key)),
         "applied": found.applied.0,
     });
+    if let Some(digits) = next.and_then(|key| hex_unless_text(key)) {
+        body["next_hex"] = digits.into();
+    }
     Ok((age.headers(found.applied.0), Json(body)))
+}
+
+/// The binary protocol can store keys that are not UTF-8. Their lossy text sorts differently, so
+/// it cannot serve as a cursor.
+fn hex_unless_text(bytes: &[u8]) -> Option<String> {
+    std::str::from_utf8(bytes).is_err().then(|| hex(bytes))
+}
+
+fn row(key: &[u8], held: &KvValue, with_value: bool) -> Value {
+    let text = String::from_utf8_lossy;
+    let mut row = json!({ "key": text(key), "bytes": held.value.len(), "modified": held.modified });
+    if let Some(digits) = hex_unless_text(key) {
+        row["key_hex"] = digits.into();
+    }
+    match with_value.then(|| hex_unless_text(&held.value)) {
+        Some(Some(digits)) => row["value_hex"] = digits.into(),
+        Some(None) => row["value"] = text(&held.value).into(),
+        None => {}
+    }
+    row
 }
 
 pub(super) async fn read(

@@ -2,11 +2,14 @@
 //!
 //! A value with a time to live is stored by the same kind of entry.
 
+pub(super) mod binary;
+
 use super::batch::large_json;
 use super::guard::{Call, caller, permit};
 use super::kv::{DeleteQuery, value_of};
 use super::once::{IdempotencyKey, settled};
 use super::{ApiError, hex, submit};
+use crate::auth::caller::Caller;
 use crate::auth::grants::{Access, Subject};
 use crate::node::Node;
 use axum::Json;
@@ -196,9 +199,8 @@ fn writes(branch: &[Operation]) -> impl Iterator<Item = Command> {
     })
 }
 
-/// Refuses a transaction of which the caller may not do every part, whichever branch is taken.
-fn judge(node: &Node, transaction: &Transaction) -> Result<Option<Call>, ApiError> {
-    let (caller, mut call) = (caller()?, None);
+/// Requires the right to read everything that a transaction compares or gets, in both branches.
+fn authorize_reads(caller: &Caller, transaction: &Transaction) -> Result<(), ApiError> {
     for compare in &transaction.compare {
         match compare {
             Compare::Topic { name, .. } => caller.must(Access::Read, Subject::Topic(name))?,
@@ -208,21 +210,26 @@ fn judge(node: &Node, transaction: &Transaction) -> Result<Option<Call>, ApiErro
             | Compare::Modified { key, .. } => caller.must(Access::Read, Subject::Key(key))?,
         }
     }
-    for branch in [&transaction.then, &transaction.otherwise] {
-        for operation in branch {
-            if let Operation::Get { key } = operation {
-                caller.must(Access::Read, Subject::Key(key))?;
-            }
+    for operation in transaction.then.iter().chain(&transaction.otherwise) {
+        if let Operation::Get { key } = operation {
+            caller.must(Access::Read, Subject::Key(key))?;
         }
-        for write in writes(branch) {
-            call = Some(permit(node, &write)?);
-        }
+    }
+    Ok(())
+}
+
+/// Rejects a transaction unless the caller may do every part of both branches.
+fn judge(node: &Node, transaction: &Transaction) -> Result<Option<Call>, ApiError> {
+    authorize_reads(&*caller()?, transaction)?;
+    let mut call = None;
+    for write in writes(&transaction.then).chain(writes(&transaction.otherwise)) {
+        call = Some(permit(node, &write)?);
     }
     Ok(call)
 }
 
 /// Carries a transaction out, if the caller may do what it says, and writes down what is worth it.
-async fn transact(
+pub(super) async fn transact(
     node: &Node,
     transaction: &Transaction,
     repeated: Option<Repeated>,
