@@ -2,9 +2,12 @@
 //! by nodes that ask each other for their status.
 
 use crate::address::BaseUrl;
+use crate::http::CLUSTER;
+use crate::stderr::say;
 use bytes::Bytes;
 use holdfast_client::stream::Stream;
 use holdfast_client::tls::{BadFile, Files, Tls};
+use holdfast_consensus::ClusterId;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::header::AUTHORIZATION;
@@ -13,7 +16,7 @@ use hyper::{HeaderMap, Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{OnceLock, PoisonError, RwLock};
+use std::sync::{Once, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 use thiserror::Error;
 use tokio::net::TcpStream;
@@ -99,6 +102,11 @@ impl Answer {
         self.headers.get(header)?.to_str().ok()?.parse().ok()
     }
 
+    /// The id of the cluster in a response of `/livez`.
+    pub(crate) fn cluster(&self) -> Option<String> {
+        Some(self.headers.get(CLUSTER)?.to_str().ok()?.to_owned())
+    }
+
     /// The body as JSON; `Null` if it is none.
     #[must_use]
     pub fn json(&self) -> serde_json::Value {
@@ -124,20 +132,41 @@ fn base_url(endpoint: &str) -> Result<BaseUrl, ClientError> {
 /// What this process shows to the nodes that it asks, by endpoint; under an empty one to all others.
 static SHOWN: RwLock<BTreeMap<String, String>> = RwLock::new(BTreeMap::new());
 
-/// Shows these credentials from the next connection on.
+/// The cluster that issued the credentials of each endpoint, where that is known.
+static ISSUERS: RwLock<BTreeMap<String, String>> = RwLock::new(BTreeMap::new());
+
+/// Sends these credentials from the next connection on.
 pub(crate) fn show(shown: BTreeMap<String, String>) {
-    let shown = shown.into_iter().map(|(endpoint, shown)| (written_out(&endpoint), shown));
-    *SHOWN.write().unwrap_or_else(PoisonError::into_inner) = shown.collect();
+    show_to_issuers(shown, BTreeMap::new());
 }
 
-/// An endpoint with everything that may be left out.
-fn written_out(endpoint: &str) -> String {
+/// As [`show`], but an endpoint in `issuers` gets its credentials only if it belongs to that cluster.
+pub(crate) fn show_to_issuers(shown: BTreeMap<String, String>, issuers: BTreeMap<String, String>) {
+    for (table, entries) in [(&ISSUERS, issuers), (&SHOWN, shown)] {
+        let entries = entries.into_iter().map(|(endpoint, value)| (normalized(&endpoint), value));
+        *table.write().unwrap_or_else(PoisonError::into_inner) = entries.collect();
+    }
+}
+
+/// Invariant: a saved token is not sent to a node that reports another cluster than its issuer.
+/// Earlier releases report no cluster. There the endpoint alone decides, so that a login survives
+/// a rolling upgrade.
+pub(crate) fn may_send(issuer: Option<&str>, cluster: Option<&str>) -> bool {
+    issuer.zip(cluster).is_none_or(|(issuer, cluster)| issuer == cluster)
+}
+
+/// The canonical spelling of an endpoint.
+pub(crate) fn normalized(endpoint: &str) -> String {
     BaseUrl::parse(endpoint).map_or_else(|| endpoint.to_owned(), |url| url.to_string())
 }
 
 pub(crate) fn shown(endpoint: &str) -> Option<String> {
     let shown = SHOWN.read().unwrap_or_else(PoisonError::into_inner);
-    shown.get(&written_out(endpoint)).or_else(|| shown.get("")).cloned()
+    shown.get(&normalized(endpoint)).or_else(|| shown.get("")).cloned()
+}
+
+fn issuer(endpoint: &str) -> Option<String> {
+    ISSUERS.read().unwrap_or_else(PoisonError::into_inner).get(&normalized(endpoint)).cloned()
 }
 
 /// A connection to one endpoint.
@@ -184,9 +213,53 @@ impl Client {
             tracing::debug!("an HTTP connection ended: {error}");
             Some(explained(&error))
         });
-        let (ended, shown) = (Some(ended), shown(endpoint));
-        let (endpoint, headers) = (endpoint.to_owned(), HeaderMap::new());
-        Ok(Self { shown, endpoint, host, prefix: url.path, sender, ended, headers })
+        let (endpoint, ended, headers) = (endpoint.to_owned(), Some(ended), HeaderMap::new());
+        let client = Self { shown: None, endpoint, host, prefix: url.path, sender, ended, headers };
+        client.with_credentials().await
+    }
+
+    /// Adds the credentials of this endpoint, unless another cluster issued them.
+    async fn with_credentials(mut self) -> Result<Self, ClientError> {
+        static WARNING: Once = Once::new();
+        let issuer = issuer(&self.endpoint);
+        let cluster = match issuer {
+            Some(_) => self.identify().await?,
+            None => None,
+        };
+        if may_send(issuer.as_deref(), cluster.as_deref()) {
+            self.shown = shown(&self.endpoint);
+        } else {
+            WARNING.call_once(|| {
+                say(format_args!(
+                    "{} is not a member of the cluster that you logged in to, so the saved token is not sent; \
+                     run `holdfast login` or `holdfast logout --forget`",
+                    self.endpoint
+                ));
+            });
+        }
+        Ok(self)
+    }
+
+    /// The node's cluster id, or `None` from an earlier release. Fails if the node cannot tell yet.
+    async fn identify(&mut self) -> Result<Option<String>, ClientError> {
+        let probe = self.probe(CONNECT_WITHIN).await?;
+        let why = match probe.cluster() {
+            Some(id) if id == ClusterId::default().to_string() => {
+                "it has no cluster yet".to_owned()
+            }
+            None if !probe.status.is_success() => format!("/livez returned {}", probe.status),
+            cluster => return Ok(cluster),
+        };
+        Err(ClientError::Unreachable { endpoint: self.endpoint.clone(), why })
+    }
+
+    /// Checks that the node responds. A failure is always [`ClientError::Unreachable`], because no
+    /// request with an effect was sent.
+    pub(crate) async fn probe(&mut self, within: Duration) -> Result<Answer, ClientError> {
+        self.request(Method::GET, "/livez", Bytes::new(), within).await.map_err(|e| match e {
+            ClientError::NoAnswer { endpoint, why } => ClientError::Unreachable { endpoint, why },
+            other => other,
+        })
     }
 
     /// Headers of the requests from here on.

@@ -1,8 +1,9 @@
-//! Asking a cluster: one endpoint after the other, until one answers.
+//! Sends a request to a cluster, and fails over until a node responds.
 
 use super::data::shown;
-use super::{ClientArgs, Failure};
-use crate::client::{Answer, Client, ClientError, authority};
+use super::failover::{self, HEAD_START, Live, PROBE_TIMEOUT};
+use super::{ClientArgs, Failure, endpoints};
+use crate::client::{Answer, Client, ClientError};
 use crate::clock;
 use crate::http::{IDEMPOTENCY_KEY, RETRIES};
 use crate::stderr::say;
@@ -10,7 +11,6 @@ use bytes::Bytes;
 use hyper::header::{HeaderValue, IF_MATCH};
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// Pause between two rounds over all endpoints, first and longest. An election takes a moment, and who
@@ -18,8 +18,6 @@ use std::time::{Duration, Instant};
 const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
 /// What an endpoint gets at least before the next one is asked, if there is another.
 const SHARE_MIN: Duration = Duration::from_secs(1);
-/// How long a process that takes connections may take for a sign of life, if there is another one.
-const ALIVE_WITHIN: Duration = Duration::from_secs(2);
 /// With less time left nothing is tried again: a write that is cut short turns a certain refusal into a doubt.
 const WORTH_A_TRY: Duration = Duration::from_millis(100);
 /// A person who waits for longer is told why.
@@ -38,74 +36,95 @@ impl<'a> Ask<'a> {
     }
 }
 
-/// Asks until somebody answers, or the time is up. What is certain to have had no effect (nobody there, or
-/// refused before the log) is tried at the next endpoint. So is what may have taken effect, as long as it is
-/// carried out once however often it is sent; else it is reported at once.
+/// Sends a request until a node responds or the timeout ends.
+///
+/// Invariant: a write takes effect at most once. After an attempt with an unknown outcome, the
+/// write is retried only with an idempotency key, and only at nodes that honour the key.
 pub(super) async fn ask(args: &ClientArgs, ask: Ask<'_>) -> Result<Answer, Failure> {
     ask_if(args, ask, None).await
 }
 
-/// The same, if what is there has this entity tag.
+/// As [`ask`], with an `If-Match` condition.
 pub(super) async fn ask_if(
     args: &ClientArgs,
     ask: Ask<'_>,
     tag: Option<HeaderValue>,
 ) -> Result<Answer, Failure> {
-    let endpoints = args.endpoints();
-    for endpoint in &endpoints {
-        authority(endpoint).map_err(|e| Failure::usage(e.to_string()))?;
-    }
-    let begun = Instant::now();
-    let until = begun + args.timeout()?;
-    let mut request = Sent::new(ask, tag);
-    let (mut told, mut tried, mut round) = (false, BTreeSet::new(), 0);
-    // What somebody answered is kept over rounds: a last one that had no time left says nothing.
-    let mut last = Failure::environment("the time is up");
-    loop {
-        for (n, endpoint) in endpoints.iter().enumerate() {
-            let left = until.saturating_duration_since(Instant::now());
-            if left.is_zero() || round > 0 && left < WORTH_A_TRY {
+    fail_over(args, &mut Sent::new(ask, tag), false).await
+}
+
+/// As [`ask`], without progress messages on standard error.
+pub(super) async fn ask_quietly(args: &ClientArgs, ask: Ask<'_>) -> Result<Answer, Failure> {
+    fail_over(args, &mut Sent::new(ask, None), true).await
+}
+
+/// As [`ask`] for a write. Also returns the cluster id of the responding node, if it reports one.
+pub(super) async fn ask_identified(
+    args: &ClientArgs,
+    ask: Ask<'_>,
+) -> Result<(Answer, Option<String>), Failure> {
+    let mut request = Sent::new(ask, None);
+    let answer = fail_over(args, &mut request, false).await?;
+    Ok((answer, request.cluster))
+}
+
+async fn fail_over(
+    args: &ClientArgs,
+    request: &mut Sent<'_>,
+    mut quiet: bool,
+) -> Result<Answer, Failure> {
+    let endpoints = endpoints::checked(&args.endpoints)?;
+    let started = Instant::now();
+    let until = started + args.timeout()?;
+    let left = || until.saturating_duration_since(Instant::now());
+    let mut last = Failure::environment("the request timed out");
+    for round in 0.. {
+        for remaining in (1..=endpoints.len()).rev() {
+            if left().is_zero() || round > 0 && left() < WORTH_A_TRY {
                 break;
             }
-            let time = Share::of(left, endpoints.len() - n, request.writes());
-            tried.insert(endpoint);
-            match request.send(endpoint, time).await {
-                Ok(answer) if !request.is_open(&answer) => return Ok(answer),
+            let (result, reached) = request.attempt(&endpoints, remaining, (started, until)).await;
+            match result {
+                Ok(answer) if !request.is_open(&answer) => {
+                    reached.iter().for_each(|endpoint| failover::promote(endpoint));
+                    return Ok(answer);
+                }
                 Ok(answer) => last = refused(&answer),
                 Err(e @ ClientError::NoAnswer { .. }) if request.writes() => {
                     request.doubt = Some(uncertain(&e));
                 }
-                // What somebody answered says more than that somebody else is away.
+                // A node's response explains more than another node's absence.
                 Err(e) if last.answer.is_none() => last = Failure::environment(e.to_string()),
                 Err(_) => {}
             }
             if let Some(doubt) = request.doubt.take_if(|_| !request.repeatable) {
                 return Err(doubt);
             }
+            // All endpoints were probed in vain.
+            if reached.is_none() {
+                break;
+            }
         }
         let pause = pause(round, clock::random_u64().unwrap_or_default());
-        if Instant::now() + pause + WORTH_A_TRY >= until {
-            // Later refusals say nothing of an attempt that may have taken effect.
-            if let Some(doubt) = request.doubt {
-                return Err(doubt);
-            }
-            let tried = tried.into_iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-            last.message = format!("{last} (tried {tried}; --endpoint and --timeout change that)");
-            let said = match request.writes() && last.answer.is_none() {
-                true => no_effect(&last),
-                false => last.json(),
-            };
-            return Err(last.with(said));
+        if pause + WORTH_A_TRY >= left() {
+            break;
         }
-        if !told && begun.elapsed() >= SILENT {
-            told = true;
-            let left = until.saturating_duration_since(Instant::now()).as_secs_f64().ceil();
+        if !quiet && started.elapsed() >= SILENT {
+            quiet = true;
             let why = request.doubt.as_ref().unwrap_or(&last);
-            say(format_args!("{why}; trying for {left} s more"));
+            say(format_args!("{why}; trying for {} s more", left().as_secs_f64().ceil()));
         }
         tokio::time::sleep(pause).await;
-        round += 1;
     }
+    // Later rejections do not settle an attempt that may have taken effect.
+    if let Some(doubt) = request.doubt.take() {
+        return Err(doubt);
+    }
+    let (tried, source) = (endpoints.join(", "), endpoints::select(&args.endpoints).1.name());
+    last.message = format!("{last} (tried {tried} from {source}; see --endpoint and --timeout)");
+    let json =
+        if request.writes() && last.answer.is_none() { no_effect(&last) } else { last.json() };
+    Err(last.with(json))
 }
 
 /// Twice as long from round to round, and between half and all of that by `chance`.
@@ -135,8 +154,6 @@ fn no_effect(failure: &Failure) -> Value {
 /// The time that one endpoint gets.
 #[derive(Copy, Clone)]
 struct Share {
-    /// For a sign of life.
-    alive: Duration,
     /// For the answer.
     answer: Duration,
     /// For the answer, if somebody else may be asked behind it whatever it is.
@@ -148,12 +165,12 @@ impl Share {
     /// of the others. A write that somebody has taken is waited for: nobody else may be asked then.
     fn of(left: Duration, endpoints: usize, writes: bool) -> Self {
         if endpoints <= 1 {
-            return Self { alive: left, answer: left, share: left };
+            return Self { answer: left, share: left };
         }
         let parts = u32::try_from(endpoints).unwrap_or(u32::MAX);
         let share = (left / parts).max(SHARE_MIN).min(left);
         let answer = if writes { left } else { share };
-        Self { alive: share.min(ALIVE_WITHIN), answer, share }
+        Self { answer, share }
     }
 }
 
@@ -167,6 +184,8 @@ struct Sent<'a> {
     repeatable: bool,
     /// An attempt that may have taken effect, or may yet.
     doubt: Option<Failure>,
+    /// The cluster id that the last probed node reported.
+    cluster: Option<String>,
 }
 
 impl<'a> Sent<'a> {
@@ -178,7 +197,7 @@ impl<'a> Sent<'a> {
         let key = if keyed && ask.method != Method::GET { random() } else { None };
         let key = key.map(|(a, b)| format!("\"{a:016x}{b:016x}\""));
         let key = key.and_then(|key| HeaderValue::try_from(key).ok());
-        Self { ask, key, tag, repeatable: false, doubt: None }
+        Self { ask, key, tag, repeatable: false, doubt: None, cluster: None }
     }
 
     fn writes(&self) -> bool {
@@ -198,28 +217,51 @@ impl<'a> Sent<'a> {
         is_harmless_refusal(answer) || self.doubt.is_some() && later
     }
 
-    async fn send(&mut self, endpoint: &str, time: Share) -> Result<Answer, ClientError> {
-        let mut client = Client::connect(endpoint).await?;
-        let mut left = time.answer;
-        if self.writes() {
-            // A process that was just killed may still accept connections for a moment. Asking for a
-            // sign of life first keeps a write from having an unknown outcome there.
-            let alive = client.request(Method::GET, "/livez", Bytes::new(), time.alive).await;
-            let unreachable = |why| ClientError::Unreachable { endpoint: endpoint.to_owned(), why };
-            let alive = alive.map_err(|e| match e {
-                ClientError::NoAnswer { endpoint, why } => {
-                    ClientError::Unreachable { endpoint, why }
-                }
-                other => other,
-            })?;
-            // One connection too many is answered whatever it asks.
-            if is_harmless_refusal(&alive) {
-                return Ok(alive);
+    /// Sends the request to one responsive node, and returns the result with that node's endpoint.
+    /// `remaining` counts the attempts that this round has left.
+    async fn attempt(
+        &mut self,
+        endpoints: &[String],
+        remaining: usize,
+        (started, until): (Instant, Instant),
+    ) -> (Result<Answer, ClientError>, Option<String>) {
+        let left = || until.saturating_duration_since(Instant::now());
+        let within = match endpoints {
+            // There is no choice, and a read needs no probe.
+            [only] if !self.writes() => {
+                let read = async { self.exchange(&mut Client::connect(only).await?, left()).await };
+                return (read.await, None);
             }
+            [_] => left(),
+            // Later attempts wait longer, in case all nodes are slow.
+            _ => left().min(started.elapsed().clamp(PROBE_TIMEOUT, PROBE_TIMEOUT * 3)),
+        };
+        // So does the head start, or a nearby node without a quorum would win every race.
+        let head_start = HEAD_START.max(started.elapsed() / 4);
+        match failover::race(&failover::ranked(endpoints.to_vec()), head_start, within).await {
+            Ok(live) => {
+                let (endpoint, time) =
+                    (live.endpoint.clone(), Share::of(left(), remaining, self.writes()));
+                (self.send(live, time).await, Some(endpoint))
+            }
+            Err(e) => (Err(e), None),
+        }
+    }
+
+    /// A process that was just killed may still accept connections for a moment. The probe keeps a
+    /// write from getting an unknown outcome there.
+    async fn send(&mut self, live: Live, time: Share) -> Result<Answer, ClientError> {
+        let (Live { endpoint, mut client, probe: alive }, mut left) = (live, time.answer);
+        // A node at its connection limit rejects every request, including the probe.
+        if is_harmless_refusal(&alive) {
+            return Ok(alive);
+        }
+        self.cluster = alive.cluster();
+        if self.writes() {
             let knows_keys = self.key.is_some() && alive.headers.contains_key(RETRIES);
             if self.doubt.is_some() && !knows_keys {
-                let why = "it runs an older build, which might carry the write out again";
-                return Err(unreachable(why.to_owned()));
+                let why = "it runs an older release, which could apply the write twice".to_owned();
+                return Err(ClientError::Unreachable { endpoint, why });
             }
             self.repeatable = knows_keys;
             if knows_keys {
@@ -303,7 +345,7 @@ mod tests {
         let read = Share::of(secs(10), 3, false);
         assert!(read.answer < secs(4), "{:?}", read.answer);
         let write = Share::of(secs(10), 3, true);
-        assert_eq!((write.alive, write.answer), (secs(2), secs(10)));
+        assert_eq!((write.share, write.answer), (read.answer, secs(10)));
         // The last one has all that is left, and nobody gets next to nothing.
         assert_eq!(Share::of(secs(3), 1, false).answer, secs(3));
         assert_eq!(Share::of(secs(2), 8, false).answer, secs(1));

@@ -11,8 +11,7 @@ mod worker;
 
 use super::check::Ledger;
 use super::tls::TlsArgs;
-use super::{DEV_ENDPOINTS, Failure, check, print_line};
-use crate::client::authority;
+use super::{Failure, check, credentials, endpoints, print_line};
 use clap::{Args, ValueEnum};
 use hdrhistogram::Histogram;
 use pipelined::Pipeline;
@@ -53,8 +52,9 @@ enum Protocol {
 
 #[derive(Args)]
 pub(super) struct BenchArgs {
-    /// Base URL of a node; repeat it for more [default: the cluster of `holdfast dev`]
-    #[arg(long = "endpoint", value_name = "URL")]
+    /// Base URL of a node. Repeat the flag or separate URLs with commas
+    /// [default: those of the last `holdfast login`, or else of `holdfast dev`]
+    #[arg(long = "endpoint", value_name = "URL", env = "HOLDFAST_ENDPOINT")]
     endpoints: Vec<String>,
     /// Clients, each with one request under way
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=10_000))]
@@ -196,14 +196,8 @@ impl Tally {
 }
 
 pub(super) async fn run(args: BenchArgs) -> Result<(), Failure> {
-    let endpoints = if args.endpoints.is_empty() {
-        DEV_ENDPOINTS.map(str::to_owned).to_vec()
-    } else {
-        args.endpoints.clone()
-    };
-    for endpoint in &endpoints {
-        authority(endpoint).map_err(|e| Failure::usage(e.to_string()))?;
-    }
+    credentials::load(None, &args.endpoints)?;
+    let endpoints = endpoints::checked(&args.endpoints)?;
     if let Some(file) = &args.check {
         return check::run(file, &endpoints, args.json).await;
     }
@@ -215,7 +209,7 @@ pub(super) async fn run(args: BenchArgs) -> Result<(), Failure> {
         .map_err(|e| Failure::environment(format!("no random numbers: {e}")))?;
     let pipelines = match args.protocol {
         Protocol::Http => Vec::new(),
-        Protocol::Binary => Pipeline::all(&endpoints, &args, timeout)?,
+        Protocol::Binary => Pipeline::all(&endpoints, &args, timeout).await?,
     };
     let begun = Instant::now();
     let shared = Arc::new(Shared {

@@ -1,16 +1,17 @@
 //! What the command line shows to the nodes: a token, or the secret of whoever holds a member's data directory.
 //! Nothing of it is ever an argument, which every user of the machine could read.
 
-use super::{ClientArgs, Failure};
+use super::saved::Saved;
+use super::{ClientArgs, Failure, endpoints};
 use crate::auth::door::Note;
-use crate::client;
+use crate::client::{self, Client};
 use crate::config::environment::tidy;
-use crate::config::text::read_text;
+use crate::config::text::{decode, read_text};
+use crate::stderr::say;
 use clap::Args;
+use futures_util::future::join_all;
 use std::collections::BTreeMap;
-use std::fs::{self, OpenOptions};
-use std::io::{self, BufRead, IsTerminal, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io::{self, BufRead, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
 /// Holds a token.
@@ -34,7 +35,7 @@ impl OwnerArgs {
     /// data directory that a service names.
     pub(super) fn client(&self) -> Result<ClientArgs, Failure> {
         let named = || variable("HOLDFAST_DATA_DIR").map(PathBuf::from);
-        let given = self.client.token_file.is_some() || variable(TOKEN).is_some();
+        let given = is_given(self.client.token_file.as_deref());
         let dir = self.data_dir.clone().or_else(|| named().filter(|_| !given));
         let Some(dir) = dir else { return Ok(self.client.clone()) };
         let note = Note::read(&dir).map_err(|e| {
@@ -53,7 +54,7 @@ fn bearer(token: &str) -> String {
     format!("Bearer {token}")
 }
 
-fn variable(name: &str) -> Option<String> {
+pub(super) fn variable(name: &str) -> Option<String> {
     let value = std::env::var(name).ok()?;
     Some(tidy(&value).0.to_owned()).filter(|value| !value.is_empty())
 }
@@ -69,75 +70,84 @@ pub(super) fn token(file: Option<&Path>) -> Result<Option<String>, Failure> {
     }
 }
 
-/// One token for all these endpoints: the one that was given, or that `holdfast login` has kept for each of them.
-pub(super) fn token_for(endpoints: &[String]) -> Option<String> {
+/// True if a token was given explicitly.
+pub(super) fn is_given(file: Option<&Path>) -> bool {
+    file.is_some() || variable(TOKEN).is_some()
+}
+
+/// The token that may be sent to all these endpoints, if there is one.
+pub(super) async fn token_for(endpoints: &[String]) -> Option<String> {
     let mut shown = endpoints.iter().map(|endpoint| client::shown(endpoint));
     let first = shown.next()??;
     let token = first.strip_prefix(&bearer(""))?;
-    shown.all(|other| other.as_ref() == Some(&first)).then(|| token.to_owned())
+    // A connection has no credentials if its node belongs to another cluster than the token.
+    let connections = join_all(endpoints.iter().map(|endpoint| Client::connect(endpoint))).await;
+    let accepted = connections.iter().flatten().all(|client| client.shown.is_some());
+    (accepted && shown.all(|other| other.as_ref() == Some(&first))).then(|| token.to_owned())
 }
 
-/// Shows the token that was given, or those that `holdfast login` has kept, from now on.
-pub(super) fn show(file: Option<&Path>) -> Result<(), Failure> {
-    let shown = match token(file)? {
-        Some(token) => BTreeMap::from([(String::new(), bearer(&token))]),
-        None => kept().into_iter().map(|(endpoint, token)| (endpoint, bearer(&token))).collect(),
+/// Sets this process's credentials and default endpoints. An explicit token takes precedence over
+/// saved ones. `flags` are the command's `--endpoint` flags.
+pub(super) fn load(file: Option<&Path>, flags: &[String]) -> Result<(), Failure> {
+    let saved = match Saved::read() {
+        Ok(saved) => saved,
+        // The file may name the default cluster, and the command must not go to another one.
+        Err(failure) if endpoints::select(flags).1 == endpoints::Source::Dev => {
+            return Err(failure);
+        }
+        Err(failure) => {
+            say(failure);
+            Saved::default()
+        }
     };
-    client::show(shown);
+    if let Some(list) = saved.last_login() {
+        endpoints::set_last_login(list);
+    }
+    match token(file)? {
+        Some(token) => client::show(BTreeMap::from([(String::new(), bearer(&token))])),
+        None => show_saved(&saved),
+    }
     Ok(())
 }
 
-/// Where `holdfast login` keeps tokens, by endpoint: none goes to another cluster.
-fn file() -> Option<PathBuf> {
-    let base = variable("XDG_CONFIG_HOME").map(PathBuf::from);
-    let base = base.or_else(|| variable("HOME").map(|home| Path::new(&home).join(".config")))?;
-    Some(base.join("holdfast").join("tokens.json"))
+/// Sends each saved token to its own endpoints and its own cluster only.
+pub(super) fn show_saved(saved: &Saved) {
+    let tokens = saved.tokens().map(|(endpoint, token)| (endpoint.clone(), bearer(token)));
+    let issuers = saved
+        .tokens()
+        .filter_map(|(endpoint, token)| Some((endpoint.clone(), saved.cluster_of(token)?.clone())));
+    client::show_to_issuers(tokens.collect(), issuers.collect());
 }
 
-fn kept() -> BTreeMap<String, String> {
-    let text = file().and_then(|file| fs::read(file).ok()).unwrap_or_default();
-    serde_json::from_slice(&text).unwrap_or_default()
-}
-
-/// Keeps a token for these endpoints; says where.
-pub(super) fn keep(endpoints: &[String], token: &str) -> Result<PathBuf, Failure> {
-    let none = || {
-        Failure::environment(
-            "neither HOME nor XDG_CONFIG_HOME says where a token can be kept; use --print",
-        )
+/// The first line of a text, without its byte order mark and its line ending.
+fn first_line(input: impl BufRead) -> Result<String, Failure> {
+    // Enough to notice an overlong line, also in UTF-16.
+    let (mut input, mut bytes) = (input.take(2 * LINE_MAX as u64 + 8), Vec::new());
+    input.read_until(b'\n', &mut bytes).map_err(unread)?;
+    // In UTF-16 that byte may be half of a character.
+    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
+        input.read_to_end(&mut bytes).map_err(unread)?;
+    }
+    let text = decode(&bytes);
+    let line = text.as_ref().map(|text| text.lines().next().unwrap_or_default());
+    let why = match line.map(|line| line.trim_end_matches('\r')) {
+        Some("") => "standard input contains no password".to_owned(),
+        Some(line) if line.len() <= LINE_MAX => return Ok(line.to_owned()),
+        None if input.limit() > 0 => "standard input is not UTF-8 text".to_owned(),
+        _ => format!("the line on standard input is longer than {LINE_MAX} bytes"),
     };
-    let path = file().ok_or_else(none)?;
-    let mut tokens = kept();
-    tokens.extend(endpoints.iter().map(|endpoint| (endpoint.clone(), token.to_owned())));
-    let write = || -> io::Result<()> {
-        path.parent().map_or(Ok(()), fs::create_dir_all)?;
-        let fresh = path.with_extension(format!("{}.new", std::process::id()));
-        let mut file = OpenOptions::new().create_new(true).write(true).mode(0o600).open(&fresh)?;
-        file.write_all(&serde_json::to_vec_pretty(&tokens)?)?;
-        fs::rename(&fresh, &path)
-    };
-    write().map_err(|e| Failure::environment(format!("{}: {e}", path.display())))?;
-    Ok(path)
+    Err(Failure::usage(why))
 }
 
-/// A password from the terminal without an echo, or the first line of standard input. A new one is asked for
-/// twice.
+fn unread(e: io::Error) -> Failure {
+    Failure::environment(format!("cannot read the password: {e}"))
+}
+
+/// Prompts for a password without echo, twice for a new one. Without a terminal, reads the first
+/// line of standard input.
 pub(super) fn password(of: &str, is_new: bool) -> Result<String, Failure> {
-    let unread = |e: io::Error| Failure::environment(format!("the password cannot be read: {e}"));
     if !io::stdin().is_terminal() {
-        let mut line = String::new();
-        // With room for its end, so that a longer one is noticed.
-        io::Read::take(io::stdin().lock(), LINE_MAX as u64 + 2)
-            .read_line(&mut line)
-            .map_err(unread)?;
-        let line = line.trim_end_matches(['\r', '\n']);
-        return match line.len() {
-            0 => Err(Failure::usage("standard input holds no password")),
-            1..=LINE_MAX => Ok(line.to_owned()),
-            _ => Err(Failure::usage(format!(
-                "the line on standard input is longer than {LINE_MAX} bytes"
-            ))),
-        };
+        return first_line(io::stdin().lock());
     }
     let ask = |what: &str| rpassword::prompt_password(format!("{what} of {of}: ")).map_err(unread);
     let password = ask(if is_new { "New password" } else { "Password" })?;

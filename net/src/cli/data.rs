@@ -1,21 +1,24 @@
 //! `holdfast topic` and `holdfast kv`.
 
 mod alter;
+mod prefix;
 mod txn;
 mod values;
 
 use super::ask::{Ask, ask, ask_if, expect_success};
+use super::failover::responsive_first;
 use super::show::table;
 use super::span::{millis, span};
 use super::watch::watch;
 use super::{ClientArgs, Failure, print_line};
 use crate::client::{Answer, escape};
-use crate::http::{MODIFIED, TTL};
+use crate::http::{MODIFIED, TTL, asks_for_reserved};
 use alter::{AlterArgs, MoreArgs};
 pub(super) use alter::{Kept, kept, time};
 use bytes::Bytes;
 use clap::Subcommand;
 use holdfast_fsm::Rule;
+use holdfast_fsm::rules::KV_RESERVED;
 use hyper::Method;
 use hyper::header::HeaderValue;
 use serde_json::{Value, json};
@@ -143,6 +146,9 @@ pub(super) enum KvCommand {
     Get {
         /// The key
         key: String,
+        /// Print every key that starts with KEY and its value, one per line
+        #[arg(long)]
+        prefix: bool,
         #[command(flatten)]
         client: ClientArgs,
         #[command(flatten)]
@@ -186,6 +192,9 @@ pub(super) enum KvCommand {
     Delete {
         /// The key
         key: String,
+        /// Delete every key that starts with KEY, in atomic batches of up to 128 keys
+        #[arg(long)]
+        prefix: bool,
         #[command(flatten)]
         client: ClientArgs,
     },
@@ -299,6 +308,13 @@ async fn confirm_gone(client: &ClientArgs, name: &str, incarnation: u64) -> Resu
     Ok(())
 }
 
+/// The query parameter that selects the page after this one, if there is one.
+fn cursor(page: &Value) -> Option<String> {
+    let parameter =
+        |name: &str, field: &str| Some(format!("&{name}={}", escape(page[field].as_str()?)));
+    parameter("after_hex", "next_hex").or_else(|| parameter("after", "next"))
+}
+
 /// Everything that a listing has under `what`, page by page, and the index of the last page.
 pub(super) async fn all_pages(
     client: &ClientArgs,
@@ -312,8 +328,8 @@ pub(super) async fn all_pages(
         let path = format!("{path}{joint}limit=1000{after}{}", level(read, '&'));
         let page = expect_success(ask(client, Ask::get(&path)).await?)?.json();
         rows.extend(page[what].as_array().cloned().unwrap_or_default());
-        match page["next"].as_str() {
-            Some(last) => after = format!("&after={}", escape(last)),
+        match cursor(&page) {
+            Some(next) => after = next,
             None => return Ok((rows, page["applied"].clone())),
         }
     }
@@ -382,8 +398,14 @@ fn topic_table(topics: &[Value]) -> String {
 pub(super) async fn kv(command: KvCommand) -> Result<(), Failure> {
     match command {
         KvCommand::List { prefix, client, read } => list_keys(&prefix, &client, &read).await,
-        KvCommand::Get { key, client, read } => get(&key, &client, &read).await,
-        KvCommand::Watch { prefix, from, client } => watch(&client, &prefix, from).await,
+        KvCommand::Get { key, prefix: true, client, read } => {
+            prefix::get(&key, &client, &read).await
+        }
+        KvCommand::Get { key, prefix: false, client, read } => get(&key, &client, &read).await,
+        KvCommand::Watch { prefix, from, client } => {
+            let endpoints = responsive_first(client.endpoints()).await;
+            watch(&ClientArgs { endpoints, ..client }, &prefix, from).await
+        }
         KvCommand::Txn { file, client } => txn(&file, &client).await,
         KvCommand::Put { key, value, ttl, client } => {
             let ttl = ttl.map(|ttl| format!("?ttl_ms={}", ttl.as_millis())).unwrap_or_default();
@@ -399,7 +421,8 @@ pub(super) async fn kv(command: KvCommand) -> Result<(), Failure> {
             let path = format!("/v1/kv/{}?{condition}", escape(&key));
             put(&client, &path, &key, value.bytes()?).await
         }
-        KvCommand::Delete { key, client } => {
+        KvCommand::Delete { key, prefix: true, client } => prefix::delete(&key, &client).await,
+        KvCommand::Delete { key, prefix: false, client } => {
             let path = format!("/v1/kv/{}", escape(&key));
             let request = Ask { method: Method::DELETE, path: &path, body: Bytes::new() };
             let answer = expect_success(ask(&client, request).await?)?;
@@ -418,7 +441,12 @@ async fn put(client: &ClientArgs, path: &str, key: &str, value: Bytes) -> Result
 
 async fn list_keys(prefix: &str, client: &ClientArgs, read: &ReadArgs) -> Result<(), Failure> {
     let path = format!("/v1/kv?prefix={}", escape(prefix));
-    let (keys, applied) = all_pages(client, read, &path, "keys").await?;
+    let (mut keys, applied) = all_pages(client, read, &path, "keys").await?;
+    // Nodes of earlier releases list reserved keys under every prefix.
+    if !asks_for_reserved(prefix.as_bytes()) {
+        let is_reserved = |key: &str| key.as_bytes().starts_with(KV_RESERVED);
+        keys.retain(|row| !row["key"].as_str().is_some_and(is_reserved));
+    }
     if client.json {
         print_line(&json!({ "keys": keys, "applied": applied }).to_string());
     } else if keys.is_empty() {

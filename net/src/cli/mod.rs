@@ -13,11 +13,14 @@ mod dev;
 mod dev_dir;
 mod diff;
 mod dump;
+mod endpoints;
 mod explain;
+mod failover;
 mod image;
 mod link;
 mod listen;
 mod lock;
+mod login;
 mod logs;
 mod manual;
 mod node;
@@ -25,6 +28,7 @@ mod partition;
 mod recover;
 mod remote;
 mod rules;
+mod saved;
 mod schema;
 mod serve;
 mod show;
@@ -104,8 +108,12 @@ enum Command {
     /// Make and revoke tokens for programs
     #[command(subcommand)]
     Token(users::TokenCommand),
-    /// Get a token for the commands that follow
-    Login(users::LoginArgs),
+    /// Log in, and make this cluster the default for later commands
+    Login(login::LoginArgs),
+    /// Show the current user, its grants and the cluster
+    Whoami(ClientArgs),
+    /// Revoke and remove the token that `login` saved
+    Logout(login::LogoutArgs),
     /// Write the whole state into a file, while the cluster goes on
     Export(image::ExportArgs),
     /// Check every byte of an exported state, and say what it holds
@@ -151,6 +159,8 @@ impl Command {
             Self::Role(command) => &command.by().client,
             Self::Token(command) => &command.by().client,
             Self::Login(args) => &args.client,
+            Self::Whoami(client) => client,
+            Self::Logout(args) => &args.client,
             Self::Export(args) => &args.client,
             _ => return None,
         })
@@ -183,9 +193,9 @@ const DEV_ENDPOINTS: [&str; 3] =
 /// What every client command takes.
 #[derive(Args, Clone, Debug)]
 struct ClientArgs {
-    /// Base URL of a node; repeat it for more. The next one is asked when one is down
-    /// [default: the cluster of `holdfast dev`]
-    #[arg(long = "endpoint", value_name = "URL")]
+    /// Base URL of a node. Repeat the flag or separate URLs with commas to fail over between nodes
+    /// [default: those of the last `holdfast login`, or else of `holdfast dev`]
+    #[arg(long = "endpoint", value_name = "URL", env = "HOLDFAST_ENDPOINT")]
     endpoints: Vec<String>,
     /// Print JSON and nothing else
     #[arg(long)]
@@ -202,11 +212,7 @@ struct ClientArgs {
 
 impl ClientArgs {
     fn endpoints(&self) -> Vec<String> {
-        if self.endpoints.is_empty() {
-            DEV_ENDPOINTS.map(str::to_owned).to_vec()
-        } else {
-            self.endpoints.clone()
-        }
+        endpoints::select(&self.endpoints).0
     }
 
     fn timeout(&self) -> Result<std::time::Duration, Failure> {
@@ -339,9 +345,9 @@ pub fn main() -> ExitCode {
 
 fn run(command: Command) -> Result<(), Failure> {
     command.tls().map_or(Ok(()), tls::TlsArgs::apply)?;
-    // A node asks others as a member, not as whoever has started it.
-    if !matches!(command, Command::Serve(_) | Command::Dev(_)) {
-        credentials::show(command.client().and_then(|client| client.token_file.as_deref()))?;
+    // Only client commands: a node authenticates as a member, not as the user who started it.
+    if let Some(client) = command.client() {
+        credentials::load(client.token_file.as_deref(), &client.endpoints)?;
     }
     match command {
         Command::Dev(args) => runtime(2)?.block_on(dev::run(args)),
@@ -362,7 +368,9 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::User(command) => runtime(1)?.block_on(users::user(command)),
         Command::Role(command) => runtime(1)?.block_on(users::role(command)),
         Command::Token(command) => runtime(1)?.block_on(users::token(command)),
-        Command::Login(args) => runtime(1)?.block_on(users::login(args)),
+        Command::Login(args) => runtime(1)?.block_on(login::login(args)),
+        Command::Whoami(args) => runtime(1)?.block_on(login::whoami(args)),
+        Command::Logout(args) => runtime(1)?.block_on(login::logout(args)),
         Command::Export(args) => runtime(1)?.block_on(image::export(args)),
         Command::Verify(args) => image::verify(&args),
         Command::Import(args) => image::import(&args),

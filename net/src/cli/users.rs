@@ -1,19 +1,17 @@
-//! `holdfast user`, `role`, `token` and `login`.
+//! `holdfast user`, `role` and `token`.
 
 use super::ask::{Ask, ask, expect_success};
-use super::credentials::{OwnerArgs, keep, password};
+use super::credentials::{OwnerArgs, password};
 use super::show::table;
 use super::{ClientArgs, Failure, print_line};
 use crate::auth::grants::Grant;
 use crate::auth::records::Strangers;
-use crate::client::{self, escape};
-use base64ct::{Base64, Encoding};
-use clap::{Args, Subcommand};
+use crate::client::escape;
+use clap::Subcommand;
 use hyper::Method;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 
-const DAY_S: u64 = 24 * 3600;
+pub(super) const DAY_S: u64 = 24 * 3600;
 
 #[derive(Subcommand)]
 pub(super) enum UserCommand {
@@ -129,20 +127,6 @@ pub(super) enum TokenCommand {
         #[command(flatten)]
         by: OwnerArgs,
     },
-}
-
-#[derive(Args)]
-pub(super) struct LoginArgs {
-    /// Name of the user
-    name: String,
-    /// Days until the token expires
-    #[arg(long, default_value_t = 1)]
-    days: u64,
-    /// Print the token, and keep it nowhere
-    #[arg(long)]
-    print: bool,
-    #[command(flatten)]
-    pub(super) client: ClientArgs,
 }
 
 impl UserCommand {
@@ -321,30 +305,6 @@ fn remaining(at: u64, now: u64) -> String {
         left if left < 2 * DAY_S => format!("in {} h", left.div_ceil(3600)),
         left => format!("in {} days", left / DAY_S),
     }
-}
-
-/// Gets a token for a name and a password, and keeps it for the commands that follow.
-pub(super) async fn login(args: LoginArgs) -> Result<(), Failure> {
-    let LoginArgs { name, days, print, client } = args;
-    let secret = Base64::encode_string(format!("{name}:{}", password(&name, false)?).as_bytes());
-    client::show(BTreeMap::from([(String::new(), format!("Basic {secret}"))]));
-    let body = json!({ "lasts_s": days.saturating_mul(DAY_S), "note": "login" });
-    let post = Ask { method: Method::POST, path: "/v1/tokens", body: body.to_string().into() };
-    let mut said = expect_success(ask(&client, post).await?)?.json();
-    if !print {
-        let path = keep(&client.endpoints(), &text(&said["token"]))?;
-        said["token"] = Value::Null;
-        said["kept_in"] = path.display().to_string().into();
-    }
-    print_line(&match (client.json, print) {
-        (true, _) => said.to_string(),
-        (false, true) => text(&said["token"]),
-        (false, false) => format!(
-            "{name} is logged in for {days} days; the token is in {}",
-            text(&said["kept_in"])
-        ),
-    });
-    Ok(())
 }
 
 #[cfg(test)]

@@ -3,7 +3,8 @@
 use super::Shared;
 use super::requests::{Fate, Request};
 use crate::cli::ask::describe;
-use crate::client::{Answer, Client};
+use crate::cli::failover::{HEAD_START, race};
+use crate::client::{Answer, Client, ClientError};
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
@@ -26,13 +27,21 @@ impl Caller {
         *self = Self::new(self.turn + 1);
     }
 
+    /// Connects to the first endpoint that responds, starting with this client's own.
+    async fn connect(&mut self, shared: &Shared) -> Result<Client, ClientError> {
+        let mut order = shared.endpoints.clone();
+        order.rotate_left(self.turn % shared.endpoints.len());
+        let live = race(&order, HEAD_START, shared.timeout).await?;
+        self.turn += order.iter().position(|endpoint| *endpoint == live.endpoint).unwrap_or(0);
+        Ok(live.client)
+    }
+
     /// Sends them in one request; returns a fate for each.
     pub(super) async fn attempt(&mut self, shared: &Shared, requests: &[Request]) -> Vec<Fate> {
         let all = |fate| vec![fate; requests.len()];
-        let endpoint = &shared.endpoints[self.turn % shared.endpoints.len()];
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
-            None => match Client::connect(endpoint).await {
+            None => match self.connect(shared).await {
                 Ok(connection) => connection,
                 Err(e) => return all(Fate::Refused(e.to_string())),
             },

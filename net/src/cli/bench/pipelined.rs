@@ -15,14 +15,14 @@ pub(super) struct Pipeline {
 }
 
 impl Pipeline {
-    pub(super) fn all(
+    pub(super) async fn all(
         endpoints: &[String],
         args: &BenchArgs,
         timeout: Duration,
     ) -> Result<Vec<Self>, Failure> {
         let options = Options { timeout, name: "holdfast bench".to_owned() };
         let credentials =
-            Credentials { tls: crate::client::given_trust(), token: token_for(endpoints) };
+            Credentials { tls: crate::client::given_trust(), token: token_for(endpoints).await };
         let pipeline = |_| {
             let client = Client::with_credentials(endpoints, options.clone(), credentials.clone());
             let client = client.map_err(|e| Failure::usage(e.to_string()))?;

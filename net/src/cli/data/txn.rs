@@ -3,6 +3,7 @@
 use super::super::ask::{Ask, ask, expect_success};
 use super::super::{ClientArgs, Failure};
 use super::{done, shown};
+use crate::config::text::decode;
 use bytes::Bytes;
 use hyper::Method;
 use serde_json::Value;
@@ -37,7 +38,10 @@ fn read(file: &Path) -> io::Result<Vec<u8>> {
         Some("-") => io::stdin().lock().take(most).read_to_end(&mut body)?,
         _ => File::open(file)?.take(most).read_to_end(&mut body)?,
     };
-    Ok(body)
+    // Editors and shells may save JSON with a byte order mark, also in UTF-16. A file that is too
+    // large or not text is sent unchanged, and the node reports why.
+    let text = decode(&body).filter(|_| body.len() as u64 <= MOST);
+    Ok(text.map_or(body, String::into_bytes))
 }
 
 /// What became of an operation, in a line that commands no terminal.

@@ -1,111 +1,190 @@
-//! The command that runs while a lock is held.
+//! The command that runs while a lock is held, with all the processes that it starts.
 
 use super::super::Failure;
+use super::tree::{Process, descendants};
 use crate::stderr::say;
+use futures_util::future::select_all;
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use rustix::process::{
+    Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper, wait,
+};
 use std::ffi::OsString;
 use std::io::{self, ErrorKind, IsTerminal};
-use std::os::unix::process::ExitStatusExt;
-use std::process::ExitStatus;
-use std::time::Duration;
-use tokio::process::Command;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+use std::time::{Duration, Instant};
 use tokio::signal::unix::{self, SignalKind};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-/// Signals that are meant for the command. At a terminal it gets those of the keyboard by itself.
-const PASSED_ON: [(Signal, bool); 4] =
-    [(Signal::TERM, false), (Signal::HUP, false), (Signal::INT, true), (Signal::QUIT, true)];
+/// Signals that ask the job to stop. The command and its descendants get them.
+const STOPPING: [Signal; 4] = [Signal::TERM, Signal::HUP, Signal::INT, Signal::QUIT];
+/// Signals that only the command gets. Unhandled, they would end this process and its renewals.
+const OTHERS: [Signal; 3] = [Signal::USR1, Signal::USR2, Signal::ALARM];
+/// Pause between two checks whether all processes have exited.
+const CHECK_EVERY: Duration = Duration::from_millis(20);
+/// How long SIGKILL is repeated before the remaining processes are reported.
+const KILL_FOR: Duration = Duration::from_secs(5);
 
 pub(super) struct Child {
-    child: tokio::process::Child,
-    /// Its group, by which all that it starts can be ended with it. At a terminal there is none: only the group that
-    /// the terminal belongs to can read from it.
+    pid: Pid,
+    /// Its exit status as a shell reports it, once it has been reaped.
+    status: Option<i32>,
+    /// Its own process group. At a terminal it stays in ours, which may read from the terminal.
     group: Option<Pid>,
-    signals: Vec<(Option<Signal>, unix::Signal)>,
+    /// Processes that this one inherited through `exec`. They do not belong to the command.
+    inherited: Vec<Pid>,
+    signals: Vec<(Signal, unix::Signal)>,
+    /// The command was killed by a signal, or a stopping signal arrived.
+    interrupted: bool,
+    /// All processes have been sent SIGTERM.
+    terminated: bool,
 }
 
 impl Child {
-    /// Starts a command, with the fencing number in its environment.
+    /// Starts a command, with the fencing token in its environment.
     pub(super) fn start(command: &[OsString], fence: u64) -> Result<Self, Failure> {
         let (program, arguments) =
-            command.split_first().ok_or_else(|| Failure::usage("there is no command"))?;
-        let has_group = !io::stdin().is_terminal();
-        // Before it runs: a signal that comes in between must not end this process alone.
-        let taken = PASSED_ON.map(|(signal, from_keyboard)| {
-            let passed = Some(signal).filter(|_| has_group || !from_keyboard);
-            unix::signal(SignalKind::from_raw(signal.as_raw())).map(|taken| (passed, taken))
+            command.split_first().ok_or_else(|| Failure::usage("no command was given"))?;
+        // Handlers come first: a signal must not end this process and leave the command running.
+        let signals = STOPPING.into_iter().chain(OTHERS).chain([Signal::CHILD]).map(|signal| {
+            unix::signal(SignalKind::from_raw(signal.as_raw())).map(|stream| (signal, stream))
         });
-        let signals = taken.into_iter().collect::<io::Result<_>>();
+        let signals = signals.collect::<io::Result<_>>();
         let signals =
-            signals.map_err(|e| Failure::environment(format!("cannot take signals: {e}")))?;
+            signals.map_err(|e| Failure::environment(format!("cannot handle signals: {e}")))?;
+        let adopting = set_child_subreaper(Some(getpid())).map_err(io::Error::from);
+        let inherited = adopting.and_then(|()| descendants(&[])).unwrap_or_else(|e| {
+            say(format_args!(
+                "cannot track the command's processes: {e}; some may outlive the lock"
+            ));
+            Vec::new()
+        });
+        let has_group = !io::stdin().is_terminal();
         let mut command = Command::new(program);
         command.args(arguments).env("HOLDFAST_FENCE", fence.to_string());
         if has_group {
             command.process_group(0);
         }
-        let child = command.spawn().map_err(|e| Failure {
-            // As shells say it.
+        let pid = command.spawn().map(|child| Pid::from_child(&child)).map_err(|e| Failure {
+            // The statuses that shells use.
             status: if e.kind() == ErrorKind::NotFound { 127 } else { 126 },
             message: format!("cannot run {}: {e}", program.to_string_lossy().escape_debug()),
             answer: None,
         })?;
-        let group = id(&child).filter(|_| has_group);
-        Ok(Self { child, group, signals })
+        Ok(Self {
+            pid,
+            status: None,
+            group: has_group.then_some(pid),
+            inherited: inherited.into_iter().map(|process| process.pid).collect(),
+            signals,
+            interrupted: false,
+            terminated: false,
+        })
     }
 
-    /// Waits for its end, and passes signals on meanwhile. Its status as shells have it.
-    pub(super) async fn end(&mut self) -> Result<i32, Failure> {
+    /// Forwards signals until the job has ended, and returns the command's exit status.
+    ///
+    /// An interrupted shell script leaves its workers running. They are asked to stop, and the job
+    /// ends when they have. Processes that a command leaves behind on purpose are not waited for.
+    pub(super) async fn end(&mut self) -> i32 {
         loop {
-            let [a, b, c, d] = &mut self.signals[..] else {
-                return Err(Failure::environment("the signals were not taken"));
-            };
-            let signal = tokio::select! {
-                end = self.child.wait() => {
-                    let end = end.map_err(|e| Failure::environment(format!("no status: {e}")))?;
-                    return Ok(status(end));
-                }
-                _ = a.1.recv() => a.0,
-                _ = b.1.recv() => b.0,
-                _ = c.1.recv() => c.0,
-                _ = d.1.recv() => d.0,
-            };
-            if let Some(signal) = signal {
+            self.reap();
+            match self.status {
+                Some(status) if !self.interrupted || self.processes().is_empty() => return status,
+                Some(_) if !self.terminated => self.send(Signal::TERM),
+                _ => {}
+            }
+            let arrivals = self.signals.iter_mut().map(|(signal, stream)| {
+                Box::pin(async move {
+                    stream.recv().await;
+                    *signal
+                })
+            });
+            let signal = select_all(arrivals).await.0;
+            self.forward(signal);
+        }
+    }
+
+    fn forward(&mut self, signal: Signal) {
+        if STOPPING.contains(&signal) {
+            self.interrupted = true;
+            // A terminal sends these two to the whole foreground group itself.
+            if self.group.is_some() || ![Signal::INT, Signal::QUIT].contains(&signal) {
                 self.send(signal);
+            }
+        } else if OTHERS.contains(&signal) && self.status.is_none() {
+            report(kill_process(self.pid, signal));
+        }
+    }
+
+    /// Stops all processes with SIGTERM, and after `grace` with SIGKILL. Returns those that remain.
+    pub(super) async fn stop(&mut self, grace: Duration) -> Vec<Pid> {
+        self.send(Signal::TERM);
+        let exited = async {
+            while !self.running().is_empty() {
+                sleep(CHECK_EVERY).await;
+            }
+        };
+        if timeout(grace, exited).await.is_ok() {
+            return Vec::new();
+        }
+        let until = Instant::now() + KILL_FOR;
+        loop {
+            // Repeated, because a process may fork between the scan and the signal.
+            self.send(Signal::KILL);
+            sleep(CHECK_EVERY).await;
+            let running = self.running();
+            if running.is_empty() || Instant::now() >= until {
+                return running;
             }
         }
     }
 
-    /// Ends it: at first so that it can clean up, and after `patience` at once.
-    pub(super) async fn stop(&mut self, patience: Duration) {
-        self.send(Signal::TERM);
-        // What it has started may have taken no notice, also if it has.
-        let ended = timeout(patience, self.child.wait()).await.is_ok();
-        self.send(Signal::KILL);
-        if !ended && let Err(e) = self.child.wait().await {
-            say(format_args!("the command may still run: {e}"));
+    /// Collects every child that has exited, including adopted orphans.
+    fn reap(&mut self) {
+        while let Ok(Some((pid, end))) = wait(WaitOptions::NOHANG) {
+            self.inherited.retain(|other| *other != pid);
+            if pid == self.pid && self.status.is_none() {
+                let signal = end.terminating_signal();
+                self.interrupted |= signal.is_some();
+                self.status = end.exit_status().or(signal.map(|signal| 128 + signal)).or(Some(1));
+            }
         }
     }
 
-    fn send(&self, signal: Signal) {
-        let sent = match (self.group, id(&self.child)) {
-            (Some(group), _) => kill_process_group(group, signal),
-            (None, Some(id)) => kill_process(id, signal),
-            (None, None) => Ok(()),
-        };
-        match sent {
-            // They have ended by themselves.
-            Ok(()) | Err(Errno::SRCH) => {}
-            Err(e) => say(format_args!("the command did not get a signal: {e}")),
+    fn running(&mut self) -> Vec<Pid> {
+        self.reap();
+        self.processes().into_iter().map(|process| process.pid).collect()
+    }
+
+    /// The command and its descendants. Without `/proc`, which `start` reported, only the command.
+    fn processes(&self) -> Vec<Process> {
+        let mut found = descendants(&self.inherited).unwrap_or_default();
+        if self.status.is_none() && found.iter().all(|process| process.pid != self.pid) {
+            found.push(Process { pid: self.pid, group: self.group });
+        }
+        found
+    }
+
+    /// Sends a signal once to each process.
+    fn send(&mut self, signal: Signal) {
+        self.terminated |= signal == Signal::TERM;
+        let (members, others): (Vec<Process>, Vec<Process>) = (self.processes().into_iter())
+            .partition(|process| self.group.is_some() && process.group == self.group);
+        // The id of an empty group may be reused.
+        if let Some(group) = self.group.filter(|_| !members.is_empty()) {
+            report(kill_process_group(group, signal));
+        }
+        for process in others {
+            report(kill_process(process.pid, signal));
         }
     }
 }
 
-/// `None` once it has ended.
-fn id(child: &tokio::process::Child) -> Option<Pid> {
-    child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw)
-}
-
-fn status(end: ExitStatus) -> i32 {
-    end.code().or_else(|| end.signal().map(|signal| 128 + signal)).unwrap_or(1)
+fn report(sent: Result<(), Errno>) {
+    match sent {
+        // It has exited, or it belongs to another user: `stop` returns those that survive.
+        Ok(()) | Err(Errno::SRCH | Errno::PERM) => {}
+        Err(e) => say(format_args!("cannot signal the command: {e}")),
+    }
 }

@@ -1,0 +1,72 @@
+//! `holdfast kv get --prefix` and `holdfast kv delete --prefix`.
+
+use super::super::ask::{Ask, ask, expect_success};
+use super::super::{ClientArgs, Failure, print_line};
+use super::{ReadArgs, cursor, level, shown};
+use crate::client::escape;
+use crate::http::unhex;
+use bytes::Bytes;
+use hyper::Method;
+use serde_json::{Value, json};
+
+/// Prints one line for each key. Only one page is in memory at a time.
+pub(super) async fn get(prefix: &str, client: &ClientArgs, read: &ReadArgs) -> Result<(), Failure> {
+    let first = format!("/v1/kv?prefix={}&values=true{}", escape(prefix), level(read, '&'));
+    let mut path = first.clone();
+    loop {
+        let page = expect_success(ask(client, Ask::get(&path)).await?)?.json();
+        let rows = page["keys"].as_array().ok_or_else(|| unexpected(&page))?;
+        for row in rows {
+            print_line(&if client.json { row.to_string() } else { line(row)? });
+        }
+        let Some(after) = cursor(&page) else { return Ok(()) };
+        path = format!("{first}{after}");
+    }
+}
+
+fn line(row: &Value) -> Result<String, Failure> {
+    let field = |name: &str| {
+        let exact = row[format!("{name}_hex")].as_str().and_then(unhex);
+        let bytes = exact.as_deref().or(row[name].as_str().map(str::as_bytes));
+        bytes.map(|bytes| shown(bytes, false)).ok_or_else(|| unexpected(row))
+    };
+    Ok(format!("{}\t{}", field("key")?, field("value")?))
+}
+
+/// Deletes batch after batch until no key is left.
+pub(super) async fn delete(prefix: &str, client: &ClientArgs) -> Result<(), Failure> {
+    let (path, mut deleted) = (format!("/v1/kv?prefix={}", escape(prefix)), 0);
+    let index = loop {
+        let request = Ask { method: Method::DELETE, path: &path, body: Bytes::new() };
+        let answer = ask(client, request).await.and_then(expect_success);
+        let batch = answer.map_err(|failure| interrupted(failure, deleted))?.json();
+        deleted += batch["deleted"].as_u64().ok_or_else(|| unexpected(&batch))?;
+        if batch["more"] != true {
+            break batch["index"].clone();
+        }
+    };
+    let keys = if deleted == 1 { "key" } else { "keys" };
+    print_line(&match client.json {
+        true => json!({ "prefix": prefix, "deleted": deleted, "index": index }).to_string(),
+        false => {
+            format!("deleted {deleted} {keys} with the prefix {}", shown(prefix.as_bytes(), false))
+        }
+    });
+    Ok(())
+}
+
+/// Adds to a failure that earlier batches stay deleted.
+fn interrupted(mut failure: Failure, deleted: u64) -> Failure {
+    if deleted == 0 {
+        return failure;
+    }
+    failure.message += &format!("; {deleted} keys were deleted before that: repeat the command");
+    let mut answer = failure.json();
+    answer["deleted"] = deleted.into();
+    failure.with(answer)
+}
+
+fn unexpected(response: &Value) -> Failure {
+    let text = shown(response.to_string().as_bytes(), false);
+    Failure::environment(format!("unexpected response {text:.200}; check the endpoint"))
+}

@@ -1,0 +1,71 @@
+//! Which endpoints a command uses: `--endpoint`, `HOLDFAST_ENDPOINT`, those of the last login, or
+//! the cluster of `holdfast dev`, in that order.
+
+use super::credentials::variable;
+use super::{DEV_ENDPOINTS, Failure};
+use crate::client::authority;
+use crate::config::environment::tidy;
+use std::sync::OnceLock;
+
+const VARIABLE: &str = "HOLDFAST_ENDPOINT";
+
+static LAST_LOGIN: OnceLock<String> = OnceLock::new();
+
+/// Where a list of endpoints came from.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    Flag,
+    Variable,
+    Login,
+    Dev,
+}
+
+impl Source {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Flag => "--endpoint",
+            Self::Variable => VARIABLE,
+            Self::Login => "the last login",
+            Self::Dev => "the defaults of `holdfast dev`",
+        }
+    }
+}
+
+/// Sets the comma-separated endpoints of the last login, once at startup.
+pub(super) fn set_last_login(list: &str) {
+    LAST_LOGIN.get_or_init(|| list.to_owned());
+}
+
+/// The endpoints of a command with these `--endpoint` flags. The list is never empty.
+pub(super) fn select(flags: &[String]) -> (Vec<String>, Source) {
+    choose(flags, variable(VARIABLE).as_deref(), LAST_LOGIN.get().map(String::as_str))
+}
+
+/// As [`select`], but rejects an endpoint that is not a URL.
+pub(super) fn checked(flags: &[String]) -> Result<Vec<String>, Failure> {
+    let (endpoints, source) = select(flags);
+    for endpoint in &endpoints {
+        authority(endpoint).map_err(|e| Failure::usage(format!("{}: {e}", source.name())))?;
+    }
+    Ok(endpoints)
+}
+
+fn choose(flags: &[String], variable: Option<&str>, login: Option<&str>) -> (Vec<String>, Source) {
+    let (list, source) = match (variable, login) {
+        _ if !flags.is_empty() => (flags.join(","), Source::Flag),
+        (Some(list), _) => (list.to_owned(), Source::Variable),
+        (None, Some(list)) => (list.to_owned(), Source::Login),
+        (None, None) => (DEV_ENDPOINTS.join(","), Source::Dev),
+    };
+    let mut endpoints = Vec::new();
+    for endpoint in list.split([',', '\n']).map(|part| tidy(part).0.to_owned()) {
+        if !endpoint.is_empty() && !endpoints.contains(&endpoint) {
+            endpoints.push(endpoint);
+        }
+    }
+    // `--endpoint "$UNSET"` must fail as invalid, and not fall back to another cluster.
+    if endpoints.is_empty() {
+        endpoints.push(list);
+    }
+    (endpoints, source)
+}

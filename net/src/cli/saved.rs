@@ -1,0 +1,129 @@
+//! The file in which `holdfast login` saves tokens.
+//!
+//! It is a flat JSON object of strings, because earlier releases read it too. They ignore and
+//! preserve keys that are not endpoints:
+//!
+//! | key | value |
+//! |---|---|
+//! | an endpoint | its token |
+//! | `last login` | the endpoints of the last login, separated by commas |
+//! | `cluster of ID` | the id of the cluster that issued the token with this id |
+
+use super::Failure;
+use super::credentials::variable;
+use crate::client::normalized;
+use crate::config::text::decode;
+use crate::http::hex;
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+use std::fs::{self, OpenOptions};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+const LAST_LOGIN: &str = "last login";
+const CLUSTER_OF: &str = "cluster of ";
+
+/// The id by which the cluster lists and revokes a token.
+pub(super) fn token_id(token: &str) -> String {
+    hex(&Sha256::digest(token)[..8])
+}
+
+fn path() -> Option<PathBuf> {
+    let base = variable("XDG_CONFIG_HOME").map(PathBuf::from);
+    let base = base.or_else(|| variable("HOME").map(|home| Path::new(&home).join(".config")))?;
+    Some(base.join("holdfast").join("tokens.json"))
+}
+
+/// The saved logins.
+#[derive(Default)]
+pub(super) struct Saved(BTreeMap<String, String>);
+
+impl Saved {
+    /// Reads the file. A missing file means no logins, and so does another user's file, which
+    /// `sudo` may leave in `HOME`.
+    pub(super) fn read() -> Result<Self, Failure> {
+        use ErrorKind::{NotADirectory, NotFound, PermissionDenied};
+        let Some(path) = path() else { return Ok(Self::default()) };
+        let unusable = |why: &dyn std::fmt::Display| {
+            let path = path.display();
+            Failure::environment(format!("cannot use {path}: {why}; delete it and log in again"))
+        };
+        let text = match fs::read(&path) {
+            Ok(bytes) => decode(&bytes).ok_or_else(|| unusable(&"it is not UTF-8 text"))?,
+            Err(e) if matches!(e.kind(), NotFound | NotADirectory | PermissionDenied) => {
+                return Ok(Self::default());
+            }
+            Err(e) => return Err(unusable(&e)),
+        };
+        // The parser's message could quote a token.
+        let entries: BTreeMap<String, String> = serde_json::from_str(&text)
+            .map_err(|e| unusable(&format_args!("line {} is not valid", e.line())))?;
+        Ok(Self(entries.into_iter().map(|(key, value)| (normalized(&key), value)).collect()))
+    }
+
+    /// Replaces the file atomically, and returns its path.
+    pub(super) fn write(&self) -> Result<PathBuf, Failure> {
+        let path = path().ok_or_else(|| {
+            Failure::environment(
+                "cannot save the token: set HOME or XDG_CONFIG_HOME, or use --print",
+            )
+        })?;
+        let write = || -> io::Result<()> {
+            path.parent().map_or(Ok(()), fs::create_dir_all)?;
+            let new = path.with_extension(format!("{}.new", std::process::id()));
+            let mut file =
+                OpenOptions::new().create_new(true).write(true).mode(0o600).open(&new)?;
+            file.write_all(&serde_json::to_vec_pretty(&self.0)?)?;
+            file.sync_all()?;
+            fs::rename(&new, &path)
+        };
+        write()
+            .map_err(|e| Failure::environment(format!("cannot write {}: {e}", path.display())))?;
+        Ok(path)
+    }
+
+    /// Each endpoint with its token.
+    pub(super) fn tokens(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.0.iter().filter(|(key, _)| key.contains("://"))
+    }
+
+    pub(super) fn token(&self, endpoint: &str) -> Option<&String> {
+        self.0.get(&normalized(endpoint))
+    }
+
+    /// The cluster that issued this token. Nodes of earlier releases do not report it.
+    pub(super) fn cluster_of(&self, token: &str) -> Option<&String> {
+        self.0.get(&format!("{CLUSTER_OF}{}", token_id(token)))
+    }
+
+    pub(super) fn last_login(&self) -> Option<&String> {
+        self.0.get(LAST_LOGIN)
+    }
+
+    /// Records a login, and makes its endpoints the default.
+    pub(super) fn add(&mut self, endpoints: &[String], token: &str, cluster: Option<String>) {
+        let endpoints: Vec<String> = endpoints.iter().map(|url| normalized(url)).collect();
+        self.0.insert(LAST_LOGIN.to_owned(), endpoints.join(","));
+        self.0.extend(endpoints.into_iter().map(|endpoint| (endpoint, token.to_owned())));
+        self.0.extend(cluster.map(|id| (format!("{CLUSTER_OF}{}", token_id(token)), id)));
+        self.prune();
+    }
+
+    /// Removes a token from all its endpoints.
+    pub(super) fn remove(&mut self, token: &str) {
+        self.0.retain(|_, value| value != token);
+        self.prune();
+    }
+
+    /// Drops the entries that describe tokens which are no longer saved.
+    fn prune(&mut self) {
+        let ids: Vec<String> = self.tokens().map(|(_, token)| token_id(token)).collect();
+        let logged_in = |list: &String| list.split(',').any(|url| self.token(url).is_some());
+        let keeps_default = self.last_login().is_some_and(logged_in);
+        self.0.retain(|key, _| match key.strip_prefix(CLUSTER_OF) {
+            Some(id) => ids.iter().any(|saved| saved == id),
+            None => key != LAST_LOGIN || keeps_default,
+        });
+    }
+}
