@@ -60,21 +60,21 @@ fn explained(error: &(dyn std::error::Error + 'static)) -> String {
     tls.unwrap_or_else(|| error.to_string())
 }
 
-/// Why a request has no answer.
+/// Why a request has no response.
 #[derive(Debug, Error)]
 pub enum ClientError {
-    /// The endpoint is no URL of ours.
-    #[error("{0:?} is no endpoint; write http://HOST:PORT with a port from 1 to 65535")]
+    /// The endpoint is not a valid base URL.
+    #[error("{0:?} is not a valid endpoint; write http://HOST:PORT with a port from 1 to 65535")]
     Endpoint(String),
-    /// Nobody answers there: the request was not sent.
+    /// The endpoint is unreachable: the request was not sent.
     #[error("cannot reach {endpoint}: {why}")]
     Unreachable {
         /// The endpoint.
         endpoint: String,
-        /// What the system said.
+        /// The underlying error.
         why: String,
     },
-    /// The connection broke or the time ran out: the request may have been carried out.
+    /// The connection broke or the request timed out: it may have taken effect.
     #[error("no answer from {endpoint}: {why}")]
     NoAnswer {
         /// The endpoint.
@@ -84,7 +84,7 @@ pub enum ClientError {
     },
 }
 
-/// An answer.
+/// An HTTP response.
 #[derive(Clone, Debug)]
 pub struct Answer {
     /// Status.
@@ -267,7 +267,7 @@ impl Client {
         &mut self.headers
     }
 
-    /// Sends a request and reads the whole answer within `within`.
+    /// Sends a request and reads the full response within `within`.
     ///
     /// # Errors
     /// [`ClientError::NoAnswer`], or [`ClientError::Unreachable`] if the connection is closed already; it
@@ -382,7 +382,7 @@ impl Client {
     }
 }
 
-/// Connects, asks once, and closes.
+/// Connects, sends one request, and closes the connection.
 ///
 /// # Errors
 /// [`ClientError`].

@@ -24,12 +24,12 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(86_400);
 /// How long the endpoints that were given have to be reached before a node is asked for others.
 const SETTLED: Duration = Duration::from_secs(1);
 
-/// How a client behaves.
+/// The settings of a client.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// How long a call may take, with everything that is tried again in it.
+    /// How long a call may take, including all retries.
     pub timeout: Duration,
-    /// What the nodes are told of who speaks.
+    /// The name that the client reports to the nodes.
     pub name: String,
 }
 
@@ -56,10 +56,10 @@ struct Security {
     always: bool,
 }
 
-/// What a client proves itself by, and its nodes to it.
+/// How a client and its nodes authenticate each other.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
-    /// Protects connections to `https://` endpoints; without it they are by what the environment names.
+    /// The TLS settings for `https://` endpoints. Without them, the environment's are used.
     pub tls: Option<Tls>,
     /// The token of a user.
     pub token: Option<String>,
@@ -69,7 +69,7 @@ pub struct Credentials {
 #[derive(Clone)]
 pub struct Client(Arc<Inner>);
 
-/// What was read, and from which state.
+/// The result of a read, and how fresh it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Reading {
@@ -77,7 +77,8 @@ pub struct Reading {
     pub found: Found,
     /// The last entry applied in that state.
     pub applied: u64,
-    /// That state holds all that was committed so long before the call. `None` if the node cannot tell.
+    /// The staleness bound: the state includes everything committed this long before the call.
+    /// `None` if the node cannot tell.
     pub age: Option<Duration>,
 }
 
@@ -89,12 +90,11 @@ pub(crate) struct Written {
 }
 
 impl Client {
-    /// A client of the cluster whose nodes serve clients at these base URLs, as `http://HOST:PORT` or
-    /// `https://HOST:PORT`. It connects
-    /// in the background; inside a tokio runtime.
+    /// Creates a client for these endpoints, written as `http://HOST:PORT` or `https://HOST:PORT`.
+    /// It connects in the background, so call this inside a tokio runtime.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if there is no endpoint, or one of them is none.
+    /// [`Error::Invalid`] if there is no endpoint, or one is not a valid URL.
     ///
     /// # Panics
     /// Outside a tokio runtime.
@@ -116,8 +116,8 @@ impl Client {
         Self::with_credentials(endpoints, options, Credentials::default())
     }
 
-    /// As [`Client::with`]; connections to `https://` endpoints are protected by `tls`. Without it they are by
-    /// what the environment names ([`Files::from_environment`]).
+    /// As [`Client::with`]; uses `tls` for `https://` endpoints instead of the environment's
+    /// settings ([`Files::from_environment`]).
     ///
     /// # Errors
     /// As [`Client::new`].
@@ -131,7 +131,7 @@ impl Client {
         Self::with_credentials(endpoints, options, Credentials { tls: Some(tls), token: None })
     }
 
-    /// As [`Client::with`], of a user: shows this token to the nodes.
+    /// As [`Client::with`], and authenticates with this token.
     ///
     /// # Errors
     /// As [`Client::new`].
@@ -203,8 +203,8 @@ impl Client {
         }
     }
 
-    /// Reads keys that begin with `prefix`, in their order, from behind `after` on: `limit` at most, 1000 at
-    /// most, and as many as fit into one answer. There may be more until the answer is empty.
+    /// Reads one page of the keys that start with `prefix` and sort after `after`. A page has at
+    /// most `limit` keys, at most 1000, and fewer if values are large. An empty page is the last.
     ///
     /// # Errors
     /// As [`Client::get`].
@@ -231,7 +231,8 @@ impl Client {
         stored(written)
     }
 
-    /// Stores a value if the key holds `expected` (`None`: if there is no such key); else tells what it holds.
+    /// Stores a value if the key holds `expected` (`None`: if there is no such key). Otherwise
+    /// returns the current value.
     ///
     /// # Errors
     /// [`Error`].
@@ -285,7 +286,7 @@ impl Client {
     /// Deletes a topic: with `incarnation` only if it is this one. False if there is none.
     ///
     /// # Errors
-    /// [`Error`]; with the code `wrong_incarnation` if another one lives under the name.
+    /// [`Error`]; with the code `wrong_incarnation` if the topic has another incarnation.
     pub async fn delete_topic(&self, name: &str, incarnation: Option<u64>) -> Result<bool, Error> {
         let command = Command::DeleteTopic(DeleteTopic { name: name.to_owned(), incarnation });
         match self.write(&command).await?.answer {
@@ -310,7 +311,7 @@ impl Client {
         }
     }
 
-    /// Reads topics in the order of their names, from behind `after` on: `limit` at most, and 1000 at most.
+    /// Reads one page of the topics whose names sort after `after`: at most `limit`, and at most 1000.
     ///
     /// # Errors
     /// As [`Client::get`].
@@ -326,7 +327,7 @@ impl Client {
         }
     }
 
-    /// The members that a node has met, and where each serves clients.
+    /// The members that a node knows, with their client endpoints.
     ///
     /// # Errors
     /// As [`Client::get`].
@@ -349,11 +350,11 @@ impl Client {
         self.0.options.timeout
     }
 
-    /// Reads anything, and tells index and age of the state with it. A read has no effect, so it is tried again
-    /// whatever became of it.
+    /// Runs any query, and also returns the index and age of the state. Reads have no effect, so
+    /// they are retried after any transient failure.
     ///
     /// # Errors
-    /// As [`Client::get`]. A node that is older than [`Level::MaxAgeMs`] refuses it with `invalid_argument`.
+    /// As [`Client::get`]. A node that is older than [`Level::MaxAgeMs`] rejects it with `invalid_argument`.
     pub async fn read(&self, level: Level, query: Query) -> Result<Reading, Error> {
         let to = match level {
             Level::Local | Level::MaxAgeMs(_) => To::Nearest,
@@ -460,7 +461,7 @@ impl Client {
     }
 }
 
-const NO_ANSWER: &str = "no answer came, or the connection broke before it";
+const NO_ANSWER: &str = "the request timed out, or the connection broke before the response";
 
 /// A refusal is no news about an attempt before it that is in doubt.
 fn given_up(doubt: Option<String>, Refused { code, message, .. }: Refused) -> Error {
@@ -527,7 +528,9 @@ async fn learn(client: Weak<Inner>, mut strangers: watch::Receiver<MemberId>) {
 fn base_url(endpoint: &str) -> Result<BaseUrl, Error> {
     let wrong = |why: &str| Err(Error::Invalid(format!("{endpoint:?} {why}")));
     match BaseUrl::parse(endpoint) {
-        None => wrong("is no endpoint; write http://HOST:PORT with a port from 1 to 65535"),
+        None => {
+            wrong("is not a valid endpoint; write http://HOST:PORT with a port from 1 to 65535")
+        }
         Some(url) if !url.path.is_empty() => {
             wrong("leads through a proxy; the binary protocol needs HOST:PORT of the node itself")
         }
@@ -549,7 +552,7 @@ pub(crate) fn refused(answer: &Answer) -> Error {
             ("topic_exists", format!("the topic exists already (incarnation {incarnation})"))
         }
         Answer::WrongIncarnation { current } => {
-            ("wrong_incarnation", format!("incarnation {current} lives under the name"))
+            ("wrong_incarnation", format!("the topic now has incarnation {current}"))
         }
         Answer::Invalid(rule) => ("invalid_argument", rule.to_string()),
         other => ("internal", format!("unexpected answer {other:?}")),
@@ -558,5 +561,5 @@ pub(crate) fn refused(answer: &Answer) -> Error {
 }
 
 fn strange(found: &Found) -> Error {
-    Error::Invalid(format!("the node answered another question: {found:?}"))
+    Error::Invalid(format!("the response does not match the query: {found:?}"))
 }

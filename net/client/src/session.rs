@@ -9,15 +9,15 @@ use std::time::Instant;
 use tokio::sync::Semaphore;
 use tokio::time::timeout_at;
 
-/// A window of writes that are under way at once, each of which takes effect exactly once.
+/// Concurrent writes that each take effect exactly once.
 ///
-/// Every write of the window has a place of its own in the cluster's table of sessions, which remembers the
-/// last answer: a write that is sent again, to whatever node, is answered with that and not carried out a
-/// second time. Places are taken as they are needed, and [`Session::close`] gives them back. One that is not
-/// used for 24 hours is forgotten; the longest unused sixteenth goes when the cluster has 16,384.
+/// Each write in flight uses a slot in the cluster's session table, which stores the slot's last
+/// result. A retry at any node returns that result and is not applied again. Slots are registered
+/// on demand, and [`Session::close`] releases them. A slot expires after 24 hours without use. At
+/// 16,384 slots the cluster evicts the least recently used sixteenth.
 ///
-/// A write that ends with [`Error::Unknown`] may still take effect for a while, also behind later writes of
-/// the window: whoever needs to know reads first.
+/// A write that ends with [`Error::Unknown`] may still take effect for a while, even after later
+/// writes of the session. Read the key to find out.
 pub struct Session {
     client: Client,
     window: Semaphore,
@@ -46,7 +46,7 @@ impl Drop for Taken<'_> {
 }
 
 impl Session {
-    /// A session of this client with up to `window` writes under way; further ones wait for their turn.
+    /// Creates a session with up to `window` writes in flight. Further writes wait.
     #[must_use]
     pub fn new(client: &Client, window: usize) -> Self {
         let window = window.clamp(1, Semaphore::MAX_PERMITS);
@@ -56,8 +56,8 @@ impl Session {
     /// Stores a value; returns the index of the entry that was answered: that of the last attempt.
     ///
     /// # Errors
-    /// [`Error`]; [`Error::Unknown`] if the time was up before anybody answered, or the cluster forgot the
-    /// session meanwhile.
+    /// [`Error`]; [`Error::Unknown`] if the call timed out without a response, or the session
+    /// expired during the call.
     pub async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<u64, Error> {
         let command = Command::KvPut { key: key.into(), value: value.into() };
         stored(self.write(&command).await?)
@@ -72,10 +72,10 @@ impl Session {
         self.write(command).await.map(|written| (written.index, written.answer))
     }
 
-    /// Gives its places in the table back.
+    /// Releases the session's slots.
     ///
     /// # Errors
-    /// [`Error`]: those that are left are forgotten in a day.
+    /// [`Error`]: the remaining slots expire after a day.
     pub async fn close(self) -> Result<(), Error> {
         let places = std::mem::take(&mut *self.idle());
         for Place { client, .. } in places {
@@ -92,7 +92,7 @@ impl Session {
         command.validate().map_err(|rule| Error::Invalid(rule.to_string()))?;
         let until = Instant::now() + self.client.timeout();
         let Ok(_turn) = timeout_at(until.into(), self.window.acquire()).await else {
-            let message = "all places of the window were in use for the whole time".to_owned();
+            let message = "the session's window was full until the timeout".to_owned();
             return Err(Error::Refused { code: "busy".to_owned(), message });
         };
         loop {

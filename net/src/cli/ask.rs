@@ -138,7 +138,7 @@ fn pause(round: u32, chance: u64) -> Duration {
 /// Nobody knows whether the write took effect.
 fn uncertain(error: &ClientError) -> Failure {
     let failure = Failure::environment(format!(
-        "{error}; the write may or may not have taken effect: read before trying again"
+        "{error}; the write may or may not have taken effect: read before you retry"
     ));
     let said = json!({ "code": "no_answer", "message": failure.message, "may_commit": true });
     failure.with(said)

@@ -32,13 +32,13 @@ const LAST_WITHIN: Duration = Duration::from_secs(1);
 enum Op {
     /// Write random keys
     Put,
-    /// Replace a value only if it is the client's last one: fails if a write is lost or carried out twice
+    /// Compare and set the client's last value; detects lost and duplicated writes
     Swap,
     /// Create topics
     Create,
-    /// Read random keys from the node that is asked
+    /// Read random keys from the local replica
     Read,
-    /// Read random keys with leadership confirmed
+    /// Read random keys linearizably
     Linearizable,
 }
 
@@ -56,28 +56,28 @@ pub(super) struct BenchArgs {
     /// [default: those of the last `holdfast login`, or else of `holdfast dev`]
     #[arg(long = "endpoint", value_name = "URL", env = "HOLDFAST_ENDPOINT")]
     endpoints: Vec<String>,
-    /// Clients, each with one request under way
+    /// Number of clients, each with one request in flight
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     clients: u32,
     /// How long to run
     #[arg(long, default_value_t = 10.0)]
     seconds: f64,
-    /// How to talk to the nodes
+    /// Protocol to use
     #[arg(long, value_enum, default_value = "http")]
     protocol: Protocol,
     /// Connections to each node that all clients share, with `--protocol binary`
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     connections: u32,
-    /// Write in sessions, with `--protocol binary`: what is in doubt is sent again, and takes effect once
+    /// Write in sessions, with `--protocol binary`: writes are retried and apply exactly once
     #[arg(long)]
     sessions: bool,
     /// Writes in each request, over HTTP
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=256))]
     batch: u32,
-    /// Keys that `put` and the reads draw from
+    /// Number of distinct keys for `put` and reads
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
     keys: u32,
-    /// What to do
+    /// Operation to benchmark
     #[arg(long, value_enum, default_value = "put")]
     op: Op,
     /// Size of a value (at least 24)
@@ -86,13 +86,13 @@ pub(super) struct BenchArgs {
     /// Record each acknowledged write, as a JSON line, in this file
     #[arg(long, value_name = "FILE")]
     acked: Option<PathBuf>,
-    /// Demand the writes recorded in this file on every endpoint, instead of making load
+    /// Verify the writes recorded in this file on every endpoint, instead of generating load
     #[arg(long, value_name = "FILE", conflicts_with_all = ["acked", "op", "clients", "seconds"])]
     check: Option<PathBuf>,
-    /// Print JSON and nothing else
+    /// Print only JSON on standard output
     #[arg(long)]
     pub(super) json: bool,
-    /// Give up on one request after this many seconds
+    /// Timeout of one request, in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 10.0)]
     timeout: f64,
     #[command(flatten)]
@@ -110,7 +110,7 @@ impl BenchArgs {
         } else if self.sessions && !binary {
             "--sessions needs --protocol binary"
         } else if many && binary {
-            "--batch is for HTTP; the binary protocol sends together what its clients ask together"
+            "--batch is for HTTP; the binary protocol batches concurrent requests automatically"
         } else if many && self.op == Op::Swap {
             "--op swap waits for each answer; leave --batch out"
         } else {
@@ -180,7 +180,7 @@ impl Tally {
     fn verdict(&self) -> Result<(), Failure> {
         if self.missed > 0 {
             return Err(Failure::check(format!(
-                "{} swaps did not find the value that was acknowledged last: a write was lost, or carried out twice",
+                "{} swaps did not find the value that was acknowledged last: a write was lost or applied twice",
                 self.missed
             )));
         }

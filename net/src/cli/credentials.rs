@@ -1,5 +1,5 @@
-//! What the command line shows to the nodes: a token, or the secret of whoever holds a member's data directory.
-//! Nothing of it is ever an argument, which every user of the machine could read.
+//! The credentials of a command: a token, or the secret in a node's data directory. They are never
+//! arguments, which every user of the machine could read.
 
 use super::saved::Saved;
 use super::{ClientArgs, Failure, endpoints};
@@ -22,8 +22,8 @@ const LINE_MAX: usize = 4096;
 /// What the commands take that manage users.
 #[derive(Args, Clone, Debug)]
 pub(super) struct OwnerArgs {
-    /// Act as whoever holds the data directory of the node that runs on it, on this machine: that makes an
-    /// administrator at this node [env: HOLDFAST_DATA_DIR]
+    /// Authenticate as an administrator with the secret in the data directory of a running local
+    /// node [env: HOLDFAST_DATA_DIR]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     #[command(flatten)]
@@ -65,7 +65,7 @@ pub(super) fn token(file: Option<&Path>) -> Result<Option<String>, Failure> {
     let text = read_text(file).map_err(|why| Failure::usage(format!("--token-file: {why}")))?;
     let token = text.trim().to_owned();
     match token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        true => Err(Failure::usage(format!("--token-file: {} holds no token", file.display()))),
+        true => Err(Failure::usage(format!("--token-file: {} contains no token", file.display()))),
         false => Ok(Some(token)),
     }
 }
@@ -151,7 +151,7 @@ pub(super) fn password(of: &str, is_new: bool) -> Result<String, Failure> {
     }
     let ask = |what: &str| rpassword::prompt_password(format!("{what} of {of}: ")).map_err(unread);
     let password = ask(if is_new { "New password" } else { "Password" })?;
-    if is_new && ask("The same again, password")? != password {
+    if is_new && ask("Repeat the password")? != password {
         return Err(Failure::usage("the two passwords differ"));
     }
     Ok(password)

@@ -32,15 +32,15 @@ pub(super) use values::{print_value, shown};
 pub(super) enum TopicCommand {
     /// Create a topic
     Create {
-        /// Its name
+        /// Name of the topic
         name: String,
         /// Number of partitions
         #[arg(long, default_value_t = 1, allow_negative_numbers = true)]
         partitions: u32,
-        /// Keep records this many milliseconds [default: for ever]
+        /// Retention time of records, in milliseconds [default: forever]
         #[arg(long, allow_negative_numbers = true, value_parser = retention)]
         retention_ms: Option<u64>,
-        /// The same as in 7d, 12h or 90s, or forever
+        /// Retention time with a unit, such as 7d, 12h or 90s, or `forever`
         #[arg(long, value_name = "TIME", value_parser = alter::time, conflicts_with = "retention_ms")]
         retention: Option<Kept>,
         #[command(flatten)]
@@ -48,7 +48,7 @@ pub(super) enum TopicCommand {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Change a topic: what you do not name stays
+    /// Change the given settings of a topic
     Alter(Box<AlterArgs>),
     /// List all topics
     List {
@@ -59,7 +59,7 @@ pub(super) enum TopicCommand {
     },
     /// Show one topic
     Describe {
-        /// Its name
+        /// Name of the topic
         name: String,
         #[command(flatten)]
         client: ClientArgs,
@@ -68,16 +68,16 @@ pub(super) enum TopicCommand {
     },
     /// Delete a topic
     Delete {
-        /// Its name
+        /// Name of the topic
         name: String,
-        /// Delete only this incarnation, as `create` and `describe` show it, and never one that was created anew
+        /// Delete only this incarnation, as shown by `create` and `describe`
         #[arg(long)]
         incarnation: Option<u64>,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Ask a leader that proves itself whether an incarnation was deleted: exit 0 if it is gone,
-    /// 1 if it lives, 3 if that is unknown
+    /// Check with a quorum whether an incarnation was deleted. Exits with 0 if it was, 1 if it
+    /// exists, and 3 if that is unknown
     ConfirmGone {
         /// The topic's name
         name: String,
@@ -118,10 +118,10 @@ impl KvCommand {
 
 #[derive(clap::Args)]
 pub(super) struct ReadArgs {
-    /// Confirm leadership first: see everything that was committed before the call
+    /// Read everything that was committed before the call; needs a quorum
     #[arg(long)]
     linearizable: bool,
-    /// See everything that was committed so long before the call: 500ms, 2s; a bare number is milliseconds
+    /// Accept data that is at most this stale, such as 500ms or 2s; a bare number is milliseconds
     #[arg(long, value_name = "TIME", conflicts_with = "linearizable", value_parser = millis)]
     max_age: Option<u64>,
 }
@@ -134,7 +134,7 @@ impl ReadArgs {
 pub(super) enum KvCommand {
     /// List the keys, with the size of each value
     List {
-        /// Only keys that begin with this text
+        /// Only keys with this prefix. Keys under _holdfast/ are listed only if the prefix names them
         #[arg(default_value = "")]
         prefix: String,
         #[command(flatten)]
@@ -142,7 +142,7 @@ pub(super) enum KvCommand {
         #[command(flatten)]
         read: ReadArgs,
     },
-    /// Print the value of a key; into a file or pipe, byte for byte
+    /// Print the value of a key. Output to a file or pipe is byte-exact
     Get {
         /// The key
         key: String,
@@ -160,28 +160,28 @@ pub(super) enum KvCommand {
         key: String,
         #[command(flatten)]
         value: ValueArgs,
-        /// Delete the key after this time, unless it is written again: 500ms, 30s, 5m, 1h, 7d [default: never]
+        /// Delete the key after this time, unless it is written again: 500ms, 30s, 5m, 1h, 7d [default: no TTL]
         #[arg(long, value_name = "TIME", value_parser = span)]
         ttl: Option<Duration>,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Store a value if the key holds the expected one
+    /// Compare and set: store a value only if the key has the expected value
     Cas {
         /// The key
         key: String,
         #[command(flatten)]
         value: ValueArgs,
-        /// What the key must hold; without it the key must be absent
+        /// The expected value; without this flag the key must not exist
         #[arg(long, allow_hyphen_values = true)]
         expected: Option<String>,
-        /// The same for a value that is no text, as `kv get --json` shows it
+        /// The expected value in hexadecimal, as shown by `kv get --json`
         #[arg(long, value_name = "HEX", conflicts_with = "expected")]
         expected_hex: Option<String>,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Compare and change several keys at once, all of it or nothing
+    /// Compare and change several keys atomically
     Txn {
         /// File with the transaction in JSON, as `POST /v1/txn` takes it; - reads standard input
         file: PathBuf,

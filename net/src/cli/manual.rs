@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 #[derive(Args)]
 pub(super) struct CompletionArgs {
-    /// The shell that is to complete commands and flags
+    /// The shell to generate the script for
     shell: Shell,
 }
 

@@ -58,7 +58,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Start a local cluster of real processes on loopback
+    /// Start a local development cluster on loopback
     Dev(dev::DevArgs),
     /// Run one node
     Serve(Box<serve::ServeArgs>),
@@ -67,45 +67,45 @@ enum Command {
     Config(Box<config::ConfigCommand>),
     /// Show members, roles, indexes and health
     Status(ClientArgs),
-    /// Show and change who belongs to the cluster
+    /// Show and change the cluster's membership
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// Create, alter, list, describe and delete topics
     #[command(subcommand)]
     Topic(data::TopicCommand),
-    /// Show who owns which partition, and move one
+    /// List partitions and their owners, or move a partition
     #[command(subcommand)]
     Partition(partition::PartitionCommand),
-    /// Move all partitions off a node, or spread them evenly
+    /// Drain a node, or rebalance partitions
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// Keep the JSON Schemas of a topic, and check documents
+    /// Manage the JSON Schemas of a topic, and validate documents
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
-    /// Let one topic be fed from another, and list such links
+    /// Manage links that feed one topic from another
     #[command(subcommand)]
     Link(link::LinkCommand),
-    /// Keep other clusters with their credentials, and feed topics to them
+    /// Manage remote clusters and the topics that feed them
     #[command(subcommand)]
     Remote(remote::RemoteCommand),
-    /// Show which brokers live
+    /// List brokers and their liveness, or remove a dead one
     #[command(subcommand)]
     Broker(broker::BrokerCommand),
-    /// Append to streams of events, and read them
+    /// Manage event streams, and append or read events
     #[command(subcommand)]
     Stream(stream::StreamCommand),
-    /// Get, put, compare-and-set and delete keys
+    /// Read, write, delete and watch keys
     #[command(subcommand)]
     Kv(data::KvCommand),
-    /// Run a command while a lock is held that no other has
+    /// Run a command while holding an exclusive lock
     Lock(lock::LockArgs),
-    /// Make and remove users, and give them roles
+    /// Manage users and their roles
     #[command(subcommand)]
     User(users::UserCommand),
-    /// Say what roles may do
+    /// Manage roles and their grants
     #[command(subcommand)]
     Role(users::RoleCommand),
-    /// Make and revoke tokens for programs
+    /// Create, list and revoke access tokens
     #[command(subcommand)]
     Token(users::TokenCommand),
     /// Log in, and make this cluster the default for later commands
@@ -114,27 +114,27 @@ enum Command {
     Whoami(ClientArgs),
     /// Revoke and remove the token that `login` saved
     Logout(login::LogoutArgs),
-    /// Write the whole state into a file, while the cluster goes on
+    /// Back up a running cluster or a stopped node to an image file
     Export(image::ExportArgs),
-    /// Check every byte of an exported state, and say what it holds
+    /// Verify an exported image and summarize its contents
     Verify(image::ImageArgs),
-    /// Make an empty data directory the first member of a new cluster that begins with an exported state
+    /// Restore an exported image as the first member of a new cluster
     Import(image::ImportArgs),
-    /// Go on with one member after a majority was lost for good
+    /// Restart from one member after a quorum is permanently lost
     Recover(recover::RecoverArgs),
-    /// Look into the log of a data directory, read-only
+    /// Inspect the log of a data directory (read-only)
     #[command(subcommand)]
     Log(logs::LogCommand),
-    /// Look into a state that lies in a file
+    /// Inspect a snapshot or an exported image
     #[command(subcommand)]
     Snapshot(states::SnapshotCommand),
-    /// Say what a start on a data directory would do, and change nothing
+    /// Explain what a restart would do with a data directory (read-only)
     ExplainRestart(explain::ExplainArgs),
-    /// Put load on a cluster, or check what a load had acknowledged
+    /// Benchmark a cluster, or verify a benchmark's acknowledged writes
     Bench(bench::BenchArgs),
-    /// Print a script that lets a shell complete commands and flags
+    /// Print a shell completion script
     Completion(manual::CompletionArgs),
-    /// Write the pages of the manual for `man`
+    /// Generate man pages
     #[command(hide = true)]
     Man(manual::ManArgs),
 }
@@ -197,15 +197,15 @@ struct ClientArgs {
     /// [default: those of the last `holdfast login`, or else of `holdfast dev`]
     #[arg(long = "endpoint", value_name = "URL", env = "HOLDFAST_ENDPOINT")]
     endpoints: Vec<String>,
-    /// Print JSON and nothing else
+    /// Print only JSON on standard output
     #[arg(long)]
     json: bool,
-    /// Give up after this many seconds
+    /// Fail after this many seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 10.0)]
     timeout: f64,
     #[command(flatten)]
     tls: tls::TlsArgs,
-    /// File with a token, which HOLDFAST_TOKEN may hold as well [default: the one of `holdfast login`]
+    /// File with an access token [default: HOLDFAST_TOKEN, or else the token of `holdfast login`]
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
 }

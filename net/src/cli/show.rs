@@ -40,7 +40,7 @@ pub(super) fn table_of(list: &Value, fields: &[&str]) -> Option<String> {
 pub(super) async fn status(args: ClientArgs) -> Result<(), Failure> {
     let answer = expect_success(ask(&args, Ask::get("/v1/status")).await?)?;
     let status: ClusterStatus = serde_json::from_slice(&answer.body)
-        .map_err(|e| Failure::environment(format!("the endpoint answers no status: {e}")))?;
+        .map_err(|e| Failure::environment(format!("the response is not a cluster status: {e}")))?;
     if args.json {
         print_line(&String::from_utf8_lossy(&answer.body));
     } else {

@@ -15,18 +15,18 @@ pub(super) const DAY_S: u64 = 24 * 3600;
 
 #[derive(Subcommand)]
 pub(super) enum UserCommand {
-    /// Make a user; the password is asked for, or read from standard input
+    /// Create a user; the password is prompted for, or read from standard input
     Add {
         /// Its name
         name: String,
-        /// A role; repeat it for more
+        /// Assign a role; may be repeated
         #[arg(long = "role", value_name = "ROLE")]
         roles: Vec<String>,
-        /// Make it an administrator, who may do everything. The first user must be one; from then on everybody
-        /// needs credentials
+        /// Create an administrator, who may do everything. The first user must be an administrator,
+        /// and creating it turns authentication on
         #[arg(long)]
         admin: bool,
-        /// Give it no password: it has the tokens that an administrator makes for it
+        /// Set no password; the user authenticates with tokens that an administrator creates
         #[arg(long)]
         no_password: bool,
         #[command(flatten)]
@@ -37,30 +37,30 @@ pub(super) enum UserCommand {
         #[command(flatten)]
         by: OwnerArgs,
     },
-    /// Give a user these roles and no others
+    /// Replace the roles of a user
     Roles {
         /// Its name
         name: String,
-        /// A role; repeat it for more
+        /// Assign a role; may be repeated
         #[arg(long = "role", value_name = "ROLE", required_unless_present_any = ["admin", "none"])]
         roles: Vec<String>,
-        /// Make it an administrator; without this it is none afterwards
+        /// Grant administrator rights; without this flag they are removed
         #[arg(long)]
         admin: bool,
-        /// Take all roles away
+        /// Remove all roles
         #[arg(long, conflicts_with_all = ["roles", "admin"])]
         none: bool,
         #[command(flatten)]
         by: OwnerArgs,
     },
-    /// Set a password; it is asked for, or read from standard input
+    /// Set a password; it is prompted for, or read from standard input
     Password {
         /// Name of the user
         name: String,
         #[command(flatten)]
         by: OwnerArgs,
     },
-    /// Remove a user with its tokens
+    /// Remove a user and revoke its tokens
     Remove {
         /// Its name
         name: String,
@@ -71,13 +71,12 @@ pub(super) enum UserCommand {
 
 #[derive(Subcommand)]
 pub(super) enum RoleCommand {
-    /// Make a role, or give it these grants and no others
+    /// Create a role, or replace its grants
     Set {
         /// Its name
         name: String,
-        /// `read`, `write` or `admin`, then `:keys:KEY`, `:topics:TOPIC`, `:streams:STREAM` or `:cluster`. A * at
-        /// the end stands for
-        /// whatever follows, as in `write:keys:app/*`; repeat it for more
+        /// `read`, `write` or `admin`, then `:keys:KEY`, `:topics:TOPIC`, `:streams:STREAM` or `:cluster`. A
+        /// trailing * matches any suffix, as in `write:keys:app/*`. May be repeated
         #[arg(long = "grant", value_name = "GRANT", required = true)]
         grants: Vec<Grant>,
         #[command(flatten)]
@@ -99,23 +98,23 @@ pub(super) enum RoleCommand {
 
 #[derive(Subcommand)]
 pub(super) enum TokenCommand {
-    /// Make a token for a program, and print it this once
+    /// Create a token and print it; it cannot be shown again
     Add {
-        /// Name of the user whose it is
+        /// Name of the user that the token authenticates
         user: String,
         /// Days until it expires
         #[arg(long, default_value_t = 30)]
         days: u64,
-        /// It holds until it is revoked
+        /// Never expire; the token is valid until it is revoked
         #[arg(long, conflicts_with = "days")]
         forever: bool,
-        /// What it is for
+        /// A note on the token's purpose
         #[arg(long, default_value = "")]
         note: String,
         #[command(flatten)]
         by: OwnerArgs,
     },
-    /// List tokens: your own, or as an administrator all
+    /// List your own tokens; administrators see all tokens
     List {
         #[command(flatten)]
         by: OwnerArgs,
@@ -198,9 +197,9 @@ pub(super) async fn user(command: UserCommand) -> Result<(), Failure> {
             let body = json!({ "password": password, "roles": roles, "administrator": admin });
             let done = |said: &Value| match words(&said["open_members"]).as_str() {
                 "" if admin => format!("{name} is an administrator"),
-                "" => format!("{name} is a user"),
+                "" => format!("created user {name}"),
                 open => format!(
-                    "{name} is an administrator, but these members run an older build that answers everybody: \
+                    "{name} is an administrator, but these members run an older release without authentication: \
                      {open}. Upgrade them"
                 ),
             };
@@ -218,10 +217,8 @@ pub(super) async fn user(command: UserCommand) -> Result<(), Failure> {
         UserCommand::Roles { name, roles, admin, .. } => {
             let body = json!({ "roles": roles, "administrator": admin });
             let path = format!("{}/roles", of("users", &name));
-            tell(&client, (Method::PUT, &path, body), |_| {
-                format!("the roles of {name} are changed")
-            })
-            .await
+            tell(&client, (Method::PUT, &path, body), |_| format!("replaced the roles of {name}"))
+                .await
         }
         UserCommand::Password { name, .. } => {
             let body = json!({ "password": password(&name, true)? });
@@ -293,8 +290,10 @@ pub(super) async fn token(command: TokenCommand) -> Result<(), Failure> {
 pub(super) async fn strangers(by: &OwnerArgs, strangers: Strangers) -> Result<(), Failure> {
     let body = json!({ "strangers": strangers });
     tell(&by.client()?, (Method::PUT, "/v1/access", body), |_| match strangers {
-        Strangers::Allowed => "everybody who reaches the API may do everything".to_owned(),
-        Strangers::Refused => "callers from other hosts are refused".to_owned(),
+        Strangers::Allowed => {
+            "authentication is off: any client that reaches the API has full access".to_owned()
+        }
+        Strangers::Refused => "clients on other hosts are rejected".to_owned(),
     })
     .await
 }

@@ -76,9 +76,9 @@ pub(super) struct PutQuery {
     /// Store only if the key is absent.
     #[serde(default)]
     absent: bool,
-    /// How long the key lives; without it for good.
+    /// The time to live, in milliseconds. Without it the key never expires.
     ttl_ms: Option<u64>,
-    /// Store nothing: let the key live for `ttl_ms` from now on, if the entry of this index wrote its value.
+    /// Restart the TTL with `ttl_ms` if the key was last written at this index. The value is unchanged.
     renew: Option<u64>,
     timeout_ms: Option<u64>,
 }
@@ -105,7 +105,7 @@ fn key_of(uri: &Uri) -> Result<String, ApiError> {
     let is_dots = |part: &str| read(part).is_some_and(|part| part == "." || part == "..");
     if text.contains('/') && text.split('/').any(is_dots) {
         return Err(ApiError::invalid(
-            "a . or .. between slashes leads elsewhere in a path: write the slashes of this key as %2F",
+            "a . or .. between slashes changes the meaning of a path: write the slashes of this key as %2F",
         ));
     }
     let key = read(text).ok_or_else(|| ApiError::invalid("the key is not UTF-8"))?;
@@ -309,7 +309,7 @@ async fn renew(
         (at, false) => Err(ApiError::new(
             StatusCode::PRECONDITION_FAILED,
             "cas_mismatch",
-            format!("key {key} is gone, or another entry than {modified} wrote its value"),
+            format!("key {key} does not exist, or was not last written at index {modified}"),
         )
         .with("index", at.index.0)),
     }

@@ -37,18 +37,18 @@ const BODY_MAX: usize = 1 << 20;
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Txn {
-    /// What must hold for `then`.
+    /// The comparisons that select the branch.
     #[serde(default)]
     compare: Vec<Comparison>,
-    /// What is done if all of it holds.
+    /// The operations to apply if all comparisons are true.
     #[serde(default)]
     then: Vec<Deed>,
-    /// What is done otherwise.
+    /// The operations to apply otherwise.
     #[serde(default, rename = "else")]
     otherwise: Vec<Deed>,
 }
 
-/// A key with one thing that must hold of it, or a topic with the incarnation that must live.
+/// One condition on a key, or the incarnation that a topic must have.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Comparison {
@@ -75,7 +75,7 @@ enum Deed {
     Put(Put),
     Delete(Named),
     Get(Named),
-    /// Let a key live for so long from now on, and leave its value as it is.
+    /// Restart the TTL of a key, without changing its value.
     Renew(Renew),
 }
 
@@ -85,7 +85,7 @@ struct Put {
     key: String,
     value: Option<String>,
     value_hex: Option<String>,
-    /// How long the key lives; without it for good.
+    /// The time to live, in milliseconds. Without it the key never expires.
     ttl_ms: Option<u64>,
 }
 

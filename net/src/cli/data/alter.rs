@@ -14,13 +14,13 @@ pub(in super::super) struct MoreArgs {
     /// A user that may alter and delete it
     #[arg(long, value_name = "USER")]
     owner: Option<String>,
-    /// Largest record that the broker is to take
+    /// Maximum size of a record, in bytes
     #[arg(long, value_name = "N")]
     max_record_bytes: Option<u64>,
-    /// Whether every user may look at it, or only those whom a role lets
+    /// Whether every user may read the topic, or only users with a grant
     #[arg(long, value_parser = ["public", "private"])]
     visibility: Option<String>,
-    /// Something to remember of it; repeat it for more
+    /// Set a label; may be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = label)]
     labels: Vec<(String, String)>,
 }
@@ -43,9 +43,9 @@ impl MoreArgs {
 
 #[derive(clap::Args)]
 pub(in super::super) struct AlterArgs {
-    /// Its name
+    /// Name of the topic
     name: String,
-    /// Number of partitions: never fewer than before
+    /// Number of partitions; it can only grow
     #[arg(long, value_name = "N")]
     partitions: Option<u32>,
     /// How long records are kept, as in 7d, 12h or 90s, or forever
@@ -53,13 +53,13 @@ pub(in super::super) struct AlterArgs {
     retention: Option<Kept>,
     #[command(flatten)]
     more: MoreArgs,
-    /// Let it belong to nobody but administrators
+    /// Remove the owner
     #[arg(long, conflicts_with = "owner")]
     no_owner: bool,
-    /// Leave the largest record to the broker
+    /// Use the broker's default maximum record size
     #[arg(long, conflicts_with = "max_record_bytes")]
     no_max_record_bytes: bool,
-    /// Remove a label; repeat it for more
+    /// Remove a label; may be repeated
     #[arg(long, value_name = "KEY")]
     remove_label: Vec<String>,
     #[command(flatten)]
@@ -76,7 +76,7 @@ pub(in super::super) fn time(text: &str) -> Result<Kept, String> {
         return Ok(Kept(None));
     }
     let wrong =
-        || "write a number with ms, s, m, h, d or w behind it, as in 7d, or forever".to_owned();
+        || "write a number followed by ms, s, m, h, d or w, such as 7d, or forever".to_owned();
     let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
     let (number, unit) = text.split_at(digits);
     let number: u64 = number.parse().map_err(|_| wrong())?;

@@ -56,7 +56,7 @@ fn line(result: &Value) -> String {
         _ if result["value"].is_string() => format!("{key} = {}", text(&result["value"])),
         _ if result["value_hex"].is_string() => {
             let digits = result["value_hex"].as_str().unwrap_or_default();
-            format!("{key} has {} bytes that are no text", digits.len() / 2)
+            format!("{key} has {} bytes of binary data", digits.len() / 2)
         }
         _ if result["bytes"].is_u64() => format!("{key} has {} bytes: read it", result["bytes"]),
         _ => format!("no key {key}"),
@@ -78,7 +78,7 @@ mod tests {
             (json!({ "key": "a", "value": "x", "modified": 3 }), "a = x"),
             (
                 json!({ "key": "a", "value_hex": "ff00", "modified": 3 }),
-                "a has 2 bytes that are no text",
+                "a has 2 bytes of binary data",
             ),
             (json!({ "key": "a", "bytes": 9, "modified": 3 }), "a has 9 bytes: read it"),
             (json!({ "key": "a", "absent": true }), "no key a"),

@@ -18,7 +18,7 @@ pub(in super::super) struct ValueArgs {
     /// The value; - reads it from standard input, byte for byte
     #[arg(allow_hyphen_values = true, required_unless_present = "file")]
     value: Option<OsString>,
-    /// Store what is in this file, byte for byte
+    /// Read the value from this file, byte for byte
     #[arg(long, value_name = "FILE", conflicts_with = "value")]
     file: Option<PathBuf>,
 }
