@@ -44,7 +44,7 @@ struct Inner {
     token: Option<String>,
     routes: Arc<Routes>,
     /// HOST:PORT of each endpoint; those that nodes named come behind those that were given.
-    endpoints: Mutex<Vec<String>>,
+    endpoints: Mutex<Vec<Target>>,
     tls: Security,
 }
 
@@ -478,7 +478,8 @@ fn is_final(refused: &Refused) -> bool {
 
 impl Inner {
     fn endpoints(&self) -> Vec<String> {
-        self.endpoints.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        let endpoints = self.endpoints.lock().unwrap_or_else(PoisonError::into_inner);
+        endpoints.iter().map(|to| to.at.clone()).collect()
     }
 
     /// Keeps a connection to this endpoint from now on; false if it did before.
@@ -490,10 +491,10 @@ impl Inner {
         }
         let to = Target::new(url, tls);
         let mut endpoints = self.endpoints.lock().unwrap_or_else(PoisonError::into_inner);
-        if endpoints.contains(&to.at) {
+        if endpoints.iter().any(|known| known.at == to.at) {
             return false;
         }
-        endpoints.push(to.at.clone());
+        endpoints.push(to.clone());
         let (place, name) = (endpoints.len() - 1, self.options.name.clone());
         let endpoint = Endpoint { place, to, name, token: self.token.clone() };
         tokio::spawn(endpoint.keep(Arc::downgrade(&self.routes)));
@@ -521,6 +522,14 @@ async fn learn(client: Weak<Inner>, mut strangers: watch::Receiver<MemberId>) {
                 break;
             }
         }
+    }
+}
+
+impl Client {
+    /// The known endpoints, and the token to send there.
+    pub(crate) fn targets(&self) -> (Vec<Target>, Option<String>) {
+        let endpoints = self.0.endpoints.lock().unwrap_or_else(PoisonError::into_inner);
+        (endpoints.clone(), self.0.token.clone())
     }
 }
 

@@ -26,6 +26,7 @@ mod session;
 pub mod stream;
 pub mod tls;
 mod transaction;
+pub mod watch;
 
 pub use client::{Client, Credentials, Options, Reading};
 pub use holdfast_command::transaction::{Compare, Operation, Outcome, Transaction};

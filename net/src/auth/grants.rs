@@ -1,5 +1,7 @@
 //! What somebody may do, written as `ACCESS:KIND:PATTERN`.
 
+pub(crate) mod readable;
+
 use holdfast_fsm::rules::KV_RESERVED;
 use serde::{Deserialize, Serialize};
 use std::fmt;

@@ -206,6 +206,9 @@ pub(super) enum KvCommand {
         /// Begin with the entry of this index, and not with the next change
         #[arg(long, value_name = "INDEX")]
         from: Option<u64>,
+        /// Resume after this position, as printed by --json; fails if the cluster was recovered or imported since
+        #[arg(long, value_name = "POSITION", conflicts_with = "from")]
+        after: Option<holdfast_client::watch::Position>,
         #[command(flatten)]
         client: ClientArgs,
     },
@@ -402,9 +405,8 @@ pub(super) async fn kv(command: KvCommand) -> Result<(), Failure> {
             prefix::get(&key, &client, &read).await
         }
         KvCommand::Get { key, prefix: false, client, read } => get(&key, &client, &read).await,
-        KvCommand::Watch { prefix, from, client } => {
-            let endpoints = responsive_first(client.endpoints()).await;
-            watch(&ClientArgs { endpoints, ..client }, &prefix, from).await
+        KvCommand::Watch { prefix, from, after, client } => {
+            watch(&client, &prefix, from, after).await
         }
         KvCommand::Txn { file, client } => txn(&file, &client).await,
         KvCommand::Put { key, value, ttl, client } => {

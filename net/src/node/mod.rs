@@ -29,7 +29,7 @@ mod walk;
 mod wish;
 
 pub use crate::plane::partitions::Partitions;
-pub(crate) use history::{Change, History, Missing};
+pub(crate) use history::{Change, History, Missing, Page};
 pub(crate) use lanes::write_behind;
 pub use members::{Fulfilment, Hindrance};
 pub(crate) use runtime::bounce;
