@@ -224,6 +224,8 @@ fn open_view(node: &Node, proved: bool) -> Result<View, ApiError> {
 /// the peers however long a disk takes. A leader that is not heard for that long would be deposed.
 const READS_AT_ONCE: usize = crate::IO_THREADS / 2;
 static READS: Semaphore = Semaphore::const_new(READS_AT_ONCE);
+/// Concurrent reads on blocking threads. Each can hold a page of several MiB that is not yet a response.
+static BLOCKING_READS: Semaphore = Semaphore::const_new(8);
 
 /// Reads the state: at once, which takes microseconds, or behind others on a thread that may wait.
 pub(crate) async fn reading<T: Send + 'static>(
@@ -233,6 +235,7 @@ pub(crate) async fn reading<T: Send + 'static>(
     if let Ok(_place) = READS.try_acquire() {
         return Ok(read(view));
     }
+    let _place = BLOCKING_READS.acquire().await;
     let view = view.clone();
     tokio::task::spawn_blocking(move || read(&view))
         .await
