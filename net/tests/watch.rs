@@ -89,6 +89,30 @@ fn changes_are_kept_over_a_restart_until_the_log_gives_them_up() {
     dev.stop();
 }
 
+#[test]
+fn kv_watch_moves_past_a_hung_node_even_with_a_short_timeout() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dev = Dev::start(dir.path(), 3, &[]);
+    let pid = dev.status()["members"][0]["pid"].as_u64().expect("a process id");
+    let mut command = binary();
+    command.args(dev.args(0, &["kv", "watch", "app/", "--json", "--from", "1", "--timeout", "9"]));
+    let mut before = Process::start(command);
+    put(&dev, 0);
+    complete(&before, 1);
+    kill(pid, Signal::STOP);
+    let after = watch(&dev, &[0, 1, 2], &["app/", "--from", "1"]);
+    eventually("the others accept a write", || {
+        (http(dev.http + 1, "PUT", "/v1/kv/app/other", b"1").0 == 200).then_some(())
+    });
+    eventually("the watch reports the write or ends", || {
+        let has_ended = before.child.try_wait().expect("a child").is_some();
+        (has_ended || puts(&before).len() > 1).then_some(())
+    });
+    after.wait_for_line("the write", |line| line.contains("app/other"));
+    kill(pid, Signal::KILL);
+    assert!(before.text().contains("app/other"), "{}", before.text());
+}
+
 fn http_ready(port: u16) -> bool {
     crate::common::listens(port) && http(port, "GET", "/readyz", b"").0 == 200
 }

@@ -5,7 +5,7 @@
 //! sending.
 
 use super::entry::refuse_tls;
-use super::sending::keeps_busy;
+use super::sending::{Asked, keeps_busy};
 use super::{binary, http2};
 use crate::auth::caller::Origin;
 use crate::node::Node;
@@ -317,9 +317,10 @@ impl Service<Request<Incoming>> for Requests {
             None => Body::empty(),
         });
         request.extensions_mut().insert(self.from);
+        let asked = Asked::of(&request);
         let (answer, pulse) = (self.app.call(request), Arc::clone(&self.pulse));
         Box::pin(async move {
-            let mut answer = answer.await?;
+            let mut answer = asked.prepare(answer.await?).await;
             if left.is_none_or(|whole| whole.load(Ordering::Relaxed)) {
                 let (kept, is_long) = keeps_busy(answer, &pulse);
                 answer = kept;

@@ -10,6 +10,7 @@ use super::connection::{
     HEAD_MAX, HEAD_WITHIN, LINGER, Phase, Pulse, READ_WITHIN, SILENT, Socket, linger, note,
 };
 use super::intake::sealed;
+use super::sending::Asked;
 use crate::auth::caller::Origin;
 use axum::Router;
 use axum::body::Body;
@@ -160,13 +161,15 @@ impl Service<Request<Incoming>> for Requests {
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         let mut request = request.map(|body| Body::new(Received(Some(body))));
         request.extensions_mut().insert(self.from);
+        let asked = Asked::of(&request);
         let Ok(place) = Arc::clone(&self.places).try_acquire_owned() else {
-            return Box::pin(async { Ok(sealed(ApiError::busy().into_response())) });
+            let busy = sealed(ApiError::busy().into_response());
+            return Box::pin(async move { Ok(asked.prepare(busy).await) });
         };
         let under_way = UnderWay::new(&self.count, &self.pulse);
         let answer = self.app.call(request);
         Box::pin(async move {
-            let answer = answer.await?;
+            let answer = asked.prepare(answer.await?).await;
             // One whose length nobody knows is under way until its end.
             let under_way = Some(under_way).filter(|_| answer.body().size_hint().exact().is_none());
             let place = Arc::new((place, under_way));
@@ -236,9 +239,10 @@ pub(super) async fn refuse(mut socket: Socket, error: ApiError) -> io::Result<()
     let told = Arc::clone(&asked);
     let answer = service_fn(move |request: Request<Incoming>| {
         told.notify_one();
+        let asked = Asked::of(&request);
         drop(Received(Some(request.into_body())));
         let answer = sealed(error.clone().into_response());
-        async { Ok::<_, Infallible>(answer) }
+        async move { Ok::<_, Infallible>(asked.prepare(answer).await) }
     });
     let mut connection = builder().serve_connection(TokioIo::new(&mut socket), answer);
     // A client that is told to go away before it has asked never learns why.

@@ -1,24 +1,85 @@
-//! An answer whose length nobody knows when its head leaves: it may take long, and its connection is at work
-//! until its end.
+//! The path of every response from its handler to the connection.
+//!
+//! Both HTTP versions send responses through [`Asked::prepare`], so a new route gets the [memory budget](budget)
+//! without any code of its own.
 
+pub(super) mod budget;
+mod metered;
+
+use super::ApiError;
 use super::connection::{Phase, Pulse};
-use axum::body::Body;
-use axum::response::Response;
+use super::intake::sealed;
+use super::watch::{EventSource, is_transient};
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use axum::http::header::RETRY_AFTER;
+use axum::http::{HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use budget::{BUDGET, SMALL};
 use bytes::Bytes;
 use hyper::body::{Body as _, Frame, SizeHint};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-/// The body of such an answer.
+/// The properties of a request that decide how its response is sent.
+pub(super) struct Asked {
+    /// The request has no effect, so its response can be replaced by an error.
+    is_safe: bool,
+    source: Option<EventSource>,
+}
+
+impl Asked {
+    pub(super) fn of<B>(request: &Request<B>) -> Self {
+        Self { is_safe: request.method().is_safe(), source: EventSource::of(request) }
+    }
+
+    /// Turns the response of a handler into the response to send.
+    pub(super) async fn prepare(self, response: Response) -> Response {
+        if let Some(source) = self.source.filter(|_| is_transient(response.status())) {
+            return sealed(source.retry(response).await);
+        }
+        if is_small(&response) {
+            return response;
+        }
+        if response.body().size_hint().exact().is_none() {
+            return response.map(metered::stream);
+        }
+        let (head, body) = response.into_parts();
+        let bytes = match to_bytes(body, usize::MAX).await {
+            Ok(bytes) => bytes,
+            Err(e) => return sealed(ApiError::internal(e.to_string()).into_response()),
+        };
+        let unsent = if self.is_safe { BUDGET.try_hold(bytes) } else { Some(BUDGET.hold(bytes)) };
+        match unsent {
+            Some(unsent) => Response::from_parts(head, metered::buffer(unsent)),
+            None => {
+                let retry = [(RETRY_AFTER, HeaderValue::from_static("1"))];
+                sealed((retry, over_budget()).into_response())
+            }
+        }
+    }
+}
+
+/// The error for a read whose response does not fit into the budget.
+pub(super) fn over_budget() -> ApiError {
+    let why = "too many large responses are in flight; retry shortly, or request fewer items with `limit`";
+    ApiError::new(StatusCode::TOO_MANY_REQUESTS, "busy", why).with("may_commit", false)
+}
+
+fn is_small(response: &Response) -> bool {
+    response.body().size_hint().exact().is_some_and(|length| length <= SMALL as u64)
+}
+
+/// A body that reports the progress of its client to the connection.
 struct Sending {
     body: Body,
     pulse: Arc<Pulse>,
 }
 
-/// Keeps the connection at work while such an answer is sent; true if it is one.
+/// Keeps the connection busy while a large or streamed response is sent. Returns true for such a response.
 pub(super) fn keeps_busy(answer: Response, pulse: &Arc<Pulse>) -> (Response, bool) {
-    if answer.body().size_hint().exact().is_some() {
+    if is_small(&answer) {
         return (answer, false);
     }
     let pulse = Arc::clone(pulse);

@@ -3,6 +3,7 @@
 //! are those that the log writes with.
 
 use super::connection::{self, App, HEAD_MAX, Pulse, Socket, Spoken, last_words, linger};
+use super::watch::{EventSource, is_transient};
 use super::{ApiError, binary, http2};
 use crate::metrics::Metrics;
 use crate::node::Node;
@@ -45,11 +46,6 @@ const TOO_MANY: Refusal = (
     "too_many_connections",
     "this node has as many as http_connections allows",
 );
-
-fn too_many() -> String {
-    let (status, code, why) = TOO_MANY;
-    last_words(status, code, why)
-}
 
 /// The HTTP API at work.
 pub struct Server {
@@ -198,17 +194,11 @@ impl Shared {
         timeout(YIELD_WITHIN, Arc::clone(&self.places).acquire_owned()).await.ok()?.ok()
     }
 
-    /// A few are told in peace, within a moment; the others what fits into an empty buffer.
+    /// Sends an error to a few connections at a time and closes the others. Without the request there is no safe
+    /// response: a 503 would end an `EventSource` permanently.
     fn refuse(self: &Arc<Self>, stream: TcpStream) {
         self.metrics.count("holdfast_http_refused_total", "reason", "connections");
-        let Ok(place) = Arc::clone(&self.partings).try_acquire_owned() else {
-            if self.security.is_none()
-                && let Err(e) = stream.try_write(too_many().as_bytes())
-            {
-                tracing::debug!("a refused HTTP connection was not told: {e}");
-            }
-            return;
-        };
+        let Ok(place) = Arc::clone(&self.partings).try_acquire_owned() else { return };
         let (shared, stop) = (Arc::clone(self), watch::channel(()));
         tokio::spawn(async move {
             let parting = async {
@@ -253,9 +243,14 @@ pub(super) async fn part(stream: Stream, (status, code, why): Refusal) -> io::Re
         length += read;
         whole = request[from..length].windows(4).any(|end| end == b"\r\n\r\n");
     }
+    let source = EventSource::of_head(&request[..length]);
+    let response = match source.filter(|_| is_transient(status)) {
+        Some(source) => source.raw_retry(&ApiError::new(status, code, why).into_parts().1),
+        None => last_words(status, code, why),
+    };
     // A body comes right behind its head, or not at all.
     while matches!(timeout(PAUSE, socket.read(&mut request)).await, Ok(Ok(1..))) {}
-    socket.write_all(last_words(status, code, why).as_bytes()).await?;
+    socket.write_all(response.as_bytes()).await?;
     linger(&mut socket.stream).await
 }
 

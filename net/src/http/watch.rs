@@ -1,124 +1,69 @@
-//! `GET /v1/watch`: changes of keys and topics in the order of the log, as server-sent events.
+//! `GET /v1/watch`: committed changes of keys and topics in log order, as server-sent events.
 //!
-//! The position of a watcher is the index of an entry, which means the same on every node: whoever was cut
-//! off goes on anywhere behind the last event that it saw. All changes of an entry come in one event.
+//! A position means the same on every node, so a client can resume anywhere after the last event that it received.
+//! All changes of one log entry are one event.
 
-use super::alter::changed;
-use super::guard::{Leave, leave};
-use super::{ApiError, hex, open_view};
-use crate::auth::caller::Caller;
-use crate::auth::grants::{Access, Subject};
-use crate::node::{Change, History, Missing, Node};
+mod event_source;
+mod filter;
+mod render;
+mod watcher;
+
+pub(super) use event_source::{EventSource, is_transient};
+
+use super::guard::leave;
+use super::{ApiError, newest_view, open_view};
+use crate::node::Node;
 use axum::body::Body;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
-use futures_util::stream::unfold;
+use filter::{Filter, Only};
+use holdfast_client::watch::Position;
 use holdfast_consensus::Index;
+use render::Cursor;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::{Value, json};
-use std::io;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::time::timeout;
+use std::time::Duration;
+use watcher::Watcher;
 
-/// How often a watcher hears something, also if nothing changes.
-const MARK_EVERY: Duration = Duration::from_secs(5);
-/// How long a watcher may leave an event lying.
-const TAKEN_WITHIN: Duration = Duration::from_secs(30);
-/// Pause before what could not be read is tried again, and how often that is done.
-const AGAIN: (Duration, usize) = (Duration::from_millis(50), 200);
-/// What all watchers of this process may have lying, in KiB.
-const ROOM: u32 = 64 << 10;
-static LYING: Semaphore = Semaphore::const_new(ROOM as usize);
-/// Keys that begin so are the cluster's own.
-const RESERVED: &[u8] = b"_holdfast/";
+/// How often an idle watcher receives `progress`.
+pub(super) const PROGRESS_EVERY: Duration = Duration::from_secs(5);
+/// How long a node may take to confirm with a quorum that it is up to date. This outlasts an election.
+pub(super) const CONFIRM_WITHIN_MS: u64 = 3000;
+/// A confirmation is reused for this long.
+const CONFIRMED_FOR: Duration = Duration::from_secs(1);
+const LAST_EVENT_ID: &str = "last-event-id";
+/// Without the second header, nginx holds events back until its buffer is full.
+const HEADERS: [(&str, &str); 2] =
+    [("content-type", "text/event-stream"), ("x-accel-buffering", "no")];
 
-/// Of what changes are told.
-#[derive(Copy, Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+/// The format of the `id` of an event.
+#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-enum Only {
-    Keys,
-    Topics,
+enum Ids {
+    /// The log index.
+    #[default]
+    Index,
+    /// The position, with which `Last-Event-ID` always detects a recovered or imported cluster.
+    Position,
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct WatchQuery {
-    /// Only keys and topics whose names begin with this text.
+    /// Only keys and topics whose names start with this text.
     #[serde(default)]
     prefix: String,
-    /// The first entry to tell of; without it the next one that is applied.
+    /// The index of the first entry to report; by default the next change.
     from: Option<u64>,
+    /// Resume after the event with this `position`.
+    after: Option<String>,
     only: Option<Only>,
+    #[serde(default)]
+    ids: Ids,
 }
-
-impl WatchQuery {
-    /// The event of an entry, if it changed anything that is asked for.
-    fn event(&self, caller: &Caller, index: Index, changes: &[Change]) -> Option<String> {
-        let changes = changes.iter().filter_map(|change| self.shown(caller, change));
-        let changes: Vec<Value> = changes.collect();
-        let body = json!({ "index": index.0, "changes": changes });
-        (!changes.is_empty()).then(|| format!("id: {}\ndata: {body}\n\n", index.0))
-    }
-
-    fn shown(&self, caller: &Caller, change: &Change) -> Option<Value> {
-        let (of, name, subject) = match change {
-            Change::Put { key, .. } | Change::Delete { key } => {
-                (Only::Keys, key.as_ref(), Subject::Key(key))
-            }
-            Change::CreateTopic { name, .. }
-            | Change::AlterTopic { name, .. }
-            | Change::AddSchema { name }
-            | Change::DeleteTopic { name } => (Only::Topics, name.as_bytes(), Subject::Topic(name)),
-        };
-        let wanted = self.only.is_none_or(|only| only == of)
-            && name.starts_with(self.prefix.as_bytes())
-            && !(of == Only::Keys && name.starts_with(RESERVED))
-            && caller.may(Access::Read, subject);
-        wanted.then(|| render(change))
-    }
-}
-
-/// A change as `POST /v1/batch` would have it.
-fn render(change: &Change) -> Value {
-    // Keys come in as text, in a path.
-    let text = |key: &Bytes| String::from_utf8_lossy(key).into_owned();
-    match change {
-        Change::Put { key, value } => match std::str::from_utf8(value) {
-            Ok(value) => json!({ "put": { "key": text(key), "value": value } }),
-            Err(_) => json!({ "put": { "key": text(key), "value_hex": hex(value) } }),
-        },
-        Change::Delete { key } => json!({ "delete": { "key": text(key) } }),
-        Change::CreateTopic { name, partitions, retention_ms } => json!({
-            "create_topic": { "name": name, "partitions": partitions, "retention_ms": retention_ms }
-        }),
-        Change::AlterTopic { name, change } => {
-            let mut fields = changed(change);
-            fields.insert("name".to_owned(), name.as_str().into());
-            json!({ "alter_topic": fields })
-        }
-        Change::AddSchema { name } => json!({ "add_schema": { "name": name } }),
-        Change::DeleteTopic { name } => json!({ "delete_topic": { "name": name } }),
-    }
-}
-
-/// An event that is about the watch itself.
-fn word(event: &str, index: Index, message: &str) -> String {
-    let body = match message {
-        "" => json!({ "index": index.0 }),
-        _ => json!({ "index": index.0, "message": message }),
-    };
-    format!("event: {event}\nid: {}\ndata: {body}\n\n", index.0)
-}
-
-const COMPACTED: &str = "changes from here on are not kept by this node any more: ask another one, or list what there \
-     is and go on behind the index `applied` of the list";
 
 pub(super) async fn watch(
     State(node): State<Arc<Node>>,
@@ -126,177 +71,93 @@ pub(super) async fn watch(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let Query(query) = query?;
+    let start = Start::of(&query, &headers)?;
     let view = open_view(&node, false)?;
     let history = node.history().ok_or_else(|| ApiError::not_ready("the store is not open"))?;
-    let place = Arc::clone(history.places()).try_acquire_owned().map_err(|_| {
-        let text =
-            format!("{} watch this node, and no more may; try another node", history.followers().1);
-        ApiError::new(StatusCode::TOO_MANY_REQUESTS, "busy", text)
+    let leave = leave()?;
+    let filter = Filter::new(query.prefix, query.only, &leave.caller)?;
+    let slot = Arc::clone(history.places()).try_acquire_owned().map_err(|_| {
+        let most = history.followers().1;
+        let why = format!("this node has reached its limit of {most} watchers; try another node");
+        ApiError::new(StatusCode::TOO_MANY_REQUESTS, "busy", why)
     })?;
-    let (last, _) = view.applied()?;
-    let next = match last_seen(&headers)? {
-        Some(seen) => Index(seen.saturating_add(1)),
-        None => query.from.map_or(last.index.next(), |from| Index(from.max(1))),
-    };
-    let (history, leave) = (Arc::clone(history), leave()?);
-    let mut watcher = Watcher { node, history, leave, query, next };
-    // What is gone already is told by the status, before anything else.
-    let first = watcher.first(last.index).await?;
-    let (parts, taken) = mpsc::channel(2);
-    tokio::spawn(watcher.run(first, place, parts));
-    let parts = unfold(taken, |mut taken| async {
-        let (part, _room): Part = taken.recv().await?;
-        Some((Ok::<_, io::Error>(part), taken))
-    });
-    Ok(([(CONTENT_TYPE, "text/event-stream")], Body::from_stream(parts)).into_response())
+    confirm_current(&node).await?;
+    let current = Position { index: view.applied()?.0.index.0, history: Some(node.history_id()) };
+    start.check(&node, current).await?;
+    let next = start.next(current.index);
+    let cursor = Cursor::new(next, node.history_id(), query.ids == Ids::Position);
+    let watcher = Watcher::new(Arc::clone(&node), history, leave, filter, cursor, slot);
+    Ok((HEADERS, Body::from_stream(watcher.start().await?)).into_response())
 }
 
-/// Where a browser's `EventSource`, or whoever does as it does, was cut off.
-fn last_seen(headers: &HeaderMap) -> Result<Option<u64>, ApiError> {
-    let Some(id) = headers.get("last-event-id") else { return Ok(None) };
-    let id = id.to_str().ok().and_then(|id| id.trim().parse().ok());
-    id.map(Some)
-        .ok_or_else(|| ApiError::invalid("Last-Event-ID is the index that an event had as its id"))
-}
-
-/// A part of the answer, and the room that it takes until it is sent.
-type Part = (Bytes, Option<tokio::sync::SemaphorePermit<'static>>);
-
-/// One who watches.
-struct Watcher {
-    node: Arc<Node>,
-    history: Arc<History>,
-    leave: Leave,
-    query: WatchQuery,
-    /// The first entry that it has not heard of.
-    next: Index,
-}
-
-/// Why a watch ends, in a word and a sentence.
-type End = (&'static str, String);
-
-impl Watcher {
-    /// What there is to tell already.
-    async fn first(&mut self, applied: Index) -> Result<String, ApiError> {
-        let begins = word("progress", self.next.prev(), "");
-        if self.next > applied {
-            return Ok(begins);
-        }
-        match self.events(applied).await {
-            Ok(events) => Ok(begins + &events),
-            Err(("compacted", why)) => {
-                Err(ApiError::new(StatusCode::GONE, "compacted", why).with("index", self.next.0))
-            }
-            Err((_, why)) => Err(ApiError::not_ready(why)),
-        }
+/// Fails unless this node has recently confirmed with a quorum that it has applied all committed entries.
+///
+/// Invariant: a node reports `progress` only while it is in contact with a quorum. Otherwise a partition would look
+/// like a period without changes.
+async fn confirm_current(node: &Node) -> Result<(), ApiError> {
+    // This also keeps the node's periodic barrier running, which all watchers share.
+    if node.age_for_local_read().is_some_and(|age| age <= CONFIRMED_FOR) {
+        return Ok(());
     }
+    newest_view(node, Some(CONFIRM_WITHIN_MS)).await.map(drop)
+}
 
-    /// The events of the next applied entries, as many as are read at a time.
-    async fn events(&mut self, applied: Index) -> Result<String, End> {
-        let mut tries = 0;
-        let page = loop {
-            match self.history.page(self.next, applied).await {
-                Ok(page) => break page,
-                Err(Missing::Compacted) => return Err(("compacted", COMPACTED.to_owned())),
-                Err(Missing::Now(why)) if tries == AGAIN.1 => {
-                    let why = format!("the log cannot be read now ({why}): go on at another node");
-                    return Err(("ended", why));
-                }
-                Err(Missing::Now(_)) => tries += 1,
-            }
-            tokio::time::sleep(AGAIN.0).await;
+/// Where a request asks to start. `Last-Event-ID` takes precedence, because `EventSource` reconnects to the same URL.
+struct Start {
+    last_event: Option<Position>,
+    after: Option<Position>,
+    from: Option<u64>,
+}
+
+impl Start {
+    fn of(query: &WatchQuery, headers: &HeaderMap) -> Result<Self, ApiError> {
+        if query.from.is_some() && query.after.is_some() {
+            return Err(ApiError::invalid("give `from` or `after`, not both"));
+        }
+        let parse = |name: &str, text: &str| {
+            text.parse::<Position>().map_err(|e| ApiError::invalid(format!("invalid {name}: {e}")))
         };
-        let refused = |why: ApiError| ("ended", why.said().1.to_owned());
-        self.leave.renew(&self.node).await.map_err(refused)?;
-        let caller = &self.leave.caller;
-        let events = page.changes.iter();
-        let events =
-            events.filter_map(|(index, changes)| self.query.event(caller, *index, changes));
-        let events = events.collect();
-        self.next = page.through.next();
-        Ok(events)
+        let id = headers.get(LAST_EVENT_ID).map(|id| id.to_str().unwrap_or_default());
+        Ok(Self {
+            last_event: id.map(|id| parse("Last-Event-ID", id)).transpose()?,
+            after: query.after.as_deref().map(|after| parse("`after`", after)).transpose()?,
+            from: query.from,
+        })
     }
 
-    /// Tells of changes until nobody listens, or until there is nothing more to tell.
-    async fn run(mut self, first: String, _place: OwnedSemaphorePermit, parts: mpsc::Sender<Part>) {
-        // Whoever is too slow finds this word behind what it left lying.
-        let Ok(last) = parts.clone().reserve_owned().await else { return };
-        if let Err((event, why)) = self.tell(first, &parts).await {
-            last.send((word(event, self.next.prev(), &why).into(), None));
-        }
+    /// The first entry to report.
+    fn next(&self, applied: u64) -> Index {
+        Index(match (self.last_event.or(self.after), self.from) {
+            (Some(seen), _) => seen.index.saturating_add(1),
+            (None, Some(from)) => from.max(1),
+            (None, None) => applied + 1,
+        })
     }
 
-    async fn tell(&mut self, first: String, parts: &mpsc::Sender<Part>) -> Result<(), End> {
-        if !put(parts, first).await? {
-            return Ok(());
+    /// Rejects a position from another history than `current`.
+    async fn check(&self, node: &Node, current: Position) -> Result<(), ApiError> {
+        let mut given = self.last_event.into_iter().chain(self.after);
+        if let Some(foreign) = given.find(|given| !given.shares_history(current)) {
+            return Err(history_changed(foreign));
         }
-        let (mut applied, mut told) = (self.history.follow(), Instant::now());
-        loop {
-            let next = self.next;
-            let more = applied.wait_for(|applied| *applied >= next);
-            let through = match timeout(MARK_EVERY.saturating_sub(told.elapsed()), more).await {
-                Ok(Ok(applied)) => Some(*applied),
-                Ok(Err(_)) => {
-                    return Err(("ended", "this node stops: go on at another one".to_owned()));
-                }
-                Err(_) => None,
-            };
-            let mut events = match through {
-                Some(through) => self.events(through).await?,
-                None => String::new(),
-            };
-            if events.is_empty() {
-                if told.elapsed() < MARK_EVERY {
-                    continue;
-                }
-                events = word("progress", self.next.prev(), "");
-            }
-            if !put(parts, events).await? {
-                return Ok(());
-            }
-            told = Instant::now();
+        // A bare index names no history, but no event of this history has an index beyond the commit index. Only the
+        // first `progress` of a watch that starts in the future does.
+        let start = self.after.map(|after| after.index).or(self.from).unwrap_or(0);
+        if let Some(seen) = self.last_event
+            && seen.history.is_none()
+            && seen.index > current.index.max(start)
+            && seen.index > newest_view(node, Some(CONFIRM_WITHIN_MS)).await?.applied()?.0.index.0
+        {
+            return Err(history_changed(seen));
         }
+        Ok(())
     }
 }
 
-/// Hands a part over; false if nobody listens any more.
-async fn put(parts: &mpsc::Sender<Part>, events: String) -> Result<bool, End> {
-    let slow = |_| ("ended", "you read too slowly: go on behind the last event".to_owned());
-    let size = u32::try_from(events.len() >> 10).unwrap_or(u32::MAX).saturating_add(1);
-    let handed = async {
-        let room = LYING.acquire_many(size.min(ROOM)).await.ok();
-        parts.send((events.into(), room)).await.is_ok()
-    };
-    timeout(TAKEN_WITHIN, handed).await.map_err(slow)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::auth::caller::Who;
-
-    fn query(prefix: &str, only: Option<Only>) -> WatchQuery {
-        WatchQuery { prefix: prefix.to_owned(), from: None, only }
-    }
-
-    #[test]
-    fn an_event_holds_all_that_an_entry_changed_and_that_is_asked_for() {
-        let anybody = Caller::trusted(Who::Anybody);
-        let put = |key: &'static str, value: &'static [u8]| Change::Put {
-            key: Bytes::from(key),
-            value: Bytes::from_static(value),
-        };
-        let topic = Change::DeleteTopic { name: "app".to_owned() };
-        let changes = [put("app/a", b"x\ny"), put("b", b"z"), put("_holdfast/users", b"z"), topic];
-        let event = query("app", None).event(&anybody, Index(7), &changes).expect("two changes");
-        assert_eq!(
-            event,
-            "id: 7\ndata: {\"changes\":[{\"put\":{\"key\":\"app/a\",\"value\":\"x\\ny\"}},{\"delete_topic\":{\"name\":\"app\"}}],\"index\":7}\n\n"
-        );
-        let keys =
-            query("", Some(Only::Keys)).event(&anybody, Index(7), &changes).expect("two keys");
-        assert!(!keys.contains("delete_topic") && !keys.contains("_holdfast"), "{keys}");
-        assert_eq!(query("c", None).event(&anybody, Index(7), &changes), None);
-        assert!(render(&put("k", b"\xff")).to_string().contains("\"value_hex\":\"ff\""));
-    }
+fn history_changed(position: Position) -> ApiError {
+    let why = format!(
+        "position {position} is not in the history of this cluster: it was recovered or imported, or the position is \
+         from another cluster; list the keys again and watch after the `applied` index of the list"
+    );
+    ApiError::new(StatusCode::GONE, "history_changed", why)
 }

@@ -1,10 +1,10 @@
-//! What was changed, read from the log: every node keeps it, also across a restart, and whoever follows it costs
-//! the writers nothing.
+//! Past changes, read from the log. Every node has them, also after a restart, and watchers cost writers nothing.
 
-use super::RealLog;
 use super::state::{Phase, State};
+use super::{Node, RealLog};
 use bytes::Bytes;
 use holdfast_consensus::fault::LogFault;
+use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::traits::{LogReader, LogStore};
 use holdfast_consensus::{Body, Entry, Index};
 use holdfast_fsm::command::{self, Envelope, kind};
@@ -21,8 +21,8 @@ use tokio::sync::{Semaphore, watch};
 const PAGE_BYTES: usize = 64 << 10;
 /// Pages that are kept: followers that are up to date all ask for the same ones.
 const PAGES_KEPT: usize = 8;
-/// How often a look is taken at what was applied, while somebody follows.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+/// How often the applied index is polled while there are watchers.
+const POLL_EVERY: Duration = Duration::from_millis(5);
 
 /// A change of a key or a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub(crate) enum Change {
 /// What some entries in a row changed.
 #[derive(Debug)]
 pub(crate) struct Page {
-    from: Index,
+    pub(crate) from: Index,
     /// The last of the entries.
     pub(crate) through: Index,
     /// In the order of the log; entries that changed nothing are left out.
@@ -60,8 +60,8 @@ pub(crate) struct History {
     view: View,
     state: Arc<State>,
     pages: tokio::sync::Mutex<VecDeque<Arc<Page>>>,
-    /// The last applied entry, as those who follow hear of it.
-    applied: Mutex<Option<watch::Receiver<Index>>>,
+    /// Publishes the readable index; `None` while there are no watchers.
+    readable: Mutex<Option<watch::Sender<Index>>>,
     places: Arc<Semaphore>,
     most: usize,
 }
@@ -75,8 +75,8 @@ impl History {
         most: usize,
     ) -> Self {
         let places = Arc::new(Semaphore::new(most));
-        let (pages, applied) = (tokio::sync::Mutex::default(), Mutex::default());
-        Self { log, view, state, pages, applied, places, most }
+        let (pages, readable) = (tokio::sync::Mutex::default(), Mutex::default());
+        Self { log, view, state, pages, readable, places, most }
     }
 
     /// A place for each follower.
@@ -89,19 +89,28 @@ impl History {
         (self.most - self.places.available_permits(), self.most)
     }
 
-    /// The changes of applied entries from `from` on, as many as are read at a time.
-    pub(crate) async fn page(
-        self: &Arc<Self>,
-        from: Index,
-        applied: Index,
-    ) -> Result<Arc<Page>, Missing> {
-        // Held while one reads for all who wait for the same.
+    /// The index of the last applied entry.
+    pub(crate) fn applied(&self) -> Index {
+        self.state.get().replica.as_ref().map_or(Index(0), |status| status.applied.last.index)
+    }
+
+    /// The index of the last entry that [`History::page`] can return.
+    pub(crate) fn readable(&self) -> Index {
+        self.state.get().replica.as_ref().map_or(Index(0), committed_in_log)
+    }
+
+    /// A page of committed changes that includes the entry `from`. It may start earlier.
+    pub(crate) async fn page(self: &Arc<Self>, from: Index) -> Result<Arc<Page>, Missing> {
+        // Held during the read, so that watchers at the same position share it.
         let mut pages = self.pages.lock().await;
-        if let Some(page) = pages.iter().find(|page| page.from == from) {
+        if let Some(page) = pages.iter().find(|page| (page.from..=page.through).contains(&from)) {
             return Ok(Arc::clone(page));
         }
-        let me = Arc::clone(self);
-        let page = tokio::task::spawn_blocking(move || me.read(from, applied)).await;
+        let (me, to) = (Arc::clone(self), self.readable());
+        if from > to {
+            return Err(Missing::Now(format!("entry {from} is not yet applied and durable")));
+        }
+        let page = tokio::task::spawn_blocking(move || me.read(from, to)).await;
         let page = Arc::new(page.map_err(|e| Missing::Now(e.to_string()))??);
         if pages.len() >= PAGES_KEPT {
             pages.pop_front();
@@ -110,8 +119,8 @@ impl History {
         Ok(page)
     }
 
-    fn read(&self, from: Index, applied: Index) -> Result<Page, Missing> {
-        let entries = self.log.read(from, applied, PAGE_BYTES).map_err(|fault| match fault {
+    fn read(&self, from: Index, to: Index) -> Result<Page, Missing> {
+        let entries = self.log.read(from, to, PAGE_BYTES).map_err(|fault| match fault {
             LogFault::Compacted { .. } => Missing::Compacted,
             other => Missing::Now(other.to_string()),
         })?;
@@ -134,36 +143,49 @@ impl History {
         Ok(Page { from, through, changes })
     }
 
-    /// Hears of what is applied from here on.
-    pub(crate) fn follow(&self) -> watch::Receiver<Index> {
-        let mut applied = self.applied.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(running) = applied.as_ref().filter(|running| running.has_changed().is_ok()) {
-            return running.clone();
+    /// Subscribes to [`History::readable`]. The channel closes when the node stops.
+    pub(crate) fn follow(self: &Arc<Self>) -> watch::Receiver<Index> {
+        let mut shared = self.readable.lock().unwrap_or_else(PoisonError::into_inner);
+        let sender = shared.get_or_insert_with(|| {
+            tokio::spawn(Arc::clone(self).poll());
+            watch::Sender::new(self.readable())
+        });
+        sender.subscribe()
+    }
+
+    /// Publishes the readable index while the node runs and has subscribers.
+    async fn poll(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(POLL_EVERY).await;
+            // Checked under the lock, so that no watcher subscribes to a channel that is about to close.
+            let mut shared = self.readable.lock().unwrap_or_else(PoisonError::into_inner);
+            let runs = self.state.get().phase == Phase::Running;
+            let Some(sender) = shared.as_ref().filter(|sender| runs && !sender.is_closed()) else {
+                *shared = None;
+                return;
+            };
+            let readable = self.readable();
+            sender.send_if_modified(|known| std::mem::replace(known, readable) != readable);
         }
-        let (tell, hear) = watch::channel(Index(0));
-        tokio::spawn(look(Arc::clone(&self.state), tell));
-        *applied = Some(hear.clone());
-        hear
     }
 }
 
-/// Tells what is applied for as long as the node runs and anybody but the history itself listens.
-async fn look(state: Arc<State>, tell: watch::Sender<Index>) {
-    let mut ticks = tokio::time::interval(LOOK_EVERY);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    while tell.receiver_count() > 1 {
-        ticks.tick().await;
-        let published = state.get();
-        let (Phase::Running, Some(replica)) = (&published.phase, &published.replica) else {
-            return;
-        };
-        // The log gives out only what it holds durably, which may be less.
-        let applied = replica.applied.last.index.min(replica.durable.index);
-        tell.send_if_modified(|told| {
-            let is_news = applied > *told;
-            *told = applied.max(*told);
-            is_news
-        });
+/// The last index up to which the log on disk holds only committed entries.
+///
+/// Invariant: watchers receive only committed changes. The applied index alone is not enough. A follower applies
+/// entries from memory while the truncation of an uncommitted suffix is still being synced, so the log on disk can
+/// hold other entries at those indexes. The durable index drops when the truncation is decided. Both indexes must
+/// come from the same status.
+fn committed_in_log(status: &ReplicaStatus) -> Index {
+    status.applied.last.index.min(status.durable.index)
+}
+
+impl Node {
+    /// Identifies the history of the log. It is the same on all members, and `recover` and `import` change it.
+    pub(crate) fn history_id(&self) -> u64 {
+        let me = self.peers().me();
+        let folded = (me.cluster.0 ^ (me.cluster.0 >> 64)) & u128::from(u64::MAX);
+        u64::try_from(folded).expect("masked to 64 bits") ^ me.epoch
     }
 }
 

@@ -126,10 +126,11 @@ pub(super) async fn read(args: ReadArgs) -> Result<(), Failure> {
     // Each endpoint has its share of the time.
     let share = of.client.timeout()?.as_millis() / of.client.endpoints().len() as u128;
     let wait = if follow { share / 2 } else { 0 };
-    let (mut left, mut end) = (limit.unwrap_or(u64::MAX), None);
+    let (mut left, mut end, mut history) = (limit.unwrap_or(u64::MAX), None, None);
     while left > 0 {
         let query = format!("{from}&limit={}&wait_ms={wait}", left.min(1000));
         let page = of.ask(Method::GET, "/events", &query, &Value::Null).await?.json();
+        check_history(&mut history, &page)?;
         let number = |field: &str| page[field].as_u64().unwrap_or(0);
         let events = page["events"].as_array().map_or(&[][..], Vec::as_slice);
         if number("missed") > 0 {
@@ -148,6 +149,19 @@ pub(super) async fn read(args: ReadArgs) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Fails if a page belongs to another history than the pages before it. The client compares them itself, because
+/// older nodes reject the `history` parameter.
+fn check_history(known: &mut Option<String>, page: &Value) -> Result<(), Failure> {
+    let Some(history) = page["history"].as_str() else { return Ok(()) };
+    if known.get_or_insert_with(|| history.to_owned()).as_str() == history {
+        return Ok(());
+    }
+    let message = "the streams were recovered, imported or abandoned during this read, so events that were printed \
+                   may be lost; read the stream again from the start";
+    let json = json!({ "code": "history_changed", "message": message });
+    Err(Failure::check(format!("history_changed: {message}")).with(json))
 }
 
 /// To a terminal with its version, and as text that commands nothing; else just its bytes.

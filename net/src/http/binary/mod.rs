@@ -6,6 +6,8 @@
 mod queries;
 
 use super::connection::{Pulse, READ_WITHIN, Socket};
+use super::sending::budget::{BUDGET, SMALL};
+use super::sending::over_budget;
 use super::{Age, ApiError, LONGEST, open_view, reading, refuse_if_out};
 use crate::auth::Shown;
 use crate::auth::audit::{Deed, outcome, told};
@@ -49,8 +51,6 @@ const READS_AT_ONCE: usize = 1024;
 const READ_BYTES: usize = 1 << 20;
 /// No read begins behind this time either: answers that are there must leave.
 const READ_FOR: Duration = Duration::from_millis(100);
-/// A larger buffer is given back once it is sent.
-const BUFFER_KEPT: usize = 1 << 20;
 /// Numbers of calls that are proofs for reads begin here; below are those that clients chose.
 const PROOFS: u64 = 1 << 32;
 /// What clients may write. Members and placements are the cluster's own business.
@@ -428,14 +428,7 @@ impl Connection {
                 continue;
             }
             // A client that reads nothing must not keep its place for ever.
-            let written = async {
-                to.write_all(&buffer).await?;
-                to.flush().await
-            };
-            timeout(WRITE_WITHIN, written).await.map_err(io::Error::from)??;
-            if buffer.capacity() > BUFFER_KEPT {
-                buffer = BytesMut::new();
-            }
+            timeout(WRITE_WITHIN, send(to, &mut buffer)).await.map_err(io::Error::from)??;
             self.under_way.add_permits(answered);
             if self.under_way.available_permits() == UNDER_WAY {
                 self.pulse.rests();
@@ -547,7 +540,7 @@ impl Connection {
         match reading(&view, some).await {
             Ok((answers, rest)) => {
                 self.put_back(rest);
-                answers
+                within_budget(answers)
             }
             // A panic of the store ends the node; the client hears nothing more from it.
             Err(why) => vec![(first, refusal(&why))],
@@ -566,6 +559,38 @@ impl Connection {
         let known = published.replica.as_ref();
         known.map(|known| (known.hard.term, known.leader.unwrap_or_default())).unwrap_or_default()
     }
+}
+
+/// Writes a buffer. A large one is moved into the memory budget, and the connection fails if it is evicted there.
+async fn send(to: &mut WriteHalf, buffer: &mut BytesMut) -> io::Result<()> {
+    if buffer.len() <= SMALL {
+        to.write_all(buffer).await?;
+    } else {
+        let mut unsent = BUDGET.hold(std::mem::take(buffer).freeze());
+        while let Some(chunk) = unsent.chunk()? {
+            to.write_all(&chunk).await?;
+        }
+    }
+    to.flush().await
+}
+
+/// If the results of these reads do not fit into the memory budget, rejects all but a small part of them.
+fn within_budget(mut answers: Vec<(u32, Said)>) -> Vec<(u32, Said)> {
+    let weight = |said: &Said| match said {
+        Said::Found { found, .. } => queries::weight(found),
+        _ => 0,
+    };
+    let total: usize = answers.iter().map(|(_, said)| weight(said)).sum();
+    if total > SMALL && !BUDGET.make_room(total) {
+        let mut room = SMALL;
+        for (_, said) in &mut answers {
+            match room.checked_sub(weight(said)) {
+                Some(left) => room = left,
+                None => *said = refusal(&over_budget()),
+            }
+        }
+    }
+    answers
 }
 
 fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -4,19 +4,22 @@ use super::calls::{Way, broken, done, not_found};
 use super::{Named, StreamQuery, Target, Waited, Written, linearizable, must};
 use crate::auth::grants::Access;
 use crate::clock;
+use crate::group::Group;
 use crate::http::batch::large_json;
 use crate::http::guard::leave;
 use crate::http::intake::{json_of, object};
 use crate::http::kv::value_of;
 use crate::http::once::IdempotencyKey;
+use crate::http::watch::{CONFIRM_WITHIN_MS, PROGRESS_EVERY};
 use crate::http::{APPLIED, ApiError, Level, hex, number_header, reading};
-use crate::node::Node;
+use crate::node::{Node, RealStore};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use holdfast_consensus::Index;
 use holdfast_fsm::records::Event;
 use holdfast_fsm::streams::{APPENDED_BYTES_MAX, Ack, Append, Deed, StreamAnswer, StreamRule};
 use holdfast_fsm::view::{Events, Position};
@@ -31,6 +34,8 @@ const PAGE: (usize, usize) = (100, 1000);
 /// JSON spells a control character with six bytes.
 const BODY_MAX: usize = 7 * APPENDED_BYTES_MAX;
 const WAIT_MAX_MS: u64 = 60_000;
+/// A page ends before its values take more bytes than this in JSON.
+const PAGE_BYTES: usize = 4 << 20;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -70,6 +75,8 @@ pub(in crate::http) struct EventsQuery {
     consumer: Option<String>,
     /// Only if the stream is this incarnation
     incarnation: Option<u64>,
+    /// Only if this is still the `history` of an earlier page
+    history: Option<String>,
     limit: Option<usize>,
     /// Wait so long for an event if there is none, up to 60,000
     wait_ms: Option<u64>,
@@ -82,6 +89,8 @@ pub(in crate::http) struct EventsQuery {
 pub(in crate::http) struct Page {
     name: String,
     incarnation: u64,
+    /// Changes with `recover`, `import` and `stream abandon`, after which versions may be reused for other events.
+    history: String,
     /// That of the stream.
     version: u64,
     events: Vec<Shown>,
@@ -201,6 +210,8 @@ pub(in crate::http) async fn read(
     let way = Way::new(&node, query.timeout_ms);
     let group = way.group().await?.ok_or_else(|| not_found(&name))?;
     way.fresh(&group, query.level).await?;
+    let history = format!("{:016x}", node.history_id() ^ group.number());
+    query.check_history(&history)?;
     let (mut incarnation, mut leave) = (query.incarnation, leave()?);
     loop {
         let (of, at) = (name.clone(), from.clone().unwrap_or(Position::After(0)));
@@ -216,8 +227,8 @@ pub(in crate::http) async fn read(
         }
         let is_empty =
             read.events.is_empty() && (from.is_none() || read.after >= read.stream.trimmed);
-        if !is_empty || !group.applies_beyond(found.applied, until).await {
-            let page = page(name, read, from.is_some());
+        if !is_empty || !wait(&node, &group, query.level, found.applied, until).await? {
+            let page = page(name, history, read, from.is_some());
             return Ok(([number_header(APPLIED, found.applied.0)], Json(page)));
         }
         // Its rights may have changed while it waited.
@@ -226,7 +237,38 @@ pub(in crate::http) async fn read(
     }
 }
 
+/// Waits for an entry after `applied`. Returns false if the time is up or the group has stopped, and true if the
+/// caller should read again.
+///
+/// A partitioned node applies nothing, which looks like an idle stream. So a long wait is interrupted to confirm
+/// that the node may still serve this level.
+async fn wait(
+    node: &Node,
+    group: &Group<RealStore>,
+    level: Level,
+    applied: Index,
+    until: Instant,
+) -> Result<bool, ApiError> {
+    let check_at = until.min(Instant::now() + PROGRESS_EVERY);
+    if group.applies_beyond(applied, check_at).await {
+        return Ok(true);
+    }
+    if check_at == until || Instant::now() < check_at {
+        return Ok(false);
+    }
+    Way::new(node, Some(CONFIRM_WITHIN_MS)).fresh(group, level).await.map(|()| true)
+}
+
 impl EventsQuery {
+    fn check_history(&self, current: &str) -> Result<(), ApiError> {
+        if self.history.as_ref().is_none_or(|given| given.trim().eq_ignore_ascii_case(current)) {
+            return Ok(());
+        }
+        let why = "the streams were recovered, imported or abandoned since that page was read, so its versions may \
+                   now name other events; read the stream again from the start";
+        Err(ApiError::new(StatusCode::GONE, "history_changed", why).with("history", current))
+    }
+
     fn position(&self) -> Result<Option<Position>, ApiError> {
         match (self.after, &self.consumer) {
             _ if self.limit == Some(0) => Err(ApiError::invalid("limit must be at least 1")),
@@ -240,8 +282,28 @@ impl EventsQuery {
     }
 }
 
-/// Whoever names no place misses nothing.
-fn page(name: String, Events { stream, after, events }: Events, has_place: bool) -> Page {
+/// An upper bound on the size of a value in JSON.
+fn json_bytes(value: &[u8]) -> usize {
+    let Ok(text) = std::str::from_utf8(value) else { return 2 * value.len() };
+    let escaped = |byte| match byte {
+        0..0x20 => 6,
+        b'"' | b'\\' => 2,
+        _ => 1,
+    };
+    text.bytes().map(escaped).sum()
+}
+
+/// A reader that names no position has missed nothing.
+fn page(name: String, history: String, read: Events, has_place: bool) -> Page {
+    let Events { stream, after, mut events } = read;
+    let mut bytes = 0;
+    let is_beyond = |event: &Event| {
+        bytes += json_bytes(&event.value);
+        bytes > PAGE_BYTES
+    };
+    if let Some(end) = events.iter().position(is_beyond) {
+        events.truncate(end);
+    }
     let missed = if has_place { stream.trimmed.saturating_sub(after) } else { 0 };
     let through = events.last().map_or(after.max(stream.trimmed), |last| last.version);
     let shown = |Event { version, at_ms, value, .. }| {
@@ -249,7 +311,8 @@ fn page(name: String, Events { stream, after, events }: Events, has_place: bool)
         Shown { version, at_ms, value_hex: text.is_none().then(|| hex(&value)), value: text }
     };
     let events = events.into_iter().map(shown).collect();
-    Page { name, incarnation: stream.incarnation, version: stream.version, events, missed, through }
+    let (incarnation, version) = (stream.incarnation, stream.version);
+    Page { name, incarnation, history, version, events, missed, through }
 }
 
 pub(in crate::http) async fn acknowledge(

@@ -1,0 +1,136 @@
+//! Parses the server-sent events of a watch.
+
+use super::{Change, Event, Position};
+use bytes::{Bytes, BytesMut};
+use serde::Deserialize;
+
+/// The largest event that is accepted, in bytes.
+const EVENT_MAX: usize = 64 << 20;
+
+/// A message from a node.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Message {
+    Changed(Event),
+    Progress { position: Position, partial: bool },
+    Ended { code: String, message: String },
+}
+
+/// The `data` of any event. Older nodes send no `position`, `partial` or `code`.
+#[derive(Deserialize)]
+struct Data {
+    index: u64,
+    position: Option<String>,
+    #[serde(default)]
+    changes: Vec<Changed>,
+    #[serde(default)]
+    partial: bool,
+    #[serde(default)]
+    code: String,
+    #[serde(default)]
+    message: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Changed {
+    Put { key: String, value: Option<String>, value_hex: Option<String> },
+    Delete { key: String },
+}
+
+/// Splits a byte stream into events. An incomplete event is never returned.
+#[derive(Default)]
+pub(super) struct Parser {
+    buffer: BytesMut,
+    /// No event ends before this offset.
+    searched: usize,
+}
+
+impl Parser {
+    pub(super) fn feed(&mut self, bytes: &[u8]) {
+        self.buffer.extend_from_slice(bytes);
+    }
+
+    /// The next message, or `None` if more input is needed.
+    pub(super) fn message(&mut self) -> Result<Option<Message>, String> {
+        while let Some(end) = self.buffer[self.searched..].windows(2).position(|two| two == b"\n\n")
+        {
+            let event = self.buffer.split_to(self.searched + end + 2);
+            self.searched = 0;
+            let event = std::str::from_utf8(&event).map_err(|e| e.to_string())?;
+            if let Some(message) = parse(event)? {
+                return Ok(Some(message));
+            }
+        }
+        self.searched = self.buffer.len().saturating_sub(1);
+        match self.buffer.len() > EVENT_MAX {
+            true => Err(format!("it is larger than {} MiB", EVENT_MAX >> 20)),
+            false => Ok(None),
+        }
+    }
+}
+
+/// Returns `None` for comments and for event types that this client does not know.
+fn parse(event: &str) -> Result<Option<Message>, String> {
+    let field =
+        |name: &str| event.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+    let (name, Some(json)) = (field("event"), field("data")) else { return Ok(None) };
+    if !matches!(name, None | Some("progress" | "ended" | "compacted")) {
+        return Ok(None);
+    }
+    let data: Data = serde_json::from_str(json).map_err(|e| e.to_string())?;
+    let position = match data.position {
+        Some(text) => text.parse::<Position>().map_err(|e| e.to_string())?,
+        None => Position::from(data.index),
+    };
+    Ok(Some(match name {
+        None => {
+            let changes = data.changes.into_iter().map(change).collect::<Option<_>>();
+            let changes = changes.ok_or("a put has no valid value")?;
+            Message::Changed(Event { position, changes, json: json.to_owned() })
+        }
+        Some("progress") => Message::Progress { position, partial: data.partial },
+        Some(_) => Message::Ended { code: data.code, message: data.message },
+    }))
+}
+
+fn change(changed: Changed) -> Option<Change> {
+    let (key, value): (String, Bytes) = match changed {
+        Changed::Delete { key } => return Some(Change::Delete { key: key.into() }),
+        Changed::Put { key, value: Some(text), .. } => (key, text.into()),
+        Changed::Put { key, value_hex, .. } => {
+            let digit = |byte: &u8| char::from(*byte).to_digit(16);
+            let byte =
+                |pair: &[u8]| u8::try_from(digit(&pair[0])? * 16 + digit(pair.get(1)?)?).ok();
+            (key, value_hex?.as_bytes().chunks(2).map(byte).collect::<Option<Bytes>>()?)
+        }
+    };
+    Some(Change::Put { key: key.into(), value })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn events_of_old_and_new_nodes_parse_wherever_they_are_split() {
+        let json = r#"{"changes":[{"put":{"key":"a","value_hex":"ff00"}}],"index":7,"position":"7-00000000000000ff"}"#;
+        let all = format!(
+            "event: progress\nid: 6\ndata: {{\"index\":6}}\n\n: comment\n\nevent: newer\ndata: 1\n\n\
+             id: 7\ndata: {json}\n\nid: 8\ndata: {{\"changes\":["
+        );
+        let put = Change::Put { key: "a".into(), value: Bytes::from_static(b"\xff\0") };
+        let position = Position { index: 7, history: Some(255) };
+        let expected = [
+            Message::Progress { position: Position::from(6), partial: false },
+            Message::Changed(Event { position, changes: vec![put], json: json.to_owned() }),
+        ];
+        for split in 0..all.len() {
+            let (mut parser, mut messages) = (Parser::default(), Vec::new());
+            for part in [&all[..split], &all[split..]] {
+                parser.feed(part.as_bytes());
+                messages.extend(std::iter::from_fn(|| parser.message().expect("valid")));
+            }
+            assert_eq!(messages, expected, "split at {split}");
+        }
+    }
+}
