@@ -395,7 +395,7 @@ async fn serve_one(
     }
     let mut stream = connection.into_parts().io.into_inner().stream;
     if overdue == Some(Phase::Head) {
-        let why = format!("the head of the request took more than {} s", HEAD_WITHIN.as_secs());
+        let why = format!("the request headers did not arrive within {} s", HEAD_WITHIN.as_secs());
         let answer = last_words(StatusCode::REQUEST_TIMEOUT, "request_timeout", &why);
         stream.write_all(answer.as_bytes()).await?;
         stream.flush().await?;
@@ -421,7 +421,7 @@ pub(super) async fn linger(stream: &mut Stream) -> io::Result<()> {
     let read =
         async { while matches!(timeout(SILENT, stream.read(&mut rest)).await, Ok(Ok(1..))) {} };
     if timeout(LINGER, read).await.is_err() {
-        tracing::debug!("an HTTP client went on sending behind its answer");
+        tracing::debug!("an HTTP client kept sending after its response");
     }
     Ok(())
 }

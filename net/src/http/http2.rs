@@ -128,7 +128,7 @@ impl Drop for Received {
 async fn forget(mut body: Incoming) {
     let read = async { while matches!(timeout(SILENT, body.frame()).await, Ok(Some(Ok(_)))) {} };
     if timeout(LINGER, read).await.is_err() {
-        tracing::debug!("an HTTP client went on sending behind its answer");
+        tracing::debug!("an HTTP client kept sending after its response");
     }
 }
 

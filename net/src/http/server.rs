@@ -44,10 +44,10 @@ type Refusal = (StatusCode, &'static str, &'static str);
 const TOO_MANY: Refusal = (
     StatusCode::SERVICE_UNAVAILABLE,
     "too_many_connections",
-    "this node has as many as http_connections allows",
+    "this node has reached its connection limit (http_connections); try another node",
 );
 
-/// The HTTP API at work.
+/// A listener that serves the HTTP API.
 pub struct Server {
     listener: TcpListener,
     shared: Arc<Shared>,
@@ -69,8 +69,7 @@ pub(super) struct Shared {
 }
 
 impl Server {
-    /// Serves `app` to at most `connections` at once, or to as many as the limit of open files
-    /// leaves room for.
+    /// Serves `app` on at most `connections` concurrent connections, or fewer if the open file limit requires it.
     #[must_use]
     pub fn new(
         listener: TcpListener,
@@ -81,7 +80,7 @@ impl Server {
         Self::with(listener, app, None, metrics, connections)
     }
 
-    /// Serves the API of a node, and the binary protocol on the same port, to at most `connections` at once.
+    /// Serves the API of a node, and the binary protocol on the same port, on at most `connections` connections.
     #[must_use]
     pub fn of(listener: TcpListener, node: &Arc<Node>, connections: usize) -> Self {
         let (app, metrics) = (super::router(Arc::clone(node)), Arc::clone(node.metrics()));
@@ -106,14 +105,13 @@ impl Server {
         Self { listener, shared: Arc::new(shared) }
     }
 
-    /// Serves the same on another listener: both together have as many connections as this one may
-    /// have alone.
+    /// Serves the same API on another listener. Both listeners share one connection limit.
     #[must_use]
     pub fn beside(&self, listener: TcpListener) -> Self {
         Self { listener, shared: Arc::clone(&self.shared) }
     }
 
-    /// Serves until `stop`, and then until the requests under way are answered.
+    /// Serves until `stop` fires, then finishes the requests in flight.
     pub async fn run(self, mut stop: oneshot::Receiver<()>) {
         let (stopping, stopped) = watch::channel(());
         let said = Said::default();
@@ -169,7 +167,7 @@ impl Shared {
         stop: watch::Receiver<()>,
     ) {
         if let Err(e) = stream.set_nodelay(true) {
-            tracing::debug!("an HTTP connection keeps its delay: {e}");
+            tracing::debug!("failed to set TCP_NODELAY on an HTTP connection: {e}");
         }
         let from = stream.peer_addr().ok().map(|from| from.ip());
         let pulse = Arc::new(Pulse::new());
@@ -209,8 +207,10 @@ impl Shared {
             };
             match timeout(PART_WITHIN, parting).await {
                 Ok(Ok(())) => {}
-                Ok(Err(e)) => tracing::debug!("a refused HTTP connection was not told: {e}"),
-                Err(_) => tracing::debug!("a refused HTTP connection did not ask in time"),
+                Ok(Err(e)) => {
+                    tracing::debug!("failed to send an error to a rejected HTTP connection: {e}")
+                }
+                Err(_) => tracing::debug!("a rejected HTTP connection sent no request in time"),
             }
             drop(place);
         });
@@ -296,8 +296,8 @@ fn allowed(wanted: usize, files: Option<u64>) -> usize {
     let room = usize::try_from(files.saturating_sub(RESERVED)).unwrap_or(usize::MAX).max(FEW);
     if room < wanted {
         tracing::warn!(
-            "the process may have {files} files open, which leaves {room} HTTP connections of the \
-             {wanted} that http_connections allows; raise the limit (`ulimit -n`, or LimitNOFILE of \
+            "the open file limit of {files} allows only {room} HTTP connections, but \
+             http_connections is {wanted}; raise the limit (`ulimit -n`, or LimitNOFILE of \
              the service)"
         );
     }
@@ -316,7 +316,7 @@ fn open_files() -> Option<u64> {
     match setrlimit(Resource::Nofile, raised) {
         Ok(()) => limit.maximum,
         Err(e) => {
-            tracing::debug!("the limit of open files stays as it is: {e}");
+            tracing::debug!("failed to raise the open file limit: {e}");
             limit.current
         }
     }

@@ -19,19 +19,19 @@ use std::path::{Path, PathBuf};
 pub(in super::super) struct AppendArgs {
     #[command(flatten)]
     pub(super) of: Of,
-    /// The events, at most 128: all of them are appended, or none
+    /// Up to 128 events, appended atomically
     #[arg(required_unless_present_any = ["lines", "file"], conflicts_with_all = ["lines", "file"])]
     events: Vec<OsString>,
-    /// Each line of this file that is not empty is an event; - is standard input
+    /// Append each non-empty line of this file as an event; - is standard input
     #[arg(long, value_name = "FILE", conflicts_with = "file")]
     lines: Option<PathBuf>,
-    /// This file is one event, byte for byte; - is standard input
+    /// Append this file as one event; - is standard input
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Only if the stream has this version; 0 if it must never have had an event
+    /// Append only if the stream has this version; 0 means that it never had an event
     #[arg(long, value_name = "VERSION")]
     expect: Option<u64>,
-    /// What to wait for. With none, events may be lost
+    /// The acknowledgement to wait for. With none, events may be lost
     #[arg(long, value_name = "LEVEL", value_parser = ["quorum", "leader", "none"], default_value = "quorum")]
     ack: String,
 }
@@ -40,19 +40,19 @@ pub(in super::super) struct AppendArgs {
 pub(in super::super) struct ReadArgs {
     #[command(flatten)]
     pub(super) of: Of,
-    /// Begin behind this version [default: with the oldest event]
+    /// Start after this version [default: at the oldest event]
     #[arg(long, value_name = "VERSION")]
     after: Option<u64>,
-    /// Begin behind the cursor of this consumer
+    /// Start after the cursor of this consumer
     #[arg(long, value_name = "NAME", conflicts_with = "after")]
     consumer: Option<String>,
-    /// Move that cursor behind what was printed
+    /// Advance the cursor past the printed events
     #[arg(long, requires = "consumer")]
     ack: bool,
-    /// Print at most so many
+    /// Print at most N events
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
-    /// Wait for more events, until you interrupt it
+    /// Keep waiting for new events until interrupted
     #[arg(long)]
     follow: bool,
 }
@@ -99,7 +99,7 @@ pub(super) async fn append(args: AppendArgs) -> Result<(), Failure> {
     if events.len() > APPENDED_MAX {
         let count = events.len();
         return Err(too_much(&format!(
-            "these are {count} events; give {APPENDED_MAX} at a time, as `split -l` does"
+            "{count} events exceed the limit of {APPENDED_MAX} per append; split the input, for example with `split -l`"
         )));
     }
     let event = |bytes: Vec<u8>| match std::str::from_utf8(&bytes) {
@@ -111,7 +111,7 @@ pub(super) async fn append(args: AppendArgs) -> Result<(), Failure> {
     let answer = args.of.ask(Method::POST, "/events", "", &body).await?;
     let (said, name) = (answer.json(), &args.of.name);
     let text = match (&said["first_version"], &said["version"]) {
-        (Value::Null, _) => format!("submitted to {name}; nothing says that it arrives"),
+        (Value::Null, _) => format!("submitted to {name}; delivery is not confirmed"),
         (first, last) if first == last => format!("appended version {last} to {name}"),
         (first, last) => format!("appended versions {first} to {last} to {name}"),
     };
@@ -134,7 +134,7 @@ pub(super) async fn read(args: ReadArgs) -> Result<(), Failure> {
         let number = |field: &str| page[field].as_u64().unwrap_or(0);
         let events = page["events"].as_array().map_or(&[][..], Vec::as_slice);
         if number("missed") > 0 {
-            say(format_args!("{} events were removed before they were read", page["missed"]));
+            say(format_args!("retention removed {} events before they were read", page["missed"]));
         }
         events.iter().for_each(|event| print_event(event, of.client.json));
         of.incarnation = Some(number("incarnation"));

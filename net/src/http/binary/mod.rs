@@ -196,7 +196,7 @@ async fn greet(
         (_, Err(e)) => Some(e.to_string()),
         // Before that a node has no name that would tell it from others.
         _ if me.cluster == ClusterId::default() => {
-            Some("this node belongs to no cluster yet; ask another".to_owned())
+            Some("this node belongs to no cluster yet; try another node".to_owned())
         }
         _ => None,
     };
@@ -295,7 +295,7 @@ impl Connection {
                     }
                 },
                 Ask::Unknown => ApiError::invalid(
-                    "this node is older than its client, and does not know the request",
+                    "unknown request type: this node is older than the client; upgrade the node",
                 ),
             };
             answers.push((id, refusal(&refused)));
@@ -366,7 +366,7 @@ impl Connection {
     /// The command as it enters the log, if this caller may write it and every member can apply it.
     fn command(&self, caller: &Caller, id: u32, given: &Bytes) -> Result<Bytes, ApiError> {
         let strange = || {
-            ApiError::invalid("the command cannot be read: its client may be newer than this node")
+            ApiError::invalid("cannot decode the command; the client may be newer than this node")
         };
         let envelope = Envelope::open(given).map_err(|_| strange())?;
         if envelope.kind == kind::TRANSACTION {

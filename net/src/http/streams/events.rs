@@ -40,9 +40,9 @@ const PAGE_BYTES: usize = 4 << 20;
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(in crate::http) struct NewEvents {
-    /// 1 to 128; all of them are appended, or none.
+    /// 1 to 128 events, appended atomically.
     events: Vec<NewEvent>,
-    /// Only if the stream has this version; 0 if it must never have had an event.
+    /// Append only if the stream has this version; 0 means that it never had an event.
     expected_version: Option<u64>,
     #[serde(default)]
     ack: Waited,
@@ -59,9 +59,9 @@ struct NewEvent {
 pub(in crate::http) struct Appended {
     name: String,
     incarnation: u64,
-    /// That of the first of these events.
+    /// The version of the first appended event.
     first_version: u64,
-    /// That of the last.
+    /// The version of the last appended event.
     version: u64,
     index: u64,
 }
@@ -69,16 +69,16 @@ pub(in crate::http) struct Appended {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(in crate::http) struct EventsQuery {
-    /// Begin behind this version; without it and a consumer, with the oldest event
+    /// Start after this version; by default at the oldest event
     after: Option<u64>,
-    /// Begin behind the cursor of this consumer
+    /// Start after the cursor of this consumer
     consumer: Option<String>,
     /// Only if the stream is this incarnation
     incarnation: Option<u64>,
     /// Only if this is still the `history` of an earlier page
     history: Option<String>,
     limit: Option<usize>,
-    /// Wait so long for an event if there is none, up to 60,000
+    /// If there is no event, wait this many milliseconds for one, up to 60,000
     wait_ms: Option<u64>,
     #[serde(default = "linearizable")]
     level: Level,
@@ -91,23 +91,23 @@ pub(in crate::http) struct Page {
     incarnation: u64,
     /// Changes with `recover`, `import` and `stream abandon`, after which versions may be reused for other events.
     history: String,
-    /// That of the stream.
+    /// The latest version of the stream.
     version: u64,
     events: Vec<Shown>,
-    /// So many events lay before these and behind the place that was asked for, and retention has removed them.
+    /// The number of events after the requested position that retention has already removed.
     missed: u64,
-    /// Go on behind this version, or acknowledge it.
+    /// Continue after this version, or acknowledge it.
     through: u64,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct Shown {
     version: u64,
-    /// By the clock of the node that took it, in milliseconds since 1970.
+    /// When the receiving node accepted it, in Unix milliseconds.
     at_ms: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<String>,
-    /// In the place of a value that is no UTF-8.
+    /// Replaces `value` if the value is not valid UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
     value_hex: Option<String>,
 }
@@ -115,9 +115,9 @@ struct Shown {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(in crate::http) struct Acknowledgement {
-    /// The consumer is done with all events up to this version.
+    /// The consumer has processed all events up to this version.
     through: u64,
-    /// The cursor may go back.
+    /// Allow the cursor to move backwards.
     #[serde(default)]
     rewind: bool,
 }
@@ -126,7 +126,7 @@ pub(in crate::http) struct Acknowledgement {
 pub(in crate::http) struct Cursor {
     name: String,
     consumer: String,
-    /// Where it stands now.
+    /// The current position of the cursor.
     through: u64,
 }
 
@@ -164,7 +164,7 @@ pub(in crate::http) async fn append(
 /// Nobody will hear of a refusal: so what is known here to be refused is said now.
 async fn hand_over(target: &Target<'_>, append: Append) -> Result<(), ApiError> {
     if append.expected.is_some() {
-        let why = "expected_version needs ack quorum: nobody would hear that it was another one";
+        let why = "expected_version needs ack quorum: with ack none, a version conflict could not be reported";
         return Err(ApiError::invalid(why));
     }
     let group = target.group().await?;
@@ -220,8 +220,10 @@ pub(in crate::http) async fn read(
         must_be(&name, incarnation.replace(read.stream.incarnation), read.stream.incarnation)?;
         // No reader has been there. Waiting would pass over the events up to it.
         if read.after > read.stream.version && query.level == Level::Linearizable {
-            let why =
-                format!("there is no version {}: {name} has {}", read.after, read.stream.version);
+            let why = format!(
+                "version {} does not exist: the latest version of {name} is {}",
+                read.after, read.stream.version
+            );
             let wrong = ApiError::new(StatusCode::CONFLICT, "wrong_version", why);
             return Err(wrong.with("version", read.stream.version));
         }
@@ -272,7 +274,7 @@ impl EventsQuery {
     fn position(&self) -> Result<Option<Position>, ApiError> {
         match (self.after, &self.consumer) {
             _ if self.limit == Some(0) => Err(ApiError::invalid("limit must be at least 1")),
-            (Some(_), Some(_)) => Err(ApiError::invalid("give after or consumer, and not both")),
+            (Some(_), Some(_)) => Err(ApiError::invalid("give `after` or `consumer`, not both")),
             (None, Some(consumer)) => {
                 holdfast_fsm::streams::name(consumer).map_err(broken)?;
                 Ok(Some(Position::Of(consumer.clone())))
