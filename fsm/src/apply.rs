@@ -50,7 +50,7 @@ fn command(
 ) -> Result<Bytes, StoreFault> {
     let envelope = match Envelope::open(bytes) {
         Ok(envelope) => envelope,
-        Err(EnvelopeFault::Malformed) => return Ok(Answer::Undecodable.encode()),
+        Err(EnvelopeFault::Malformed) => return Ok(rows.undecodable(Answer::Undecodable).encode()),
         Err(EnvelopeFault::Unknown { kind }) => {
             return Err(StoreFault::UnknownType { at: entry.id.index, kind });
         }
@@ -88,7 +88,7 @@ fn execute(
         }
         _ => match envelope.command() {
             Ok(command) => run(rows, header, entry, command)?.encode(),
-            Err(_) => Answer::Undecodable.encode(),
+            Err(_) => rows.undecodable(Answer::Undecodable).encode(),
         },
     })
 }

@@ -34,6 +34,7 @@ mod image;
 mod lifetimes;
 mod long_reads;
 pub mod metastore;
+mod notice;
 mod once;
 mod panic_guard;
 mod partitions;
@@ -70,6 +71,7 @@ pub use holdfast_command::{
 pub use holdfast_partitions::clearing;
 pub use image::Image;
 pub use metastore::Metastore;
+pub use notice::Notice;
 pub use once::{ANSWERS_MAX, KEPT_AT_LEAST, KEPT_AT_MOST};
 pub use panic_guard::panic_is_contained;
 pub use partitions::{guard, plane};

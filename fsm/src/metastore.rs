@@ -11,6 +11,7 @@ use crate::effects;
 use crate::header::Header;
 use crate::idle;
 use crate::image::Image;
+use crate::notice::{Notice, Observer};
 use crate::records::Counts;
 use crate::reserve::{GiveUp, Reserve};
 use crate::restore::Restore;
@@ -62,6 +63,7 @@ pub struct Metastore<D: Disk> {
     notes_idle: bool,
     /// The newest entry type that it applies.
     newest_type: u16,
+    observer: Option<Observer>,
 }
 
 impl<D: Disk> std::fmt::Debug for Metastore<D> {
@@ -113,6 +115,7 @@ impl<D: Disk> Metastore<D> {
             disk,
             notes_idle: false,
             newest_type: kind::NEWEST,
+            observer: None,
         };
         machine.start()?;
         // Only now: a directory that is refused keeps everything.
@@ -159,6 +162,7 @@ impl<D: Disk> Metastore<D> {
             refused: false,
             notes_idle: false,
             newest_type: kind::NEWEST,
+            observer: None,
         })
     }
 
@@ -180,6 +184,12 @@ impl<D: Disk> Metastore<D> {
     /// From now on it takes entry types above this one for unknown, as an older build does.
     pub fn act_as(&mut self, newest_type: u16) {
         self.newest_type = newest_type.min(kind::NEWEST);
+    }
+
+    /// Calls `observer` for each [`Notice`], after its entry is applied and before the response is sent. An entry
+    /// that is replayed after a restart is reported again.
+    pub fn observe(&mut self, observer: impl Fn(Index, Notice) + Send + Sync + 'static) {
+        self.observer = Some(Arc::new(observer));
     }
 
     /// Notes that this store took the place of one that was set aside: it proves nothing until a
@@ -346,6 +356,7 @@ impl<D: Disk> Metastore<D> {
         let mut rows = Rows::open(&txn, store.gate(), &header)?;
         rows.journal = self.compacting.is_copying().then(Vec::new);
         let (mut idle, mut noted, mut changes) = (Vec::new(), Vec::new(), 0);
+        let mut notices = Vec::new();
         for entry in entries {
             if answered >= ANSWERS_MAX {
                 break;
@@ -354,6 +365,7 @@ impl<D: Disk> Metastore<D> {
                 answered += answer.len();
                 replies.push((entry.id.index, answer));
             }
+            notices.extend(rows.notice.take().map(|notice| (entry.id.index, notice)));
             let effects = rows.take_effects();
             if changes == rows.changes() && idle::may_change(entry) {
                 idle.push(entry.id.index);
@@ -383,6 +395,9 @@ impl<D: Disk> Metastore<D> {
         self.note_written(store, entries, usize::try_from(changes).unwrap_or(0));
         self.header = header;
         self.notes_idle = true;
+        if let Some(observer) = &self.observer {
+            notices.into_iter().for_each(|(at, notice)| observer(at, notice));
+        }
         Ok(replies)
     }
 }

@@ -7,6 +7,7 @@
 
 use crate::answer::{Answer, Current};
 use crate::command::Envelope;
+use crate::notice::Notice;
 use crate::records::{self, Session, TableId};
 use crate::rows::Rows;
 use bytes::Bytes;
@@ -95,7 +96,7 @@ pub(crate) fn apply<'txn>(
     run: impl FnOnce(&mut Rows<'txn>, Command) -> Result<Answer, StoreFault>,
 ) -> Result<OnceAnswer, StoreFault> {
     let Ok((once, command)) = Once::open(envelope) else {
-        return Ok(OnceAnswer::Done(Answer::Undecodable.encode()));
+        return Ok(OnceAnswer::Done(rows.undecodable(Answer::Undecodable).encode()));
     };
     carry_out(rows, once.ticket, entry, |rows| {
         let answer = shortened(run(rows, command)?);
@@ -128,6 +129,7 @@ pub(crate) fn carry_out<'txn>(
     run: impl FnOnce(&mut Rows<'txn>) -> Result<(Bytes, Option<Bytes>), StoreFault>,
 ) -> Result<OnceAnswer, StoreFault> {
     if let Some(answer) = admit(rows, ticket, entry.time, ANSWERS_MAX)? {
+        rows.notice = matches!(answer, OnceAnswer::Before { .. }).then_some(Notice::Duplicate);
         return Ok(answer);
     }
     let (answer, kept) = run(rows)?;

@@ -4,6 +4,7 @@ use crate::backend::Gate;
 use crate::digest::record_hash;
 use crate::effects::Effects;
 use crate::header::{HEADER_KEY, Header};
+use crate::notice::Notice;
 use crate::panic_guard::Contained;
 use crate::records::{Counts, Record, TableId};
 use crate::rules::{KV_LIFETIMES, KV_RESERVED};
@@ -35,6 +36,8 @@ pub(crate) struct Rows<'txn> {
     pub(crate) growth: i64,
     /// The full keys of all records that were written or removed, if the caller wants them.
     pub(crate) journal: Option<Vec<Vec<u8>>>,
+    /// Why the current entry has no effect, if that is worth reporting.
+    pub(crate) notice: Option<Notice>,
 }
 
 impl<'txn> Rows<'txn> {
@@ -55,7 +58,14 @@ impl<'txn> Rows<'txn> {
             touched: Touched::default(),
             growth: 0,
             journal: None,
+            notice: None,
         })
+    }
+
+    /// Notes that the current entry cannot be decoded, and passes its response through.
+    pub(crate) fn undecodable<T>(&mut self, response: T) -> T {
+        self.notice = Some(Notice::Undecodable);
+        response
     }
 
     /// How often a key or topic was written or removed.

@@ -8,6 +8,7 @@
 
 use crate::answer::Answer;
 use crate::command::SessionRef;
+use crate::notice::Notice;
 use crate::once;
 use crate::records::{self, Session, TableId};
 use crate::rows::Rows;
@@ -64,6 +65,7 @@ pub(crate) fn admit(
     if by.sequence < last {
         return answered(Answer::StaleSequence { last });
     }
+    rows.notice = Some(Notice::Duplicate);
     Ok(Admission::Answered(answer))
 }
 

@@ -46,7 +46,9 @@ pub(crate) fn reap(
     entry: &Entry,
     envelope: &Envelope<'_>,
 ) -> Result<ReapAnswer, StoreFault> {
-    let Ok(named) = Reap::open(envelope) else { return Ok(ReapAnswer::Undecodable) };
+    let Ok(named) = Reap::open(envelope) else {
+        return Ok(rows.undecodable(ReapAnswer::Undecodable));
+    };
     let horizon = Horizon::read(header, (named.keep_ms, entry.time), |key| rows.get(key))?;
     let mut removed = 0;
     for stamp in &named.stamps {

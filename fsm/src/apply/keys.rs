@@ -81,7 +81,9 @@ pub(super) fn expire(
     entry: &Entry,
     envelope: &Envelope<'_>,
 ) -> Result<ExpireAnswer, StoreFault> {
-    let Ok(Expire { keys }) = Expire::open(envelope) else { return Ok(ExpireAnswer::Undecodable) };
+    let Ok(Expire { keys }) = Expire::open(envelope) else {
+        return Ok(rows.undecodable(ExpireAnswer::Undecodable));
+    };
     let mut effects = Effects::new(true);
     for named in &keys {
         let is_same = held(rows, &named.key)?.is_some_and(|row| row.modified == named.modified);
@@ -102,7 +104,7 @@ pub(super) fn transact(
     envelope: &Envelope<'_>,
 ) -> Result<OnceAnswer, StoreFault> {
     let Ok((repeated, transaction)) = Transaction::open(envelope) else {
-        return Ok(OnceAnswer::Done(TransactionAnswer::Undecodable.encode()));
+        return Ok(OnceAnswer::Done(rows.undecodable(TransactionAnswer::Undecodable).encode()));
     };
     let Some(repeated) = repeated else {
         return Ok(OnceAnswer::Done(run(rows, header, entry, transaction)?.encode()));

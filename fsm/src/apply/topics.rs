@@ -31,7 +31,7 @@ pub(super) fn apply(
     envelope: &Envelope<'_>,
 ) -> Result<OnceAnswer, StoreFault> {
     let Ok((ticket, command)) = TopicCommand::open(envelope) else {
-        return Ok(OnceAnswer::Done(TopicAnswer::Undecodable.encode()));
+        return Ok(OnceAnswer::Done(rows.undecodable(TopicAnswer::Undecodable).encode()));
     };
     once::answered(rows, entry, ticket, |rows| {
         let answer = match command.validate() {
