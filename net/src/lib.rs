@@ -12,6 +12,7 @@ pub mod clock;
 pub mod config;
 pub mod exposition;
 pub mod group;
+mod health;
 pub mod http;
 pub mod metrics;
 pub mod node;

@@ -74,6 +74,15 @@ impl Streams {
         }
     }
 
+    /// The number of the streams group, whether or not it runs here.
+    pub(crate) fn number(&self) -> Option<u64> {
+        match &*self.0.borrow() {
+            Standing::None => None,
+            Standing::Away(number, _) => Some(*number),
+            Standing::Runs(group) => Some(group.number()),
+        }
+    }
+
     fn away(&self, number: u64, why: String) {
         self.0.send_replace(Standing::Away(number, why));
     }

@@ -55,7 +55,7 @@ fn a_browser_shows_who_is_well_and_who_is_not() {
     }
     // On a busy machine a member may respond too late for one poll, and the page then rightly reports it.
     let shows = |text: &str| eventually(text, || shown(&url).filter(|page| page.contains(text)));
-    shows("All 3 members are well");
+    shows("All 3 members are healthy");
     trio.kill(2);
-    shows("n3 needs a look");
+    shows("n3 is unhealthy");
 }

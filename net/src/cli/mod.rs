@@ -16,6 +16,7 @@ mod dump;
 mod endpoints;
 mod explain;
 mod failover;
+mod health;
 mod image;
 mod link;
 mod listen;
@@ -67,6 +68,8 @@ enum Command {
     Config(Box<config::ConfigCommand>),
     /// Show members, roles, indexes and health
     Status(ClientArgs),
+    /// Check all members and Raft groups, and report the result as an exit status
+    Health(health::HealthArgs),
     /// Show and change the cluster's membership
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -144,6 +147,7 @@ impl Command {
     fn client(&self) -> Option<&ClientArgs> {
         Some(match self {
             Self::Status(client) => client,
+            Self::Health(args) => &args.client,
             Self::Cluster(command) => command.client(),
             Self::Topic(command) => command.client(),
             Self::Partition(command) => command.client(),
@@ -354,6 +358,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Serve(args) => serve::run(*args),
         Command::Config(command) => config::run(&command),
         Command::Status(args) => runtime(1)?.block_on(show::status(args)),
+        Command::Health(args) => runtime(1)?.block_on(health::run(args)),
         Command::Cluster(command) => runtime(1)?.block_on(cluster::cluster(command)),
         Command::Topic(command) => runtime(1)?.block_on(data::topic(command)),
         Command::Partition(command) => runtime(1)?.block_on(partition::partition(command)),

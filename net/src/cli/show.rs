@@ -45,7 +45,8 @@ pub(super) async fn status(args: ClientArgs) -> Result<(), Failure> {
         print_line(&String::from_utf8_lossy(&answer.body));
     } else {
         let all: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-        print_line(&(render(&status, &all) + &held_back(&all) + &groups(&all)));
+        let groups = super::health::render(&super::health::groups_of(&answer.body)?, false);
+        print_line(&format!("{}{}\n\n{groups}", render(&status, &all), held_back(&all)));
     }
     Ok(())
 }
@@ -71,20 +72,6 @@ pub(super) fn runs(member: &Value) -> [String; 2] {
     let known = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let build = member["build"].as_str().map(str::to_owned);
     [known(build), known(member["newest_type"].as_u64().map(|newest| newest.to_string()))]
-}
-
-/// A line for each group beside the metadata group, which everything else here is about.
-fn groups(status: &Value) -> String {
-    let line = |group: &Value| {
-        let leader = group["leader"].as_str().unwrap_or("none");
-        let why = group["reason"].as_str().map(|why| format!("; {why}")).unwrap_or_default();
-        format!(
-            "\ngroup {}: leader {leader}, term {}, applied {}{why}",
-            group["group"], group["term"], group["applied"]
-        )
-    };
-    let lines: String = status["groups"].as_array().into_iter().flatten().map(line).collect();
-    if lines.is_empty() { lines } else { format!("\n{lines}") }
 }
 
 fn render(status: &ClusterStatus, all: &Value) -> String {
@@ -153,14 +140,6 @@ fn render(status: &ClusterStatus, all: &Value) -> String {
 mod tests {
     use super::*;
     use serde_json::json;
-
-    #[test]
-    fn further_groups_are_told_apart_from_the_metadata_group() {
-        assert_eq!(groups(&json!({"leader": "n1"})), "");
-        let group = json!({"group": 1, "leader": "n2", "term": 3, "applied": 9, "reason": null});
-        let text = groups(&json!({"leader": "n1", "groups": [group]}));
-        assert_eq!(text, "\n\ngroup 1: leader n2, term 3, applied 9");
-    }
 
     #[test]
     fn whoever_holds_new_features_back_is_named() {

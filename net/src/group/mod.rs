@@ -17,6 +17,7 @@
 pub(crate) mod departure;
 mod founding;
 mod probation;
+pub(crate) mod registered;
 mod registry;
 mod runtime;
 mod scrub;

@@ -4,9 +4,10 @@ use super::GroupStatus;
 use super::probation::Account;
 use super::start::{Opened, Seat};
 use crate::clock;
-use crate::node::{RealLog, bounce, close};
+use crate::node::{RealLog, bounce, close, observe};
 use crate::peer::PeerEvent;
 use crate::peer::groups::Port;
+use crate::said::Said;
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::change::{Change, next_step};
 use holdfast_consensus::event::{Event, RoleKind};
@@ -81,6 +82,7 @@ pub(super) struct Runtime<M: StateMachine> {
     account: Option<Account>,
     /// What it has forgotten of its own past, if others have proved that meanwhile.
     forgotten: Option<String>,
+    said: Said,
     /// Given back before the seat: whoever opens the group again finds the directory free.
     _lock: Box<dyn Send + Sync>,
     seat: Seat,
@@ -113,6 +115,7 @@ impl<M: StateMachine> Runtime<M> {
             disk,
             account,
             forgotten: None,
+            said: Said::default(),
             _lock: lock,
             seat,
         };
@@ -248,6 +251,7 @@ impl<M: StateMachine> Runtime<M> {
 
     fn observe(&mut self, event: &Event) {
         let group = self.seat.group;
+        observe::report_in(group, event, self.seat.node.metrics(), &self.said);
         match event {
             Event::Role { role: RoleKind::Leader, term } => {
                 tracing::info!(group, "leads group {group} in {term}");
@@ -372,6 +376,7 @@ impl<M: StateMachine> Runtime<M> {
         }
         let stopped = match self.stopped {
             Some(reason) => {
+                observe::stopped(&self.seat.node, group, &reason);
                 tracing::error!(group, "group {group} stops: {reason}");
                 reason.to_string()
             }

@@ -84,6 +84,7 @@ pub(crate) async fn open_store(
         let Started { lock, log, mut store, plan, .. } = started.map_err(|e| e.to_string())?;
         tracing::info!(group, "group {group}: {}", plan_text(&plan));
         write_behind(&mut store, &metrics).map_err(|e| format!("cannot start a thread: {e}"))?;
+        store.observe(crate::node::observe::notices(group, &metrics));
         Ok::<_, String>((lock, log, store))
     };
     start(node, group, open).await

@@ -362,6 +362,7 @@ async fn put_if(
         };
         let (before, found) = reading(&view, read).await??;
         if let Some(before) = before {
+            node.metrics().stored_response(&before);
             return manner.first_answer(before);
         }
         let held = found.value.map(|held| held.value);

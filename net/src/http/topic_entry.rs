@@ -109,6 +109,7 @@ async fn newest(
     };
     let (before, found) = reading(&view, read).await??;
     if let Some(before) = before {
+        node.metrics().stored_response(&before);
         return Ok(Newest::Answered(before));
     }
     let topic = found.value.filter(|topic| may(topic, caller, access));

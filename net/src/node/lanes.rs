@@ -77,6 +77,7 @@ impl Lanes {
             log
         })?;
         write_behind(&mut machine, metrics)?;
+        machine.observe(super::observe::notices(0, metrics));
         let (apply, jobs) = channel::<ApplyJob<RealLog, RealStore>>();
         let (out, meter) = (inbox.clone(), Arc::clone(metrics));
         let apply_thread = Builder::new().name("holdfast-apply".into()).spawn(move || {

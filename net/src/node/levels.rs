@@ -102,6 +102,7 @@ impl Node {
         let members: Vec<_> =
             levels.iter().map(|it| (it.name.as_str(), Some(it.newest()))).collect();
         let may = may_use(kind, &self.config.name, &members);
+        self.metrics.unsupported.fetch_add(u64::from(may.is_err()), Ordering::Relaxed);
         match &may {
             Ok(()) if self.levels.is_first(kind) => tracing::info!(
                 "entries of type {kind} are used from now on, since every member knows them: an older build can neither \

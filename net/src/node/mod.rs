@@ -12,7 +12,7 @@ mod leaving;
 pub(crate) mod levels;
 mod members;
 mod milestones;
-mod observe;
+pub(crate) mod observe;
 mod preferred;
 mod private;
 mod probation;

@@ -395,6 +395,9 @@ impl Core {
         self.node.peers.begin(listener);
         let end = self.run_replica(directory, inputs);
         if let Err(error) = &end {
+            if let NodeError::Stopped(reason) = error {
+                super::observe::stopped(&self.node, 0, reason);
+            }
             tracing::error!("the node stops: {error}");
             stopped(error);
         }
