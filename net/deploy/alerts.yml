@@ -1,4 +1,7 @@
-# Alerting rules for Prometheus. Each names the metric's meaning in words; the manual says what to do.
+# Prometheus alerting rules. The "Metrics" page of the manual says what to do about each alert.
+#
+# One Prometheus may scrape several clusters, so a rule that aggregates must group by `cluster_id` first.
+# Every alert needs a firing and a quiet case in alerts_test.yml.
 groups:
   - name: holdfast
     rules:
@@ -7,85 +10,146 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} is not ready; `holdfast status` says why'
+          summary: '{{ $labels.instance }} is not ready. `holdfast status` shows why.'
       - alert: HoldfastNoLeader
-        expr: (sum(holdfast_is_leader) or vector(0)) == 0
+        expr: max by (cluster_id, group, group_name) (holdfast_raft_has_leader) == 0
         for: 10s
         labels: {severity: critical}
         annotations:
-          summary: No member leads, so nothing can be written
+          summary: 'There is no leader in group {{ $labels.group }} ({{ $labels.group_name }}) of cluster {{ $labels.cluster_id }}. The group accepts no writes.'
+      - alert: HoldfastMemberDown
+        expr: avg by (cluster_id, member) (holdfast_member_up) <= 0.5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Member {{ $labels.member }} of cluster {{ $labels.cluster_id }} is down or unreachable.'
+      - alert: HoldfastClusterDown
+        expr: >-
+          max by (cluster_id) (last_over_time(holdfast_raft_running[1d]) unless on (job, instance) holdfast_ready)
+          unless max by (cluster_id) (holdfast_raft_running)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'No node of cluster {{ $labels.cluster_id }} reports metrics any more.'
+      - alert: HoldfastNoMetrics
+        expr: absent(holdfast_ready)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Prometheus receives no metrics from any Holdfast node.'
+      - alert: HoldfastGroupUnhealthy
+        expr: holdfast_raft_healthy{group!="0"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The replica of group {{ $labels.group }} ({{ $labels.group_name }}) on {{ $labels.instance }} is stopped or unhealthy. `holdfast health` shows why.'
       - alert: HoldfastDiskFull
         expr: holdfast_disk_full == 1
         labels: {severity: critical}
         annotations:
-          summary: The disk of {{ $labels.instance }} has no space to go on with
+          summary: '{{ $labels.instance }} is out of disk space.'
       - alert: HoldfastHeld
         expr: holdfast_held == 1
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.instance }} is held: it neither votes nor acknowledges until it is replaced'
+          summary: '{{ $labels.instance }} is fenced. It neither votes nor acknowledges entries until it is replaced.'
       - alert: HoldfastStateDisputed
         expr: holdfast_state_disputed == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.instance }} and other members hold different states, and no majority says which is right'
+          summary: '{{ $labels.instance }} has diverged from other members, and no majority agrees on one state.'
       - alert: HoldfastDamagedEntries
         expr: holdfast_damaged_entries > 0
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: Nobody gives {{ $labels.instance }} its damaged entries back
+          summary: '{{ $labels.instance }} has corrupt log entries that no other member has repaired.'
       - alert: HoldfastDiskRots
-        expr: increase(holdfast_log_scrub_damaged_total[1h]) > 0 or increase(holdfast_repaired_entries_total[1h]) > 0
+        expr: >-
+          increase(holdfast_log_scrub_damaged_total[1h]) > 0
+          or increase(holdfast_repaired_entries_total[1h]) > 0
+          or increase(holdfast_group_events_total{kind="damaged"}[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: The disk of {{ $labels.instance }} has changed what was written; replace it
+          summary: 'The disk of {{ $labels.instance }} has corrupted data. Replace it.'
       - alert: HoldfastSyncFailed
-        expr: increase(holdfast_events_total{kind="log_reopened"}[1h]) > 0
+        expr: >-
+          increase(holdfast_events_total{kind="log_reopened"}[1h]) > 0
+          or increase(holdfast_group_events_total{kind="log_reopened"}[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: A sync failed on the disk of {{ $labels.instance }}
+          summary: 'A log write or fsync of group {{ or $labels.group "0" }} ({{ or $labels.group_name "metadata" }}) failed on {{ $labels.instance }}.'
+      - alert: HoldfastSnapshotFailed
+        expr: >-
+          increase(holdfast_events_total{kind="snapshot_failed"}[1h]) > 0
+          or increase(holdfast_group_events_total{kind="snapshot_failed"}[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: 'A snapshot of group {{ or $labels.group "0" }} ({{ or $labels.group_name "metadata" }}) failed on {{ $labels.instance }}.'
       - alert: HoldfastLeadershipChanges
-        expr: sum(increase(holdfast_events_total{kind="role_change"}[10m])) > 10
+        expr: max by (cluster_id, group, group_name) (changes(holdfast_raft_term[10m])) > 5
         labels: {severity: warning}
         annotations:
-          summary: Leadership changes again and again
+          summary: 'The leader of group {{ $labels.group }} ({{ $labels.group_name }}) in cluster {{ $labels.cluster_id }} changes frequently.'
+      - alert: HoldfastWriteTimeouts
+        expr: increase(holdfast_write_timeouts_total[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: 'Writes through {{ $labels.instance }} are timing out.'
       - alert: HoldfastStoreSlow
-        expr: holdfast_commit_index - holdfast_last_applied_index > 1000
+        expr: >-
+          holdfast_commit_index - holdfast_last_applied_index > 1000
+          or holdfast_group_commit_index - holdfast_group_last_applied_index > 1000
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} applies more slowly than it is written to'
+          summary: '{{ $labels.instance }} applies the entries of group {{ or $labels.group "0" }} more slowly than they are committed.'
       - alert: HoldfastMemberLags
         expr: holdfast_peer_lag_entries > 8192
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.peer }} is so far behind that it may need a snapshot'
-      - alert: HoldfastConnectionsRefused
-        expr: sum by (instance) (increase(holdfast_http_refused_total{reason="connections"}[10m])) > 0
+          summary: '{{ $labels.peer }} lags so far behind the leader that it may need a snapshot.'
+      - alert: HoldfastMemberOutdated
+        expr: holdfast_member_below_floor == 1
+        for: 1h
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} has no place for more HTTP connections'
+          summary: 'Member {{ $labels.member }} of cluster {{ $labels.cluster_id }} runs an older build and blocks new features.'
+      - alert: HoldfastUnsupportedCommands
+        expr: increase(holdfast_unsupported_commands_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} rejected a command because a member does not support its entry type.'
+      - alert: HoldfastUndecodableEntries
+        expr: increase(holdfast_undecodable_entries_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} skipped a committed entry that cannot be decoded.'
+      - alert: HoldfastConnectionsRefused
+        expr: increase(holdfast_http_refused_total{reason="connections"}[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has reached its limit of HTTP connections.'
       - alert: HoldfastCertificateExpires
         expr: holdfast_tls_expiry_timestamp_seconds - time() < 604800
         labels: {severity: warning}
         annotations:
-          summary: The {{ $labels.of }} of {{ $labels.instance }} expires within a week
+          summary: 'The {{ $labels.of }} of {{ $labels.instance }} expires within a week.'
       - alert: HoldfastLogLinesLost
         expr: increase(holdfast_log_lines_lost_total[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: Nobody takes the log lines of {{ $labels.instance }}
+          summary: '{{ $labels.instance }} is dropping log lines because it cannot write to standard error.'
       - alert: HoldfastQuarantine
         expr: holdfast_copies_quarantined > 0
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} keeps directories that a person must look at'
+          summary: '{{ $labels.instance }} has quarantined partition directories that need an operator.'
       - alert: HoldfastCreateGateClosed
         expr: holdfast_create_gate_open == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} makes no directories for new partitions'
+          summary: '{{ $labels.instance }} cannot create directories for new partitions yet.'

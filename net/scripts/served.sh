@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# What a node serves to other programs, and what is shipped for them, as those programs judge it: the metrics,
-# the alerts and the dashboard by Prometheus' own promtool, the description of the API and the manifest for
-# Kubernetes by their schemas.
+# Validates the metrics, alerts and dashboard with Prometheus' promtool, and the OpenAPI document and the
+# Kubernetes manifest against their schemas.
 #
 #   net/scripts/served.sh BINARY PROMTOOL
 #
@@ -36,5 +35,7 @@ until grep -qsx ready dev.log; do
   kill -0 $! || { cat dev.log; exit 1; }
   sleep 0.1
 done
+# The first stream adds a Raft group, with metrics of its own.
+"$holdfast" stream create metrics --timeout 60 >/dev/null
 curl -fs http://127.0.0.1:7600/metrics | "$promtool" check metrics
 python3 "$scripts/openapi.py" http://127.0.0.1:7600

@@ -1,75 +1,82 @@
-//! What each metric is: its kind and one line of help, and the Prometheus text format (version
-//! 0.0.4), in which all samples of a metric stand together behind its `HELP` and `TYPE` lines.
+//! The type and help text of each metric, and the Prometheus text format (version 0.0.4), which groups the samples
+//! of a metric after its `HELP` and `TYPE` lines.
 
 use std::collections::BTreeMap;
 
-/// Name, kind and help of every metric, in the order in which they are shown.
+/// Name, type and help text of every metric, in output order.
+#[rustfmt::skip]
 const FAMILIES: &[(&str, &str, &str)] = &[
-    ("holdfast_ready", "gauge", "1 if the node serves, as /readyz says"),
-    ("holdfast_term", "gauge", "Current term"),
-    ("holdfast_is_leader", "gauge", "1 if this node leads"),
-    ("holdfast_leader_known", "gauge", "1 if a leader is known"),
-    ("holdfast_lease", "gauge", "1 while this leader answers linearizable reads alone"),
-    ("holdfast_first_log_index", "gauge", "First entry that the log holds"),
-    ("holdfast_last_log_index", "gauge", "Last entry of the log"),
-    ("holdfast_durable_log_index", "gauge", "Last entry that is durable here"),
-    ("holdfast_last_applied_index", "gauge", "Last entry that the store has applied"),
-    ("holdfast_store_bytes", "gauge", "Length of the store's file, free pages included"),
-    ("holdfast_checkpoint_index", "gauge", "Last entry that the store holds durably"),
-    ("holdfast_commit_index", "gauge", "Last entry that is known committed"),
-    ("holdfast_snapshot_index", "gauge", "Last entry of the newest snapshot"),
-    ("holdfast_disk_full", "gauge", "1 while the log finds no space"),
-    ("holdfast_damaged_entries", "gauge", "Entries of the log that do not verify"),
-    ("holdfast_held", "gauge", "1 while the log proves too little for this member to vote"),
-    ("holdfast_state_disputed", "gauge", "1 while replicas hold different states"),
-    ("holdfast_peer_lag_entries", "gauge", "Entries that a member is behind this leader"),
-    ("holdfast_peer_queue_bytes", "gauge", "Bytes that wait for a peer"),
-    ("holdfast_group_ready", "gauge", "1 if another group than the metadata group serves here"),
-    ("holdfast_group_is_leader", "gauge", "1 if this node leads that group"),
-    ("holdfast_group_term", "gauge", "Its current term"),
-    ("holdfast_group_commit_index", "gauge", "Its last entry that is known committed"),
-    ("holdfast_group_last_applied_index", "gauge", "Its last entry that was applied here"),
-    ("holdfast_copies_live", "gauge", "Copies of partitions that live"),
-    ("holdfast_copies_kept", "gauge", "Copies kept for another reason than that they live"),
-    ("holdfast_copies_quarantined", "gauge", "Copies that a person must look at"),
-    ("holdfast_watchers", "gauge", "Clients that follow changes"),
-    ("holdfast_trash_entries", "gauge", "Copies in the trash"),
-    ("holdfast_create_gate_open", "gauge", "1 once the first sweep lets copies be made"),
-    ("holdfast_forwarded_proposals_total", "counter", "Proposals passed on to the leader"),
-    ("holdfast_write_timeouts_total", "counter", "Calls that ran into their deadline"),
-    ("holdfast_deduplicated_entries_total", "counter", "Entries that the store already held"),
-    ("holdfast_repaired_entries_total", "counter", "Damaged entries that others gave back"),
-    ("holdfast_peer_sent_messages_total", "counter", "Messages handed to sockets"),
-    ("holdfast_peer_sent_bytes_total", "counter", "Bytes handed to sockets"),
-    ("holdfast_peer_received_messages_total", "counter", "Messages that arrived"),
-    ("holdfast_peer_received_bytes_total", "counter", "Bytes that arrived"),
-    ("holdfast_inbox_depth", "gauge", "Inputs that the core loop has not taken yet"),
+    ("holdfast_ready", "gauge", "1 if the node is ready, as reported by /readyz"),
+    ("holdfast_term", "gauge", "Current term of the metadata group"),
+    ("holdfast_is_leader", "gauge", "1 if this node is the leader of the metadata group"),
+    ("holdfast_leader_known", "gauge", "1 if this node knows a leader of the metadata group"),
+    ("holdfast_lease", "gauge", "1 while this leader serves linearizable reads from its lease"),
+    ("holdfast_first_log_index", "gauge", "Index of the first entry in the log"),
+    ("holdfast_last_log_index", "gauge", "Index of the last entry in the log"),
+    ("holdfast_durable_log_index", "gauge", "Index of the last entry synced to this node's disk"),
+    ("holdfast_last_applied_index", "gauge", "Index of the last entry applied to the store"),
+    ("holdfast_store_bytes", "gauge", "Size of the store file, including free pages"),
+    ("holdfast_checkpoint_index", "gauge", "Index of the last entry that is durable in the store"),
+    ("holdfast_commit_index", "gauge", "Index of the last entry known to be committed"),
+    ("holdfast_snapshot_index", "gauge", "Index of the last entry in the newest snapshot"),
+    ("holdfast_disk_full", "gauge", "1 while the node is out of disk space"),
+    ("holdfast_damaged_entries", "gauge", "Corrupt log entries that are not repaired yet"),
+    ("holdfast_held", "gauge", "1 while this member is fenced and neither votes nor acknowledges entries"),
+    ("holdfast_state_disputed", "gauge", "1 while replicas have diverged and no majority agrees on one state"),
+    ("holdfast_peer_lag_entries", "gauge", "Replication lag of a member in entries, reported by the leader"),
+    ("holdfast_peer_queue_bytes", "gauge", "Bytes queued for a peer"),
+    ("holdfast_member_up", "gauge", "1 if the member is this node or is connected to it"),
+    ("holdfast_member_below_floor", "gauge", "1 on the leader while the member's build blocks newer entry types"),
+    ("holdfast_raft_running", "gauge", "1 if the Raft group runs on this node"),
+    ("holdfast_raft_healthy", "gauge", "1 if this node's replica of the Raft group is ready and has disk space"),
+    ("holdfast_raft_has_leader", "gauge", "1 if this node knows a leader of the Raft group"),
+    ("holdfast_raft_term", "gauge", "Current term of the Raft group"),
+    ("holdfast_group_ready", "gauge", "1 if the additional Raft group is ready on this node"),
+    ("holdfast_group_is_leader", "gauge", "1 if this node is the leader of the additional Raft group"),
+    ("holdfast_group_term", "gauge", "Current term of the additional Raft group"),
+    ("holdfast_group_commit_index", "gauge", "Commit index of the additional Raft group"),
+    ("holdfast_group_last_applied_index", "gauge", "Last applied index of the additional Raft group"),
+    ("holdfast_group_events_total", "counter", "Replica events of the additional Raft group, by kind"),
+    ("holdfast_copies_live", "gauge", "Partition directories in use"),
+    ("holdfast_copies_kept", "gauge", "Partition directories that are not in use but are retained"),
+    ("holdfast_copies_quarantined", "gauge", "Retained partition directories that need an operator"),
+    ("holdfast_watchers", "gauge", "Open watches"),
+    ("holdfast_trash_entries", "gauge", "Partition directories in the trash"),
+    ("holdfast_create_gate_open", "gauge", "1 after the first sweep, when partition directories can be created"),
+    ("holdfast_forwarded_proposals_total", "counter", "Proposals forwarded to the leader"),
+    ("holdfast_write_timeouts_total", "counter", "Writes that timed out"),
+    ("holdfast_deduplicated_proposals_total", "counter", "Retried writes that received the stored response"),
+    ("holdfast_deduplicated_entries_total", "counter", "Replayed log entries that the store had already applied"),
+    ("holdfast_undecodable_entries_total", "counter", "Applied entries that could not be decoded and had no effect"),
+    ("holdfast_unsupported_commands_total", "counter", "Commands with an entry type that a member does not support"),
+    ("holdfast_repaired_entries_total", "counter", "Corrupt log entries repaired from other members"),
+    ("holdfast_peer_sent_messages_total", "counter", "Messages sent to peers"),
+    ("holdfast_peer_sent_bytes_total", "counter", "Bytes sent to peers"),
+    ("holdfast_peer_received_messages_total", "counter", "Messages received from peers"),
+    ("holdfast_peer_received_bytes_total", "counter", "Bytes received from peers"),
+    ("holdfast_inbox_depth", "gauge", "Calls queued for the core loop"),
     ("holdfast_http_connections", "gauge", "Open HTTP connections"),
-    ("holdfast_http_refused_total", "counter", "HTTP connections refused, by reason"),
-    ("holdfast_tls_expiry_timestamp_seconds", "gauge", "When a certificate expires, Unix time"),
-    ("holdfast_tls_reloads_total", "counter", "Changed certificate files, by what became of them"),
-    (
-        "holdfast_http_unauthorized_total",
-        "counter",
-        "HTTP requests refused for lack of credentials or of rights, by reason",
-    ),
-    ("holdfast_logins_total", "counter", "Passwords that were checked, by outcome"),
-    ("holdfast_confirmations_total", "counter", "Answers to /v1/confirm, by verdict"),
-    ("holdfast_copies_total", "counter", "What was done with copies of partitions"),
-    ("holdfast_dropped_total", "counter", "Messages and calls that were dropped"),
-    ("holdfast_events_total", "counter", "Events of the replica"),
-    ("holdfast_keeps_total", "counter", "Copies kept at a sweep, by reason"),
-    ("holdfast_log_lines_lost_total", "counter", "Log lines that could not be written"),
-    ("holdfast_log_scrub_bytes_total", "counter", "Bytes of sealed segments verified again"),
-    ("holdfast_log_scrub_passes_total", "counter", "Passes over all sealed segments"),
-    ("holdfast_log_scrub_damaged_total", "counter", "Damaged places found by verifying again"),
-    ("holdfast_marks_total", "counter", "Rare branches that were taken"),
-    ("holdfast_peer_rejected_total", "counter", "Peers and frames refused, by reason"),
-    ("holdfast_permits_total", "counter", "Permits to let a copy go, by the line that proved it"),
-    ("holdfast_call_seconds", "histogram", "Time from a call to its answer"),
-    ("holdfast_write_seconds", "histogram", "Parts of the time from a write to its answer"),
-    ("holdfast_fsync_seconds", "histogram", "Time of a sync, by folder of the data directory"),
-    ("holdfast_job_seconds", "histogram", "Time of a job in its lane"),
+    ("holdfast_http_refused_total", "counter", "Rejected HTTP connections, by reason"),
+    ("holdfast_tls_expiry_timestamp_seconds", "gauge", "Expiry of a certificate, in Unix time"),
+    ("holdfast_tls_reloads_total", "counter", "Reloads of changed certificate files, by result"),
+    ("holdfast_http_unauthorized_total", "counter", "HTTP requests rejected for missing credentials or permissions"),
+    ("holdfast_logins_total", "counter", "Password checks, by outcome"),
+    ("holdfast_confirmations_total", "counter", "Responses of /v1/confirm, by verdict"),
+    ("holdfast_copies_total", "counter", "Operations on partition directories, by event"),
+    ("holdfast_dropped_total", "counter", "Dropped messages and calls, by reason"),
+    ("holdfast_events_total", "counter", "Replica events of the metadata group, by kind"),
+    ("holdfast_keeps_total", "counter", "Partition directories retained by a sweep, by reason"),
+    ("holdfast_log_lines_lost_total", "counter", "Log lines that could not be written to standard error"),
+    ("holdfast_log_scrub_bytes_total", "counter", "Bytes of sealed log segments verified by the scrubber"),
+    ("holdfast_log_scrub_passes_total", "counter", "Completed scrubber passes over all sealed log segments"),
+    ("holdfast_log_scrub_damaged_total", "counter", "Corrupt locations found by the scrubber"),
+    ("holdfast_marks_total", "counter", "Rare code paths taken, by coverage point"),
+    ("holdfast_peer_rejected_total", "counter", "Rejected peers and frames, by reason"),
+    ("holdfast_permits_total", "counter", "Permits to delete a partition directory, by source of the evidence"),
+    ("holdfast_call_seconds", "histogram", "Latency of writes and linearizable reads"),
+    ("holdfast_write_seconds", "histogram", "Latency of a write, by stage"),
+    ("holdfast_fsync_seconds", "histogram", "Latency of fsync, by folder of the data directory"),
+    ("holdfast_job_seconds", "histogram", "Duration of a background job, by kind"),
 ];
 
 /// The name of the metric that a sample line belongs to.
@@ -81,8 +88,8 @@ fn family(sample: &str) -> &str {
     parts.filter(histogram).unwrap_or(name)
 }
 
-/// Sample lines in any order, put in order behind what their metrics are. A metric that is not listed
-/// here is shown without.
+/// Groups sample lines by metric and adds the `HELP` and `TYPE` lines. Samples of unknown metrics come last, without
+/// those lines.
 #[must_use]
 pub fn expose(samples: &str) -> String {
     let mut groups: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -101,7 +108,7 @@ pub fn expose(samples: &str) -> String {
     out
 }
 
-/// True if the kind of this metric is known.
+/// True if this metric has a type and a help text.
 #[must_use]
 pub fn is_known(name: &str) -> bool {
     FAMILIES.iter().any(|(known, ..)| *known == name)

@@ -1,6 +1,8 @@
 //! Counters and latency buckets of one node, rendered as Prometheus text.
 
-use holdfast_fsm::guard::Keep;
+mod labels;
+
+use holdfast_fsm::OnceAnswer;
 use holdfast_log::disk::Watch;
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -12,18 +14,6 @@ use std::sync::{Mutex, PoisonError};
 const BOUNDS: [u64; 15] = [
     50, 100, 200, 400, 800, 1_600, 3_200, 6_400, 10_000, 12_800, 25_600, 51_200, 102_400, 409_600,
     1_638_400,
-];
-
-/// Events that are counted from zero on: what never happened shows, and a rate has a beginning.
-const COUNTED: &[(&str, &str, &[&str])] = &[
-    ("holdfast_http_refused_total", "reason", &["connections", "tls"]),
-    ("holdfast_tls_reloads_total", "result", &["taken", "refused"]),
-    ("holdfast_http_unauthorized_total", "reason", &["credentials", "rights"]),
-    ("holdfast_logins_total", "outcome", &["right", "wrong"]),
-    ("holdfast_confirmations_total", "verdict", &["gone", "live", "unknown"]),
-    ("holdfast_copies_total", "event", &["created", "trashed", "put_back", "reaped"]),
-    ("holdfast_keeps_total", "reason", &Keep::CODES),
-    ("holdfast_permits_total", "line", &["local", "leader"]),
 ];
 
 /// A histogram of durations.
@@ -120,6 +110,14 @@ pub struct Metrics {
     pub leased: AtomicU64,
     /// 1 while replicas hold different states, and no majority says which is right.
     pub disputed: AtomicU64,
+    /// Retried writes that received the stored response of their first attempt.
+    pub(crate) duplicates: AtomicU64,
+    /// Applied entries that could not be decoded.
+    pub(crate) undecodable: AtomicU64,
+    /// Commands whose entry type some member does not support.
+    pub(crate) unsupported: AtomicU64,
+    /// Events of additional groups, by group and kind.
+    group_events: Mutex<BTreeMap<(u64, &'static str), u64>>,
 }
 
 impl Metrics {
@@ -143,6 +141,30 @@ impl Metrics {
     /// Something happened that is counted by its name alone.
     pub fn event(&self, kind: &'static str) {
         self.count("holdfast_events_total", "kind", kind);
+    }
+
+    /// Counts an event of an additional group.
+    pub(crate) fn group_event(&self, group: u64, kind: &'static str) {
+        let mut events = self.group_events.lock().unwrap_or_else(PoisonError::into_inner);
+        *events.entry((group, kind)).or_default() += 1;
+    }
+
+    /// The event counters of an additional group, as Prometheus text.
+    pub(crate) fn render_group(&self, group: u64, name: &str) -> String {
+        let events = self.group_events.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut out = String::new();
+        for kind in labels::EVENTS {
+            let labels = format!("group=\"{group}\",group_name=\"{name}\",kind=\"{kind}\"");
+            let count = events.get(&(group, *kind)).copied().unwrap_or(0);
+            line(&mut out, &format!("holdfast_group_events_total{{{labels}}}"), count);
+        }
+        out
+    }
+
+    /// Counts a retry that a handler serves from the store without proposing it.
+    pub(crate) fn stored_response(&self, response: &OnceAnswer) {
+        let is_retry = matches!(response, OnceAnswer::Before { .. });
+        self.duplicates.fetch_add(u64::from(is_retry), Ordering::Relaxed);
     }
 
     /// Messages were handed to a socket.
@@ -169,7 +191,10 @@ impl Metrics {
     #[must_use]
     pub fn render(&self) -> String {
         let mut out = String::new();
-        let plain: [(&str, &AtomicU64); 15] = [
+        let plain: [(&str, &AtomicU64); 18] = [
+            ("holdfast_deduplicated_proposals_total", &self.duplicates),
+            ("holdfast_undecodable_entries_total", &self.undecodable),
+            ("holdfast_unsupported_commands_total", &self.unsupported),
             ("holdfast_forwarded_proposals_total", &self.forwarded),
             ("holdfast_write_timeouts_total", &self.write_timeouts),
             ("holdfast_deduplicated_entries_total", &self.deduplicated),
@@ -191,10 +216,8 @@ impl Metrics {
         }
         line(&mut out, "holdfast_log_lines_lost_total", crate::stderr::lost_lines());
         let mut counted = self.counted.lock().unwrap_or_else(PoisonError::into_inner);
-        for (name, label, values) in COUNTED {
-            for value in *values {
-                counted.entry((name, label, value)).or_default();
-            }
+        for series in labels::series() {
+            counted.entry(series).or_default();
         }
         for ((name, label, value), count) in counted.iter() {
             line(&mut out, &format!("{name}{{{label}=\"{value}\"}}"), count);

@@ -1,13 +1,14 @@
 //! `/livez`, `/readyz` and `/metrics`: answered from what the node published, without a round trip.
 
-use crate::group::GroupStatus;
-use crate::node::{Node, Published};
+use crate::health::{self, METADATA, Replica, STOPPED};
+use crate::node::{Node, Phase, Published};
 use crate::tls::Expiry;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use holdfast_consensus::event::RoleKind;
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::Arc;
 
@@ -45,13 +46,12 @@ pub(super) async fn metrics(State(node): State<Arc<Node>>) -> impl IntoResponse 
             );
         }
     }
-    let groups = node.groups().statuses();
+    let groups = health::local::replicas(&node).await;
     for group in &groups {
         text.push_str(&gauges_of_group(group));
+        text.push_str(&node.metrics().render_group(group.group, &group.name));
     }
-    if let Some((group, _)) = node.streams().missing(&groups) {
-        gauge(&mut text, &format!("holdfast_group_ready{{group=\"{group}\"}}"), 0);
-    }
+    text.push_str(&cluster_gauges(&node, &groups));
     if let Some(bytes) = node.view().and_then(|view| view.file_bytes().ok()) {
         gauge(&mut text, "holdfast_store_bytes", bytes);
     }
@@ -79,17 +79,55 @@ fn gauge(out: &mut String, name: &str, value: u64) {
     if writeln!(out, "{name} {value}").is_err() {}
 }
 
-/// Of a group beside group 0, which all other gauges are about.
-fn gauges_of_group(status: &GroupStatus) -> String {
-    let (mut out, replica) = (String::new(), &status.replica);
-    for (name, value) in [
-        ("ready", u64::from(status.not_ready().is_none())),
-        ("is_leader", u64::from(status.leads())),
-        ("term", replica.hard.term.0),
-        ("commit_index", replica.commit.0),
-        ("last_applied_index", replica.applied.last.index.0),
-    ] {
-        gauge(&mut out, &format!("holdfast_group_{name}{{group=\"{}\"}}", status.group), value);
+/// The gauges of one additional group. A group that does not run here has only the first.
+fn gauges_of_group(replica: &Replica) -> String {
+    let mut out = String::new();
+    let all = [
+        ("ready", u64::from(replica.ready)),
+        ("is_leader", u64::from(replica.role == RoleKind::Leader.as_str())),
+        ("term", replica.term),
+        ("commit_index", replica.commit),
+        ("last_applied_index", replica.applied),
+    ];
+    let shown = if replica.role == STOPPED { 1 } else { all.len() };
+    for (name, value) in all.into_iter().take(shown) {
+        gauge(&mut out, &format!("holdfast_group_{name}{{group=\"{}\"}}", replica.group), value);
+    }
+    out
+}
+
+/// The gauges that alerts aggregate across the nodes of one cluster, so each has the label `cluster_id`.
+fn cluster_gauges(node: &Node, groups: &[Replica]) -> String {
+    let (mut out, published, me) = (String::new(), node.published(), node.peers().me());
+    let Some(status) = published.replica.as_ref().filter(|_| me.cluster.0 != 0) else { return out };
+    let cluster = format!("cluster_id=\"{}\"", me.cluster);
+    let running = published.phase == Phase::Running;
+    let healthy = published.not_ready().or_else(|| published.disk_full()).is_none();
+    let metadata = [running, healthy, running && status.leader.is_some()];
+    let others = groups.iter().map(|it| {
+        (it.group, it.name.as_str(), it.term, [it.role != STOPPED, it.healthy, it.leader.is_some()])
+    });
+    let all = [(0, METADATA, status.hard.term.0, metadata)].into_iter().chain(others);
+    for (group, name, term, flags) in all {
+        let labels = format!("{{{cluster},group=\"{group}\",group_name=\"{name}\"}}");
+        for (metric, value) in ["running", "healthy", "has_leader"].into_iter().zip(flags) {
+            gauge(&mut out, &format!("holdfast_raft_{metric}{labels}"), u64::from(value));
+        }
+        gauge(&mut out, &format!("holdfast_raft_term{labels}"), term);
+    }
+    let (seen, types) = (node.peers().seen(), node.types_json());
+    let outdated = types["held_back_by"].as_array().filter(|_| status.role == RoleKind::Leader);
+    // During a replacement two members have the same name. The name is up if either is.
+    let mut members = BTreeMap::<&String, bool>::new();
+    for (id, name) in &status.membership.names {
+        let connected = seen.get(name).is_some_and(|s| s.hello.member == *id && s.connections > 0);
+        *members.entry(name).or_default() |= connected || *id == status.member;
+    }
+    for (name, up) in members {
+        let labels = format!("{{{cluster},member=\"{name}\"}}");
+        let below = outdated.is_some_and(|all| all.iter().any(|it| it == name));
+        gauge(&mut out, &format!("holdfast_member_up{labels}"), u64::from(up));
+        gauge(&mut out, &format!("holdfast_member_below_floor{labels}"), u64::from(below));
     }
     out
 }

@@ -1,9 +1,9 @@
-//! `/v1/status`: this node, and what the others say of themselves.
+//! `/v1/status`: the status of this node, and the status that the other members report.
 
 use super::ApiError;
 use crate::auth::members::vouch;
 use crate::client;
-use crate::group::GroupStatus;
+use crate::health::{self, GroupHealth, Replica, Reports};
 use crate::node::{Node, Phase};
 use axum::Json;
 use axum::extract::rejection::QueryRejection;
@@ -13,14 +13,14 @@ use holdfast_consensus::replica::{DamageStatus, PeerStatus, ReplicaStatus};
 use hyper::{Method, StatusCode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What a member asks another one for.
+/// The request that a member sends to each other member.
 const LOCAL: &str = "/v1/status?scope=local";
-/// How long another member may take to answer.
+/// How long another member may take to respond.
 pub(super) const PEER_WITHIN: Duration = Duration::from_millis(800);
 
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -29,7 +29,7 @@ enum Scope {
     /// Every member.
     #[default]
     Cluster,
-    /// This node alone.
+    /// Only the responding node.
     Local,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct StatusQuery {
     scope: Scope,
 }
 
-/// One member as it sees itself, or as it looks from outside if it does not answer.
+/// The status that a member reports, or what is known about it if it is unreachable.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct MemberStatus {
     /// Node name.
@@ -63,29 +63,28 @@ pub struct MemberStatus {
     pub snapshot_index: Option<u64>,
     /// State digest at `applied`, in hex.
     pub digest: Option<String>,
-    /// True if it may serve and has space to go on with.
+    /// True if its replica of the metadata group is ready, has disk space and has no alarm.
     pub healthy: bool,
     /// Why it is not healthy.
     pub reason: Option<String>,
-    /// Entries of its log that do not verify and are being fetched from other members; null if
-    /// there are none.
+    /// Corrupt log entries that are being fetched from other members; null if there are none.
     #[serde(default)]
     pub damaged: Option<DamageView>,
-    /// Why it is held: it neither votes nor acknowledges until it is replaced; null if it is not.
+    /// Why it is fenced; null if it is not. A fenced member neither votes nor acknowledges entries.
     #[serde(default)]
     pub held: Option<String>,
-    /// Why its disk has no space to go on with; null if it has. While this stands the member takes
-    /// no leadership that another could have, and its leader takes no writes but those that free
-    /// space if a majority of the voters is like this. It ends by itself once there is space.
+    /// Why it is out of disk space; null if it is not. Such a member avoids leadership. While a majority
+    /// of voters is full, the leader accepts only writes that free space. The condition clears
+    /// automatically when space is available.
     #[serde(default)]
     pub disk_full: Option<String>,
-    /// Its topics' directories: what lives, what went to the trash, and what is kept and why.
+    /// Its partition directories: in use, in the trash, and retained with the reason.
     /// Null if unreachable.
     #[serde(default)]
     pub data: Value,
 }
 
-/// Damaged entries of a log.
+/// A range of corrupt log entries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DamageView {
     /// The lowest index.
@@ -103,13 +102,13 @@ pub struct PeerView {
     pub name: String,
     /// Highest index known durable there.
     pub match_index: u64,
-    /// Milliseconds since its last answer; null if it never answered this leader.
+    /// Milliseconds since its last response; null if it has never responded to this leader.
     pub silent_ms: Option<u64>,
     /// `probe`, `replicate` or `snapshot`.
     pub state: String,
 }
 
-/// What one node knows: itself and who leads.
+/// The status of one node.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct LocalStatus {
     /// The leader's name, where known.
@@ -120,7 +119,7 @@ pub struct LocalStatus {
     pub cluster: Option<String>,
     /// Build version.
     pub build: String,
-    /// What a leader knows of the others; empty at everybody else.
+    /// The replication progress of the other members; empty unless this node is the leader.
     #[serde(default)]
     pub peers: Vec<PeerView>,
     /// The node itself.
@@ -131,9 +130,9 @@ pub struct LocalStatus {
 /// The cluster as one node sees it now.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterStatus {
-    /// The leader's name, where anybody knows one.
+    /// The leader's name, if any member knows one and it responds.
     pub leader: Option<String>,
-    /// The highest term that anybody reports.
+    /// The highest term that any member reports.
     pub term: u64,
     /// The cluster id in hex; null while there is none.
     pub cluster: Option<String>,
@@ -141,14 +140,37 @@ pub struct ClusterStatus {
     pub members: Vec<MemberStatus>,
 }
 
+/// The response with `scope=local`.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub(super) struct LocalReport {
+    #[serde(flatten)]
+    status: LocalStatus,
+    /// This node's replicas of the Raft groups other than the metadata group. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    groups: Vec<Replica>,
+}
+
+/// The response for the whole cluster.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct ClusterReport {
+    #[serde(flatten)]
+    status: ClusterStatus,
+    /// The responding node's replicas of the Raft groups other than the metadata group. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    groups: Vec<Replica>,
+    /// The health of every Raft group across all members, starting with the metadata group.
+    raft_groups: Vec<GroupHealth>,
+}
+
 pub(super) async fn status(
     State(node): State<Arc<Node>>,
     query: Result<Query<StatusQuery>, QueryRejection>,
 ) -> Result<Json<Value>, ApiError> {
     let Query(query) = query?;
+    let groups = health::local::replicas(&node).await;
     let value = match query.scope {
-        Scope::Local => serde_json::to_value(local(&node)),
-        Scope::Cluster => serde_json::to_value(cluster(&node).await),
+        Scope::Local => serde_json::to_value(LocalReport { status: local(&node), groups }),
+        Scope::Cluster => serde_json::to_value(cluster(&node, groups).await),
     };
     let mut value = value.map_err(|e| ApiError::internal(e.to_string()))?;
     match value.get_mut("members") {
@@ -156,34 +178,7 @@ pub(super) async fn status(
         None => value["newest_type"] = node.peers().me().newest_type.into(),
     }
     value["entry_types"] = node.types_json();
-    let groups = node.groups().statuses();
-    let missing = node.streams().missing(&groups).map(|(group, why)| {
-        json!({
-            "group": group, "leader": null, "term": 0, "role": "stopped", "member": "",
-            "applied": 0, "commit": 0, "last": 0, "healthy": false, "reason": why,
-        })
-    });
-    if !groups.is_empty() || missing.is_some() {
-        value["groups"] = groups.iter().map(|group| group_view(group)).chain(missing).collect();
-    }
     Ok(Json(value))
-}
-
-/// A group beside the metadata group, which everything else here is about, as this node sees it.
-fn group_view(status: &GroupStatus) -> Value {
-    let replica = &status.replica;
-    json!({
-        "group": status.group,
-        "leader": status.leader(),
-        "term": replica.hard.term.0,
-        "role": if status.stopped.is_some() { "stopped" } else { replica.role.as_str() },
-        "member": replica.member.to_string(),
-        "applied": replica.applied.last.index.0,
-        "commit": replica.commit.0,
-        "last": replica.last.index.0,
-        "healthy": status.not_ready().is_none(),
-        "reason": status.not_ready(),
-    })
 }
 
 fn local(node: &Node) -> LocalStatus {
@@ -269,7 +264,7 @@ fn others(node: &Node) -> Vec<(String, Option<MemberId>, Option<String>)> {
         .collect()
 }
 
-async fn cluster(node: &Arc<Node>) -> ClusterStatus {
+async fn cluster(node: &Arc<Node>, groups: Vec<Replica>) -> ClusterReport {
     let (mine, word) = (local(node), vouch(node, &Method::GET, LOCAL).await);
     let asked: Vec<_> = others(node)
         .into_iter()
@@ -279,11 +274,15 @@ async fn cluster(node: &Arc<Node>) -> ClusterStatus {
         .collect();
     let mut members = vec![mine.member.clone()];
     let mut views = vec![(mine.term, mine.leader.clone())];
+    let mut reports = Reports::from([(mine.member.name.clone(), groups.clone())]);
     for task in asked {
         match task.await {
-            Ok((member, view)) => {
+            Ok((member, report)) => {
+                if let Some(LocalReport { status, groups }) = report {
+                    views.push((status.term, status.leader));
+                    reports.insert(member.name.clone(), groups);
+                }
                 members.push(member);
-                views.extend(view);
             }
             Err(e) => tracing::error!("a status request failed: {e}"),
         }
@@ -296,7 +295,8 @@ async fn cluster(node: &Arc<Node>) -> ClusterStatus {
         .filter(|(t, _)| *t == term)
         .find_map(|(_, leader)| leader)
         .filter(|name| members.iter().any(|m| m.name == *name && m.pid.is_some()));
-    ClusterStatus { leader, term, cluster: mine.cluster, members }
+    let status = ClusterStatus { leader, term, cluster: mine.cluster, members };
+    ClusterReport { raft_groups: health::assess(&status, &reports), status, groups }
 }
 
 async fn ask(
@@ -305,13 +305,13 @@ async fn ask(
     http: Option<String>,
     cluster: Option<String>,
     word: Option<String>,
-) -> (MemberStatus, Option<(u64, Option<String>)>) {
+) -> (MemberStatus, Option<LocalReport>) {
     let endpoint = http.clone().unwrap_or_default();
     let failure = match http {
         None => "its HTTP address is not known yet".to_owned(),
         Some(endpoint) => match fetch(&endpoint, word).await {
-            Ok(status) => match misplaced(&name, cluster.as_deref(), &status) {
-                None => return (status.member, Some((status.term, status.leader))),
+            Ok(report) => match misplaced(&name, cluster.as_deref(), &report.status) {
+                None => return (report.status.member.clone(), Some(report)),
                 Some(why) => format!("{endpoint} {why}"),
             },
             Err(why) => why,
@@ -321,7 +321,7 @@ async fn ask(
     (unreachable(name, id, endpoint, failure), None)
 }
 
-/// What is known of a member that does not answer.
+/// The status of a member that does not respond.
 fn unreachable(name: String, member: String, http: String, reason: String) -> MemberStatus {
     MemberStatus {
         name,
@@ -343,8 +343,8 @@ fn unreachable(name: String, member: String, http: String, reason: String) -> Me
     }
 }
 
-/// Why what answers at a member's address is not that member, if it is not. One of no cluster bears
-/// the name, and says itself what is wrong.
+/// Why the node at a member's address is not that member, if so. An empty node with the right name is
+/// accepted, because it reports its own problem.
 fn misplaced(name: &str, cluster: Option<&str>, found: &LocalStatus) -> Option<String> {
     let theirs = found.cluster.as_deref();
     if found.member.name != name {
@@ -354,14 +354,15 @@ fn misplaced(name: &str, cluster: Option<&str>, found: &LocalStatus) -> Option<S
     foreign.then(|| format!("is answered by a node of cluster {}", theirs.unwrap_or_default()))
 }
 
-async fn fetch(endpoint: &str, word: Option<String>) -> Result<LocalStatus, String> {
+async fn fetch(endpoint: &str, word: Option<String>) -> Result<LocalReport, String> {
     let asked = client::once_as(word, endpoint, Method::GET, LOCAL, PEER_WITHIN);
     let answer = asked.await.map_err(|e| e.to_string())?;
     if answer.status == StatusCode::UNAUTHORIZED {
         let why = "does not know this node for a member; all members need the same peer_token_file";
         return Err(format!("{endpoint} {why}"));
     }
-    serde_json::from_slice(&answer.body).map_err(|e| format!("{endpoint} answers no status: {e}"))
+    serde_json::from_slice(&answer.body)
+        .map_err(|e| format!("{endpoint} returned an invalid status: {e}"))
 }
 
 #[cfg(test)]

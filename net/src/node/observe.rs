@@ -1,9 +1,13 @@
 //! Turns the replica's events into log lines and counters.
 
+use super::Node;
 use crate::metrics::Metrics;
 use crate::said::Said;
 use holdfast_consensus::event::{Cut, Event, RoleKind};
+use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::{Index, MemberId, Membership};
+use holdfast_fsm::Notice;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// The subject of the warning that nobody can lead: it lasts as long as that does.
@@ -18,9 +22,14 @@ pub(super) fn report(
     missed: &dyn Fn() -> String,
 ) {
     let name = |member: &MemberId| names.name_of(*member);
+    if let Some(kind) = kind(event) {
+        metrics.event(kind);
+    }
+    if let Some(text) = failure(event, said) {
+        return tracing::error!("{text}");
+    }
     match event {
         Event::Role { role, term } => {
-            metrics.event("role_change");
             let word = role.as_str();
             // A node without a quorum asks again and again; the warning of whom it waits for,
             // about once a second, says it all.
@@ -40,7 +49,6 @@ pub(super) fn report(
             tracing::debug!(term = term.0, "voted for {}", name(to));
         }
         Event::SteppedDown { term, why } => {
-            metrics.event("stepped_down");
             tracing::warn!(term = term.0, "gave up leadership: {}", why.as_str());
         }
         Event::WaitingForQuorum { missing, since } => {
@@ -52,7 +60,6 @@ pub(super) fn report(
             }
         }
         Event::Truncated { from, last, why } => {
-            metrics.event("truncated");
             tracing::info!("{}", cut(*from, *last, *why));
         }
         Event::Applied { skipped, .. } => {
@@ -65,61 +72,124 @@ pub(super) fn report(
     }
 }
 
+/// Reports an event of an additional group: counts it, and logs it if it is a storage failure.
+pub(crate) fn report_in(group: u64, event: &Event, metrics: &Metrics, said: &Said) {
+    if let Some(kind) = kind(event) {
+        metrics.group_event(group, kind);
+    }
+    if let Some(text) = failure(event, said) {
+        tracing::error!(group, "group {group}: {text}");
+    }
+}
+
+/// The observer for the store of a group.
+pub(crate) fn notices(
+    group: u64,
+    metrics: &Arc<Metrics>,
+) -> impl Fn(Index, Notice) + Send + Sync + use<> {
+    let (metrics, said) = (Arc::clone(metrics), Said::default());
+    move |at, notice| match notice {
+        Notice::Duplicate => {
+            metrics.duplicates.fetch_add(1, Ordering::Relaxed);
+        }
+        Notice::Undecodable => {
+            metrics.undecodable.fetch_add(1, Ordering::Relaxed);
+            if said.is_due("undecodable", "") {
+                tracing::error!(
+                    group,
+                    index = at.0,
+                    "entry {at} cannot be decoded and has no effect on any member; `holdfast log dump` shows it"
+                );
+            }
+        }
+        other => tracing::debug!(group, index = at.0, "{other:?}"),
+    }
+}
+
+/// Reports a replica that stopped at an entry type which this build does not support.
+pub(crate) fn stopped(node: &Node, group: u64, reason: &StopReason) {
+    let StopReason::UnknownEntryType { at, kind } = reason else { return };
+    node.metrics().unsupported.fetch_add(1, Ordering::Relaxed);
+    let me = node.peers().me();
+    tracing::error!(
+        group,
+        index = at.0,
+        entry_type = *kind,
+        build = me.build.as_str(),
+        newest_type = me.newest_type,
+        "cannot apply a committed entry: this build does not support its type"
+    );
+}
+
+/// The label under which an event is counted.
+const fn kind(event: &Event) -> Option<&'static str> {
+    Some(match event {
+        Event::Role { .. } => "role_change",
+        Event::SteppedDown { .. } => "stepped_down",
+        Event::Truncated { .. } => "truncated",
+        Event::Checkpointed { .. } => "checkpoint",
+        Event::SnapshotTaken { .. } => "snapshot_taken",
+        Event::SnapshotFailed { .. } => "snapshot_failed",
+        Event::Installed { .. } => "snapshot_installed",
+        Event::TransferBegan { .. } => "transfer_began",
+        Event::TransferEnded { ok: true, .. } => "transfer_done",
+        Event::TransferEnded { ok: false, .. } => "transfer_failed",
+        Event::Compacted { .. } => "compacted",
+        Event::Damaged { .. } => "damaged",
+        Event::Repaired { .. } => "repaired",
+        Event::LogReopened { .. } => "log_reopened",
+        Event::StoreReopened { .. } => "store_reopened",
+        Event::Headroom { low: true } => "headroom_low",
+        Event::Headroom { low: false } => "headroom_back",
+        _ => return None,
+    })
+}
+
+/// The error line for a storage failure. Repeated snapshot failures are logged with backoff.
+fn failure(event: &Event, said: &Said) -> Option<String> {
+    Some(match event {
+        Event::SnapshotFailed { why } if said.is_due("snapshot", "") => {
+            format!("a snapshot has failed: {why}; another one will be taken")
+        }
+        Event::Damaged { first, last, count } => format!(
+            "{} from other members: keep those running, and replace this disk soon",
+            damaged(*first, *last, *count)
+        ),
+        Event::LogReopened { fault } => format!("reopened the log after a fault: {fault}"),
+        Event::StoreReopened { fault, applied } => {
+            format!("reopened the store at {applied} after a fault: {fault}")
+        }
+        Event::Headroom { low: true } => {
+            "the disk is full; free some space, this node goes on by itself".to_owned()
+        }
+        _ => return None,
+    })
+}
+
 /// What happens to log, store and snapshots. What can fail again and again is said ever more seldom.
 fn storage(event: &Event, name: &dyn Fn(&MemberId) -> String, metrics: &Metrics, said: &Said) {
     match event {
         Event::Checkpointed { through } => {
-            metrics.event("checkpoint");
             tracing::debug!("the store is durable through {through}");
         }
         Event::SnapshotTaken { last, bytes } => {
-            metrics.event("snapshot_taken");
             tracing::info!(bytes, "took a snapshot at {last}");
         }
-        Event::SnapshotFailed { why } => {
-            metrics.event("snapshot_failed");
-            if said.is_due("snapshot", "") {
-                tracing::error!("a snapshot has failed: {why}; another one will be taken");
-            }
-        }
         Event::TransferBegan { .. } | Event::TransferEnded { .. } => {
-            transfer(event, name, metrics, said);
+            transfer(event, name, said);
         }
         Event::Installed { last } => {
-            metrics.event("snapshot_installed");
             tracing::info!("installed a snapshot at {last}");
         }
-        Event::Damaged { first, last, count } => {
-            metrics.event("damaged");
-            tracing::error!(
-                "{} from other members: keep those running, and replace this disk soon",
-                damaged(*first, *last, *count)
-            );
-        }
         Event::Repaired { count, left } => {
-            metrics.event("repaired");
             metrics.repaired.fetch_add(*count as u64, Ordering::Relaxed);
             let what = if *count == 1 { "entry is" } else { "entries are" };
             tracing::warn!("{count} damaged {what} back; {left} left");
         }
         Event::Compacted { first } => {
-            metrics.event("compacted");
             tracing::debug!("the log now begins at {first}");
         }
-        Event::LogReopened { fault } => {
-            metrics.event("log_reopened");
-            tracing::error!("reopened the log after a fault: {fault}");
-        }
-        Event::StoreReopened { fault, applied } => {
-            metrics.event("store_reopened");
-            tracing::error!("reopened the store at {applied} after a fault: {fault}");
-        }
-        Event::Headroom { low: true } => {
-            metrics.event("headroom_low");
-            tracing::error!("the disk is full; free some space, this node goes on by itself");
-        }
         Event::Headroom { low: false } => {
-            metrics.event("headroom_back");
             tracing::info!("the disk has space again");
         }
         other => tracing::debug!("{other:?}"),
@@ -127,21 +197,19 @@ fn storage(event: &Event, name: &dyn Fn(&MemberId) -> String, metrics: &Metrics,
 }
 
 /// A snapshot on its way. A member without space for it asks for it all the time.
-fn transfer(event: &Event, name: &dyn Fn(&MemberId) -> String, metrics: &Metrics, said: &Said) {
-    let (kind, text) = match event {
+fn transfer(event: &Event, name: &dyn Fn(&MemberId) -> String, said: &Said) {
+    let text = match event {
         Event::TransferBegan { peer, sending: true, .. } => {
-            ("transfer_began", format!("sending a snapshot to {}", name(peer)))
+            format!("sending a snapshot to {}", name(peer))
         }
         Event::TransferBegan { peer, .. } => {
-            ("transfer_began", format!("receiving a snapshot from {}", name(peer)))
+            format!("receiving a snapshot from {}", name(peer))
         }
-        Event::TransferEnded { peer, ok, .. } => (
-            if *ok { "transfer_done" } else { "transfer_failed" },
-            format!("snapshot transfer with {} {}", name(peer), outcome(*ok)),
-        ),
+        Event::TransferEnded { peer, ok, .. } => {
+            format!("snapshot transfer with {} {}", name(peer), outcome(*ok))
+        }
         _ => return,
     };
-    metrics.event(kind);
     if said.is_due(&text, "") {
         tracing::info!("{text}");
     }

@@ -1,8 +1,8 @@
-//! The bodies of answers. The handlers put theirs together from what they read; a check of the served document
-//! compares the two.
+//! The response bodies. Handlers build their JSON separately; `net/scripts/openapi.py` checks that it matches
+//! these schemas.
 #![expect(dead_code, reason = "only their schemas are used")]
 
-use crate::http::{ClusterStatus, LocalStatus};
+use crate::http::status::{ClusterReport, LocalReport};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -11,23 +11,23 @@ pub(super) fn error(schemas: &mut SchemaGenerator) -> Schema {
     schemas.subschema_for::<Error>()
 }
 
-/// Why a request failed. Some codes come with more fields.
+/// Why a request failed. Some codes add more fields.
 #[derive(JsonSchema)]
 struct Error {
-    /// A stable word for programs.
+    /// A stable error code.
     code: String,
-    /// A sentence for people.
+    /// A human-readable explanation.
     message: String,
-    /// Whether a write may take effect all the same.
+    /// True if the write may still be committed despite the error.
     may_commit: Option<bool>,
 }
 
 #[derive(JsonSchema)]
 pub(super) struct Topics {
     topics: Vec<Topic>,
-    /// Where the next page begins; null at the end.
+    /// Pass this as `after` to get the next page; null on the last page.
     next: Option<String>,
-    /// The index of the state that was read.
+    /// The applied index at which the state was read.
     applied: u64,
 }
 
@@ -36,22 +36,22 @@ pub(super) struct Topic {
     name: String,
     /// The index of the entry that created it.
     incarnation: u64,
-    /// The index of the entry that altered it last.
+    /// The index of the entry that last changed it.
     version: u64,
     partitions: u32,
     retention_ms: Option<u64>,
-    /// Largest record; null leaves it to the broker.
+    /// Maximum record size; null uses the broker's default.
     max_record_bytes: Option<u64>,
     /// `public` or `private`.
     visibility: String,
-    /// The name of a user.
+    /// The name of the user who owns the topic.
     owner: Option<String>,
     labels: BTreeMap<String, String>,
     /// The newest version of its schemas; 0 if there is none.
     schemas: u32,
-    /// By the clock of the node that was asked.
+    /// Unix time in milliseconds, from the clock of the node that received the request.
     created_at_ms: u64,
-    /// Of the first 1,000 partitions. Not in a list of topics.
+    /// The owners of the first 1,000 partitions. Omitted when topics are listed.
     #[serde(default)]
     owners: Vec<Owner>,
 }
@@ -61,11 +61,11 @@ struct Owner {
     partition: u32,
     /// Name of the node.
     node: String,
-    /// The disk on which the node keeps the partition.
+    /// The id of the volume that stores the partition.
     volume: String,
-    /// The index of the entry that put it there.
+    /// The index of the entry that assigned the partition to this node.
     placed: u64,
-    /// The node that it moves to.
+    /// The target node, while the partition is moving.
     moving_to: Option<String>,
 }
 
@@ -76,7 +76,7 @@ pub(super) struct TopicCreated {
     partitions: u32,
     retention_ms: Option<u64>,
     index: u64,
-    /// Only if `owners_within_ms` asked for them.
+    /// Present only if the request had `owners_within_ms`.
     #[serde(default)]
     owners: Option<Vec<Owner>>,
 }
@@ -85,7 +85,7 @@ pub(super) struct TopicCreated {
 pub(super) struct TopicAltered {
     name: String,
     incarnation: u64,
-    /// The one before if nothing was different.
+    /// Unchanged if the request changed nothing.
     version: u64,
     index: u64,
 }
@@ -93,7 +93,7 @@ pub(super) struct TopicAltered {
 #[derive(JsonSchema)]
 pub(super) struct Links {
     links: Vec<Link>,
-    /// The child behind which the next page begins; null at the end.
+    /// Pass this as `after` to get the next page; null on the last page.
     next: Option<String>,
     applied: u64,
 }
@@ -104,10 +104,10 @@ pub(super) struct Link {
     child_incarnation: u64,
     parent: String,
     parent_incarnation: u64,
-    /// The index of the entry that made the link. A later link of the same child has a higher one.
+    /// The index of the entry that created the link. It is higher for every later link of the same child.
     attachment: u64,
     delay_ms: u64,
-    /// The first record to hand on, for each partition that the parent had then; 0 for later ones.
+    /// The first record to forward, for each partition that the parent had at that time. Later partitions start at 0.
     tails: Vec<u64>,
 }
 
@@ -128,7 +128,7 @@ pub(super) struct Detached {
 #[derive(JsonSchema)]
 pub(super) struct Schemas {
     schemas: Vec<SchemaListed>,
-    /// Where the next page begins; null at the end.
+    /// Pass this as `after` to get the next page; null on the last page.
     next: Option<String>,
     applied: u64,
 }
@@ -153,9 +153,9 @@ pub(super) struct SchemaAdded {
 #[derive(JsonSchema)]
 pub(super) struct Checked {
     fits: bool,
-    /// The version that it was held against.
+    /// The schema version that the document was validated against.
     schema: u32,
-    /// The part that does not fit, as a JSON pointer.
+    /// A JSON pointer to the invalid part of the document.
     #[serde(default)]
     at: Option<String>,
     #[serde(default)]
@@ -174,7 +174,7 @@ pub(super) struct Keys {
     keys: Vec<Key>,
     /// Present if `next` is not UTF-8: pass it as `after_hex`.
     next_hex: Option<String>,
-    /// Where the next page begins; null at the end.
+    /// Pass this as `after` to get the next page; null on the last page.
     next: Option<String>,
     applied: u64,
 }
@@ -202,11 +202,11 @@ pub(super) struct Written {
 
 #[derive(JsonSchema)]
 pub(super) struct Outcomes {
-    /// One for each write, in their order.
+    /// One result for each write, in request order.
     outcomes: Vec<Outcome>,
 }
 
-/// The body that the request for this write alone would have had, and its status.
+/// The status and response body that this write would have had as a separate request.
 #[derive(JsonSchema)]
 struct Outcome {
     status: u16,
@@ -214,11 +214,11 @@ struct Outcome {
 
 #[derive(JsonSchema)]
 pub(super) struct Transacted {
-    /// Which one was carried out.
+    /// The branch that was executed.
     branch: Branch,
-    /// One for each operation of the branch, in their order.
+    /// One for each operation of the branch, in request order.
     results: Vec<OperationResult>,
-    /// The index of the entry that carried it out.
+    /// The index of the entry that executed the transaction.
     index: u64,
 }
 
@@ -229,25 +229,25 @@ enum Branch {
     Else,
 }
 
-/// What became of an operation: fields beside the key say it.
+/// The result of one operation. Which fields are present depends on the operation.
 #[derive(JsonSchema)]
 struct OperationResult {
     key: String,
-    /// Of a put.
+    /// Set by a put.
     stored: Option<bool>,
-    /// Of a delete: false if there was no such key.
+    /// Set by a delete: false if the key did not exist.
     deleted: Option<bool>,
-    /// Of a renewal: false if there was no such key.
+    /// Set by a renewal: false if the key did not exist.
     renewed: Option<bool>,
-    /// Of a get.
+    /// Set by a get.
     value: Option<String>,
-    /// Of a get, if the value is no text.
+    /// Set by a get if the value is not UTF-8.
     value_hex: Option<String>,
-    /// Of a get: the index of the entry that wrote the value.
+    /// Set by a get: the index of the entry that wrote the value.
     modified: Option<u64>,
-    /// Of a get, if there was no such key.
+    /// Set by a get if the key does not exist.
     absent: Option<bool>,
-    /// Of a get in a request that was sent again: the length of a value that is not repeated.
+    /// Set by a get in a retried request: the length of a value that was too large to store for retries.
     bytes: Option<u64>,
 }
 
@@ -259,7 +259,7 @@ pub(super) struct Confirmed {
     incarnation: u64,
     /// The index of the entry that deleted it.
     deleted_at: Option<u64>,
-    /// The leader that proved itself.
+    /// The leader, confirmed by a quorum.
     leader: String,
     term: u64,
     index: u64,
@@ -276,18 +276,18 @@ enum Verdict {
 #[derive(JsonSchema)]
 #[serde(untagged)]
 pub(super) enum Status {
-    Cluster(ClusterStatus),
-    Local(Box<LocalStatus>),
+    Cluster(ClusterReport),
+    Local(Box<LocalReport>),
 }
 
 #[derive(JsonSchema)]
 pub(super) struct Members {
-    /// False if a node answers that is not the leader: it may know less.
+    /// False if the response comes from a follower, whose information may be incomplete.
     told_by_leader: bool,
-    /// True while a change is under way.
+    /// True while a membership change is in progress.
     changing: bool,
     members: Vec<Member>,
-    /// Empty nodes that can be taken in.
+    /// Empty nodes that can be added to the cluster.
     waiting: Vec<Waiting>,
 }
 
@@ -299,7 +299,7 @@ struct Member {
     role: String,
     leads: bool,
     connected: bool,
-    /// Entries that it is behind the leader.
+    /// Replication lag in entries.
     behind: Option<u64>,
     silent_ms: Option<u64>,
     http: Option<String>,
@@ -312,13 +312,13 @@ struct Waiting {
     http: String,
 }
 
-/// What was wished is so. Answers of most verbs have the members, too.
+/// The requested change is complete. Most membership operations also return the members.
 #[derive(JsonSchema)]
 pub(super) struct Changed {
     done: bool,
 }
 
-/// A document with a schema of its own.
+/// Any JSON object.
 pub(super) type Anything = Map<String, Value>;
 
 #[derive(JsonSchema)]
@@ -331,7 +331,7 @@ struct User {
     name: String,
     administrator: bool,
     roles: Vec<String>,
-    /// Whether it has one.
+    /// True if the user has a password.
     password: bool,
     created_ms: u64,
 }
@@ -358,11 +358,11 @@ struct Token {
     user: String,
     note: String,
     created_ms: u64,
-    /// Null if it holds until it is revoked.
+    /// Null if the token is valid until it is revoked.
     expires_ms: Option<u64>,
 }
 
-/// A token, shown this once.
+/// A new token. Its secret is returned only once.
 #[derive(JsonSchema)]
 pub(super) struct Made {
     token: String,
@@ -376,27 +376,27 @@ pub(super) struct Partitions {
     partitions: Vec<Partition>,
     next: Option<String>,
     applied: u64,
-    /// Name of the node that answers.
+    /// The name of the responding node.
     told_by: String,
 }
 
 #[derive(JsonSchema)]
 struct Partition {
     topic: String,
-    /// Of the topic.
+    /// The incarnation of the topic.
     incarnation: u64,
     partition: u32,
     /// Its owner.
     node: String,
     volume: String,
     placed: u64,
-    /// Records that the owner had when it took over.
+    /// The number of records that the owner had when it took over.
     length: u64,
-    /// The last move that went without the records of the owner before it.
+    /// The last forced move, which did not copy the previous owner's records.
     forced_at: Option<u64>,
-    /// Null if it stays.
+    /// Null unless the partition is moving.
     moving: Option<Moving>,
-    /// Only if `here` asked for it; null if this node has none yet.
+    /// Present only with `here=true`; null if this node has no directory for it yet.
     here: Option<Here>,
 }
 
@@ -411,46 +411,46 @@ struct Moving {
 
 #[derive(JsonSchema)]
 struct Here {
-    /// False while the partition moves to the node.
+    /// False while the partition is moving to this node.
     owns: bool,
-    /// Below the data directory of the node.
+    /// Relative to the node's data directory.
     dir: String,
-    /// True if it holds the stamp of the node and nothing else.
+    /// True if the directory contains only the node's stamp file.
     empty: bool,
 }
 
 #[derive(JsonSchema)]
 pub(super) struct Nodes {
     nodes: Vec<Node>,
-    /// True while partitions move towards an even spread.
+    /// True while partitions are being rebalanced.
     rebalancing: bool,
 }
 
 #[derive(JsonSchema)]
 struct Node {
     name: String,
-    /// False of one that has left, and has partitions all the same.
+    /// False for a node that has left the cluster but still owns partitions.
     member: bool,
     answers: bool,
     partitions: u64,
-    /// Those of them whose disk does not answer: the node is away, or has another disk now.
+    /// Partitions whose volume is unavailable, because the node is down or has a different disk.
     stranded: u64,
-    /// Partitions on their way to others.
+    /// Partitions that are moving to other nodes.
     leaving: u64,
-    /// Partitions on their way to it.
+    /// Partitions that are moving to this node.
     coming: u64,
-    /// It is given no new partitions.
+    /// True if the node is draining. It receives no new partitions.
     draining: bool,
-    /// Nor is it if its broker has registered, and is dead.
+    /// True if its registered broker is dead. It receives no new partitions.
     broker_dead: bool,
 }
 
-/// What would move.
+/// The partition moves that the operation would start.
 #[derive(JsonSchema)]
 pub(super) struct Plan {
     summary: Vec<Between>,
     moves: Vec<Step>,
-    /// There are more than those that are listed.
+    /// True if the list of moves is truncated.
     more: bool,
 }
 

@@ -1,10 +1,10 @@
-//! `/`: the cluster at a glance, for a browser. The page asks the same routes as everybody else.
+//! `/`: the status page. It uses only the public API.
 
 use axum::http::HeaderValue;
 use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_FRAME_OPTIONS};
 use axum::response::IntoResponse;
 
-/// Nothing is loaded from elsewhere, nothing in a name or a reason can run, and no other page frames this one.
+/// Forbids external resources, inline scripts and framing.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; base-uri 'none'; \
      form-action 'none'; frame-ancestors 'none'";
 

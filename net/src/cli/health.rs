@@ -1,0 +1,141 @@
+//! `holdfast health`: the health of all members and Raft groups as an exit status.
+
+use super::ask::{Ask, ask, expect_success};
+use super::data::shown;
+use super::{ClientArgs, Failure, print_line};
+use crate::health::{GroupHealth, Health, Replica, Reports, STREAMS, assess};
+use crate::http::ClusterStatus;
+use clap::Args;
+use serde::Deserialize;
+use serde_json::json;
+use std::time::{Duration, Instant};
+
+/// Pause between two checks with `--wait`.
+const POLL_EVERY: Duration = Duration::from_millis(250);
+
+#[derive(Args)]
+#[command(after_help = "Exit status:
+  0  healthy: every Raft group has a leader, and every member is healthy
+  1  degraded: every group has a leader, but a member is unhealthy or unreachable
+  2  invalid arguments
+  3  unavailable: a group has no leader, or no endpoint returned the status")]
+pub(super) struct HealthArgs {
+    /// Keep checking until the cluster is healthy or --timeout has passed
+    #[arg(long)]
+    wait: bool,
+    #[command(flatten)]
+    pub(super) client: ClientArgs,
+}
+
+pub(super) async fn run(args: HealthArgs) -> Result<(), Failure> {
+    let until = Instant::now() + args.client.timeout()?;
+    let mut groups = fetch(&args.client).await?;
+    while args.wait && worst(&groups) != Health::Healthy {
+        tokio::time::sleep(POLL_EVERY).await;
+        // At the deadline the last result stands.
+        match tokio::time::timeout_at(until.into(), fetch(&args.client)).await {
+            Ok(fetched) => groups = fetched?,
+            Err(_) => break,
+        }
+    }
+    let health = worst(&groups);
+    if args.client.json {
+        print_line(&json!({ "health": health, "raft_groups": groups }).to_string());
+    } else {
+        print_line(&format!("{}\n\n{}", health.as_str(), render(&groups, true)));
+    }
+    let affected = groups.iter().filter(|group| group.health == health);
+    let affected = affected.map(title).collect::<Vec<_>>().join(", ");
+    match health {
+        Health::Healthy => Ok(()),
+        Health::Degraded => Err(Failure::check(format!("unhealthy members in {affected}"))),
+        Health::Unavailable => Err(Failure::environment(format!("no leader in {affected}"))),
+    }
+}
+
+fn worst(groups: &[GroupHealth]) -> Health {
+    groups.iter().map(|group| group.health).max().unwrap_or(Health::Unavailable)
+}
+
+async fn fetch(client: &ClientArgs) -> Result<Vec<GroupHealth>, Failure> {
+    let response = ask(client, Ask::get("/v1/status")).await.and_then(expect_success);
+    // Exit status 1 promises that the cluster accepts writes. A rejected request does not show that.
+    let response = response.map_err(|failure| match failure.status {
+        1 => Failure { status: 3, ..failure },
+        _ => failure,
+    })?;
+    groups_of(&response.body)
+}
+
+/// The groups in a response of `/v1/status`.
+pub(super) fn groups_of(body: &[u8]) -> Result<Vec<GroupHealth>, Failure> {
+    #[derive(Deserialize)]
+    struct Response {
+        #[serde(flatten)]
+        cluster: ClusterStatus,
+        #[serde(default)]
+        groups: Vec<Replica>,
+        raft_groups: Option<Vec<GroupHealth>>,
+    }
+    let Response { cluster, groups, raft_groups } = serde_json::from_slice(body)
+        .map_err(|e| Failure::environment(format!("the response is not a cluster status: {e}")))?;
+    // An earlier release reports only its own replicas of additional groups.
+    let own = || Reports::from([("the endpoint".to_owned(), groups)]);
+    Ok(raft_groups.unwrap_or_else(|| assess(&cluster, &own())))
+}
+
+fn title(group: &GroupHealth) -> String {
+    format!("group {} ({})", group.group, shown(group.name.as_bytes(), false))
+}
+
+/// One line for each group, and an indented line for each unhealthy replica. `with_members` includes the replicas of
+/// the metadata group, which `holdfast status` has in its table.
+pub(super) fn render(groups: &[GroupHealth], with_members: bool) -> String {
+    let mut lines = Vec::new();
+    for group in groups {
+        lines.push(format!(
+            "{}: {}, leader {}, term {}, healthy replicas {}/{}",
+            title(group),
+            group.health.as_str(),
+            group.leader.as_deref().unwrap_or("none"),
+            group.term,
+            group.replicas.iter().filter(|replica| replica.healthy).count(),
+            group.replicas.len()
+        ));
+        let replicas = group.replicas.iter().filter(|_| with_members || group.group != 0);
+        for replica in replicas.filter(|replica| !replica.healthy) {
+            let why = replica.reason.as_deref().unwrap_or(&replica.role);
+            lines.push(format!("  {}: {why}", replica.node));
+        }
+        if group.health == Health::Unavailable && group.name == STREAMS {
+            lines.push(format!(
+                "  Start the members that are down. If a majority is permanently lost, use `holdfast recover`, or \
+                 discard all streams with `holdfast stream abandon --group {}`.",
+                group.group
+            ));
+        }
+    }
+    lines.iter().map(|line| shown(line.as_bytes(), false)).collect::<Vec<_>>().join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_status_of_an_earlier_release_is_assessed_by_the_client() {
+        let member = json!({ "name": "n1", "member": "1", "role": "leader", "pid": 1, "http": "", "healthy": true });
+        let group = json!({
+            "group": 1000, "leader": null, "term": 0, "role": "stopped", "member": "", "applied": 0, "commit": 0,
+            "last": 0, "healthy": false, "reason": "bad\u{1b}[2J",
+        });
+        let status = json!({ "leader": "n1", "term": 2, "members": [member], "groups": [group] });
+        let groups = groups_of(status.to_string().as_bytes()).expect("a status");
+        assert_eq!(
+            render(&groups, true),
+            "group 0 (metadata): healthy, leader n1, term 2, healthy replicas 1/1\n\
+             group 1000 (additional): unavailable, leader none, term 0, healthy replicas 0/1\n  \
+             the endpoint: bad\\u{1b}[2J"
+        );
+    }
+}

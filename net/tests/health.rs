@@ -1,0 +1,108 @@
+//! `holdfast health` and `holdfast status` cover every member and every Raft group.
+
+use crate::common::{eventually, free_ports, holdfast, http, stderr, stdout};
+use crate::groups::example;
+use crate::monitoring::{cluster, labelled};
+use crate::released::Trio;
+use holdfast_net::http::Server;
+use serde_json::Value;
+use std::process::Output;
+
+fn run(trio: &Trio, args: &[&str]) -> Output {
+    holdfast(&trio.args(args).iter().map(String::as_str).collect::<Vec<_>>())
+}
+
+/// Waits until `health --json` has this exit status and reports these states of the groups.
+fn becomes(trio: &Trio, status: i32, groups: &[&str]) -> Value {
+    eventually(&format!("exit status {status} with {groups:?}"), || {
+        let output = run(trio, &["health", "--json"]);
+        let report: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+        assert_ne!(output.status.code(), Some(2), "{report}");
+        let states =
+            report["raft_groups"].as_array()?.iter().filter_map(|it| it["health"].as_str());
+        let matches = output.status.code() == Some(status) && states.eq(groups.iter().copied());
+        matches.then_some(report)
+    })
+}
+
+#[test]
+fn the_exit_status_tells_healthy_degraded_and_unavailable_apart() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = cluster(dir.path(), &[]);
+    let waited = run(&trio, &["health", "--wait", "--timeout", "60"]);
+    assert!(waited.status.success() && stdout(&waited).starts_with("healthy\n"), "{waited:?}");
+    trio.kill(2);
+    let report = becomes(&trio, 1, &["degraded"]);
+    assert_eq!(report["raft_groups"][0]["replicas"][2]["role"], "unreachable");
+    let waited = run(&trio, &["health", "--wait", "--timeout", "3"]);
+    assert!(!waited.status.success(), "{waited:?}");
+    trio.kill(1);
+    assert_eq!(becomes(&trio, 3, &["unavailable"])["health"], "unavailable");
+    let nobody = format!("http://127.0.0.1:{}", free_ports(1));
+    let output = holdfast(&["health", "--timeout", "0.5", "--endpoint", &nobody]);
+    assert_eq!(output.status.code(), Some(3), "{}", stderr(&output));
+}
+
+#[test]
+fn a_broken_streams_group_is_reported_while_the_metadata_group_is_healthy() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = cluster(dir.path(), &[]);
+    assert!(run(&trio, &["stream", "create", "s", "--timeout", "60"]).status.success());
+    let ready = |node| labelled(trio.port + node, "holdfast_group_ready", "1000") == Some(1);
+    eventually("every node runs the group", || (0..3).all(ready).then_some(()));
+    assert_eq!(becomes(&trio, 0, &["healthy", "healthy"])["raft_groups"][1]["name"], "streams");
+    let corrupt = |trio: &mut Trio, node: u16| {
+        trio.stop(node);
+        std::fs::write(trio.data(node).join("groups/1000/identity"), "?").expect("written");
+        trio.start(node, crate::common::binary(), &[]);
+        trio.ready(node);
+    };
+    corrupt(&mut trio, 2);
+    becomes(&trio, 1, &["healthy", "degraded"]);
+    let running = || labelled(trio.port + 2, "holdfast_raft_running", "group_name=\"streams\"");
+    eventually("the metric of n3", || (running() == Some(0)).then_some(()));
+    corrupt(&mut trio, 1);
+    becomes(&trio, 3, &["healthy", "unavailable"]);
+    let text = eventually("n1 reports why the group does not run on n3", || {
+        let why = |line: &str| line.starts_with("  n3: ") && line.contains("identity");
+        Some(stdout(&run(&trio, &["status"]))).filter(|text| text.lines().any(why))
+    });
+    assert!(
+        text.contains("group 1000 (streams): unavailable") && text.contains("abandon"),
+        "{text}"
+    );
+    // Scripts select rows of the member table by their second and third columns.
+    let column =
+        |n: usize, word| text.lines().filter(|l| l.split_whitespace().nth(n) == Some(word)).count();
+    assert!(column(1, "leader") <= 1 && column(2, "ok") <= 3, "{text}");
+}
+
+#[test]
+fn a_registered_group_that_does_not_run_on_a_node_is_reported() {
+    let root = tempfile::tempdir().expect("a directory");
+    crate::groups::run(async {
+        let nodes = example::start(root.path()).await.expect("three nodes");
+        let groups = example::open_all(&nodes, 7).await.expect("group 7");
+        groups[0].stop().await;
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let port = listener.local_addr().expect("it is bound").port();
+        let (stop, stopped) = tokio::sync::oneshot::channel();
+        let server = tokio::spawn(Server::of(listener, &nodes[0].node, 8).run(stopped));
+        let check = tokio::task::spawn_blocking(move || {
+            let labels = "group=\"7\",group_name=\"custom\"";
+            assert_eq!(
+                eventually("a series", || labelled(port, "holdfast_raft_running", labels)),
+                0
+            );
+            let group = eventually("the status lists it", || {
+                let body = http(port, "GET", "/v1/status?scope=local", b"").1;
+                serde_json::from_str::<Value>(&body).expect("JSON")["groups"].get(0).cloned()
+            });
+            assert!(group["group"] == 7 && group["role"] == "stopped" && group["healthy"] == false);
+        });
+        check.await.expect("the checks pass");
+        drop(stop);
+        server.await.expect("it ends");
+        example::stop(nodes).await.expect("an orderly stop");
+    });
+}

@@ -1,0 +1,281 @@
+//! Metrics and log lines that alerts depend on.
+
+use crate::common::{Dev, PATIENCE, binary, eventually, http, http_with, metric};
+use crate::released::Trio;
+use bytes::Bytes;
+use holdfast_consensus::message::Outcome;
+use holdfast_fsm::Command;
+use holdfast_net::config::Settings;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+const NEW: [&str; 2] = ["--cluster-state", "new"];
+/// Makes a node act as a build without idempotency keys.
+const OLDER: [&str; 2] = ["--upgrade-entry-types", "1012"];
+const DUPLICATES: &str = "holdfast_deduplicated_proposals_total";
+const UNSUPPORTED: &str = "holdfast_unsupported_commands_total";
+
+/// Every sample with an integer value, by series.
+pub(crate) fn samples(text: &str) -> BTreeMap<String, u64> {
+    let sample = |line: &str| {
+        let (series, value) = line.rsplit_once(' ')?;
+        Some((series.to_owned(), value.parse().ok()?))
+    };
+    text.lines().filter(|line| !line.starts_with('#')).filter_map(sample).collect()
+}
+
+fn scrape(port: u16) -> BTreeMap<String, u64> {
+    samples(&http(port, "GET", "/metrics", b"").1)
+}
+
+/// The value of the series of this metric that has this label.
+pub(crate) fn labelled(port: u16, name: &str, label: &str) -> Option<u64> {
+    let wanted = |series: &str| series.starts_with(&format!("{name}{{")) && series.contains(label);
+    scrape(port).into_iter().find(|(series, _)| wanted(series)).map(|(_, value)| value)
+}
+
+pub(crate) fn cluster(dir: &Path, last: &[&str]) -> Trio {
+    let mut trio = Trio::over(dir);
+    for node in 0..3 {
+        trio.start(node, binary(), &[&NEW[..], if node == 2 { last } else { &[] }].concat());
+    }
+    trio.all_ready();
+    trio
+}
+
+fn put_once(port: u16, key: &str) -> (u16, String) {
+    let header = format!("idempotency-key: {key}");
+    http_with(port, "PUT", &format!("/v1/kv/{key}"), &[&header], b"v")
+}
+
+/// The non-test source code below a directory.
+fn sources(dir: &Path) -> String {
+    let text = |entry: std::io::Result<std::fs::DirEntry>| {
+        let path = entry.expect("an entry").path();
+        if path.is_dir() {
+            return sources(&path);
+        }
+        let text = std::fs::read_to_string(&path).expect("a text file");
+        text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().to_owned()
+    };
+    std::fs::read_dir(dir).expect("a directory").map(text).collect()
+}
+
+#[test]
+fn every_counter_that_the_code_increments_starts_at_zero() {
+    let text = holdfast_net::metrics::Metrics::default().render();
+    let fresh = samples(&text);
+    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let code = sources(&src) + &sources(&src.join("../../consensus/src"));
+    let function = |name: &str| {
+        let body = code.split_once(name).expect("the function exists").1;
+        body.split_once("\n\n").expect("it ends").0
+    };
+    let mut checked = 0;
+    for (code, call, series) in [
+        (code.as_str(), "metrics.event(\"", "holdfast_events_total{kind"),
+        (code.as_str(), ".dropped(\"", "holdfast_dropped_total{reason"),
+        (code.as_str(), ".drop_with(\"", "holdfast_dropped_total{reason"),
+        (code.as_str(), ".mark(\"", "holdfast_marks_total{mark"),
+        (function("fn kind(event: &Event)"), "=> \"", "holdfast_events_total{kind"),
+        (
+            function("pub fn reason(&self) -> Option<&'static"),
+            "=> \"",
+            "holdfast_peer_rejected_total{reason",
+        ),
+    ] {
+        for rest in code.split(call).skip(1) {
+            let value = rest.split('"').next().expect("a literal");
+            let series = format!("{series}=\"{value}\"}}");
+            assert_eq!(fresh.get(&series), Some(&0), "add {series} to metrics/labels.rs");
+            checked += 1;
+        }
+    }
+    assert!(checked > 100, "{checked}");
+}
+
+#[test]
+fn no_counter_appears_late_and_a_dead_member_is_reported() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = cluster(dir.path(), &[]);
+    let counters = |port| -> BTreeSet<String> {
+        let is_counter =
+            |it: &String| it.split('{').next().is_some_and(|it| it.ends_with("_total"));
+        scrape(port).into_keys().filter(is_counter).collect()
+    };
+    let before = counters(trio.port);
+    assert!(before.contains("holdfast_events_total{kind=\"log_reopened\"}"), "{before:?}");
+    let port = trio.port;
+    let up = |name: &str| labelled(port, "holdfast_member_up", &format!("member=\"{name}\""));
+    eventually("n3 is up", || (up("n3") == Some(1)).then_some(()));
+    trio.kill(2);
+    eventually("n3 is down", || (up("n3") == Some(0)).then_some(()));
+    assert_eq!(up("n1"), Some(1));
+    trio.kill(1);
+    let has_leader = || labelled(port, "holdfast_raft_has_leader", "group_name=\"metadata\"");
+    eventually("there is no leader", || (has_leader() == Some(0)).then_some(()));
+    assert_eq!(counters(port), before);
+}
+
+#[test]
+fn a_retried_write_is_counted_and_a_first_attempt_is_not() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dev = Dev::start(dir.path(), 1, &[]);
+    let count = || scrape(dev.http).get(DUPLICATES).copied();
+    let first = put_once(dev.http, "a");
+    assert_eq!((first.0, count()), (200, Some(0)));
+    assert_eq!((put_once(dev.http, "a"), count()), (first, Some(1)));
+    let reused = http_with(dev.http, "PUT", "/v1/kv/other", &["idempotency-key: a"], b"v");
+    assert_eq!((reused.0, count()), (422, Some(1)), "another request is not a retry");
+    // The handler finds the response of a conditional write before it proposes anything.
+    let conditional =
+        || http_with(dev.http, "PUT", "/v1/kv/a", &["idempotency-key: b", "if-match: *"], b"w");
+    assert_eq!((conditional().0, conditional().0, count()), (200, 200, Some(2)));
+    dev.json(&["stream", "create", "s", "--json"]);
+    let event = br#"{"events": [{"value": "v"}]}"#;
+    let append =
+        || http_with(dev.http, "POST", "/v1/streams/s/events", &["idempotency-key: c"], event);
+    assert_eq!((append().0, append().0, count()), (200, 200, Some(3)));
+}
+
+#[test]
+fn an_older_member_shows_in_the_metrics_of_the_leader_only() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = cluster(dir.path(), &OLDER);
+    let port = trio.port;
+    let below = |node: u16, name: &str| {
+        labelled(port + node, "holdfast_member_below_floor", &format!("member=\"{name}\""))
+    };
+    for leader in [0, 1] {
+        eventually("only the leader reports n3", || {
+            let path = format!("/v1/members/n{}/lead", leader + 1);
+            let moved = http(port, "POST", &path, b"").0 == 200;
+            let seen = [below(leader, "n3"), below(leader, "n1"), below(1 - leader, "n3")];
+            (moved && seen == [Some(1), Some(0), Some(0)]).then_some(())
+        });
+    }
+    assert_eq!(scrape(port).get(UNSUPPORTED), Some(&0));
+    assert_eq!((put_once(port, "a").0, metric(port, UNSUPPORTED)), (503, 1));
+    trio.stop(2);
+    trio.start(2, binary(), &[]);
+    eventually("the upgrade clears it", || {
+        (below(0, "n3") == Some(0) && below(1, "n3") == Some(0)).then_some(())
+    });
+}
+
+#[test]
+fn a_stop_at_an_unknown_entry_type_logs_index_type_and_build() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = cluster(dir.path(), &[]);
+    eventually("n1 knows the build of n3", || {
+        (trio.local_status(0)?["entry_types"]["held_back_by"].as_array()?.is_empty()).then_some(())
+    });
+    trio.stop(2);
+    let written = eventually("a write of a new type", || {
+        Some(put_once(trio.port, "a")).filter(|(status, _)| *status == 200)
+    });
+    let written: serde_json::Value = serde_json::from_str(&written.1).expect("JSON");
+    let older = trio.start(2, binary(), &OLDER);
+    let line = older.wait_for_line("the fields", |line| line.contains("entry_type=1013"));
+    for field in ["ERROR", &format!("index={}", written["index"]), env!("CARGO_PKG_VERSION")] {
+        assert!(line.contains(field), "{field} is not in {line}");
+    }
+}
+
+#[test]
+fn an_undecodable_entry_is_logged_counted_and_skipped_by_every_member() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = cluster(dir.path(), &[]);
+    // No route proposes such an entry, so n3 moves into this process.
+    trio.stop(2);
+    let peer = |node: u16| format!("127.0.0.1:{}", trio.port + 3 + node);
+    let member = |node: u16| format!("n{}={}", node + 1, peer(node)).parse().expect("a member");
+    let settings = Settings {
+        name: Some("n3".to_owned()),
+        data_dir: Some(trio.data(2)),
+        initial_members: Some((0..3).map(member).collect()),
+        segment_bytes: Some(65536),
+        ..Settings::default()
+    };
+    let whole = Command::KvPut { key: "k".into(), value: "v".into() }.encode(None);
+    let whole = whole.expect("a command");
+    crate::groups::run(async {
+        let listener = tokio::net::TcpListener::bind(peer(2)).await.expect("the port is free");
+        let config = settings.validate().expect("valid settings");
+        let running = holdfast_net::node::start(config, listener).expect("n3 starts");
+        while running.node.published().not_ready().is_some() {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+        for command in [Bytes::from_static(b"?"), whole.slice(..whole.len() - 1)] {
+            let outcome = running.node.propose(command, PATIENCE).await;
+            assert!(matches!(outcome, Outcome::Committed { .. }), "{outcome:?}");
+        }
+        running.node.stop();
+        running.join().await.expect("an orderly stop");
+    });
+    for node in 0..2 {
+        let logged = |line: &str| line.contains("ERROR") && line.contains("cannot be decoded");
+        trio.node(node).wait_for_line("the error", logged);
+        let count = || metric(trio.port + node, "holdfast_undecodable_entries_total");
+        eventually("both entries are counted", || (count() == 2).then_some(()));
+    }
+    eventually("writes continue", || (put_once(trio.port, "a").0 == 200).then_some(()));
+}
+
+#[test]
+fn failed_snapshots_are_counted_from_zero_in_every_group() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Trio::over(dir.path());
+    for node in 0..3 {
+        trio.start(node, binary(), &[&NEW[..], &["--snapshot-entries", "40"]].concat());
+    }
+    trio.all_ready();
+    let port = trio.port;
+    eventually("a stream", || {
+        [201, 409].contains(&http(port, "PUT", "/v1/streams/s", b"{}").0).then_some(())
+    });
+    assert!(metric(port, "holdfast_store_bytes") > 0);
+    let event = br#"{"events": [{"value": "v"}]}"#;
+    for (name, snapshots, (method, path)) in [
+        ("holdfast_group_events_total", "groups/1000/snap", ("POST", "/v1/streams/s/events")),
+        ("holdfast_events_total", "snap", ("PUT", "/v1/kv/k")),
+    ] {
+        let failures = || labelled(port, name, "kind=\"snapshot_failed\"");
+        assert_eq!(failures(), Some(0), "{name}");
+        let snapshots = trio.data(0).join(snapshots);
+        if snapshots.exists() {
+            std::fs::remove_dir_all(&snapshots).expect("it is removed");
+        }
+        std::fs::write(&snapshots, "not a directory").expect("it is written");
+        eventually("a snapshot fails", || {
+            http(port, method, path, event);
+            failures().filter(|count| *count > 0)
+        });
+    }
+    let logged = |line: &str| line.contains("ERROR") && line.contains("group 1000: a snapshot");
+    trio.node(0).wait_for_line("the failure in the streams group", logged);
+}
+
+/// `promtool test rules` runs these cases; this test only checks that none is missing.
+#[test]
+fn every_alert_has_a_firing_and_a_quiet_case_and_stays_within_one_cluster() {
+    let rules = include_str!("../deploy/alerts.yml");
+    let cases = include_str!("../deploy/alerts_test.yml");
+    let manual = include_str!("../../book/src/metrics.md");
+    for rule in rules.split("- alert: ").skip(1) {
+        let name = rule.lines().next().expect("a name");
+        let start = format!("alertname: {name}, exp_alerts: [");
+        let quiet: Vec<_> = cases.split(&start).skip(1).map(|it| it.starts_with(']')).collect();
+        assert!(quiet.contains(&false), "{name} has no firing case");
+        assert!(quiet.contains(&true), "{name} has no quiet case");
+        assert!(manual.contains(&format!("| `{name}` |")), "{name} is not in the manual");
+        let words: Vec<_> = rule.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
+        let aggregates =
+            words.iter().filter(|it| ["sum", "min", "max", "avg", "count"].contains(it));
+        assert_eq!(
+            aggregates.count(),
+            rule.matches(" by (cluster_id").count(),
+            "{name} mixes clusters"
+        );
+    }
+}
