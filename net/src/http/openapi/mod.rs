@@ -2,6 +2,7 @@
 //! that the handlers read, so it has every route, and every parameter that one takes.
 
 mod answers;
+mod bounds;
 mod shapes;
 
 use super::routes::{ROUTES, Right, Route};
@@ -39,13 +40,13 @@ fn made() -> Value {
         "openapi": "3.1.0",
         "info": {
             "title": "Holdfast",
-            "summary": "Topics, the owners of their partitions, and keys with values",
+            "summary": "A replicated metadata store: topics, partition owners, keys and event streams",
             "version": env!("CARGO_PKG_VERSION"),
             "license": { "name": "MIT OR Apache-2.0", "identifier": "MIT OR Apache-2.0" },
         },
         "paths": paths,
         "components": {
-            "schemas": schemas.take_definitions(true),
+            "schemas": bounds::bound_bodies(schemas.take_definitions(true)),
             "securitySchemes": {
                 "password": { "type": "http", "scheme": "basic" },
                 "token": { "type": "http", "scheme": "bearer" },
@@ -68,8 +69,8 @@ fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
         "summary": route.about,
         "parameters": parameters(route, &shape),
         "responses": {
-            shape.status.to_string(): response("Done", shape.answer, schemas),
-            "default": response("Why not", Content::Json(answers::error), schemas),
+            shape.status.to_string(): response("Success", shape.answer, schemas),
+            "default": response("Error", Content::Json(answers::error), schemas),
         },
     });
     if !matches!(shape.body, Content::Nothing) {
@@ -99,10 +100,10 @@ fn is_read(operation: &Value) -> bool {
 
 fn headers_of_reads() -> Value {
     let schema = json!({ "type": "integer", "minimum": 0 });
-    let age = "The state holds all that was acknowledged so many milliseconds before the read began; absent if \
-               the node knows no such time";
+    let age = "Staleness bound: the response includes every write acknowledged this many milliseconds before \
+               the read started. Absent if the node has no such bound";
     json!({
-        APPLIED: { "description": "The index of the state that was read", "required": true, "schema": schema },
+        APPLIED: { "description": "The applied index at which the state was read", "required": true, "schema": schema },
         AGE: { "description": age, "schema": schema },
     })
 }
@@ -150,6 +151,7 @@ fn parameters(route: &Route, shape: &Shape) -> Vec<Value> {
     let properties = query["properties"].as_object().into_iter().flatten();
     let in_query = properties.map(|(name, schema)| {
         let mut schema = schema.clone();
+        bounds::bound_parameter(name, &mut schema);
         let said = schema.as_object_mut().and_then(|schema| schema.remove("description"));
         let said = said.unwrap_or_else(|| shapes::common(name).into());
         json!({ "name": name, "in": "query", "required": required(name), "schema": schema, "description": said })

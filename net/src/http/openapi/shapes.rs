@@ -91,10 +91,9 @@ const NODE: &[(&str, &str)] = &[("name", "n1")];
 const USER: &[(&str, &str)] = &[("name", "alice")];
 const ROLE: &[(&str, &str)] = &[("name", "reader")];
 
-const ONCE: Header =
-    ("Idempotency-Key", "Sent again with the same key, the request is carried out once");
-const IF_MATCH: Header = ("If-Match", "Only if it still is what had this `ETag`");
-const IF_NONE_MATCH: Header = ("If-None-Match", "`*`: only if there is no such key");
+const ONCE: Header = ("Idempotency-Key", "Retries with the same key are applied only once");
+const IF_MATCH: Header = ("If-Match", "Apply only if the resource still has this `ETag`");
+const IF_NONE_MATCH: Header = ("If-None-Match", "`*`: apply only if the resource does not exist");
 
 /// The shape of a route.
 pub(super) fn shape(route: &Route) -> Option<Shape> {
@@ -353,12 +352,12 @@ fn access(route: &Route) -> Option<Shape> {
 /// What parameters mean that many routes take.
 pub(super) fn common(parameter: &str) -> &'static str {
     match parameter {
-        "level" => "How fresh the read is: `linearizable` sees all that was acknowledged before",
-        "max_age_ms" => "The longest time by which a local read may be old",
-        "timeout_ms" => "How long the server tries: 10,000 by default, at most 300,000",
-        "after" => "Go on behind this name: `next` of the page before",
-        "limit" => "Most of them in one answer, up to 1,000",
-        "scope" => "Every member, or with `local` the node that is asked alone",
+        "level" => "Read consistency: `linearizable` includes every write acknowledged earlier",
+        "max_age_ms" => "Maximum staleness of a local read, in milliseconds",
+        "timeout_ms" => "Timeout in milliseconds: 10,000 by default, capped at 300,000",
+        "after" => "Start after this name: the `next` field of the previous page",
+        "limit" => "Maximum number of items in the response, capped at 1,000",
+        "scope" => "`cluster` reports every member, `local` only the responding node",
         _ => "",
     }
 }
