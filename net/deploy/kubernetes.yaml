@@ -1,11 +1,23 @@
-# Three members with a volume each. The secret `holdfast-token` holds the token that they prove to each other.
+# A cluster of three members, each with its own volume. To bootstrap it:
+#
+#   kubectl create secret generic holdfast-token --from-literal=token=$(openssl rand -hex 32)
+#   kubectl create configmap holdfast-bootstrap --from-literal=cluster_state=new
+#   kubectl apply -f kubernetes.yaml
+#   kubectl rollout status statefulset/holdfast
+#   kubectl delete configmap holdfast-bootstrap
+#   kubectl exec -it holdfast-0 -- holdfast user add alice --admin
+#
+# Once there is an administrator, commands need a login, also inside a pod. It lasts until the pod is deleted:
+#
+#   kubectl exec -it holdfast-0 -- holdfast login alice --endpoint http://127.0.0.1:7600
+#   kubectl exec holdfast-0 -- holdfast cluster rules --join voter --replace-after 600
 apiVersion: v1
 kind: Service
 metadata:
   name: holdfast
   labels: {app: holdfast}
 spec:
-  # Members find each other by name before any of them is ready.
+  # Members must resolve each other before any of them is ready.
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {app: holdfast}
@@ -38,8 +50,10 @@ metadata:
   name: holdfast
 spec:
   serviceName: holdfast
+  # Scale by editing this number. Do not use `kubectl scale`: the next `kubectl apply` would undo it and stop voters.
+  # Before you lower it by one, run `holdfast cluster leave` for the pod with the highest number.
   replicas: 3
-  # They wait for one another.
+  # No pod becomes ready without a quorum, so they must start together.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: holdfast}
@@ -51,11 +65,17 @@ spec:
         prometheus.io/port: "7600"
     spec:
       terminationGracePeriodSeconds: 30
+      automountServiceAccountToken: false
+      # Service links would add HOLDFAST_* variables, which the node reads as configuration.
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
         runAsGroup: 10001
         fsGroup: 10001
+        # Otherwise every mount makes the node's private files accessible to the group.
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -73,7 +93,7 @@ spec:
             - name: HOLDFAST_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
-            # A volume begins with a folder of its own.
+            # A subdirectory, because a new volume may already contain lost+found.
             - {name: HOLDFAST_DATA_DIR, value: /data/holdfast}
             - {name: HOLDFAST_HTTP_ADDR, value: "0.0.0.0:7600"}
             - {name: HOLDFAST_HTTP_ADVERTISE, value: "http://$(HOLDFAST_NAME).holdfast:7600"}
@@ -81,9 +101,12 @@ spec:
             - name: HOLDFAST_INITIAL_MEMBERS
               value: >-
                 holdfast-0=holdfast-0.holdfast:7700,holdfast-1=holdfast-1.holdfast:7700,holdfast-2=holdfast-2.holdfast:7700
-            # Only until the cluster has formed; then `existing`.
-            - {name: HOLDFAST_CLUSTER_STATE, value: new}
+            # Without the config map the state is `existing`, and empty volumes never bootstrap a second cluster.
+            - name: HOLDFAST_CLUSTER_STATE
+              valueFrom:
+                configMapKeyRef: {name: holdfast-bootstrap, key: cluster_state, optional: true}
             - {name: HOLDFAST_PEER_TOKEN_FILE, value: /etc/holdfast/token}
+            - {name: HOME, value: /home/holdfast}
           ports:
             - {name: http, containerPort: 7600}
             - {name: peers, containerPort: 7700}
@@ -105,8 +128,12 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: home, mountPath: /home/holdfast}
             - {name: token, mountPath: /etc/holdfast, readOnly: true}
       volumes:
+        # `holdfast login` saves its token here.
+        - name: home
+          emptyDir: {medium: Memory, sizeLimit: 1Mi}
         - name: token
           secret: {secretName: holdfast-token}
   volumeClaimTemplates:
