@@ -1,10 +1,10 @@
-//! What can go wrong, as values: refusals, log faults, store faults, reasons to stop.
+//! Error types: rejected calls, log faults, store faults and reasons why a replica stops.
 
 use crate::types::{Index, MemberId};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// Why a call was not carried out, or why its outcome is unknown.
+/// Why a call was rejected, or why its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum Refusal {
     /// This replica is not the leader.
@@ -13,10 +13,10 @@ pub enum Refusal {
         /// The leader, where one is known.
         hint: Option<MemberId>,
     },
-    /// A byte budget is used up; try again later.
+    /// A byte budget is exhausted; try again later.
     #[error("too much work in flight")]
     Busy,
-    /// No spare segment can be had: the log would run full.
+    /// No spare segment can be allocated, so the log would run out of space.
     #[error("the disk is full")]
     DiskFull,
     /// The deadline passed first.
@@ -25,31 +25,31 @@ pub enum Refusal {
     /// The replica is shutting down or has stopped.
     #[error("the replica is stopping")]
     Stopping,
-    /// Leadership or log position was lost while the call was under way.
-    #[error("leadership was lost while the call was under way")]
+    /// Leadership or log position was lost while the call was in flight.
+    #[error("leadership was lost while the call was in flight")]
     LostLeadership,
-    /// The command exceeds the largest entry, or the question the largest question.
-    #[error("the command is larger than an entry may be")]
+    /// The command exceeds the largest entry, or the query exceeds the largest query.
+    #[error("the command exceeds the maximum entry size")]
     TooLarge,
-    /// The leader proved itself, but its state does not answer the question.
+    /// A quorum confirmed the leader, but its state cannot answer the query.
     #[error("the leader cannot answer the question from its state now")]
     NoAnswer,
     /// Leadership can only be handed to a voter.
-    #[error("the member that was to take over is not a voter")]
+    #[error("the target of the leadership transfer is not a voter")]
     NotVoter,
 }
 
-/// What can be done about a member whose files cannot be used and are not to be had any more. A sentence of
-/// its own, behind the one that says what to put back.
+/// The remedy for a member whose files are unusable and cannot be restored. It is a full sentence that follows
+/// the one about restoring the files.
 pub const REPLACEMENT: &str = "If that is not possible, and a majority of the others runs, give its place to an empty \
      node: move everything but the folder `data` out of its directory, start it, and run `holdfast cluster replace` \
      with its name";
 
-/// The same under its old name, which says what it no longer says.
+/// The former name of [`REPLACEMENT`].
 #[deprecated(note = "members can be replaced: use REPLACEMENT")]
 pub const NO_REPLACEMENT: &str = REPLACEMENT;
 
-/// What must not be put back in the place of a log or a whole directory.
+/// A warning against restoring a log or a data directory from an older copy.
 pub const NEVER_OLDER: &str =
     "never an older copy, which would have forgotten votes and acknowledgements";
 
@@ -75,7 +75,7 @@ pub enum LogFault {
         /// The operation, file and error, and what to do.
         detail: String,
     },
-    /// Entries exist but do not verify.
+    /// Entries exist but are corrupt.
     #[error("log entries {first}..={last} are damaged: {detail}")]
     Damaged {
         /// First damaged index.
@@ -85,16 +85,16 @@ pub enum LogFault {
         /// File, offset and what was found.
         detail: String,
     },
-    /// The log is held: it takes no write, and not a byte of it changes.
+    /// The log is fenced: it rejects writes and its files stay unchanged.
     #[error("the log is held and takes no write: {why}")]
     Held {
-        /// What cannot be proved, and who must help.
+        /// What cannot be verified, and the remedy.
         why: String,
     },
     /// The entries were compacted away.
     #[error("entries before {first} were compacted")]
     Compacted {
-        /// First index still held.
+        /// First index still stored.
         first: Index,
     },
     /// The directory or a file cannot be used; the message names the thing and the remedy.
@@ -137,17 +137,17 @@ pub enum StoreFault {
 }
 
 impl StoreFault {
-    /// What an operator does about a store that this fault keeps closed.
+    /// The operator's remedy when this fault keeps the store closed.
     #[must_use]
     pub const fn remedy(&self) -> &'static str {
         match self {
             Self::Full { .. } => "free disk space, then restart",
-            Self::Poisoned { .. } => "look after the disk, then restart",
+            Self::Poisoned { .. } => "check the disk, then restart",
             Self::Untrusted(_) => {
-                "restart: the store is set aside then, and rebuilt from snapshot and log"
+                "restart the node to set the store aside and rebuild it from the snapshot and the log"
             }
             Self::UnknownType { .. } => "install a newer build",
-            Self::Snapshot(_) | Self::Log(_) => "restart, and look after the disk if it repeats",
+            Self::Snapshot(_) | Self::Log(_) => "restart, and check the disk if it repeats",
         }
     }
 }
@@ -163,7 +163,7 @@ pub enum StopReason {
         /// Its type.
         kind: u16,
     },
-    /// The store refused writes for 30 s.
+    /// The store rejected writes for 30 s.
     #[error(
         "the store still refused entry {at} after 30 s: {fault}; {}",
         fault.remedy()
@@ -188,7 +188,7 @@ pub enum StopReason {
     /// The log failed and could not be reopened.
     #[error("the log failed and could not be reopened: {0}")]
     Log(LogFault),
-    /// Something only a person can decide; the text names the thing and the remedy.
+    /// An operator must decide; the text names the thing and the remedy.
     #[error("{0}")]
     NeedsOperator(String),
 }
