@@ -10,10 +10,10 @@ use holdfast_fsm::Notice;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// The subject of the warning that nobody can lead: it lasts as long as that does.
+/// The rate-limit key of the warning that there is no quorum.
 pub(super) const NO_QUORUM: &str = "no quorum";
 
-/// Reports an event. `names` is the configuration in force; `missed` says who is dialled in vain.
+/// Reports an event. `names` is the configuration in force; `missed` lists the unreachable peers.
 pub(super) fn report(
     event: &Event,
     names: &Membership,
@@ -149,7 +149,7 @@ const fn kind(event: &Event) -> Option<&'static str> {
 fn failure(event: &Event, said: &Said) -> Option<String> {
     Some(match event {
         Event::SnapshotFailed { why } if said.is_due("snapshot", "") => {
-            format!("a snapshot has failed: {why}; another one will be taken")
+            format!("a snapshot failed and will be retried: {why}")
         }
         Event::Damaged { first, last, count } => format!(
             "{} from other members: keep those running, and replace this disk soon",
@@ -166,7 +166,7 @@ fn failure(event: &Event, said: &Said) -> Option<String> {
     })
 }
 
-/// What happens to log, store and snapshots. What can fail again and again is said ever more seldom.
+/// Logs the events of the log, the store and snapshots that are not failures.
 fn storage(event: &Event, name: &dyn Fn(&MemberId) -> String, metrics: &Metrics, said: &Said) {
     match event {
         Event::Checkpointed { through } => {
@@ -187,7 +187,7 @@ fn storage(event: &Event, name: &dyn Fn(&MemberId) -> String, metrics: &Metrics,
             tracing::warn!("{count} damaged {what} back; {left} left");
         }
         Event::Compacted { first } => {
-            tracing::debug!("the log now begins at {first}");
+            tracing::debug!("the log now starts at {first}");
         }
         Event::Headroom { low: false } => {
             tracing::info!("the disk has space again");
@@ -196,7 +196,7 @@ fn storage(event: &Event, name: &dyn Fn(&MemberId) -> String, metrics: &Metrics,
     }
 }
 
-/// A snapshot on its way. A member without space for it asks for it all the time.
+/// Logs a snapshot transfer with backoff, because a member without space retries constantly.
 fn transfer(event: &Event, name: &dyn Fn(&MemberId) -> String, said: &Said) {
     let text = match event {
         Event::TransferBegan { peer, sending: true, .. } => {
@@ -233,8 +233,8 @@ fn cut(from: Index, last: Index, why: Cut) -> String {
         Cut::Replaced => format!("cut {what}, which another leader replaced"),
         Cut::Snapshot => format!("cut {what}, which a snapshot replaced"),
         Cut::NoSpace => format!(
-            "gave up {what}, which found no space on the disk; nobody was told that they are durable here, and \
-             they come again if others hold them"
+            "dropped {what}, which found no space on the disk; they were never acknowledged, and \
+             will be replicated again if another member has them"
         ),
     }
 }
