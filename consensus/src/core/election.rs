@@ -283,6 +283,7 @@ impl Core {
     /// lifts our own stickiness), at most once per election timeout. It proves nothing, and safety
     /// never rests on it: what was promised to a leader binds whoever follows it, however soon.
     pub(crate) fn on_peer_reset(&mut self, peer: MemberId) {
+        self.note_peer_down(peer);
         let shared = &mut self.shared;
         let Role::Follower(follower) = &mut self.role else { return };
         let recently = shared

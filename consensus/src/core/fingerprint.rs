@@ -136,6 +136,9 @@ impl Core {
             if !self.membership().1.is_voter(*member) {
                 p.catch_up.shape().hash(h);
             }
+            if let Some(last) = p.down_since {
+                (leader.round - last).hash(h);
+            }
         }
         if counts {
             (leader.round, broadcast).hash(h);

@@ -43,6 +43,8 @@ pub(crate) struct Progress {
     pub(crate) answered_at: Option<Micros>,
     /// Highest round it answered.
     pub(crate) answered_round: u64,
+    /// The last round sent before its process was found to be gone. An answer to a later round clears it.
+    pub(crate) down_since: Option<u64>,
     /// Until when it acknowledges no entry of a later leader, by this member's clock.
     pub(crate) promised: Micros,
     /// Rejections of earlier rounds are stale: the search went on since.
@@ -89,6 +91,7 @@ impl Progress {
             since: now,
             answered_at: None,
             answered_round: 0,
+            down_since: None,
             promised: 0,
             min_round: 0,
             commit_sent: Index(0),
@@ -362,6 +365,7 @@ impl Progress {
     pub(crate) fn on_answer(&mut self, round: u64, low: bool, now: Micros) {
         self.answered_at = Some(now);
         self.answered_round = self.answered_round.max(round);
+        self.down_since = self.down_since.filter(|last| round <= *last);
         self.low = low;
         if low {
             self.missed = 0;
