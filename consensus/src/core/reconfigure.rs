@@ -42,6 +42,16 @@ impl Core {
         Ok(place)
     }
 
+    /// The host of this peer refused a reconnect. A leader starts no change that depends on the peer until the
+    /// peer answers again, however recently it last answered.
+    pub(crate) fn note_peer_down(&mut self, peer: MemberId) {
+        if let Role::Leader(leader) = &mut self.role
+            && let Some(progress) = leader.peers.get_mut(&peer)
+        {
+            progress.down_since = Some(leader.round);
+        }
+    }
+
     /// The end of the change that began at this entry, once it is committed: the first configuration from
     /// there on without outgoing voters.
     pub(crate) fn settled_since(&self, began: Index) -> Option<LogId> {
@@ -92,8 +102,8 @@ impl Leader {
     fn is_carried(&self, opening: &Membership, shared: &Shared) -> Result<(), ChangeRefusal> {
         let me = shared.config.member;
         let since = shared.now.saturating_sub(shared.config.election_max);
-        let answers =
-            |m| m == me || self.peers.get(&m).is_some_and(|peer| peer.answered_at >= Some(since));
+        let up = |m: MemberId| self.peers.get(&m).filter(|peer| peer.down_since.is_none());
+        let answers = |m| m == me || up(m).is_some_and(|peer| peer.answered_at >= Some(since));
         if quorum::reached(opening, |m| u64::from(answers(m))) == 0 {
             let silent = quorum::missing(opening, answers);
             let silent = silent.into_iter().map(|m| opening.name_of(m)).collect();
@@ -101,7 +111,7 @@ impl Leader {
         }
         let (_, from) = shared.log.membership();
         let waits = |m: &&MemberId| {
-            let over = self.peers.get(m).is_some_and(|peer| peer.catch_up.is_over(shared));
+            let over = up(**m).is_some_and(|peer| peer.catch_up.is_over(shared));
             !from.voters.contains(m) && !over
         };
         match opening.voters.iter().find(waits) {

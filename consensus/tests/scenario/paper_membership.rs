@@ -148,6 +148,36 @@ fn a_change_needs_both_majorities_to_answer() {
     begin(&mut rig, &[1, 2], &[4]);
 }
 
+/// Its last answer is recent, but its host has refused a connection since.
+#[test]
+fn a_learner_that_is_known_to_be_down_is_not_promoted() {
+    let mut rig = leader_of(&[1], &[2], &[2]);
+    rig.step(Input::PeerReset { peer: B });
+    let silent = ChangeRefusal::NoMajority { silent: vec!["n2".to_owned()] };
+    assert_eq!(refusal(&mut rig, &[1, 2], &[]), silent);
+    all_from(&mut rig, &[2]);
+    assert_eq!(refusal(&mut rig, &[1, 2], &[]), silent, "that answer was sent before it died");
+    let heartbeats = sent(&rig.after(100_000));
+    let round = heartbeats.iter().find_map(|(_, message)| match message {
+        Message::Append { round, .. } => Some(*round),
+        _ => None,
+    });
+    rig.deliver(B, ack(5, round.expect("a heartbeat"), (5, 2)));
+    begin(&mut rig, &[1, 2], &[]);
+}
+
+#[test]
+fn no_change_counts_on_a_member_that_is_known_to_be_down() {
+    let mut rig = leader_of(&[1, 2, 3], &[4], &[2, 3, 4]);
+    rig.step(Input::PeerReset { peer: D });
+    let behind = ChangeRefusal::Behind { member: "n4".into() };
+    assert_eq!(refusal(&mut rig, &[1, 2, 3, 4], &[]), behind);
+    rig.step(Input::PeerReset { peer: C });
+    let silent = vec!["n3".to_owned()];
+    assert_eq!(refusal(&mut rig, &[1, 3], &[4]), ChangeRefusal::NoMajority { silent });
+    begin(&mut rig, &[1, 2], &[4]);
+}
+
 /// It would take the joint configuration, and never leave it if it came to lead.
 #[test]
 fn a_member_that_cannot_follow_a_change_prevents_it_by_name() {
