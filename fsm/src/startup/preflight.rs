@@ -14,7 +14,7 @@ use super::decision::{Plan, Refused, StoreFacts, decide};
 use super::explain::Stage;
 use super::open::facts;
 use super::{Partitions, StoreSettings};
-use crate::backup::RECOVERY;
+use crate::backup::{IMPORT, RECOVERY};
 use crate::metastore::Metastore;
 use crate::plane::{DATA_DIRS, Plane};
 use crate::reserve;
@@ -109,6 +109,11 @@ impl<D: Disk> Admit<D> for Preflight {
         if disk.is_dir(RECOVERY).is_ok() {
             return Err(format!(
                 "a recovery was cut short here (`{RECOVERY}`): nothing was changed; run `holdfast recover` on this data directory again"
+            ));
+        }
+        if disk.is_dir(IMPORT).is_ok() {
+            return Err(format!(
+                "an import into this data directory has not finished (`{IMPORT}`): nothing was changed; run `holdfast import` again"
             ));
         }
         let ours = self.partitions == Partitions::Here;
