@@ -1,7 +1,11 @@
 //! A pinned image of the state, streamed while entries go on being applied.
 
-use crate::header::HEADER_KEY;
+use crate::digest::record_hash;
+use crate::header::{HEADER_KEY, Header};
 use crate::long_reads::Lasting;
+use crate::records::details::read;
+use crate::records::streams::group_key;
+use crate::records::{self, KvValue, TableId};
 use crate::rows::Walk;
 use crate::snapshot::{RecordFrame, footer_frame, header_frame};
 use crate::store::{Reader, Store};
@@ -21,6 +25,10 @@ pub struct Image {
     /// Bytes of records so far.
     bytes: u64,
     stage: Stage,
+    /// The header of the state, less the omitted rows.
+    header: Header,
+    /// Full keys of the rows that are left out.
+    omitted: Vec<Vec<u8>>,
 }
 
 enum Stage {
@@ -34,7 +42,9 @@ enum Stage {
 impl Image {
     pub(crate) fn new(store: Arc<Store>) -> Result<Self, StoreFault> {
         let (reader, lasting) = store.read_long()?;
-        Ok(Self { reader, _lasting: lasting, store, bytes: 0, stage: Stage::Header })
+        let (header, omitted) = (Header::clone(&reader.header), Vec::new());
+        let stage = Stage::Header;
+        Ok(Self { reader, _lasting: lasting, store, bytes: 0, stage, header, omitted })
     }
 
     pub(crate) fn reader(&self) -> &Reader {
@@ -47,11 +57,41 @@ impl Image {
         self.reader.header.last
     }
 
+    /// The group that stores the streams, if this is the metadata group and a stream was ever created.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn stream_group(&self) -> Result<Option<u64>, StoreFault> {
+        Ok(read(self.reader.get(&group_key())?).map(|(group, _)| group))
+    }
+
+    /// Leaves a key out of the image and returns its value. The store does not change.
+    ///
+    /// # Errors
+    /// The store cannot be read, or the first chunk has already been taken.
+    pub fn omit_key(&mut self, key: &[u8]) -> Result<Option<Bytes>, StoreFault> {
+        if !matches!(self.stage, Stage::Header) {
+            return Err(StoreFault::Snapshot("the header has already been written".to_owned()));
+        }
+        let full = records::key(TableId::Kv, key);
+        let row = self.reader.get::<KvValue>(&full)?;
+        if row.is_some() && !self.omitted.contains(&full) {
+            self.reader.walk(&full, |_, value| {
+                let hash = record_hash(TableId::Kv as u8, key, value);
+                self.header.digest = self.header.digest.wrapping_sub(hash);
+                self.header.counts.0[TableId::Kv.position()] -= 1;
+                Ok(Walk::Stop)
+            })?;
+            self.omitted.push(full);
+        }
+        Ok(row.map(|row| row.value))
+    }
+
     fn records(&self, behind: &[u8]) -> Result<(Option<Bytes>, Option<Vec<u8>>), StoreFault> {
         let mut frame = RecordFrame::default();
         let mut last = None;
         self.reader.walk(behind, |key, value| {
-            if key == behind {
+            if key == behind || self.omitted.iter().any(|omitted| omitted == key) {
                 return Ok(Walk::On);
             }
             if frame.push(key, value) {
@@ -69,7 +109,7 @@ impl SnapshotSource for Image {
         loop {
             match &self.stage {
                 Stage::Header => {
-                    let chunk = header_frame(&self.reader.header).ok_or_else(|| {
+                    let chunk = header_frame(&self.header).ok_or_else(|| {
                         StoreFault::Snapshot("the configuration is too large".to_owned())
                     })?;
                     self.stage = Stage::Records(HEADER_KEY.to_vec());
@@ -84,7 +124,7 @@ impl SnapshotSource for Image {
                     }
                 }
                 Stage::Footer => {
-                    let header = &self.reader.header;
+                    let header = &self.header;
                     let chunk = footer_frame(header.digest, &header.counts);
                     self.stage = Stage::End;
                     self.store.note_image(self.bytes);

@@ -3,14 +3,15 @@
 use super::BackupError;
 use crate::digest::record_hash;
 use crate::header::Header;
-use crate::records::Counts;
+use crate::records::{Counts, TableId};
 use crate::snapshot::{Parser, Part};
 use std::io::Read;
 
 /// Bytes that are read at a time.
 const PIECE: usize = 64 << 10;
 
-/// Checks an image piece by piece, in bounded memory.
+/// Checks the state of one group incrementally, in bounded memory. Use [`Verifier`](super::Verifier) for an exported
+/// image, which may include streams.
 #[derive(Debug, Default)]
 pub struct Checker {
     parser: Parser,
@@ -20,11 +21,30 @@ pub struct Checker {
 }
 
 impl Checker {
-    /// Takes the next bytes.
+    /// Checks the next bytes.
     ///
     /// # Errors
-    /// What does not verify. The image is worthless then.
+    /// [`BackupError::Image`] if the state is corrupt.
     pub fn take(&mut self, bytes: &[u8]) -> Result<(), BackupError> {
+        self.scan(bytes, |_, _, _| {})
+    }
+
+    /// The header of the state, once it has been read.
+    pub(super) const fn header(&self) -> Option<&Header> {
+        self.header.as_ref()
+    }
+
+    /// True once the footer has been read.
+    pub(super) fn is_complete(&self) -> bool {
+        self.parser.is_complete()
+    }
+
+    /// Like [`Checker::take`], and passes the table, key and value of each row to `row`.
+    pub(super) fn scan(
+        &mut self,
+        bytes: &[u8],
+        mut row: impl FnMut(TableId, &[u8], &[u8]),
+    ) -> Result<(), BackupError> {
         self.parser.feed(bytes);
         while let Some(part) = self.parser.next_part().map_err(BackupError::Image)? {
             match part {
@@ -34,11 +54,12 @@ impl Checker {
                         let hash = record_hash(*table as u8, key, value);
                         self.digest = self.digest.wrapping_add(hash);
                         self.counts.0[table.position()] += 1;
+                        row(*table, key, value);
                     }
                 }
                 Part::Footer { digest, counts } => {
                     if (digest, counts) != (self.digest, self.counts) {
-                        let why = "its records are not those that it ends with";
+                        let why = "its records do not match the digest in its footer";
                         return Err(BackupError::Image(why.to_owned()));
                     }
                 }
@@ -47,24 +68,23 @@ impl Checker {
         Ok(())
     }
 
-    /// What the image holds, once all of it was taken.
+    /// Returns the header of the state, after its last byte.
     ///
     /// # Errors
-    /// It ended too early, or its beginning speaks of other records.
+    /// The state is truncated, or its records do not match its header.
     pub fn finish(self) -> Result<Header, BackupError> {
         let whole = self.parser.is_complete();
         let header = self.header.filter(|_| whole);
-        let header =
-            header.ok_or_else(|| BackupError::Image("it ends in the middle".to_owned()))?;
+        let header = header.ok_or_else(|| BackupError::Image("it is truncated".to_owned()))?;
         if (header.digest, header.counts) != (self.digest, self.counts) {
-            let why = "its records are not those that it begins with";
+            let why = "its records do not match the digest in its header";
             return Err(BackupError::Image(why.to_owned()));
         }
         Ok(header)
     }
 }
 
-/// Checks a whole image, and tells after each piece how many bytes it was.
+/// Checks the state of one group, and calls `read` with the length of each piece that was read.
 ///
 /// # Errors
 /// As [`Checker`], or the image cannot be read.

@@ -2,24 +2,24 @@
 
 use super::{BackupError, Checker};
 use crate::header::Header;
-use crate::snapshot::{Parser, Part, frame_length, header_frame};
-use bytes::{Bytes, BytesMut};
+use crate::snapshot::{FRAME_HEAD, Parser, Part, frame_length, header_frame};
+use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{LogStore, SnapshotSink, SnapshotSource, SnapshotStore};
 use holdfast_consensus::{ClusterId, MemberId, Membership};
 use holdfast_log::disk::Disk;
 use holdfast_log::{Home, HomeOptions};
-use std::io::{ErrorKind, Read};
+use std::io::Read;
 
-/// Whose the state is from here on.
+/// The identity that a restored state gets.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Beginning {
-    /// The cluster: a new one, or the old one if its other members are lost for good.
+    /// The cluster: a new one, or the old one if its other members are permanently lost.
     pub cluster: ClusterId,
-    /// Recovery epoch, random and never used before: members of an older one are strangers.
+    /// Recovery epoch, random and never used before: members of an older epoch are rejected.
     pub epoch: u64,
-    /// State epoch, at least: it is higher than any that the state ever had, so that older proofs of deletion count
-    /// no more. The time in milliseconds keeps apart what two operators make of one image.
+    /// Lower bound of the new state epoch, which always exceeds the old one so that older tombstones permit no
+    /// deletion. Use the time in milliseconds: it keeps two restores of one image apart.
     pub state_epoch: u64,
 }
 
@@ -29,34 +29,36 @@ pub struct Frames<R> {
 }
 
 impl<R: Read + Send + 'static> Frames<R> {
-    /// Over an image from its beginning.
+    /// Reads `image` from its start.
     pub const fn new(image: R) -> Self {
         Self { image }
     }
+}
 
-    fn frame(&mut self) -> Result<Option<Bytes>, BackupError> {
-        let mut head = [0; crate::snapshot::FRAME_HEAD];
-        match self.image.read_exact(&mut head) {
-            Err(e) if e.kind() == ErrorKind::UnexpectedEof => return Ok(None),
-            done => done?,
-        }
-        let length = frame_length(&head).map_err(BackupError::Image)?;
-        let mut frame = BytesMut::zeroed(head.len() + length);
-        frame[..head.len()].copy_from_slice(&head);
-        self.image.read_exact(&mut frame[head.len()..])?;
-        Ok(Some(frame.freeze()))
+/// Reads one frame, or `None` at the end of the input.
+pub(super) fn next_frame(image: &mut impl Read) -> Result<Option<Bytes>, BackupError> {
+    let truncated = || BackupError::Image("it is truncated, or has extra bytes".to_owned());
+    let mut frame = Vec::new();
+    if image.by_ref().take(FRAME_HEAD as u64).read_to_end(&mut frame)? == 0 {
+        return Ok(None);
     }
+    let length = frame_length(frame.first_chunk().ok_or_else(truncated)?);
+    let length = length.map_err(BackupError::Image)?;
+    frame.reserve_exact(length);
+    if image.by_ref().take(length as u64).read_to_end(&mut frame)? < length {
+        return Err(truncated());
+    }
+    Ok(Some(frame.into()))
 }
 
 impl<R: Read + Send + 'static> SnapshotSource for Frames<R> {
     fn next_chunk(&mut self) -> Result<Option<Bytes>, StoreFault> {
-        self.frame().map_err(|e| StoreFault::Snapshot(e.to_string()))
+        next_frame(&mut self.image).map_err(|e| StoreFault::Snapshot(e.to_string()))
     }
 }
 
-/// Makes an empty data directory that of the only member of a cluster, which begins with this state. Others
-/// join it as they join any other. What was written before an error makes no member: the directory is to be
-/// emptied.
+/// Bootstraps a cluster of one member from the state of a metadata group, in an empty data directory. Other nodes
+/// can then join it. After an error the directory must be emptied. [`restore`](super::restore) also handles streams.
 ///
 /// # Errors
 /// [`BackupError`].
@@ -66,8 +68,20 @@ pub fn found<D: Disk>(
     beginning: Beginning,
     mut image: impl SnapshotSource,
 ) -> Result<Header, BackupError> {
-    let mut home = Home::open(disk, options)?;
     let first = image.next_chunk()?.unwrap_or_default();
+    bootstrap(disk, 0, options, beginning, first, || Ok(image.next_chunk()?))
+}
+
+/// Like [`found`], for any group. `first` is the header frame, and `rest` returns the frames that follow it.
+pub(super) fn bootstrap<D: Disk>(
+    disk: D,
+    group: u64,
+    options: &HomeOptions,
+    beginning: Beginning,
+    first: Bytes,
+    mut rest: impl FnMut() -> Result<Option<Bytes>, BackupError>,
+) -> Result<Header, BackupError> {
+    let mut home = Home::open_group(disk, group, options)?;
     let header = relabelled(&first, beginning, home.identity().member, &options.name)?;
     let frame = header_frame(&header)
         .ok_or_else(|| BackupError::Image("its header is too large".to_owned()))?;
@@ -77,7 +91,7 @@ pub fn found<D: Disk>(
     while let Some(chunk) = next {
         checker.take(&chunk)?;
         file.put_chunk(file.offset(), &chunk)?;
-        next = image.next_chunk()?;
+        next = rest()?;
     }
     // A member never begins with a part of a state.
     checker.finish()?;

@@ -6,6 +6,7 @@ use crate::metastore::Metastore;
 use crate::startup::decision::Plan;
 use crate::startup::open::{Started, start};
 use crate::startup::{Directory, Partitions, StoreSettings};
+use crate::store::StoreOptions;
 use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::reconcile::Next;
 use holdfast_consensus::traits::{
@@ -18,9 +19,9 @@ use holdfast_log::{Home, HomeOptions, Identity, Log};
 /// Bytes of entries that are applied at a time.
 const STEP_BYTES: usize = 4 << 20;
 
-/// A state with what it was made of.
+/// The last state of a stopped member, and how it was derived.
 pub struct LastState<D: Disk> {
-    /// Whose it is.
+    /// The identity of the member.
     pub identity: Identity,
     /// The state, as an image.
     pub image: Image,
@@ -29,43 +30,61 @@ pub struct LastState<D: Disk> {
     /// The last entry that is known to be committed. Later ones may or may not have been acknowledged: the state
     /// has them.
     pub committed: Index,
-    /// Entries behind the state that do not verify, up to the last one of the log.
+    /// The entries missing from the state: from the first corrupt one to the end of the log.
     pub lost: Option<(Index, Index)>,
     /// The last configuration in the log.
     pub membership: Membership,
-    /// Why the member is held, if it is.
+    /// Why the member is fenced, if it is.
     pub held: Option<String>,
     /// The lock of the directory.
     pub lock: Box<dyn Send + Sync>,
     _store: Metastore<D>,
 }
 
-/// Opens the directory as a start would, and applies every entry of its log, committed or not: nobody is left to
-/// ask which ones were acknowledged, and those were. With `whatever` also a member is opened that no start would
-/// run, because it is held, or because nobody could give its damaged entries back.
+/// Opens the directory as a node would, and applies every entry of its log, committed or not. Any of them may have
+/// been acknowledged, and there is no quorum left to ask. With `whatever`, this also opens a member that is fenced or
+/// has corrupt entries that no peer can repair.
 ///
 /// # Errors
-/// [`BackupError`]. Nothing is changed but what any start changes.
+/// [`BackupError`]. The directory changes only as it would at a normal start.
 pub fn last_state<D: Disk>(
     disk: D,
     options: &HomeOptions,
     settings: StoreSettings,
     whatever: bool,
 ) -> Result<LastState<D>, BackupError> {
+    last_state_of(disk, 0, options, settings, whatever)
+}
+
+/// Like [`last_state`], for any group that runs a [`Metastore`]. `disk` is the directory of that group.
+///
+/// # Errors
+/// As [`last_state`].
+pub fn last_state_of<D: Disk>(
+    disk: D,
+    group: u64,
+    options: &HomeOptions,
+    settings: StoreSettings,
+    whatever: bool,
+) -> Result<LastState<D>, BackupError> {
     let refused = |why: String| BackupError::Refused(why);
     let started = if whatever {
-        let home = Home::open(disk.clone(), options)?;
+        let home = Home::open_group(disk.clone(), group, options)?;
         let Identity { cluster, epoch, .. } = *home.identity();
-        start(home, disk, settings(cluster, epoch)).map_err(|why| refused(why.to_string()))?
+        let settings = StoreOptions { group, ..settings(cluster, epoch) };
+        start(home, disk, settings).map_err(|why| refused(why.to_string()))?
     } else {
-        let directory = Directory::open(disk, options, settings, Partitions::Here);
+        let partitions = if group == 0 { Partitions::Here } else { Partitions::Elsewhere };
+        let directory = Directory::open_group(disk, group, options, settings, partitions);
         let directory = directory.map_err(|why| refused(why.to_string()))?;
         directory.open_store().map_err(|why| refused(why.to_string()))?
     };
     let Started { lock, identity, log, mut store, plan } = started;
     let held = match plan {
         Plan::Look { held } if !whatever => {
-            return Err(refused(format!("this member is held: {held}; another one may know more")));
+            return Err(refused(format!(
+                "this member is fenced: {held}; another member may have newer data"
+            )));
         }
         Plan::Look { held } => Some(held),
         _ => None,
@@ -86,7 +105,8 @@ pub fn last_state<D: Disk>(
 
 fn install<D: Disk>(log: &Log<D>, store: &mut Metastore<D>) -> Result<(), BackupError> {
     let files = log.snapshots();
-    let missing = || BackupError::Refused("the snapshot that the log rests on is gone".to_owned());
+    let missing =
+        || BackupError::Refused("the snapshot at the start of the log is missing".to_owned());
     let meta = files.newest().ok_or_else(missing)?;
     let (mut from, mut to) = (files.open(&meta, 0)?, store.restore(&meta)?);
     while let Some(chunk) = from.next_chunk()? {

@@ -1,24 +1,26 @@
-//! A state away from its replica: checked as a file, taken out of a data directory whose node does not run, and
-//! made the beginning of a cluster.
+//! Backup and restore: verifying an exported image, reading the state of a stopped node, and bootstrapping a cluster
+//! from an image.
 //!
-//! An image is the [stream](crate::snapshot) that replicas send each other, in a file. Two things about it never
-//! follow it into a new cluster. Its entries belong to the log of the old one, so the log of the new one begins
-//! behind them, under an identity of its own that shuts the old members out. And what it says of deletions is
-//! no proof any more: something may have been created after the image was taken. So the state gets another
-//! epoch, and the [guard](crate::guard) asks for newer proof before anything is destroyed.
+//! An image holds the [snapshot stream](crate::snapshot) of each group. A restored group gets a new identity, which
+//! shuts out the old members, and its log starts after the last entry of the image. It also gets a new state epoch:
+//! a resource may have been created after the export, so the [guard](crate::guard) must not trust old tombstones.
 
-/// While this file is there, the member of a data directory is being replaced by one that goes on alone: no
-/// node starts on it.
+/// The marker file of an unfinished `recover`. No node starts on a data directory that contains it.
 pub const RECOVERY: &str = "recovery.json";
 
+/// The marker file of an unfinished `import`. No node starts on a data directory that contains it.
+pub const IMPORT: &str = "import.incomplete";
+
+mod archive;
 mod check;
 mod found;
 mod last;
 mod rows;
 
+pub use archive::{Contents, Destination, StreamContents, Verifier, restore};
 pub use check::{Checker, check};
 pub use found::{Beginning, Frames, found};
-pub use last::{LastState, last_state};
+pub use last::{LastState, last_state, last_state_of};
 pub use rows::{Changed, Row, Rows, compare};
 
 use holdfast_consensus::fault::{LogFault, StoreFault};
@@ -29,8 +31,8 @@ use thiserror::Error;
 /// Why a state cannot be taken, checked or used.
 #[derive(Debug, Error)]
 pub enum BackupError {
-    /// The image is none, or not whole.
-    #[error("this is no whole image: {0}")]
+    /// The input is not an image, or is corrupt or truncated.
+    #[error("not a valid image: {0}")]
     Image(String),
     /// It cannot be read.
     #[error("the image cannot be read: {0}")]
@@ -44,7 +46,7 @@ pub enum BackupError {
     /// The store, or the snapshot that was to be written.
     #[error("the state: {0}")]
     Store(#[from] StoreFault),
-    /// What the directory holds does not make a state.
+    /// The directory does not contain a usable state.
     #[error("{0}")]
     Refused(String),
 }

@@ -1,6 +1,7 @@
 //! The rows of a state in a file, one by one in bounded memory, and what two states differ in.
 
 use super::BackupError;
+use super::found::next_frame;
 use crate::header::Header;
 use crate::records::TableId;
 use crate::snapshot::{Parser, Part};
@@ -9,8 +10,6 @@ use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::io::{self, Read};
 
-/// Bytes that are read at a time.
-const PIECE: usize = 64 << 10;
 /// How a snapshot file of a data directory begins, in which an image lies in chunks.
 const SNAPSHOT_FILE: [u8; 8] = *b"HFSNAPSH";
 /// Longest chunk and longest label that are believed.
@@ -92,31 +91,42 @@ pub struct Rows<R> {
 }
 
 impl<R: Read> Rows<R> {
-    /// Begins to read.
+    /// Opens an image or a snapshot file. Of an image with streams, only the metadata group is read.
     ///
     /// # Errors
-    /// It is no image, or cannot be read.
+    /// The file is not an image, or cannot be read.
     pub fn open(file: R) -> Result<Self, BackupError> {
         let (content, parser) = (Content::new(file)?, Parser::default());
         let (header, ready) = (Header::default(), VecDeque::new());
         let mut rows = Self { content, parser, header, ready };
-        match rows.part()? {
-            Some(Part::Header(header)) => rows.header = *header,
-            _ => return Err(BackupError::Image("it has no beginning".to_owned())),
+        rows.read_header()?;
+        if rows.header.group != 0 && rows.content.chunk.is_none() {
+            // The streams of an exported image come before its metadata.
+            while !matches!(rows.part()?, Some(Part::Footer { .. }) | None) {}
+            rows.parser = Parser::default();
+            rows.read_header()?;
         }
         Ok(rows)
     }
 
-    /// What the state says of itself.
+    fn read_header(&mut self) -> Result<(), BackupError> {
+        let Some(Part::Header(header)) = self.part()? else {
+            return Err(BackupError::Image("it has no header".to_owned()));
+        };
+        self.header = *header;
+        Ok(())
+    }
+
+    /// The header of the state.
     #[must_use]
     pub const fn header(&self) -> &Header {
         &self.header
     }
 
-    /// The next row, or `None` behind the last one.
+    /// The next row, or `None` after the last one.
     ///
     /// # Errors
-    /// What does not verify, or cannot be read.
+    /// The file is corrupt or cannot be read.
     pub fn next_row(&mut self) -> Result<Option<Row>, BackupError> {
         while self.ready.is_empty() {
             match self.part()? {
@@ -129,15 +139,15 @@ impl<R: Read> Rows<R> {
     }
 
     fn part(&mut self) -> Result<Option<Part>, BackupError> {
-        let mut piece = vec![0; PIECE];
         loop {
             if let Some(part) = self.parser.next_part().map_err(BackupError::Image)? {
                 return Ok(Some(part));
             }
-            match self.content.read(&mut piece)? {
-                0 if self.parser.is_complete() => return Ok(None),
-                0 => return Err(BackupError::Image("it ends in the middle".to_owned())),
-                read => self.parser.feed(&piece[..read]),
+            // One frame at a time: another state may follow the footer.
+            match next_frame(&mut self.content)? {
+                Some(frame) => self.parser.feed(&frame),
+                None if self.parser.is_complete() => return Ok(None),
+                None => return Err(BackupError::Image("it is truncated".to_owned())),
             }
         }
     }
@@ -154,7 +164,7 @@ pub struct Changed {
     pub values: [Option<Bytes>; 2],
 }
 
-/// Tells `each` row that two states do not have in common, in the order of the keys.
+/// Calls `each` for every row in which two states differ, in key order.
 ///
 /// # Errors
 /// As [`Rows::next_row`].
