@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod ages;
+mod backup;
 mod bad_input;
 mod binary;
 mod broker;
@@ -20,6 +21,7 @@ mod disaster;
 mod disks;
 mod endpoints;
 mod evidence;
+mod group_members;
 mod groups;
 mod health;
 mod hostile;

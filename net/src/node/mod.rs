@@ -19,6 +19,7 @@ mod probation;
 mod reach;
 mod remembered;
 mod reply;
+pub(crate) mod restored;
 pub(crate) mod rules;
 mod runtime;
 pub(crate) mod scrub;

@@ -20,7 +20,7 @@ use holdfast_consensus::comparison::Told;
 use holdfast_consensus::handshake::{Hello, speaks};
 use holdfast_consensus::message::{Message, SendLane};
 use holdfast_consensus::wire::{Frame, FrameKind, put_frame};
-use holdfast_consensus::{MemberId, Micros};
+use holdfast_consensus::{ClusterId, MemberId, Micros};
 use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -160,8 +160,20 @@ pub(super) async fn open(
     way: Way<'_>,
     lane: SendLane,
 ) -> Result<(Stream, SocketAddr, Met), PeerFault> {
+    open_as(shared, peer, way, lane, None).await
+}
+
+/// Like [`open`], but presents this cluster id if one is given.
+pub(super) async fn open_as(
+    shared: &Shared,
+    peer: &Peer,
+    way: Way<'_>,
+    lane: SendLane,
+    cluster: Option<ClusterId>,
+) -> Result<(Stream, SocketAddr, Met), PeerFault> {
     loop {
         let mut papers = shared.papers();
+        papers.me.cluster = cluster.unwrap_or(papers.me.cluster);
         papers.me.protocol = peer.protocol();
         let protocol = papers.me.protocol;
         let stream = connect(shared, peer, way).await?;

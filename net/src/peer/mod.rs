@@ -18,6 +18,7 @@ mod listen;
 mod members;
 pub mod pace;
 mod presence;
+mod probe;
 pub mod queue;
 mod remote;
 mod resolve;
