@@ -5,7 +5,6 @@
 //! every node that applies that entry opens the group.
 
 use crate::clock;
-use crate::group::departure::Needs;
 use crate::group::{Group, GroupError, GroupStatus, open_store};
 use crate::node::{Node, Phase, RealStore};
 use crate::said::Said;
@@ -86,16 +85,6 @@ impl Streams {
     fn away(&self, number: u64, why: String) {
         self.0.send_replace(Standing::Away(number, why));
     }
-}
-
-/// The number of the group and whose votes it needs, once it is founded.
-pub(crate) async fn needs(node: &Node) -> Option<(u64, Needs)> {
-    let number = match &*node.streams().0.borrow() {
-        Standing::None => return None,
-        Standing::Away(number, _) => *number,
-        Standing::Runs(group) => group.number(),
-    };
-    Some((number, Needs::of(node, number).await?))
 }
 
 fn ends(node: &Node) -> bool {

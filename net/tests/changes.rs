@@ -354,7 +354,8 @@ fn a_lost_member_of_a_cluster_that_never_changed_is_replaced_after_a_restart_of_
     // A slip of the pen changes nothing, and says so.
     let endpoint = format!("http://127.0.0.1:{port}");
     let output = holdfast(&["cluster", "leave", "n22", "--endpoint", &endpoint]);
-    assert!(stdout(&output).contains("no member is called n22"), "{}", stdout(&output));
+    assert_eq!(output.status.code(), Some(1), "{}", stdout(&output));
+    assert!(stderr(&output).contains("no member is called n22"), "{}", stderr(&output));
     // The leader lets itself go, asked at its own address.
     cluster.cluster(0, &["transfer", "n2"]);
     cluster.cluster(1, &["leave", "n2"]);

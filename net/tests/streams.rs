@@ -24,13 +24,13 @@ fn run(trio: &Trio, words: &str) -> Output {
     holdfast(&args.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
-fn said(trio: &Trio, words: &str) -> String {
+pub(crate) fn said(trio: &Trio, words: &str) -> String {
     let output = run(trio, words);
     assert!(output.status.success(), "{words}: {}", stderr(&output));
     stdout(&output)
 }
 
-fn founded(dir: &std::path::Path, more: &[&str]) -> Trio {
+pub(crate) fn founded(dir: &std::path::Path, more: &[&str]) -> Trio {
     let mut trio = Trio::over(dir);
     for node in 0..3 {
         trio.start(node, binary(), &[&["--cluster-state", "new"], more].concat());
@@ -39,7 +39,7 @@ fn founded(dir: &std::path::Path, more: &[&str]) -> Trio {
     trio
 }
 
-fn group(trio: &Trio, node: u16) -> Option<Value> {
+pub(crate) fn group(trio: &Trio, node: u16) -> Option<Value> {
     Some(trio.local_status(node)?["groups"].get(0)?.clone())
 }
 
@@ -168,10 +168,6 @@ fn what_cannot_be_is_refused_with_its_reason_and_an_append_waits_no_less_than_it
     assert_eq!(call("POST", "/s/events", &at("none")).0, 202);
     let (_, page) = call("GET", "/s/events?after=1&wait_ms=50000", &Value::Null);
     assert_eq!(page["events"][0]["value_hex"], "ff00", "{page}");
-
-    let image = dir.path().join("image");
-    let exported = dev.run(&["export", image.to_str().expect("UTF-8")]);
-    assert!(stderr(&exported).contains("streams are not in the image"), "{}", stderr(&exported));
     dev.stop();
 }
 
@@ -208,7 +204,7 @@ fn streams_whose_group_cannot_run_are_told_of_and_can_be_given_up() {
     eventually("it is told", || {
         group(&trio, 0).filter(|it| it["healthy"] == false && it.to_string().contains("identity"))
     });
-    let abandon = || call(trio.port, "DELETE", "?group=1000&timeout_ms=2000", &Value::Null);
+    let abandon = || call(trio.port, "DELETE", "?group=1000&timeout_ms=20000", &Value::Null);
     eventually("they are given up", || Some(abandon()).filter(|it| [200, 409].contains(&it.0)));
     assert!(created(&trio) > first, "a reader of the old one is not taken in");
     assert!(trio.data(0).join("groups/1000/log").is_dir(), "nothing is removed");

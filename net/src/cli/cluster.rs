@@ -2,6 +2,7 @@
 
 use super::ask::{Ask, ask, expect_success};
 use super::credentials::OwnerArgs;
+use super::node::is_agreed;
 use super::rules::{RulesArgs, rules};
 use super::show::{held_back, runs, table};
 use super::users::strangers;
@@ -15,6 +16,7 @@ use clap::Subcommand;
 use hyper::{Method, StatusCode};
 use serde_json::Value;
 use std::collections::BTreeSet;
+use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
 /// How long one request waits, so that a person hears what is waited for.
@@ -50,6 +52,9 @@ pub(super) enum ClusterCommand {
     Leave {
         /// Its name or member id
         name: String,
+        /// Do not ask for confirmation if the member still owns partitions
+        #[arg(long)]
+        yes: bool,
         #[command(flatten)]
         client: ClientArgs,
     },
@@ -142,17 +147,25 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
     };
     if let Some(warning) = warning(&command, name, before.as_deref().unwrap_or_default()).await {
         say(warning);
+        // Scripts are not asked. After it has left, a member can no longer be drained.
+        let asks = matches!(command, ClusterCommand::Leave { yes: false, .. }) && !client.json;
+        if asks && io::stdin().is_terminal() && io::stderr().is_terminal() && !is_agreed()? {
+            return Err(Failure::check("nothing was changed"));
+        }
     }
     let (answer, waited) = repeat(&client, &path, what_stands).await?;
-    if client.json {
-        print_line(&String::from_utf8_lossy(&answer.body));
-        return Ok(());
-    }
     let said = answer.json();
     let members = said["members"].as_array().cloned().unwrap_or_default();
     // A later leader does not know what an earlier one has changed.
     let is_same = before.map_or(!waited, |before| ids(&before) == ids(&members));
     let idle = is_same && said["changed"] == false;
+    if idle && said["unknown_member"] == true {
+        return Err(Failure::check(format!("nothing was changed: {}", no_member(name, &members))));
+    }
+    if client.json {
+        print_line(&String::from_utf8_lossy(&answer.body));
+        return Ok(());
+    }
     let instead = otherwise(&command, name, &members, idle);
     print_line(&instead.unwrap_or_else(|| format!("{name} {done}")));
     Ok(())
@@ -178,8 +191,7 @@ fn otherwise(
         Leave { .. } | Forget { .. } | Replace { .. } if idle => Some(if role(name).is_some() {
             format!("{name} is there, and nobody waits to replace it")
         } else {
-            let names: Vec<_> = members.iter().filter_map(|m| m["name"].as_str()).collect();
-            format!("no member is called {name}; the members are {}", names.join(", "))
+            no_member(name, members)
         }),
         Replace { with, .. } => {
             let new = with.as_deref().unwrap_or(name);
@@ -191,6 +203,11 @@ fn otherwise(
         }
         _ => None,
     }
+}
+
+fn no_member(name: &str, members: &[Value]) -> String {
+    let names: Vec<_> = members.iter().filter_map(|m| m["name"].as_str()).collect();
+    format!("no member is called {name}; the members are {}", names.join(", "))
 }
 
 fn is_called(member: &Value, word: &str) -> bool {

@@ -1,67 +1,62 @@
-//! `holdfast export`, `verify` and `import`: the state as a file.
+//! `holdfast export`, `verify` and `import`: backup and restore.
+
+mod import;
+pub(super) mod offline;
+mod output;
+
+pub(super) use import::{ImportArgs, import, restore};
+pub(super) use output::Written;
 
 use super::{ClientArgs, Failure, print_line};
-use crate::client::{Client, ClientError};
+use crate::client::{Answer, Client, ClientError};
 use crate::clock;
-use crate::config::check_name;
 use crate::stderr::say;
 use clap::Args;
-use holdfast_consensus::traits::SnapshotSource;
-use holdfast_consensus::{ClusterId, MemberId};
-use holdfast_fsm::StoreOptions;
-use holdfast_fsm::backup::{self, BackupError, Beginning, Checker, Frames, last_state};
-use holdfast_fsm::header::Header;
+use holdfast_consensus::MemberId;
+use holdfast_fsm::backup::{BackupError, Contents, Verifier};
 use holdfast_fsm::records::TableId;
-use holdfast_log::{HomeOptions, IdentityState, LogOptions, RealDisk, inspect};
+use holdfast_log::{HomeError, HomeOptions, LogOptions};
+use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, BufReader, BufWriter, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::collections::{BTreeMap, VecDeque};
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, IsTerminal, Read};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Somebody who waits for longer is told how far it is, and then again as often.
+/// How long an endpoint may take to answer a liveness probe, if there is another one to try.
+const ALIVE_WITHIN: Duration = Duration::from_secs(2);
+/// How often progress is reported.
 const TELL_EVERY: Duration = Duration::from_secs(2);
 
 #[derive(Args)]
 pub(super) struct ExportArgs {
-    /// Where to write the image; what is there is replaced once the new one is whole
+    /// Where to write the image, or `-` for standard output. An existing file is replaced once the image is complete
     file: PathBuf,
-    /// Take the last state that this data directory leads to; its node must not run
+    /// Export from the data directory of a stopped node
     #[arg(long, value_name = "DIR", conflicts_with = "endpoints")]
     data_dir: Option<PathBuf>,
-    /// Take what one node has, even if no majority is there to confirm that it is all
+    /// Export one node's state without a quorum. Recent writes may be missing
     #[arg(long, conflicts_with = "data_dir")]
     local: bool,
+    /// Leave the streams out, for example if their group is unavailable
+    #[arg(long)]
+    without_streams: bool,
     #[command(flatten)]
     pub(super) client: ClientArgs,
 }
 
 #[derive(Args)]
 pub(super) struct ImageArgs {
-    /// The image
+    /// The image, or `-` for standard input
     file: PathBuf,
     /// Print JSON
     #[arg(long)]
     pub(super) json: bool,
 }
 
-#[derive(Args)]
-pub(super) struct ImportArgs {
-    /// The image
-    file: PathBuf,
-    /// Name of the node that begins with this state
-    #[arg(long)]
-    name: String,
-    /// Its data directory, which must be empty
-    #[arg(long, value_name = "DIR")]
-    data_dir: PathBuf,
-    /// Print JSON
-    #[arg(long)]
-    pub(super) json: bool,
-}
-
-/// Says how far something is that takes long.
+/// Reports the progress of a long operation.
 pub(super) struct Progress {
     what: &'static str,
     bytes: u64,
@@ -82,68 +77,55 @@ impl Progress {
     }
 }
 
-/// An image that is being written. It gets its name once it is whole and synced, and leaves nothing behind else.
-pub(super) struct Written {
-    to: PathBuf,
-    partial: PathBuf,
-    file: BufWriter<File>,
-    checker: Checker,
+/// An image that is read once, from a file, a pipe or standard input.
+pub(super) struct Input {
+    name: String,
+    reader: Box<dyn BufRead>,
     progress: Progress,
 }
 
-impl Written {
-    pub(super) fn create(to: &Path) -> Result<Self, Failure> {
-        // What a link leads to is replaced, and not the link; a device or a pipe is neither.
-        let to = fs::canonicalize(to).unwrap_or_else(|_| to.to_owned());
-        let is_file = fs::metadata(&to).map_or(true, |about| about.is_file());
-        if !is_file || to == Path::new("-") {
-            let why = "is no file; an image needs one, which is replaced whole";
-            return Err(Failure::usage(format!("{} {why}", to.display())));
-        }
-        let mut partial = to.as_os_str().to_owned();
-        // Another export to the same name may be under way.
-        partial.push(format!(".partial-{:016x}", random()?));
-        let partial = PathBuf::from(partial);
-        // The state holds hashes of passwords.
-        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial);
-        let file = file.map_err(|e| unwritten(&partial, &e))?;
-        let (file, checker) = (BufWriter::new(file), Checker::default());
-        Ok(Self { to, partial, file, checker, progress: Progress::new("written") })
-    }
-
-    fn take(&mut self, part: &[u8]) -> Result<(), Failure> {
-        self.checker.take(part).map_err(failed)?;
-        self.file.write_all(part).map_err(|e| unwritten(&self.partial, &e))?;
-        self.progress.add(part.len());
-        Ok(())
-    }
-
-    fn finish(mut self) -> Result<Header, Failure> {
-        let header = std::mem::take(&mut self.checker).finish().map_err(failed)?;
-        let mut done = || -> io::Result<()> {
-            self.file.flush()?;
-            self.file.get_ref().sync_all()?;
-            fs::rename(&self.partial, &self.to)?;
-            let beside = self.to.parent().filter(|dir| !dir.as_os_str().is_empty());
-            File::open(beside.unwrap_or(Path::new(".")))?.sync_all()
+impl Input {
+    /// `-` means standard input. `what` labels the progress reports.
+    pub(super) fn open(file: &Path, what: &'static str) -> Result<Self, Failure> {
+        let (name, source): (String, Box<dyn Read>) = if file == Path::new("-") {
+            if io::stdin().is_terminal() {
+                return Err(Failure::usage("pipe an image into standard input, or name a file"));
+            }
+            ("standard input".to_owned(), Box::new(io::stdin()))
+        } else {
+            let opened = File::open(file).map_err(|e| unwritten(file, &e))?;
+            (file.display().to_string(), Box::new(opened))
         };
-        done().map_err(|e| unwritten(&self.to, &e))?;
-        Ok(header)
+        let mut reader = BufReader::with_capacity(64 << 10, source);
+        let start = reader.fill_buf().map_err(|e| unwritten(Path::new(&name), &e))?;
+        let magics: [&[u8]; 4] = [b"\x1f\x8b", b"\x28\xb5\x2f\xfd", b"\xfd7zXZ", b"BZh"];
+        if magics.iter().any(|magic| start.starts_with(magic)) {
+            let remedy = "decompress it, or pipe it in, as in `zcat FILE | holdfast verify -`";
+            return Err(Failure::check(format!("{name} is compressed: {remedy}")));
+        }
+        Ok(Self { name, reader: Box::new(reader), progress: Progress::new(what) })
     }
 
-    /// Writes all of a state.
-    pub(super) fn all(mut self, image: &mut impl SnapshotSource) -> Result<Header, Failure> {
-        while let Some(part) = image.next_chunk().map_err(|e| failed(e.into()))? {
-            self.take(&part)?;
+    fn failed(&self, error: BackupError) -> Failure {
+        let failure = failed(error);
+        Failure { message: format!("{}: {}", self.name, failure.message), ..failure }
+    }
+
+    /// Verifies every byte, and returns what the image contains.
+    fn verify(&mut self) -> Result<Contents, BackupError> {
+        let (mut verifier, mut piece) = (Verifier::default(), vec![0; 64 << 10]);
+        loop {
+            match self.read(&mut piece)? {
+                0 => return verifier.finish(),
+                length => verifier.take(&piece[..length])?,
+            }
         }
-        self.finish()
     }
 }
 
-impl Drop for Written {
-    fn drop(&mut self) {
-        // After a success it has another name.
-        fs::remove_file(&self.partial).ok();
+impl Read for Input {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.reader.read(into).inspect(|length| self.progress.add(*length))
     }
 }
 
@@ -153,9 +135,10 @@ fn unwritten(path: &Path, error: &io::Error) -> Failure {
 
 pub(super) fn failed(error: BackupError) -> Failure {
     match error {
-        BackupError::Read(_) | BackupError::Store(_) | BackupError::Log(_) => {
-            Failure::environment(error.to_string())
-        }
+        BackupError::Read(_)
+        | BackupError::Store(_)
+        | BackupError::Log(_)
+        | BackupError::Home(HomeError::Disk(_)) => Failure::environment(error.to_string()),
         BackupError::Image(_) | BackupError::Home(_) | BackupError::Refused(_) => {
             Failure::check(error.to_string())
         }
@@ -168,27 +151,12 @@ pub(super) fn owned(dir: &Path) -> Result<(), Failure> {
     if about.uid() == rustix::process::geteuid().as_raw() {
         return Ok(());
     }
-    let why = "belongs to another user: run this as the one that its node runs as (`sudo -u`)";
+    let why =
+        "belongs to another user: run this command as the user that the node runs as (`sudo -u`)";
     Err(Failure::check(format!("{} {why}", dir.display())))
 }
 
-/// How a directory is opened whose node does not run.
-pub(super) fn stopped(dir: &Path) -> Result<(RealDisk, HomeOptions), Failure> {
-    owned(dir)?;
-    let unread = |e: &dyn std::fmt::Display| {
-        Failure::environment(format!("data directory {}: {e}", dir.display()))
-    };
-    let disk = RealDisk::open(dir).map_err(|e| unread(&e))?;
-    let identity = inspect::identity(&disk).map_err(|e| unread(&e))?;
-    // To open an empty directory would make it somebody's.
-    let identity = identity.filter(|identity| identity.state == IdentityState::Formed);
-    let identity = identity.ok_or_else(|| {
-        Failure::check(format!("{} holds no member of a cluster, and no state", dir.display()))
-    })?;
-    Ok((disk, home(identity.name)?))
-}
-
-pub(super) fn home(name: String) -> Result<HomeOptions, Failure> {
+fn home(name: String) -> Result<HomeOptions, Failure> {
     let fresh_member = MemberId(random()?);
     Ok(HomeOptions { name, fresh_member, log: LogOptions::default() })
 }
@@ -200,148 +168,154 @@ pub(super) fn random() -> Result<u64, Failure> {
 }
 
 pub(super) async fn export(args: ExportArgs) -> Result<(), Failure> {
-    let header = match &args.data_dir {
-        Some(dir) => {
-            let (disk, options) = stopped(dir)?;
-            let mut state = last_state(disk, &options, StoreOptions::new, false).map_err(failed)?;
-            if let Some((from, to)) = state.lost {
-                say(format_args!(
-                    "entries {from} to {to} do not verify: the image ends before them"
-                ));
-            }
-            if state.last.index > state.committed {
-                say(format_args!(
-                    "entries after {} are in the image, and may never have been acknowledged",
-                    state.committed
-                ));
-            }
-            Written::create(&args.file)?.all(&mut state.image)?
-        }
+    let is_piped = args.file == Path::new("-");
+    if is_piped && args.client.json {
+        return Err(Failure::usage("--json cannot be used with `-`: the image is the output"));
+    }
+    let contents = match &args.data_dir {
+        Some(dir) => export_directory(&args, dir)?,
         None => download(&args).await?,
     };
-    tell(&args.file, &header, args.client.json);
-    // A cluster that has streams has placed their group by an entry of this type.
-    if header.newest_type >= holdfast_fsm::command::kind::STREAM {
-        say("streams are not in the image: they lie in a group of their own");
+    if is_piped {
+        say(format_args!("exported {}", summary(&contents)));
+    } else {
+        report(&args.file.display().to_string(), &contents, args.client.json);
     }
+    warn_of_streams(&contents);
     Ok(())
 }
 
-/// From the first endpoint that has a state to give.
-async fn download(args: &ExportArgs) -> Result<Header, Failure> {
+fn export_directory(args: &ExportArgs, dir: &Path) -> Result<Contents, Failure> {
+    let mut metadata = offline::state(dir, 0, false)?;
+    offline::warn_of_tail("metadata", &metadata);
+    let streams = match args.without_streams {
+        true => None,
+        false => offline::streams(dir, &mut metadata, false)?,
+    };
+    let mut streams = streams.map(|streams| streams.state).transpose().map_err(|failure| {
+        let message = format!("{}; --without-streams exports the rest", failure.message);
+        Failure { message, ..failure }
+    })?;
+    streams.iter().for_each(|state| offline::warn_of_tail("streams", state));
+    let states = streams.iter_mut().chain([&mut metadata]);
+    Written::create(&args.file)?.all(states.map(|state| &mut state.image))
+}
+
+/// Downloads the image from the first endpoint that can provide it.
+async fn download(args: &ExportArgs) -> Result<Contents, Failure> {
     let mut last = Failure::usage("no endpoint was given");
-    // A state may be large: what is limited is the time without news.
+    // An image may be large, so the timeout limits silence and not the whole transfer.
     let silence = args.client.timeout()?;
     let level = if args.local { "local" } else { "linearizable" };
-    // Each node says why it cannot before it is given up.
     let endpoints = args.client.endpoints();
+    // Each node gets to report its own error before the client gives up on it.
     let within = silence.mul_f64(0.9).as_millis() / endpoints.len().max(1) as u128;
-    let path = format!("/v1/export?level={level}&timeout_ms={}", within.max(1));
-    for endpoint in endpoints {
-        let mut client = match Client::connect(&endpoint).await {
+    let mut attempts: VecDeque<_> =
+        endpoints.iter().map(|at| (at, !args.without_streams)).collect();
+    while let Some((endpoint, streams)) = attempts.pop_front() {
+        let alive = if attempts.is_empty() { silence } else { silence.min(ALIVE_WITHIN) };
+        let mut client = match connect(endpoint, alive).await {
             Ok(client) => client,
-            Err(ClientError::Endpoint(e)) => {
-                return Err(Failure::usage(ClientError::Endpoint(e).to_string()));
-            }
+            Err(e @ ClientError::Endpoint(_)) => return Err(Failure::usage(e.to_string())),
             Err(e) => {
-                last = Failure::environment(e.to_string());
+                // An error response says more than an endpoint that is down.
+                if last.answer.is_none() {
+                    last = Failure::environment(e.to_string());
+                }
                 continue;
             }
         };
+        let streams_query = if streams { "&streams=true" } else { "" };
+        let path = format!("/v1/export?level={level}&timeout_ms={}{streams_query}", within.max(1));
         let mut written = Written::create(&args.file)?;
-        let answer = client.download(&path, silence, |part| written.take(part)).await?;
-        match answer {
+        match client.download(&path, silence, |part| written.take(part)).await? {
             Ok(None) => return written.finish(),
-            Ok(Some(refusal)) => {
-                last = super::ask::refused(&refusal);
-                let else_ = "the state of a node that does not run is taken with --data-dir";
-                last.message = format!("{endpoint}: {}; {else_}", last.message);
+            // An earlier release, which cannot export streams. It is the last resort.
+            Ok(Some(answer)) if streams && answer.status == StatusCode::BAD_REQUEST => {
+                attempts.push_back((endpoint, false));
             }
-            Err(e) => last = Failure::environment(e.to_string()),
+            Ok(Some(answer)) => last = rejected(endpoint, &answer),
+            Err(e) if written.can_restart() => last = Failure::environment(e.to_string()),
+            Err(e) => return Err(Failure::environment(format!("{e}; the output is incomplete"))),
         }
     }
     Err(last)
 }
 
+/// Connects to a node that is responsive.
+async fn connect(endpoint: &str, within: Duration) -> Result<Client, ClientError> {
+    let mut client = Client::connect(endpoint).await?;
+    client.request(Method::GET, "/livez", bytes::Bytes::new(), within).await?;
+    Ok(client)
+}
+
+fn rejected(endpoint: &str, answer: &Answer) -> Failure {
+    let failure = super::ask::refused(answer);
+    let remedy = match answer.json()["group"].as_u64() {
+        Some(_) => "the streams are unavailable; --without-streams exports the rest",
+        None => "--data-dir exports the state of a stopped node",
+    };
+    Failure { message: format!("{endpoint}: {}; {remedy}", failure.message), ..failure }
+}
+
 pub(super) fn verify(args: &ImageArgs) -> Result<(), Failure> {
-    let header = checked(&args.file)?;
-    tell(&args.file, &header, args.json);
+    let mut image = Input::open(&args.file, "checked")?;
+    let contents = image.verify().map_err(|error| image.failed(error))?;
+    report(&image.name, &contents, args.json);
+    warn_of_streams(&contents);
     Ok(())
 }
 
-/// What an image holds, once every byte of it was checked.
-pub(super) fn checked(file: &Path) -> Result<Header, Failure> {
-    let image = File::open(file).map_err(|e| unwritten(file, &e))?;
-    let mut progress = Progress::new("checked");
-    backup::check(image, |bytes| progress.add(bytes)).map_err(|e| {
-        let failure = failed(e);
-        Failure { message: format!("{}: {}", file.display(), failure.message), ..failure }
-    })
-}
-
-fn told(header: &Header) -> Value {
+fn json(contents: &Contents) -> Value {
+    let header = &contents.metadata;
     let rows =
         TableId::ALL.map(|table| (format!("{table:?}").to_lowercase(), header.counts.of(table)));
+    let streams = contents.streams.as_ref().map(|it| {
+        json!({
+            "group": it.header.group,
+            "applied": it.header.last.index.0,
+            "streams": it.streams,
+            "events": it.events,
+            "consumers": it.consumers,
+        })
+    });
     json!({
         "cluster": header.cluster.to_string(),
         "applied": header.last.index.0,
         "term": header.last.term.0,
         "members": header.membership.names.values().collect::<Vec<_>>(),
-        "rows": rows.into_iter().collect::<std::collections::BTreeMap<_, _>>(),
+        "rows": rows.into_iter().collect::<BTreeMap<_, _>>(),
         "digest": format!("{:032x}", header.digest),
+        "keys": contents.keys,
+        "streams": streams,
     })
 }
 
-fn tell(file: &Path, header: &Header, json: bool) {
-    if json {
-        return print_line(&told(header).to_string());
+/// What an image contains, as in "2 topics, 1 key".
+pub(super) fn summary(contents: &Contents) -> String {
+    let mut counts =
+        vec![(contents.metadata.counts.of(TableId::Topics), "topic"), (contents.keys, "key")];
+    if let Some(it) = &contents.streams {
+        counts.extend([(it.streams, "stream"), (it.events, "event"), (it.consumers, "consumer")]);
     }
-    print_line(&format!(
-        "{} is whole: the state of cluster {} through {}, with {} topics and {} keys",
-        file.display(),
-        header.cluster,
-        header.last,
-        header.counts.of(TableId::Topics),
-        header.counts.of(TableId::Kv),
-    ));
+    let counted = |(count, noun)| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+    counts.into_iter().map(counted).collect::<Vec<_>>().join(", ")
 }
 
-/// Something that a directory holds; what every file system begins with does not count.
-fn first_in(dir: &Path) -> io::Result<Option<String>> {
-    for entry in fs::read_dir(dir)? {
-        let name = entry?.file_name().to_string_lossy().into_owned();
-        if name != "lost+found" {
-            return Ok(Some(name));
-        }
-    }
-    Ok(None)
+fn report(name: &str, contents: &Contents, as_json: bool) {
+    let (cluster, last) = (contents.metadata.cluster, contents.metadata.last);
+    print_line(&match as_json {
+        true => json(contents).to_string(),
+        false => format!(
+            "{name} is intact: cluster {cluster} through {last}, with {}",
+            summary(contents)
+        ),
+    });
 }
 
-pub(super) fn import(args: &ImportArgs) -> Result<(), Failure> {
-    check_name("--name", &args.name).map_err(|e| Failure::usage(e.to_string()))?;
-    checked(&args.file)?;
-    let image = File::open(&args.file).map_err(|e| unwritten(&args.file, &e))?;
-    let disk = RealDisk::create(&args.data_dir).map_err(|e| unwritten(&args.data_dir, &e))?;
-    owned(&args.data_dir)?;
-    if let Some(name) = first_in(&args.data_dir).map_err(|e| unwritten(&args.data_dir, &e))? {
-        let dir = args.data_dir.display();
-        return Err(Failure::check(format!(
-            "{dir} is not empty: it holds {name}; nothing was changed"
-        )));
+fn warn_of_streams(contents: &Contents) {
+    if contents.stream_group.is_some() && contents.streams.is_none() {
+        say("streams are not in the image, although the cluster uses them; they are left out by \
+             --without-streams, by GET /v1/export without streams=true, and by nodes of earlier releases");
     }
-    let cluster = ClusterId(u128::from(random()?) << 64 | u128::from(random()?));
-    let beginning = Beginning { cluster, epoch: random()?, state_epoch: clock::wall_millis() };
-    let frames = Frames::new(BufReader::new(image));
-    let header =
-        backup::found(disk, &home(args.name.clone())?, beginning, frames).map_err(failed)?;
-    if args.json {
-        print_line(&told(&header).to_string());
-    } else {
-        print_line(&format!(
-            "{} is the only member of the new cluster {cluster}, with the state through {}. Start it, and let others join \
-             with `holdfast cluster join`",
-            args.name, header.last
-        ));
-    }
-    Ok(())
 }

@@ -143,7 +143,8 @@ async fn carry_out(
     Ok(())
 }
 
-fn is_agreed() -> Result<bool, Failure> {
+/// Asks the person at the terminal for confirmation.
+pub(super) fn is_agreed() -> Result<bool, Failure> {
     if !io::stdin().is_terminal() {
         let why = "nobody is there to ask: --yes carries the plan out, and --plan only shows it";
         return Err(Failure::usage(why));

@@ -1,23 +1,26 @@
-//! `holdfast recover`: going on with one member after a majority was lost for good.
+//! `holdfast recover`: continues with one member after a majority was permanently lost.
 //!
-//! 1. The last state of the member is written beside it, as an image.
-//! 2. An account of it is written. While it is there no node starts on the directory, and this command goes on
-//!    where it was cut short.
-//! 3. What belonged to the old member moves into a folder of its own; nothing is removed.
-//! 4. A member of a new identity begins with the image.
-//! 5. Image and account move into that folder, too.
+//! 1. The member's last state, with its streams, is written to an image in its data directory.
+//! 2. A record of the recovery is written. While it exists no node starts on the directory, and this command resumes
+//!    where it was interrupted.
+//! 3. The files of the old member move into a folder of their own. Nothing is removed.
+//! 4. The image is restored under a new identity.
+//! 5. The image and the record move into that folder too.
 
-use super::image::{Written, checked, failed, home, owned, random, stopped};
+use super::image::offline::{self, State};
+use super::image::{Input, Written, owned, random, restore};
 use super::{Failure, print_line};
 use crate::clock;
 use crate::stderr::say;
 use clap::Args;
-use holdfast_fsm::StoreOptions;
-use holdfast_fsm::backup::{Beginning, Frames, RECOVERY, found, last_state};
+use holdfast_consensus::LogId;
+use holdfast_fsm::backup::RECOVERY;
+use holdfast_log::home::group_dir;
 use holdfast_log::{IdentityState, RealDisk, inspect};
 use serde::{Deserialize, Serialize};
-use std::fs::{self, File};
-use std::io::{self, BufReader, Write};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 const IMAGE: &str = "recovery.image";
@@ -26,12 +29,12 @@ const OLD: [&str; 8] = ["identity", "formed", "held", "peers", "peers.new", "sto
 
 #[derive(Args)]
 pub(super) struct RecoverArgs {
-    /// Data directory of the member with the newest state; its node must not run
+    /// Data directory of the member with the newest state. Its node must be stopped
     dir: PathBuf,
-    /// A majority of the members is lost for good: none of the others will ever run on its old directory again
+    /// Confirm that a majority is permanently lost, and that no other member will run on its old directory again
     #[arg(long)]
     others_are_lost: bool,
-    /// Go on also with a member that is held, and without entries that do not verify
+    /// Recover even if the member is fenced, has corrupt entries or has lost its streams
     #[arg(long)]
     accept_loss: bool,
     /// Print JSON
@@ -39,7 +42,7 @@ pub(super) struct RecoverArgs {
     pub(super) json: bool,
 }
 
-/// What happened, for whoever asks later.
+/// The record of a recovery.
 #[derive(Debug, Serialize, Deserialize)]
 struct Account {
     /// By the clock of this machine, in milliseconds since 1970.
@@ -59,6 +62,18 @@ struct Account {
     lost: Option<(u64, u64)>,
     /// Why the old member was held, if it was.
     held: Option<String>,
+    /// The streams, if the cluster had any. Earlier releases did not recover them.
+    #[serde(default)]
+    streams: Option<StreamsAccount>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct StreamsAccount {
+    group: u64,
+    /// The last recovered entry of the group, as term and index. `None` if the streams are lost.
+    through: Option<(u64, u64)>,
+    /// The loss that `--accept-loss` accepted, if any.
+    loss: Option<String>,
 }
 
 pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
@@ -66,7 +81,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
     let disk = RealDisk::open(dir).map_err(|e| undone(dir, &e))?;
     owned(dir)?;
     if disk.is_locked("lock").map_err(|e| undone(dir, &e))? {
-        let why = "a process runs on this directory: stop it first";
+        let why = "a process is running on this directory: stop it first";
         return Err(Failure::check(format!("{}: {why}", dir.display())));
     }
     let account = match account(dir)? {
@@ -78,8 +93,9 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
         identity.state == IdentityState::Formed && identity.epoch == account.epoch
     });
     if !is_new {
-        set_aside(dir).map_err(|e| undone(dir, &e))?;
-        begin(dir, disk, &account)?;
+        let image = Input::open(&dir.join(IMAGE), "restored")?;
+        set_aside(dir, account.streams.as_ref()).map_err(|e| undone(dir, &e))?;
+        restore(image, dir, &account.name, (None, account.epoch))?;
     }
     let kept = finish(dir).map_err(|e| undone(dir, &e))?;
     tell(args, &account, &kept);
@@ -87,7 +103,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
 }
 
 fn undone(dir: &Path, error: &dyn std::fmt::Display) -> Failure {
-    let again = "nothing is lost, and the same command goes on where it stopped";
+    let again = "nothing is lost; run the same command again to resume";
     Failure::environment(format!("{}: {error}; {again}", dir.display()))
 }
 
@@ -100,31 +116,65 @@ fn account(dir: &Path) -> Result<Option<Account>, Failure> {
     }
 }
 
-/// Writes the last state of the old member down, and an account of it.
+/// Why recovering from this state may lose acknowledged writes that another member has.
+fn risk(state: &State) -> Option<String> {
+    if !state.membership.names.contains_key(&state.identity.member) {
+        return Some(
+            "its log does not list it as a member, so others may have continued without it"
+                .to_owned(),
+        );
+    }
+    let corrupt = state.lost.map(|(from, to)| format!("entries {from} to {to} are corrupt"));
+    corrupt.or_else(|| state.held.as_ref().map(|why| format!("it is fenced: {why}")))
+}
+
+/// Fails unless the operator has confirmed the recovery, and accepted each loss.
+fn confirm(
+    args: &RecoverArgs,
+    state: &State,
+    streams: Option<&StreamsAccount>,
+) -> Result<(), Failure> {
+    let name = &state.identity.name;
+    let loss = risk(state).or_else(|| streams?.loss.clone());
+    if !args.others_are_lost {
+        let through = streams.and_then(|streams| streams.through);
+        let streams = through
+            .map(|(term, index)| format!(" and the streams through {}", LogId::new(term, index)));
+        return Err(Failure::check(format!(
+            "{name} holds the state through {}{}{}. Compare this with the other surviving members, and recover the one \
+             with the highest term (t), then the highest index (i). Ignore members that have left or were replaced. If a \
+             majority is permanently lost, and no other member will run on its old directory again, confirm with \
+             --others-are-lost",
+            state.last,
+            streams.unwrap_or_default(),
+            loss.map(|loss| format!(", but {loss}")).unwrap_or_default(),
+        )));
+    }
+    match loss.filter(|_| !args.accept_loss) {
+        Some(loss) => Err(Failure::check(format!(
+            "{name}: {loss}. Another member may have more; --accept-loss recovers this one anyway"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Writes the image of the old member's last state, and the record of the recovery.
 fn take_state(args: &RecoverArgs) -> Result<Account, Failure> {
     let dir = &args.dir;
-    let (disk, options) = stopped(dir)?;
-    let state = last_state(disk, &options, StoreOptions::new, args.accept_loss);
-    let mut state = state.map_err(failed)?;
-    let member = state.identity.member;
-    if !state.membership.names.contains_key(&member) && !args.accept_loss {
-        let why = "its log does not name it as a member: others may have gone on without it; --accept-loss takes it all the same";
-        return Err(Failure::check(format!("{}: {why}", options.name)));
-    }
-    if !args.others_are_lost {
-        return Err(Failure::check(format!(
-            "{} holds the state through {}, and would go on alone with it. Compare that with the other members that are \
-             left: the highest term counts (t), then the highest index (i). A member that has left the cluster or was replaced is \
-             none of them. If a majority is lost for good, and none of \
-             the others will ever run on its old directory again, say so with --others-are-lost",
-            options.name, state.last
-        )));
-    }
-    if let Some((from, to)) = state.lost.filter(|_| !args.accept_loss) {
-        return Err(Failure::check(format!(
-            "entries {from} to {to} do not verify. Another member may have them; --accept-loss goes on without them"
-        )));
-    }
+    let mut state = offline::state(dir, 0, args.accept_loss)?;
+    let streams = offline::streams(dir, &mut state, args.accept_loss)?;
+    let streams_account =
+        streams.as_ref().map(|offline::Streams { group, state }| StreamsAccount {
+            group: *group,
+            through: state.as_ref().ok().map(|state| (state.last.term.0, state.last.index.0)),
+            loss: match state {
+                Ok(state) => {
+                    risk(state).map(|why| format!("in the streams (group {group}), {why}"))
+                }
+                Err(failure) => Some(failure.message.clone()),
+            },
+        });
+    confirm(args, &state, streams_account.as_ref())?;
     let account = Account {
         at_ms: clock::wall_millis(),
         name: state.identity.name.clone(),
@@ -136,8 +186,11 @@ fn take_state(args: &RecoverArgs) -> Result<Account, Failure> {
         known_committed: state.committed.0,
         lost: state.lost.map(|(from, to)| (from.0, to.0)),
         held: state.held.clone(),
+        streams: streams_account,
     };
-    Written::create(&dir.join(IMAGE))?.all(&mut state.image)?;
+    let mut streams = streams.and_then(|streams| streams.state.ok());
+    let states = streams.iter_mut().chain([&mut state]);
+    Written::create(&dir.join(IMAGE))?.all(states.map(|state| &mut state.image))?;
     write(dir, &account).map_err(|e| undone(dir, &e))?;
     Ok(account)
 }
@@ -145,7 +198,8 @@ fn take_state(args: &RecoverArgs) -> Result<Account, Failure> {
 /// The account is there whole or not at all.
 fn write(dir: &Path, account: &Account) -> io::Result<()> {
     let fresh = dir.join(format!("{RECOVERY}.new"));
-    let mut file = File::create(&fresh)?;
+    let mut file =
+        File::options().write(true).create(true).truncate(true).mode(0o600).open(&fresh)?;
     file.write_all(&serde_json::to_vec_pretty(account)?)?;
     file.sync_all()?;
     fs::rename(fresh, dir.join(RECOVERY))?;
@@ -169,26 +223,21 @@ fn free(dir: &Path) -> io::Result<u32> {
 }
 
 /// Moves what is left of the old member, and of a new one that was cut short, into a folder of its own.
-fn set_aside(dir: &Path) -> io::Result<()> {
+fn set_aside(dir: &Path, streams: Option<&StreamsAccount>) -> io::Result<()> {
     let aside = folder(dir, free(dir)?);
-    fs::create_dir(&aside)?;
-    for name in OLD {
-        match fs::rename(dir.join(name), aside.join(name)) {
-            Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
-            _ => File::open(dir)?.sync_all()?,
+    let streams = streams.map(|streams| group_dir(streams.group));
+    for name in OLD.into_iter().chain(streams.as_deref()) {
+        let (from, to) = (dir.join(name), aside.join(name));
+        let parents = [to.parent().unwrap_or(&aside), from.parent().unwrap_or(dir)];
+        DirBuilder::new().recursive(true).mode(0o700).create(parents[0])?;
+        match fs::rename(&from, &to) {
+            Ok(()) => parents.into_iter().try_for_each(|dir| File::open(dir)?.sync_all())?,
+            Err(e) if e.kind() == io::ErrorKind::NotFound => {}
+            Err(e) => return Err(e),
         }
     }
-    File::open(&aside)?.sync_all()
-}
-
-fn begin(dir: &Path, disk: RealDisk, account: &Account) -> Result<(), Failure> {
-    let cluster = checked(&dir.join(IMAGE))?.cluster;
-    let image = File::open(dir.join(IMAGE)).map_err(|e| undone(dir, &e))?;
-    let state_epoch = clock::wall_millis();
-    let beginning = Beginning { cluster, epoch: account.epoch, state_epoch };
-    let frames = Frames::new(BufReader::new(image));
-    found(disk, &home(account.name.clone())?, beginning, frames).map_err(failed)?;
-    Ok(())
+    File::open(&aside)?.sync_all()?;
+    File::open(dir)?.sync_all()
 }
 
 /// Puts image and account to what they tell of. From then on a node may start.
@@ -204,16 +253,35 @@ fn finish(dir: &Path) -> io::Result<PathBuf> {
     Ok(aside)
 }
 
+/// The groups in this directory that were not recovered: abandoned streams, or those of a program that embeds the node.
+fn other_groups(dir: &Path, account: &Account) -> Vec<String> {
+    let streams = account.streams.as_ref().map(|streams| streams.group.to_string());
+    let entries = fs::read_dir(dir.join("groups")).into_iter().flatten().flatten();
+    let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
+    names.filter(|name| Some(name) != streams.as_ref()).collect()
+}
+
 fn tell(args: &RecoverArgs, account: &Account, kept: &Path) {
     if let Some(held) = &account.held {
-        say(format_args!("{} was held: {held}", account.name));
+        say(format_args!("{} was fenced: {held}", account.name));
     }
+    if let Some(loss) = account.streams.as_ref().and_then(|streams| streams.loss.as_ref()) {
+        say(loss);
+    }
+    for group in other_groups(&args.dir, account) {
+        say(format_args!("groups/{group} was not recovered: it still has its old members"));
+    }
+    let streams = match account.streams.as_ref().map(|streams| streams.through) {
+        Some(Some((_, index))) => format!(" and the streams through i{index}"),
+        Some(None) => " and without its streams".to_owned(),
+        None => String::new(),
+    };
     let kept = kept.display().to_string();
     print_line(&match args.json {
         true => serde_json::json!({ "done": true, "kept": kept, "account": account }).to_string(),
         false => format!(
-            "{} is the only member of cluster {} now, with the state through i{}. Start it; the others join again with \
-             empty directories (`holdfast cluster join`). What was there is kept in {kept} and its likes",
+            "{} is now the only member of cluster {}, with the state through i{}{streams}. Start it, then start the \
+             other nodes with empty data directories and add them with `holdfast cluster join`. The old files are in {kept}",
             account.name, account.cluster, account.through.1
         ),
     });

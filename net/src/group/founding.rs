@@ -4,11 +4,14 @@ use crate::clock;
 use crate::node::Node;
 use crate::node::rules::replace_key;
 use bytes::Bytes;
+use holdfast_consensus::message::Outcome;
 use holdfast_consensus::{ClusterId, MemberId, Membership};
 use holdfast_fsm::{ReadError, View};
+use holdfast_log::home::group_dir;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
+use std::time::Instant;
 
 /// A group that was founded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,14 +60,14 @@ pub(super) struct Record {
     pub(super) leaving: Option<Leaving>,
 }
 
-/// The key of a group.
-fn key(group: u64) -> String {
+/// The key of a group's record.
+pub(crate) fn record_key(group: u64) -> String {
     format!("_holdfast/groups/{group}")
 }
 
 /// True if some node has ever begun to take part in a group of this number.
 pub(crate) fn is_taken(view: &View, group: u64) -> Result<bool, ReadError> {
-    Ok(view.kv_get(key(group).as_bytes())?.value.is_some())
+    Ok(view.kv_get(record_key(group).as_bytes())?.value.is_some())
 }
 
 impl Record {
@@ -88,7 +91,7 @@ impl Record {
     }
 
     /// The member on a node, if that takes part.
-    fn member_on(&self, node: MemberId, nodes: &Membership) -> Option<MemberId> {
+    pub(super) fn member_on(&self, node: MemberId, nodes: &Membership) -> Option<MemberId> {
         let here = self.here.get(&nodes.name_of(node)).filter(|here| here.node == node.0);
         here.map(|here| MemberId(here.member))
     }
@@ -143,21 +146,56 @@ pub(super) struct Read {
 /// Reads the record of a group; `None` if the store cannot be read now.
 pub(super) async fn read(node: &Node, group: u64) -> Option<Read> {
     let (view, cluster) = (node.view()?.clone(), node.peers().me().cluster);
-    let reading = tokio::task::spawn_blocking(move || view.kv_get(key(group).as_bytes()));
+    let reading = tokio::task::spawn_blocking(move || view.kv_get(record_key(group).as_bytes()));
     let held = reading.await.ok()?.ok()?.value.map(|held| held.value);
-    let record = held.as_ref().and_then(|held| serde_json::from_slice::<Record>(held).ok());
-    let record = record.filter(|record| record.cluster == cluster.to_string());
-    Some(Read { record: record.unwrap_or_else(|| of(cluster)), held })
+    Some(Read { record: parse(held.as_deref(), cluster), held })
 }
 
-fn of(cluster: ClusterId) -> Record {
-    Record { cluster: cluster.to_string(), ..Record::default() }
+/// A record that is missing, or was imported from another cluster, is empty.
+fn parse(value: Option<&[u8]>, cluster: ClusterId) -> Record {
+    let cluster = cluster.to_string();
+    let record = value.and_then(|value| serde_json::from_slice::<Record>(value).ok());
+    let record = record.filter(|record| record.cluster == cluster);
+    record.unwrap_or_else(|| Record { cluster, ..Record::default() })
+}
+
+/// True if this value of a group's record says that the group was bootstrapped, and so may hold data.
+pub(crate) fn was_bootstrapped(value: Option<&[u8]>, cluster: ClusterId) -> bool {
+    parse(value, cluster).founded.is_some()
+}
+
+/// False only if the group is known to have no data yet. Call it after a read barrier.
+pub(crate) async fn is_bootstrapped(node: &Node, group: u64) -> bool {
+    // After a restore the group has data before it has a record.
+    node.config().data_dir.join(group_dir(group)).join("formed").exists()
+        || read(node, group).await.is_none_or(|known| known.record.founded.is_some())
+}
+
+/// The record of a group and the members of the cluster, both as of a read barrier.
+pub(super) struct Current {
+    pub(super) known: Read,
+    pub(super) nodes: Membership,
+}
+
+/// The view of the metadata group after a read barrier; `None` if no quorum confirmed one in time.
+pub(super) async fn current_view(node: &Node, until: Instant) -> Option<View> {
+    let outcome = node.barrier(until.saturating_duration_since(Instant::now())).await;
+    node.view().filter(|_| matches!(outcome, Outcome::Ready { .. })).cloned()
+}
+
+/// Like [`read`], after a read barrier.
+pub(super) async fn read_current(node: &Node, group: u64, until: Instant) -> Option<Current> {
+    let view = current_view(node, until).await?;
+    // The record comes first. A node leaves after it is announced there, so `nodes` is never the older of the two.
+    let known = read(node, group).await?;
+    let nodes = tokio::task::spawn_blocking(move || view.held()).await.ok()?.ok()?.membership;
+    Some(Current { known, nodes })
 }
 
 /// Replaces the record, unless somebody else has replaced it meanwhile.
 pub(super) async fn replace(node: &Node, group: u64, before: Read, next: &Record) -> bool {
     let Ok(value) = serde_json::to_vec(next) else { return false };
-    replace_key(node, key(group), before.held, value).await
+    replace_key(node, record_key(group), before.held, value).await
 }
 
 /// A fresh recovery epoch.

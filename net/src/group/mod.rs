@@ -15,44 +15,40 @@
 //! group that is idle has no thread. Group 0 keeps the threads that it always had.
 
 pub(crate) mod departure;
+pub(crate) mod follow;
 mod founding;
+mod handle;
 mod probation;
 pub(crate) mod registered;
 mod registry;
 mod runtime;
 mod scrub;
 mod start;
+mod survey;
 mod tend;
 
-pub(crate) use founding::is_taken;
+pub(crate) use founding::{is_bootstrapped, is_taken, record_key, was_bootstrapped};
 pub(crate) use registry::Groups;
 pub(crate) use start::open_store;
 
 use crate::clock;
 use crate::node::{Node, RealLog};
 use bytes::Bytes;
+use handle::Handle;
 use holdfast_consensus::Index;
 use holdfast_consensus::event::RoleKind;
-use holdfast_consensus::fault::{Refusal, StopReason};
+use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::replica::{Replica, ReplicaStatus};
 use holdfast_consensus::traits::StateMachine;
 use holdfast_log::{Home, HomeError, RealDisk};
-use runtime::{Input, Waiting};
+use runtime::Input;
 use std::fmt::Display;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thiserror::Error;
-use tokio::sync::{Semaphore, mpsc, oneshot, watch};
-
-/// Bytes of calls of one group that wait for their outcome; beyond it callers get `Busy`.
-const CALL_BYTES: usize = 32 << 20;
-/// What a call is charged with beside its command.
-const CALL_OVERHEAD: usize = 256;
-/// How much longer than its deadline a call is waited for: the replica answers at the deadline.
-const GRACE: Duration = Duration::from_millis(1500);
 
 /// Why a group does not run on this node.
 #[derive(Debug, Error)]
@@ -174,9 +170,7 @@ pub struct Group<M: StateMachine> {
     number: u64,
     node: Arc<Node>,
     view: M::View,
-    inputs: mpsc::UnboundedSender<Input>,
-    status: watch::Receiver<Arc<GroupStatus>>,
-    room: Arc<Semaphore>,
+    handle: Handle,
 }
 
 impl<M: StateMachine> Clone for Group<M> {
@@ -185,9 +179,7 @@ impl<M: StateMachine> Clone for Group<M> {
             number: self.number,
             node: Arc::clone(&self.node),
             view: self.view.clone(),
-            inputs: self.inputs.clone(),
-            status: self.status.clone(),
-            room: Arc::clone(&self.room),
+            handle: self.handle.clone(),
         }
     }
 }
@@ -230,7 +222,7 @@ impl<M: StateMachine> Group<M> {
     /// What it last said of itself here.
     #[must_use]
     pub fn status(&self) -> Arc<GroupStatus> {
-        Arc::clone(&self.status.borrow())
+        Arc::clone(&self.handle.status.borrow())
     }
 
     /// Name of the node that leads it, where known.
@@ -241,7 +233,7 @@ impl<M: StateMachine> Group<M> {
 
     /// Waits until this node may serve the group: a leader is known, and what was acknowledged before is applied.
     pub async fn ready(&self) {
-        let mut status = self.status.clone();
+        let mut status = self.handle.status.clone();
         // A group that has ended says so in its status, and answers each call.
         status.wait_for(|s| s.stopped.is_some() || s.not_ready().is_none()).await.ok();
     }
@@ -258,7 +250,7 @@ impl<M: StateMachine> Group<M> {
 
     /// Waits for an entry behind this one; false if none was applied until then, or the group has stopped.
     pub(crate) async fn applies_beyond(&self, index: Index, until: Instant) -> bool {
-        let mut status = self.status.clone();
+        let mut status = self.handle.status.clone();
         let news = status.wait_for(|s| s.stopped.is_some() || s.replica.applied.last.index > index);
         let left = until.saturating_duration_since(Instant::now());
         !left.is_zero()
@@ -272,33 +264,13 @@ impl<M: StateMachine> Group<M> {
 
     /// Any call of the replica driver.
     pub async fn call(&self, call: Call, within: Duration) -> Outcome {
-        let bytes = match &call {
-            Call::Propose { command } | Call::ProposeUnique { command } => command.len(),
-            Call::Confirm { question } => question.len(),
-            Call::Barrier | Call::Transfer { .. } => 0,
-        };
-        let weight = u32::try_from(bytes + CALL_OVERHEAD).unwrap_or(u32::MAX);
-        let Ok(permit) = Arc::clone(&self.room).try_acquire_many_owned(weight) else {
-            return Outcome::NotCommitted(Refusal::Busy);
-        };
-        let (reply, outcome) = oneshot::channel();
-        let micros = u64::try_from(within.as_micros()).unwrap_or(u64::MAX);
-        let deadline = clock::now().saturating_add(micros);
-        let waiting = Waiting { reply, _permit: permit };
-        if self.inputs.send(Input::Call { call, deadline, waiting }).is_err() {
-            return Outcome::NotCommitted(Refusal::Stopping);
-        }
-        match tokio::time::timeout(within.saturating_add(GRACE), outcome).await {
-            Ok(Ok(outcome)) => outcome,
-            Ok(Err(_)) => Outcome::Unknown(Refusal::Stopping),
-            Err(_) => Outcome::Unknown(Refusal::Deadline),
-        }
+        self.handle.call(call, within).await
     }
 
     /// Stops the group on this node in an orderly way, and waits until it has; the others go on without it.
     /// [`Group::open`] starts it again.
     pub async fn stop(&self) {
-        if self.inputs.send(Input::Stop).is_ok() {
+        if self.handle.inputs.send(Input::Stop).is_ok() {
             self.node.groups().without(self.number).await;
         }
     }

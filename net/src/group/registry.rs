@@ -1,5 +1,6 @@
 //! Which groups a node runs beside group 0.
 
+use super::handle::Handle;
 use super::{GroupError, GroupStatus};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,12 +10,10 @@ use tokio::sync::watch;
 /// How long the end of a node waits for its groups: they hand leadership over and write their ends down.
 const END_WITHIN: Duration = Duration::from_secs(5);
 
-type Status = watch::Receiver<Arc<GroupStatus>>;
-
-/// The groups of a node, by number; without a status while they are being opened.
+/// The groups of a node, by number; without a handle while they are being opened.
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
-    open: watch::Sender<BTreeMap<u64, Option<Status>>>,
+    open: watch::Sender<BTreeMap<u64, Option<Handle>>>,
     stopping: watch::Sender<bool>,
 }
 
@@ -32,9 +31,14 @@ impl Groups {
         if self.open.send_if_modified(is_free) { Ok(()) } else { Err(GroupError::Open(group)) }
     }
 
-    /// The group runs, and says there how it is.
-    pub(super) fn runs(&self, group: u64, status: Status) {
-        self.open.send_modify(|open| drop(open.insert(group, Some(status))));
+    /// Registers a group that has started.
+    pub(super) fn runs(&self, group: u64, handle: Handle) {
+        self.open.send_modify(|open| drop(open.insert(group, Some(handle))));
+    }
+
+    /// The handle of a group, if it is running.
+    pub(super) fn handle(&self, group: u64) -> Option<Handle> {
+        self.open.borrow().get(&group)?.clone()
     }
 
     pub(super) fn leave(&self, group: u64) {
@@ -55,7 +59,7 @@ impl Groups {
     /// What each group last said of itself.
     pub(crate) fn statuses(&self) -> Vec<Arc<GroupStatus>> {
         let open = self.open.borrow();
-        open.values().flatten().map(|status| Arc::clone(&status.borrow())).collect()
+        open.values().flatten().map(|handle| Arc::clone(&handle.status.borrow())).collect()
     }
 
     /// Asks all of them to stop.

@@ -44,6 +44,8 @@ pub(super) enum Input {
     Damaged(LogFault),
     /// These are to be the members.
     Members(Membership),
+    /// Stop immediately, for this reason.
+    Fail(String),
     /// Stop in an orderly way.
     Stop,
 }
@@ -186,6 +188,9 @@ impl<M: StateMachine> Runtime<M> {
             }
             Input::Damaged(fault) => self.burst.push(ReplicaInput::Damaged(fault)),
             Input::Members(to) => self.change(&to),
+            Input::Fail(why) => {
+                self.stopped.get_or_insert(StopReason::NeedsOperator(why));
+            }
             Input::Stop => self.leave(),
         }
     }

@@ -1,9 +1,10 @@
 //! Opening a group: its directory, its founding, its replica.
 
-use super::founding::{Founded, Here, fresh_epoch, read, replace};
+use super::founding::{Current, Founded, Here, fresh_epoch, read_current, replace};
+use super::handle::Handle;
 use super::probation::{self, Account};
 use super::runtime::{Input, Runtime};
-use super::{CALL_BYTES, Group, GroupError, scrub, tend};
+use super::{Group, GroupError, scrub, tend};
 use crate::clock;
 use crate::node::{Node, Phase, RealLog, RealStore, plan_text, replica_config, write_behind};
 use crate::peer::groups::{Place, Port};
@@ -17,8 +18,8 @@ use holdfast_log::{Home, HomeError, HomeOptions, Identity, LogOptions, RealDisk}
 use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::sync::{Semaphore, mpsc, watch};
+use std::time::{Duration, Instant};
+use tokio::sync::{mpsc, watch};
 
 /// How often somebody who waits looks again.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -138,12 +139,12 @@ pub(super) async fn start<M: StateMachine, E: Display>(
     node.peers().open_port(&port);
     let (view, scrubbed) = (opened.machine.view(), opened.log.reader().scrub());
     let (runtime, status) = Runtime::new(seat, port, opened);
-    node.groups().runs(group, status.clone());
+    let handle = Handle::new(inputs.clone(), status.clone());
+    node.groups().runs(group, handle.clone());
     tokio::spawn(tend::run(Arc::clone(node), place, status.clone(), inputs.clone()));
-    tokio::spawn(scrub::run(Arc::clone(node), scrubbed, status.clone(), inputs.clone()));
+    tokio::spawn(scrub::run(Arc::clone(node), scrubbed, status, inputs));
     tokio::spawn(runtime.run(taken));
-    let room = Arc::new(Semaphore::new(CALL_BYTES));
-    Ok(Group { number: group, node: Arc::clone(node), view, inputs, status, room })
+    Ok(Group { number: group, node: Arc::clone(node), view, handle })
 }
 
 /// Becomes a member, or shows that this is the directory that the others remember.
@@ -232,7 +233,8 @@ async fn form(
     let here = Here { node: me.member.0, member: home.identity().member.0 };
     let (said, mut stopping) = (Said::default(), node.groups().stopping());
     loop {
-        if let Some(known) = read(node, group).await {
+        let until = Instant::now() + node.config().write_timeout;
+        if let Some(Current { known, nodes }) = read_current(node, group, until).await {
             let announced = known.record.here.get(&me.name) == Some(&here);
             if let Some(founded) = known.record.founded.clone().filter(|_| announced) {
                 let dir = dir.to_path_buf();
@@ -242,8 +244,6 @@ async fn form(
                 })
                 .await;
             }
-            let nodes = node.published().replica.as_ref().map(|r| r.membership.clone());
-            let nodes = nodes.unwrap_or_default();
             let epoch = fresh_epoch().map_err(GroupError::Random)?;
             let next = known.record.joined((&me.name, here), &nodes, epoch);
             let missing = next.missing(&nodes).join(", ");

@@ -1,56 +1,121 @@
-//! Keeps a group beside the nodes of its cluster: whoever joins them and takes part is taken in, whoever has left
-//! them goes.
+//! Reconciles the members of a group with the nodes of its cluster: adds each node that has opened the group, and
+//! removes each node that has left.
 //!
-//! Level-triggered: each look goes by what group 0 and the group say now, so a change that one leader began goes on
-//! under the next.
+//! Level-triggered: each pass uses the current state of both groups, so a change that one leader started continues
+//! under the next. A pass that would change the members first reads the metadata group after a barrier.
 
 use super::GroupStatus;
-use super::founding::{Founded, Here, Record, read, replace};
+use super::departure::LEAVES_WITHIN_MS;
+use super::founding::{Current, Founded, Here, Leaving, Record, read, read_current, replace};
 use super::runtime::Input;
 use crate::clock;
 use crate::node::Node;
 use crate::peer::groups::Place;
-use holdfast_consensus::Membership;
+use holdfast_consensus::{MemberId, Membership};
+use holdfast_log::home::group_dir;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 
-/// Pause between two looks.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Pause between two checks whether anything has changed. Membership commands wait for this loop.
+const POLL_EVERY: Duration = Duration::from_millis(100);
+/// Longest pause between two passes.
+const PASS_EVERY: Duration = Duration::from_secs(1);
 
-/// Runs until the group ends here.
+/// Runs until the group stops on this node.
 pub(super) async fn run(
     node: Arc<Node>,
-    Place { group, epoch, .. }: Place,
+    place: Place,
     mut status: watch::Receiver<Arc<GroupStatus>>,
     inputs: mpsc::UnboundedSender<Input>,
 ) {
+    let mut reconciler = Reconciler { node: &node, place, announced: None };
+    let mut last = None;
     loop {
-        let ended = status.wait_for(|status| status.stopped.is_some());
-        if tokio::time::timeout(LOOK_EVERY, ended).await.is_ok() {
-            return;
-        }
         let now = Arc::clone(&status.borrow());
         let nodes = node.published().replica.as_ref().map(|r| r.membership.clone());
-        let Some(mut nodes) = nodes.filter(|nodes| nodes.outgoing.is_empty()) else { continue };
-        let Some(known) = read(&node, group).await else { continue };
-        let me = node.peers().me();
-        let here = Here { node: me.member.0, member: now.replica.member.0 };
-        let record = known.record.clone();
-        let wanted = restored(&record, (&me.name, here), &now.replica.membership, epoch);
-        if wanted != record {
-            replace(&node, group, known, &wanted).await;
-            continue;
+        let changes = node.view().map(|view| view.reserved_changes());
+        let seen = (changes, nodes.clone(), now.replica.membership.clone(), now.leads());
+        if last.as_ref().is_none_or(|(same, due)| *same != seen || Instant::now() >= *due) {
+            last = Some((seen, Instant::now() + PASS_EVERY));
+            if let Some(input) = reconciler.pass(&now, nodes.unwrap_or_default()).await {
+                // The group rejects a step while a new member catches up.
+                last = None;
+                if inputs.send(input).is_err() {
+                    return;
+                }
+            }
         }
-        if !now.leads() || !now.replica.membership.outgoing.is_empty() {
-            continue;
-        }
-        let leaving = record.leaves_at(clock::wall_millis());
-        nodes.learners.extend(nodes.voters.extract_if(.., |node| Some(*node) == leaving));
-        let members = record.wanted(&nodes, &now.replica.membership);
-        let differs = !members.voters.is_empty() && members != now.replica.membership;
-        if differs && inputs.send(Input::Members(members)).is_err() {
+        let ended = status.wait_for(|status| status.stopped.is_some());
+        if tokio::time::timeout(POLL_EVERY, ended).await.is_ok() {
             return;
+        }
+    }
+}
+
+struct Reconciler<'a> {
+    node: &'a Node,
+    place: Place,
+    /// The announcement last seen in the record, and when it appeared if this task saw that happen.
+    announced: Option<(Option<Leaving>, Option<Instant>)>,
+}
+
+impl Reconciler<'_> {
+    /// Registers this member in the record, and returns what the group has to do next.
+    async fn pass(&mut self, now: &GroupStatus, nodes: Membership) -> Option<Input> {
+        let (node, Place { group, epoch, member, .. }) = (self.node, self.place);
+        let (known, me) = (read(node, group).await?, node.peers().me());
+        let is_foreign =
+            |record: &Record| record.founded.as_ref().is_some_and(|f| f.epoch != epoch);
+        let (here, members) =
+            (Here { node: me.member.0, member: member.0 }, &now.replica.membership);
+        let registered = |record: &Record| restored(record, (&me.name, here), members, epoch);
+        let is_due = self.wanted(&known.record, nodes, now).is_some();
+        if !is_due && !is_foreign(&known.record) && registered(&known.record) == known.record {
+            return None;
+        }
+        let until = Instant::now() + node.config().write_timeout;
+        let Current { known, nodes } = read_current(node, group, until).await?;
+        if is_foreign(&known.record) {
+            return Some(Input::Fail(format!(
+                "the directory `{}` is from before the cluster was recovered; move it away, and this node joins the \
+                 group again",
+                group_dir(group)
+            )));
+        }
+        let record = registered(&known.record);
+        if record != known.record {
+            replace(node, group, known, &record).await;
+            return None;
+        }
+        self.wanted(&record, nodes, now).map(Input::Members)
+    }
+
+    /// The configuration to move to, if this member leads and the group has another one.
+    fn wanted(
+        &mut self,
+        record: &Record,
+        mut nodes: Membership,
+        now: &GroupStatus,
+    ) -> Option<Membership> {
+        let (leaving, members) = (self.leaving(record), &now.replica.membership);
+        if !now.leads() || !members.outgoing.is_empty() || !nodes.outgoing.is_empty() {
+            return None;
+        }
+        nodes.learners.extend(nodes.voters.extract_if(.., |node| Some(*node) == leaving));
+        let wanted = record.wanted(&nodes, members);
+        (!wanted.voters.is_empty() && wanted != *members).then_some(wanted)
+    }
+
+    /// The node that must have no vote. A new announcement counts even if this node's wall clock is far ahead.
+    fn leaving(&mut self, record: &Record) -> Option<MemberId> {
+        let (seen, since) = self.announced.get_or_insert((record.leaving, None));
+        if *seen != record.leaving {
+            (*seen, *since) = (record.leaving, Some(Instant::now()));
+        }
+        match since.is_some_and(|at| at.elapsed() < Duration::from_millis(LEAVES_WITHIN_MS)) {
+            true => record.leaving.map(|leaving| MemberId(leaving.node)),
+            false => record.leaves_at(clock::wall_millis()),
         }
     }
 }
@@ -70,7 +135,6 @@ fn restored(record: &Record, (name, me): (&str, Here), members: &Membership, epo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_consensus::MemberId;
 
     #[test]
     fn a_member_restores_a_founding_that_group_0_has_forgotten() {

@@ -1,7 +1,7 @@
-//! `GET /v1/export`: the whole state of this node at one moment, while writes go on.
+//! `GET /v1/export`: an image of the cluster's state, taken while writes continue.
 
 use super::connection::TAKEN_WITHIN;
-use super::{ApiError, Level, view};
+use super::{ApiError, Level, deadline, streams, view};
 use crate::node::Node;
 use axum::body::Body;
 use axum::extract::rejection::QueryRejection;
@@ -17,6 +17,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use std::io;
 use std::sync::Arc;
+use std::time::Instant;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::time::timeout;
 
@@ -27,8 +28,11 @@ static PLACES: Semaphore = Semaphore::const_new(2);
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ExportQuery {
-    /// Everything that was acknowledged before, unless the caller makes do with less.
+    /// By default the image has every write that was acknowledged before the request. `local` needs no quorum.
     level: Option<Level>,
+    /// Include the streams. Releases that do not know this parameter cannot read such an image.
+    #[serde(default)]
+    streams: bool,
     timeout_ms: Option<u64>,
 }
 
@@ -39,12 +43,25 @@ pub(super) async fn export(
     let Query(query) = query?;
     let place = PLACES.try_acquire().map_err(|_| ApiError::busy())?;
     let level = query.level.unwrap_or(Level::Linearizable);
+    let until = Instant::now() + deadline(&node, query.timeout_ms);
     let (view, age) = view(&node, level, None, query.timeout_ms).await?;
-    let image = tokio::task::spawn_blocking(move || view.image()).await;
-    let image = image.map_err(|e| ApiError::internal(e.to_string()))??;
+    let pinned = tokio::task::spawn_blocking(move || {
+        let image = view.image()?;
+        let group = image.stream_group().map_err(|e| ApiError::internal(e.to_string()))?;
+        Ok::<_, ApiError>((image, group))
+    });
+    let (image, group) = pinned.await.map_err(|e| ApiError::internal(e.to_string()))??;
     let applied = image.applied().index;
+    let mut images = Vec::new();
+    if let Some(group) = group.filter(|_| query.streams) {
+        let left = u64::try_from(until.saturating_duration_since(Instant::now()).as_millis());
+        let pinned = streams::image(&node, group, level, left.ok()).await;
+        images.extend(pinned.map_err(|why| why.with("group", group))?);
+    }
+    // The metadata group ends an image.
+    images.push(image);
     let (parts, taken) = mpsc::channel(1);
-    tokio::spawn(feed(image, place, parts));
+    tokio::spawn(feed(images, place, parts));
     let parts = unfold(Some(taken), |taken| async {
         let mut taken = taken?;
         match taken.recv().await {
@@ -58,24 +75,28 @@ pub(super) async fn export(
     Ok(([kind], age.headers(applied.0), Body::from_stream(parts)).into_response())
 }
 
-/// Gives the parts of an image to a client, and `None` behind the last one. Who leaves them lying gives image and
-/// place back.
+/// Sends the images to a client, then `None`. A client that stops reading releases the images and its place.
 async fn feed(
-    mut image: Image,
+    images: Vec<Image>,
     _place: SemaphorePermit<'static>,
     parts: mpsc::Sender<Option<Bytes>>,
 ) {
-    loop {
-        let (next, read) = match part(image).await {
-            Ok(read) => read,
-            Err(e) => return tracing::warn!("an export was cut short: {e}"),
-        };
-        let is_last = read.is_none();
-        let taken = timeout(TAKEN_WITHIN, parts.send(read)).await;
-        if is_last || !matches!(taken, Ok(Ok(()))) {
-            return;
+    let send = |part| timeout(TAKEN_WITHIN, parts.send(part));
+    for mut image in images {
+        loop {
+            let (next, read) = match part(image).await {
+                Ok((next, Some(read))) => (next, read),
+                Ok((_, None)) => break,
+                Err(e) => return tracing::warn!("an export failed: {e}"),
+            };
+            if !matches!(send(Some(read)).await, Ok(Ok(()))) {
+                return;
+            }
+            image = next;
         }
-        image = next;
+    }
+    if !matches!(send(None).await, Ok(Ok(()))) {
+        tracing::debug!("a client left before the end of its export");
     }
 }
 

@@ -233,12 +233,18 @@ pub(super) async fn change(
         return Ok(answer);
     }
     match wish {
-        Some(wish) => answer(&node, node.fulfil(wish, within).await),
+        Some(wish) => fulfil(&node, &name, wish, within).await,
         None => lead(&node, &name, within).await,
     }
 }
 
-fn answer(node: &Node, fulfilment: Fulfilment) -> Result<Response, ApiError> {
+async fn fulfil(
+    node: &Node,
+    name: &str,
+    wish: Wish,
+    within: Duration,
+) -> Result<Response, ApiError> {
+    let (fulfilment, detail) = node.fulfil_explained(wish, within).await;
     match fulfilment {
         Fulfilment::Done { at, changed } => {
             let published = node.published();
@@ -247,12 +253,17 @@ fn answer(node: &Node, fulfilment: Fulfilment) -> Result<Response, ApiError> {
             said["done"] = true.into();
             said["changed"] = changed.into();
             said["index"] = at.0.into();
+            let is_member =
+                published.replica.as_ref().is_some_and(|r| senior(name, &r.membership).is_ok());
+            if !changed && !is_member {
+                said["unknown_member"] = (!node.was_member(name).await).into();
+            }
             Ok(Json(said).into_response())
         }
         Fulfilment::Waits(why) => {
             let said = json!({
                 "done": false,
-                "waits_for": why.to_string(),
+                "waits_for": detail.unwrap_or_else(|| why.to_string()),
                 "refused": why.is_refusal(),
                 "stands": node.members_told(),
             });
@@ -267,6 +278,10 @@ fn answer(node: &Node, fulfilment: Fulfilment) -> Result<Response, ApiError> {
 
 /// Hands leadership to a member. One that leads already is content.
 async fn lead(node: &Node, name: &str, within: Duration) -> Result<Response, ApiError> {
+    // A deposed leader must not report that it leads.
+    if !matches!(node.barrier(within).await, Outcome::Ready { .. }) {
+        return Err(no_leader(node));
+    }
     let published = node.published();
     let replica = published.replica.as_ref().ok_or_else(|| no_leader(node))?;
     let to = senior(name, &replica.membership)

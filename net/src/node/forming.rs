@@ -3,7 +3,7 @@
 use super::inbox::Inbox;
 use super::probation::ALONE;
 use super::state::{Phase, State};
-use super::{Input, Node, NodeError, reach};
+use super::{Input, Node, NodeError, reach, restored};
 use crate::config::Config;
 use crate::peer::PeerEvent;
 use crate::said::Said;
@@ -25,7 +25,7 @@ pub(super) fn form(
 ) -> Result<bool, NodeError> {
     let Node { config, peers, state, .. } = node;
     if directory.is_formed() {
-        return Ok(true);
+        return restored::check(node).map(|()| true);
     }
     let member = directory.identity().member;
     let mut forming = Forming::new(&config.name, member, &config.forming());

@@ -1,11 +1,15 @@
 //! Changing who belongs to the cluster, on the node that leads it.
 
+mod former;
+
 use super::runtime::Runtime;
 use super::wish::{Known, Unfulfilled, Wish, patience, second_voter};
 use super::{Input, Node};
-use crate::group::departure::{Needs, announce};
-use crate::{clock, streams};
+use crate::clock;
+use crate::group::departure::Departure;
+use crate::group::follow;
 use holdfast_consensus::change::{ChangeRefusal, next_step};
+use holdfast_consensus::message::Outcome;
 use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::{Index, MemberId, Membership, Micros};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,6 +19,9 @@ use tokio::sync::oneshot;
 
 /// Pause between two looks whether a wish can go on.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
+
+/// How far past its deadline a request may wait for the other groups.
+const GROUPS_GRACE: Duration = Duration::from_millis(500);
 
 /// Whoever asks again within this time has wished so all the while.
 const AGAIN_WITHIN: Micros = 5_000_000;
@@ -31,6 +38,8 @@ struct Course {
     changed: bool,
     /// The member that it takes out, once a change has begun.
     goes: Option<MemberId>,
+    /// Its member is giving up its votes in the other groups. Only one member does at a time.
+    has_turn: bool,
 }
 
 /// The wishes that are still to be fulfilled, and when somebody asked for each last.
@@ -56,6 +65,20 @@ impl Wished {
         all.push((wish.clone(), course, now));
     }
 
+    /// False if another request is having its member demoted. Otherwise a `leave` keeps the turn until its removal
+    /// starts or it is no longer repeated.
+    fn take_turn(&self, wish: &Wish, course: &mut Course, now: Micros) -> bool {
+        let mut all = self.all();
+        let is_recent = |at: &Micros| now < at + AGAIN_WITHIN;
+        if all.iter().any(|(other, its, at)| other != wish && its.has_turn && is_recent(at)) {
+            return false;
+        }
+        course.has_turn = !wish.removes_lost_member();
+        all.retain(|(same, ..)| same != wish);
+        all.push((wish.clone(), *course, now));
+        true
+    }
+
     fn over(&self, wish: &Wish) {
         self.all().retain(|(same, ..)| same != wish);
     }
@@ -67,20 +90,28 @@ pub(crate) struct Asked {
     course: Course,
     /// The newest entry type that the store has applied. The core loop sends the heartbeats, and reads no store.
     used_type: u16,
-    /// Whose votes the group of the streams needs, if there is one.
-    needs: Option<Needs>,
+    /// The removal that the other groups have just been found to tolerate.
+    cleared: Option<Removal>,
     reply: oneshot::Sender<Result<Stage, Hindrance>>,
 }
 
+/// A step that takes a member out of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Removal {
+    member: MemberId,
+    from: Membership,
+    to: Membership,
+}
+
 /// How far a wish is.
-#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     /// It is fulfilled by the configuration of this entry, which is committed.
     Fulfilled(Index),
     /// A change on the way to it has begun; the member that will be gone in the end.
     Begun(Option<MemberId>),
-    /// The next step takes this voter out, and the group of the streams cannot do without it yet.
-    Needed(MemberId),
+    /// The next step removes a member, and has to be cleared with the other groups first.
+    Removes(Box<Removal>),
 }
 
 /// Why a wish does not get on.
@@ -174,14 +205,38 @@ pub enum Fulfilment {
 }
 
 impl Node {
-    /// Changes the members, step by step, until the wish is fulfilled or the time is up. A step that has begun ends
-    /// by itself under whoever leads, and no further one begins: to wish the same again is harmless, and goes on there.
+    /// Changes the members step by step until the request is fulfilled or the time is up. It is fulfilled once the
+    /// streams group and every group that is open on this node have followed.
+    ///
+    /// A step that has started is completed by whichever node leads, but no further step starts. The request is
+    /// idempotent: repeat it to continue.
     pub async fn fulfil(&self, wish: Wish, within: Duration) -> Fulfilment {
-        let end = self.pursue(&wish, within).await;
-        if !matches!(end, Fulfilment::Waits(_)) {
-            self.wished.over(&wish);
+        self.fulfil_explained(wish, within).await.0
+    }
+
+    /// Like [`Node::fulfil`]. If the request waits for another group, also returns which one and why.
+    pub(crate) async fn fulfil_explained(
+        &self,
+        wish: Wish,
+        within: Duration,
+    ) -> (Fulfilment, Option<String>) {
+        let until = Instant::now() + within;
+        let mut course = self.wished.course(&wish, clock::now());
+        loop {
+            let (end, detail) = match self.advance(&wish, &mut course, until + GROUPS_GRACE).await {
+                Ok(end) => (end, None),
+                Err(why) => (Fulfilment::Waits(Hindrance::UnderWay), Some(why)),
+            };
+            if !matches!(end, Fulfilment::Waits(_)) {
+                self.wished.over(&wish);
+                return (end, None);
+            }
+            self.wished.keep(&wish, course, clock::now());
+            if Instant::now() + LOOK_EVERY >= until {
+                return (end, detail);
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
         }
-        end
     }
 
     /// Who votes and who follows, in words.
@@ -189,72 +244,105 @@ impl Node {
         self.published().replica.as_ref().map(|replica| told(&replica.membership))
     }
 
-    async fn pursue(&self, wish: &Wish, within: Duration) -> Fulfilment {
-        let until = Instant::now() + within;
-        let mut course = self.wished.course(wish, clock::now());
-        loop {
-            let used_type = self.newest_type().await;
-            let (streams, needs) = streams::needs(self).await.unzip();
-            let (reply, answer) = oneshot::channel();
-            let asked = Box::new(Asked { wish: wish.clone(), course, used_type, needs, reply });
-            let stage = match self.inbox.send(Input::Members(asked)) {
-                Ok(()) => answer.await.ok(),
-                Err(_) => None,
-            };
-            let changed = course.changed;
-            let hindrance = match stage {
-                Some(Ok(Stage::Fulfilled(at))) => return Fulfilment::Done { at, changed },
-                Some(Ok(Stage::Begun(goes))) => {
-                    course = Course { changed: true, goes, ..course };
-                    Hindrance::UnderWay
-                }
-                Some(Ok(Stage::Needed(going))) => {
-                    if let Some(group) = streams {
-                        announce(self, group, going).await;
-                    }
-                    Hindrance::UnderWay
-                }
-                Some(Err(Hindrance::Change(ChangeRefusal::NotLeader { hint }))) => {
-                    match self.own_removal(wish) {
-                        Some(Some(at)) => return Fulfilment::Done { at, changed: true },
-                        // It has led its own removal, and hears in a moment that it is out.
-                        Some(None) if changed => Hindrance::UnderWay,
-                        _ => return Fulfilment::NotLeader(hint),
-                    }
-                }
-                Some(Err(why)) if why.may_pass() => why,
-                Some(Err(why)) => return Fulfilment::Refused(why),
-                // The core loop has ended.
-                None => {
-                    return match self.own_removal(wish).flatten() {
-                        Some(at) => Fulfilment::Done { at, changed: true },
-                        None => Fulfilment::NotLeader(None),
-                    };
-                }
-            };
-            self.wished.keep(wish, course, clock::now());
-            if Instant::now() + LOOK_EVERY >= until {
-                return Fulfilment::Waits(hindrance);
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
+    /// Tries the next step. The error says which other group the request waits for.
+    async fn advance(
+        &self,
+        wish: &Wish,
+        course: &mut Course,
+        until: Instant,
+    ) -> Result<Fulfilment, String> {
+        let used_type = self.confirmed_type(wish, until).await?;
+        let mut stage = self.ask_core(wish, *course, used_type, None).await;
+        if let Some(Ok(Stage::Removes(removal))) = stage {
+            self.clear(wish, course, &removal, until).await?;
+            stage = self.ask_core(wish, *course, used_type, Some(*removal)).await;
         }
+        let (changed, under_way) = (course.changed, Fulfilment::Waits(Hindrance::UnderWay));
+        Ok(match stage {
+            Some(Ok(Stage::Fulfilled(at))) => {
+                follow::check(self, wish.newcomer(), until).await?;
+                // The check included a barrier, so a deposed leader knows of its successor by now.
+                match self.ask_core(wish, *course, used_type, None).await {
+                    Some(Ok(Stage::Fulfilled(same))) if same == at => {
+                        Fulfilment::Done { at, changed }
+                    }
+                    _ => under_way,
+                }
+            }
+            Some(Ok(Stage::Begun(goes))) => {
+                *course = Course { changed: true, goes, has_turn: false, ..*course };
+                under_way
+            }
+            // The members changed while the removal was being cleared.
+            Some(Ok(Stage::Removes(_))) => under_way,
+            Some(Err(Hindrance::Change(ChangeRefusal::NotLeader { hint }))) => {
+                match self.own_removal(wish) {
+                    Some(Some(at)) => Fulfilment::Done { at, changed: true },
+                    // It has led its own removal, and learns in a moment that it is out.
+                    Some(None) if changed => under_way,
+                    _ => Fulfilment::NotLeader(hint),
+                }
+            }
+            Some(Err(why)) if why.may_pass() => Fulfilment::Waits(why),
+            Some(Err(why)) => Fulfilment::Refused(why),
+            // The core loop has ended.
+            None => match self.own_removal(wish).flatten() {
+                Some(at) => Fulfilment::Done { at, changed: true },
+                None => Fulfilment::NotLeader(None),
+            },
+        })
     }
 
-    /// Read where it may wait for the disk. A store that cannot be read has used nothing, as far as anybody knows.
-    async fn newest_type(&self) -> u16 {
-        let Some(view) = self.view().cloned() else { return 0 };
-        let read = tokio::task::spawn_blocking(move || view.newest_type()).await;
-        match read {
-            Ok(Ok(newest)) => newest,
-            Ok(Err(why)) => {
-                tracing::debug!("the newest entry type is not known: {why}");
-                0
-            }
-            Err(why) => {
-                tracing::warn!("the newest entry type could not be read: {why}");
-                0
-            }
+    /// `None` if the core loop has ended.
+    async fn ask_core(
+        &self,
+        wish: &Wish,
+        course: Course,
+        used_type: u16,
+        cleared: Option<Removal>,
+    ) -> Option<Result<Stage, Hindrance>> {
+        let (reply, answer) = oneshot::channel();
+        let asked = Box::new(Asked { wish: wish.clone(), course, used_type, cleared, reply });
+        self.inbox.send(Input::Members(asked)).ok()?;
+        answer.await.ok()
+    }
+
+    /// Succeeds if no other group needs the member that is to be removed.
+    async fn clear(
+        &self,
+        wish: &Wish,
+        course: &mut Course,
+        Removal { member, from, to }: &Removal,
+        until: Instant,
+    ) -> Result<(), String> {
+        let name = from.name_of(*member);
+        // This comes first, because the verdict of the groups must be fresh when the removal starts.
+        if tokio::time::timeout(GROUPS_GRACE, self.note_former(*member, &name)).await.is_err() {
+            tracing::debug!("the removal of {name} was not recorded in time");
         }
+        if !from.is_voter(*member) {
+            return Ok(());
+        }
+        let has_turn = self.wished.take_turn(wish, course, clock::now());
+        let is_lost = wish.removes_lost_member();
+        let departure = Departure { voter: *member, next: to, is_lost, has_turn };
+        let prepared = tokio::time::timeout_at(until.into(), departure.prepare(self, until)).await;
+        prepared.unwrap_or_else(|_| Err(format!("no quorum confirmed in time that {name} can go")))
+    }
+
+    /// The newest entry type that the cluster has used, which a new member must understand. A new leader may not have
+    /// applied that entry yet, so this reads after a barrier.
+    async fn confirmed_type(&self, wish: &Wish, until: Instant) -> Result<u16, String> {
+        let leads = self.published().replica.as_ref().is_some_and(|r| r.leader == Some(r.member));
+        let Some(view) = self.view().filter(|_| wish.newcomer().is_some()).cloned() else {
+            return Ok(0);
+        };
+        let within = until.saturating_duration_since(Instant::now());
+        if leads && !matches!(self.barrier(within).await, Outcome::Ready { .. }) {
+            return Err("the metadata group has not confirmed a read yet".to_owned());
+        }
+        let read = tokio::task::spawn_blocking(move || view.newest_type()).await;
+        read.map_err(|e| e.to_string())?.map_err(|e| format!("the store cannot be read: {e}"))
     }
 
     /// If the wish is that this very node leaves: the entry that made it so, once this node knows of it.
@@ -332,12 +420,11 @@ impl Runtime {
             }
         }
         let change = known.change((at, &from), next_step(&from, &goal), &goal);
-        let is_needed = |voter: &&MemberId| {
-            let spares = |needs: &Needs| needs.can_spare(**voter, &change.to);
-            !change.to.is_voter(**voter) && !asked.needs.as_ref().is_none_or(spares)
-        };
-        if let Some(voter) = from.voters.iter().find(is_needed) {
-            return Ok(Stage::Needed(*voter));
+        if let Some(&member) = from.names.keys().find(|id| !change.to.names.contains_key(id)) {
+            let removal = Removal { member, from: from.clone(), to: change.to.clone() };
+            if asked.cleared.as_ref() != Some(&removal) {
+                return Ok(Stage::Removes(Box::new(removal)));
+            }
         }
         let begun = self.begin_change(now, &change);
         begun.map_err(|why| Hindrance::of(why, &change.to, &status, patience))?;

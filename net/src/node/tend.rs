@@ -13,6 +13,7 @@ use super::{Node, ReplicaStatus};
 use crate::said::Said;
 use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::handshake::Hello;
+use holdfast_consensus::message::Outcome;
 use holdfast_consensus::{ClusterId, LogId, MemberId, Membership, Term};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -129,11 +130,18 @@ pub(super) async fn run(node: Arc<Node>) {
         );
         let led_for = since.elapsed();
         let Some(task) =
-            rules.and_then(|rules| task(&node, &rules, replica, &last, led_for, &said))
+            rules.as_ref().and_then(|rules| task(&node, rules, replica, &last, led_for, &said))
         else {
             continue;
         };
-        carry_out(&node, task, &last, &said).await;
+        // A new leader may not have applied the last change of the rules yet.
+        if matches!(node.barrier(WITHIN).await, Outcome::Ready { .. })
+            && look(&node, LastReplaced::default())
+                .await
+                .is_some_and(|(current, _)| current == rules)
+        {
+            carry_out(&node, task, &last, &said).await;
+        }
     }
 }
 
@@ -210,12 +218,14 @@ async fn carry_out(node: &Node, task: Task, last: &LastReplaced, said: &Said) {
     if said.is_news("rules", &what) {
         tracing::info!("{what}, as the rules of the cluster say");
     }
-    match node.fulfil(task.wish, WITHIN).await {
+    let (end, detail) = node.fulfil_explained(task.wish, WITHIN).await;
+    match end {
         Fulfilment::Done { changed: true, .. } => tracing::info!("done: {what}"),
         // Somebody else leads, and goes by the same rules.
         Fulfilment::Done { .. } | Fulfilment::NotLeader(_) => {}
         Fulfilment::Waits(why) | Fulfilment::Refused(why) => {
-            if said.is_due("hindrance", &why.to_string()) {
+            let why = detail.unwrap_or_else(|| why.to_string());
+            if said.is_due("hindrance", &why) {
                 tracing::warn!("{what}: {why}");
             }
         }

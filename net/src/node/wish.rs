@@ -327,6 +327,20 @@ fn add(list: &mut Vec<MemberId>, member: MemberId) {
 }
 
 impl Wish {
+    /// The name or id of the node that the request adds or promotes.
+    pub(super) fn newcomer(&self) -> Option<&str> {
+        match self {
+            Self::Join { name, .. } | Self::Promote { name } => Some(name),
+            Self::Replace { by, .. } => Some(by),
+            Self::Leave { .. } => None,
+        }
+    }
+
+    /// True if the member that the request removes must be permanently down.
+    pub(super) const fn removes_lost_member(&self) -> bool {
+        matches!(self, Self::Leave { lost: true, .. } | Self::Replace { .. })
+    }
+
     /// The configuration that fulfils the wish, which is `from` itself if there is nothing to do.
     pub(super) fn fulfilled(
         &self,

@@ -45,7 +45,7 @@ impl<'a> Way<'a> {
         Ok(reading(&view, View::stream_group).await??.value)
     }
 
-    async fn running(&self, number: u64) -> Result<Group<RealStore>, ApiError> {
+    pub(super) async fn running(&self, number: u64) -> Result<Group<RealStore>, ApiError> {
         self.node.streams().group(number, self.left()).await.map_err(|why| {
             let name = &self.node.config().name;
             ApiError::not_ready(format!("{name}: group {number}, which keeps the streams: {why}"))
@@ -65,13 +65,6 @@ impl<'a> Way<'a> {
             None => self.place(None).await?,
         };
         self.running(number.ok_or_else(|| ApiError::internal("no group keeps the streams"))?).await
-    }
-
-    /// True if the group answers, within half of the time that there is.
-    pub(super) async fn has_quorum(&self, number: u64) -> bool {
-        let half = Self { node: self.node, until: Instant::now() + self.left() / 2 };
-        let Ok(group) = half.running(number).await else { return false };
-        half.fresh(&group, Level::Linearizable).await.is_ok()
     }
 
     /// Gives the streams to a group that nobody has used, if this one has them. Returns the one that has them then.

@@ -5,17 +5,19 @@
 
 mod calls;
 pub(super) mod events;
+mod quorum;
 
 use super::alter::given;
 use super::guard::{call, caller};
 use super::intake::json_of;
 use super::kv::DeleteQuery;
+use super::members::unavailable;
 use super::once::IdempotencyKey;
 use super::preconditions::Preconditions;
-use super::{APPLIED, ApiError, Level, number_header, reading};
+use super::{APPLIED, ApiError, Level, deadline, newest_view, number_header, reading};
 use crate::auth::grants::{Access, Subject};
 use crate::clock;
-use crate::group::Group;
+use crate::group::{Group, is_bootstrapped};
 use crate::node::{Node, RealStore};
 use axum::Json;
 use axum::body::Body;
@@ -24,9 +26,10 @@ use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use calls::{Way, broken, done, not_found};
-use holdfast_fsm::Ticket;
 use holdfast_fsm::records::Stream;
 use holdfast_fsm::streams::{self, Ack, Append, Change, Deed, Settings, StreamCommand};
+use holdfast_fsm::{Image, Ticket, View};
+use quorum::Verdict;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -349,7 +352,7 @@ pub(super) async fn list(
         // A page goes on until it is full: `next` must not name a stream that the caller may not see.
         while page.next.is_none() {
             let from = after.take();
-            let read = move |view: &holdfast_fsm::View| view.streams(from.as_deref(), PAGE);
+            let read = move |view: &View| view.streams(from.as_deref(), PAGE);
             let found = reading(group.view(), read).await??;
             (after, page.applied) = (found.value.last().map(|it| it.0.clone()), found.applied.0);
             let may =
@@ -365,25 +368,59 @@ pub(super) async fn list(
     Ok(([number_header(APPLIED, page.applied)], Json(page)))
 }
 
-/// For a group that has lost its majority for good. Its directories stay.
+/// Discards a streams group that has permanently lost its quorum. Its directories stay.
 pub(super) async fn abandon(
     State(node): State<Arc<Node>>,
     query: Result<Query<AbandonQuery>, QueryRejection>,
 ) -> Result<Json<Abandoned>, ApiError> {
     let Query(AbandonQuery { group, timeout_ms }) = query?;
-    let way = Way::new(&node, timeout_ms);
-    let why = match way.number().await? {
-        None => "there never was a stream".to_owned(),
-        Some(has) if has != group => format!("group {has} keeps the streams"),
-        Some(_) if way.has_quorum(group).await => {
-            format!("group {group} has a majority; delete its streams one by one")
-        }
-        Some(_) => match way.place(Some(group)).await? {
-            Some(group) => return Ok(Json(Abandoned { group })),
-            None => "there never was a stream".to_owned(),
-        },
+    let refused = |why: &str| {
+        ApiError::new(StatusCode::CONFLICT, "refused", format!("nothing was changed: {why}"))
     };
-    Err(ApiError::new(StatusCode::CONFLICT, "refused", format!("nothing was changed: {why}")))
+    let no_streams = || refused("no stream was ever created");
+    let way = Way::new(&node, timeout_ms);
+    let view = newest_view(&node, timeout_ms).await?;
+    let current = reading(&view, View::stream_group).await??.value.ok_or_else(no_streams)?;
+    if current != group {
+        return Err(refused(&format!("the streams are in group {current}, not in group {group}")));
+    }
+    let window = quorum::window(&node);
+    if deadline(&node, timeout_ms) <= window {
+        let ms = window.as_millis();
+        return Err(refused(&format!("checking the group takes {ms} ms; use a longer timeout")));
+    }
+    let nodes = reading(&view, View::held).await??.membership;
+    match quorum::poll(&node, &nodes, group).await {
+        Verdict::Healthy(name) => Err(refused(&format!(
+            "group {group} has a majority and is healthy on {name}; repair the nodes on which it is not, or delete \
+             its streams one by one"
+        ))),
+        Verdict::Unknown(names) => Err(unavailable(format!(
+            "nothing was changed: cannot confirm that group {group} has lost its quorum, because there is no status \
+             from {}; check that they are running and that their http_advertise is reachable",
+            names.join(", ")
+        ))),
+        Verdict::Lost => {
+            let group = way.place(Some(group)).await?.ok_or_else(no_streams)?;
+            Ok(Json(Abandoned { group }))
+        }
+    }
+}
+
+/// Pins the state of the streams group for an export. `None` if the group has never held data.
+pub(super) async fn image(
+    node: &Node,
+    number: u64,
+    level: Level,
+    timeout_ms: Option<u64>,
+) -> Result<Option<Image>, ApiError> {
+    if !is_bootstrapped(node, number).await {
+        return Ok(None);
+    }
+    let way = Way::new(node, timeout_ms);
+    let group = way.running(number).await?;
+    way.fresh(&group, level).await?;
+    Ok(Some(reading(group.view(), View::image).await??))
 }
 
 /// Makes sure that no member is of a build without streams, now or later.

@@ -1,0 +1,115 @@
+//! Finds out whether the streams group has lost its quorum, before `abandon` discards it.
+//!
+//! Invariant: a group is abandoned only if every connected node, and a majority of the cluster's voters, report for
+//! two election timeouts that it is unavailable. The local member alone proves nothing: it may be the broken one.
+
+use crate::auth::members::vouch;
+use crate::client;
+use crate::node::Node;
+use futures_util::future::join_all;
+use holdfast_consensus::{MemberId, Membership};
+use hyper::Method;
+use std::time::{Duration, Instant};
+
+const LOCAL_STATUS: &str = "/v1/status?scope=local";
+const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+const POLL_EVERY: Duration = Duration::from_millis(50);
+
+/// What one node reports about the group.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+enum Report {
+    Healthy,
+    Unavailable,
+    /// The node is connected as a peer, but gave no status of the group.
+    Missing,
+    /// The node is neither connected nor reachable.
+    Down,
+}
+
+/// The result of a poll.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// The group works on the node with this name.
+    Healthy(String),
+    /// These nodes gave no report, and the group may be working on them.
+    Unknown(Vec<String>),
+    /// The group has no quorum.
+    Lost,
+}
+
+fn decide(nodes: &Membership, reports: &[(MemberId, Report)]) -> Verdict {
+    let with = |wanted: Report| reports.iter().filter(move |it| it.1 == wanted).map(|it| it.0);
+    if let Some(node) = with(Report::Healthy).next() {
+        return Verdict::Healthy(nodes.name_of(node));
+    }
+    let confirming = with(Report::Unavailable).filter(|node| nodes.voters.contains(node)).count();
+    if 2 * confirming > nodes.voters.len() && with(Report::Missing).next().is_none() {
+        return Verdict::Lost;
+    }
+    let silent = with(Report::Missing).chain(with(Report::Down));
+    Verdict::Unknown(silent.map(|node| nodes.name_of(node)).collect())
+}
+
+/// How long a group must be unavailable: longer than an election takes.
+pub(super) fn window(node: &Node) -> Duration {
+    Duration::from_millis(2 * node.config().timing.election_max_ms)
+}
+
+/// Polls all nodes until one round does not confirm the loss, or all rounds of a [`window`] have.
+pub(super) async fn poll(node: &Node, nodes: &Membership, group: u64) -> Verdict {
+    let until = Instant::now() + window(node);
+    loop {
+        let is_last = Instant::now() >= until;
+        let asked =
+            nodes.names.keys().map(|id| async move { (*id, report(node, *id, group).await) });
+        let verdict = decide(nodes, &join_all(asked).await);
+        if verdict != Verdict::Lost || is_last {
+            return verdict;
+        }
+        tokio::time::sleep(POLL_EVERY).await;
+    }
+}
+
+async fn report(node: &Node, member: MemberId, group: u64) -> Report {
+    let of = |healthy| if healthy { Report::Healthy } else { Report::Unavailable };
+    if member == node.member() {
+        let statuses = node.groups().statuses();
+        return of(statuses.iter().any(|it| it.group == group && it.not_ready().is_none()));
+    }
+    let Some(peer) = node.peers().acquaintances().remove(&member) else { return Report::Down };
+    let silent = if peer.connections > 0 { Report::Missing } else { Report::Down };
+    let proof = vouch(node, &Method::GET, LOCAL_STATUS).await;
+    let asked = client::once_as(proof, &peer.hello.http, Method::GET, LOCAL_STATUS, ANSWER_WITHIN);
+    let Ok(Ok(answer)) = tokio::time::timeout(ANSWER_WITHIN, asked).await else { return silent };
+    let status = answer.json();
+    if status["member"] != member.to_string() {
+        return silent;
+    }
+    // A fenced node takes part in no group.
+    if status["held"].is_string() {
+        return Report::Unavailable;
+    }
+    let mut groups = status["groups"].as_array().into_iter().flatten();
+    groups.find(|it| it["group"] == group).and_then(|it| it["healthy"].as_bool()).map_or(silent, of)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Report::{Down, Healthy, Missing, Unavailable};
+    use super::*;
+
+    #[test]
+    fn a_group_is_lost_only_if_a_majority_and_every_connected_node_confirm_it() {
+        let nodes = Membership::of_voters((1..=3).map(|id| (MemberId(id), format!("n{id}"))));
+        let verdict = |reports: [Report; 3]| {
+            decide(&nodes, &(1..).map(MemberId).zip(reports).collect::<Vec<_>>())
+        };
+        assert_eq!(verdict([Unavailable, Unavailable, Down]), Verdict::Lost);
+        assert_eq!(verdict([Unavailable, Unavailable, Healthy]), Verdict::Healthy("n3".into()));
+        assert_eq!(
+            verdict([Unavailable, Unavailable, Missing]),
+            Verdict::Unknown(vec!["n3".into()])
+        );
+        assert!(matches!(verdict([Unavailable, Down, Down]), Verdict::Unknown(_)));
+    }
+}
