@@ -59,7 +59,7 @@ impl Streams {
         match self.0.borrow().clone() {
             Standing::Runs(group) if group.number() == number => Ok(group),
             Standing::Away(away, why) if away == number => Err(why),
-            _ => Err("it is being opened".to_owned()),
+            _ => Err("it is starting".to_owned()),
         }
     }
 
@@ -126,7 +126,7 @@ pub(crate) async fn run(node: Arc<Node>) {
         (Wanted { node: Arc::clone(&node), seen: None, number: None }, Said::default());
     wanted.other_than(None).await;
     while let Some(number) = wanted.number.filter(|_| !ends(&node)) {
-        let waits = "it is being opened. The first time that waits until all voters are there";
+        let waits = "it is starting. Its first start waits for all voters";
         node.streams().away(number, waits.to_owned());
         // An open that is given up leaves nothing behind that the next one would mind.
         let opened = tokio::select! {
@@ -148,7 +148,7 @@ pub(crate) async fn run(node: Arc<Node>) {
             Err(refusal) => refusal.to_string(),
         };
         if !ends(&node) && said.is_due("streams", &why) {
-            tracing::error!("this node serves no streams, and tries again and again: {why}");
+            tracing::error!("cannot serve streams on this node, will retry: {why}");
         }
         node.streams().away(number, why);
         tokio::time::timeout(AGAIN, wanted.other_than(Some(number))).await.ok();

@@ -26,29 +26,29 @@ const WARN_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Show who votes, who follows, who is held, and which empty nodes wait
+    /// Show the voters, learners and fenced members, and the empty nodes waiting to join
     Status {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Take an empty node in: it follows, and votes once it has caught up
+    /// Add an empty node. It becomes a voter once it has caught up
     Join {
-        /// The name that the node presents
+        /// The configured name of the node
         name: String,
-        /// Only follow, and never vote
+        /// Add it as a learner, which does not vote
         #[arg(long)]
         learner: bool,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Let a learner vote
+    /// Promote a learner to voter
     Promote {
         /// Its name or member id
         name: String,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Let a member go; it hands leadership over, learns that it has left, and stops
+    /// Remove a running member. It transfers leadership and stops
     Leave {
         /// Its name or member id
         name: String,
@@ -58,14 +58,14 @@ pub(super) enum ClusterCommand {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Take a member out that is lost for good
+    /// Remove a member that is permanently lost
     Forget {
         /// Its name or member id
         name: String,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Give the place of a member that is lost for good to an empty node
+    /// Replace a permanently lost member with an empty node
     Replace {
         /// Name or id of the member
         name: String,
@@ -75,21 +75,21 @@ pub(super) enum ClusterCommand {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Hand leadership to a member
+    /// Transfer leadership to a member
     Transfer {
         /// Its name or member id
         name: String,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Show or change what the cluster does with its members by itself
+    /// Show or change the rules for automatic membership changes
     Rules(RulesArgs),
-    /// Let everybody who reaches the API do everything, while there is no administrator
+    /// Allow anonymous access from any host until an administrator exists
     Open {
         #[command(flatten)]
         by: OwnerArgs,
     },
-    /// Refuse callers from other hosts, while there is no administrator
+    /// Reject callers from other hosts until an administrator exists
     Close {
         #[command(flatten)]
         by: OwnerArgs,
@@ -186,7 +186,7 @@ fn otherwise(
     let role = |word| members.iter().find(|member| is_called(member, word))?["role"].as_str();
     match command {
         Join { learner: true, .. } if role(name) == Some("voter") => {
-            Some(format!("{name} votes already, and goes on so"))
+            Some(format!("{name} is already a voter, and stays one"))
         }
         Leave { .. } | Forget { .. } | Replace { .. } if idle => Some(if role(name).is_some() {
             format!("{name} is there, and nobody waits to replace it")
@@ -235,7 +235,7 @@ async fn warning(command: &ClusterCommand, word: &str, members: &[Value]) -> Opt
     let name = members.iter().find(|member| is_called(member, word))?["name"].as_str()?;
     let is_shared = members.iter().filter(|member| member["name"] == name).count() > 1;
     let lost = format!(
-        "`holdfast node drain {name} --lost` lets others begin them anew, without their records"
+        "`holdfast node drain {name} --lost` recreates them on other nodes, without their records"
     );
     let fate = match command {
         Replace { with, .. } if with.as_ref().is_none_or(|with| with == name) => {
@@ -269,7 +269,7 @@ fn what_stands(why: &str, said: &Value) -> String {
 pub(super) async fn until_done(client: &ClientArgs, path: &str) -> Result<(Answer, bool), Failure> {
     let goes_on = |why: &str, _: &Value| {
         format!(
-            "not done yet: {why}. What has begun goes on; the same command waits for it again (--timeout changes how long)"
+            "not done yet: {why}. Moves that have started continue; run the same command to wait for them (--timeout changes how long)"
         )
     };
     repeat(client, path, goes_on).await
@@ -322,7 +322,9 @@ async fn status(client: &ClientArgs) -> Result<(), Failure> {
     // The leader only sees that a held member is silent. Why is known to that member alone.
     match ask(client, Ask::get("/v1/status")).await.and_then(expect_success) {
         Ok(health) => add_held(&mut said, &health.json()),
-        Err(failure) => say(format_args!("who is held is not known: {}", failure.message)),
+        Err(failure) => {
+            say(format_args!("cannot tell which members are fenced: {}", failure.message))
+        }
     }
     print_line(&if client.json { said.to_string() } else { render(&said) });
     Ok(())
@@ -361,22 +363,26 @@ fn render(said: &Value) -> String {
     }
     let mut whole = table(&rows) + &held_back(said);
     if !list("members").iter().any(|member| member["leads"] == true) {
-        whole.push_str("\n\nnobody leads, so no member can come or go; `holdfast status` says why");
+        whole.push_str(
+            "\n\nthere is no leader, so the members cannot change; `holdfast status` shows why",
+        );
     }
     if said["changing"] == true {
-        whole.push_str("\n\na change of the members is under way");
+        whole.push_str("\n\na membership change is in progress");
     }
     for member in list("members") {
         if let Some(why) = member["held"].as_str() {
             let name = text(&member["name"]);
-            whole.push_str(&format!("\n\n{name} is held, and counts for no majority: {why}"));
+            whole.push_str(&format!(
+                "\n\n{name} is fenced, and does not count towards a quorum: {why}"
+            ));
         }
     }
     // Members come in the order of their names.
     for pair in list("members").windows(2).filter(|pair| pair[0]["name"] == pair[1]["name"]) {
         let name = text(&pair[0]["name"]);
         whole.push_str(&format!(
-            "\n\nthe replacement of {name} is half done; `holdfast cluster replace {name}` goes on with it"
+            "\n\nthe replacement of {name} is half done; `holdfast cluster replace {name}` completes it"
         ));
     }
     for empty in list("waiting") {
@@ -384,7 +390,7 @@ fn render(said: &Value) -> String {
         let taken = list("members").iter().any(|member| member["name"] == name.as_str());
         let verb = if taken { "replace" } else { "join" };
         whole.push_str(&format!(
-            "\n\n{name} is empty and waits; `holdfast cluster {verb} {name}` takes it in"
+            "\n\n{name} is empty and waiting; `holdfast cluster {verb} {name}` adds it"
         ));
     }
     whole
@@ -401,8 +407,11 @@ mod tests {
         let held = |name, member| json!({ "name": name, "member": member, "held": "it forgot" });
         add_held(&mut said, &json!({ "members": [held("n2", "b"), held("n1", "another")] }));
         let text = render(&said);
-        assert!(text.ends_with("n2 is held, and counts for no majority: it forgot"), "{text}");
-        assert!(!text.contains("n1 is held") && text.contains("nobody leads"), "{text}");
+        assert!(
+            text.ends_with("n2 is fenced, and does not count towards a quorum: it forgot"),
+            "{text}"
+        );
+        assert!(!text.contains("n1 is fenced") && text.contains("no leader"), "{text}");
     }
 
     #[test]
@@ -418,7 +427,7 @@ mod tests {
             text.contains("holdfast cluster replace n2") && text.contains("cluster join n4"),
             "{text}"
         );
-        assert!(!text.contains("under way") && !text.contains("nobody leads"), "{text}");
+        assert!(!text.contains("in progress") && !text.contains("no leader"), "{text}");
         let half = render(&json!({ "members": [member("n1"), member("n2"), member("n2")] }));
         assert!(half.contains("of n2 is half done") && !text.contains("half done"), "{half}");
     }

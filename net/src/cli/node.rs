@@ -19,7 +19,7 @@ pub(super) struct PlanArgs {
     /// Show what would move, and change nothing
     #[arg(long)]
     plan: bool,
-    /// Carry the plan out without a question
+    /// Execute the plan without asking for confirmation
     #[arg(long, conflicts_with = "plan")]
     yes: bool,
 }
@@ -37,20 +37,20 @@ pub(super) enum NodeCommand {
         name: String,
         #[command(flatten)]
         plan: PlanArgs,
-        /// The disk of the node is lost for good: others take over without its records
+        /// The node's disk is permanently lost: other nodes take over without its records
         #[arg(long)]
         lost: bool,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Let a node that drains have partitions again
+    /// Stop draining a node, so that it gets partitions again
     Resume {
         /// Its name
         name: String,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Spread the partitions evenly over the nodes, with as few moves as that takes
+    /// Spread the partitions evenly over the nodes, with as few moves as possible
     Rebalance {
         #[command(flatten)]
         plan: PlanArgs,
@@ -81,9 +81,9 @@ pub(super) async fn node(command: NodeCommand) -> Result<(), Failure> {
             let idle = |said: &Value| match (said["partitions"].as_u64(), &said["answers"]) {
                 (Some(0) | None, _) => format!("{name} owns no partitions"),
                 (_, Value::Bool(false)) => {
-                    format!("{name} does not answer: nobody can copy its records")
+                    format!("{name} is not responding, so its records cannot be copied")
                 }
-                _ => format!("all partitions of {name} are on their way"),
+                _ => format!("all partitions of {name} are already moving"),
             };
             carry_out(&client, plan, &path, &idle, &done).await
         }
@@ -146,12 +146,12 @@ async fn carry_out(
 /// Asks the person at the terminal for confirmation.
 pub(super) fn is_agreed() -> Result<bool, Failure> {
     if !io::stdin().is_terminal() {
-        let why = "nobody is there to ask: --yes carries the plan out, and --plan only shows it";
+        let why = "cannot ask for confirmation without a terminal: --yes executes the plan, and --plan only shows it";
         return Err(Failure::usage(why));
     }
-    let unread = |e: io::Error| Failure::environment(format!("no answer can be read: {e}"));
+    let unread = |e: io::Error| Failure::environment(format!("cannot read the answer: {e}"));
     let mut line = String::new();
-    io::stderr().write_all(b"Go on? [y/N] ").map_err(unread)?;
+    io::stderr().write_all(b"Continue? [y/N] ").map_err(unread)?;
     io::stdin().lock().read_line(&mut line).map_err(unread)?;
     Ok(matches!(line.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }

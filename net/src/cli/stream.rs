@@ -18,7 +18,7 @@ pub(super) struct Of {
     /// Name of the stream
     #[arg(value_parser = name)]
     name: String,
-    /// Only if it is this incarnation, as `describe` shows it, and never one that was created anew
+    /// Only if it is this incarnation, as `describe` shows it, and not a recreated stream
     #[arg(long, value_name = "N")]
     incarnation: Option<u64>,
     #[command(flatten)]
@@ -30,10 +30,10 @@ pub(super) struct SettingsArgs {
     /// How long events are kept, as in 7d, 12h or 90s, or forever
     #[arg(long, value_name = "TIME", value_parser = age)]
     retention: Option<Kept>,
-    /// Remove the oldest events while the others have so much, as in 500MiB or 2GB, or unlimited
+    /// Remove the oldest events beyond this size, as in 500MiB or 2GB, or unlimited
     #[arg(long, value_name = "SIZE", value_parser = size)]
     retention_size: Option<Kept>,
-    /// The least that an append must wait for; a new stream demands quorum
+    /// The weakest acknowledgement level that an append may use [default for a new stream: quorum]
     #[arg(long, value_name = "LEVEL", value_parser = ["quorum", "none"])]
     min_ack: Option<String>,
 }
@@ -50,7 +50,7 @@ pub(super) enum StreamCommand {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Change a stream: what you do not name stays
+    /// Change the settings of a stream. Omitted settings keep their values
     Alter {
         #[command(flatten)]
         of: Of,
@@ -59,7 +59,7 @@ pub(super) enum StreamCommand {
     },
     /// List all streams
     List(ClientArgs),
-    /// Show a stream, and how far its consumers are
+    /// Show a stream and the positions of its consumers
     Describe {
         /// Its name
         #[arg(value_parser = name)]
@@ -71,9 +71,9 @@ pub(super) enum StreamCommand {
     Delete(Of),
     /// Append events
     Append(events::AppendArgs),
-    /// Print events, one in a line
+    /// Print events, one per line
     Read(events::ReadArgs),
-    /// Say that a consumer is done with all events up to a version
+    /// Acknowledge all events up to a version for a consumer
     Ack {
         #[command(flatten)]
         of: Of,
@@ -94,7 +94,7 @@ pub(super) enum StreamCommand {
         #[arg(value_parser = name)]
         consumer: String,
     },
-    /// Give up ALL streams, after their group has lost its majority for good
+    /// Discard ALL streams, after their Raft group has permanently lost its quorum
     Abandon {
         /// The number of that group, as `holdfast status` shows it
         #[arg(long, value_name = "N")]
@@ -236,7 +236,7 @@ pub(super) async fn stream(command: StreamCommand) -> Result<(), Failure> {
             let answer = send(&client, Method::DELETE, &query, &Value::Null).await?;
             let new = answer.json()["group"].clone();
             let stays = format!("the folders groups/{group} stay until you remove them");
-            (client, answer, format!("streams begin anew in group {new}; {stays}"))
+            (client, answer, format!("streams start empty in group {new}; {stays}"))
         }
     };
     done(&client, &answer, &text);

@@ -1,14 +1,16 @@
-//! Further groups beside the metadata group: a state machine of your own, replicated by the same nodes.
+//! Additional Raft groups: your own state machine, replicated by the nodes of the metadata group.
 //!
 //! Group 0 is the metadata group, which every node runs. Any other number names a group that a program opens
 //! with [`Group::open`], on each node that is to take part. Its members are the nodes that group 0 has; it
 //! elects its own leader, and has a log, a member id and a directory of its own (`groups/NUMBER`).
 //!
-//! **Founded once.** What becomes of a group stands in one key of group 0, which is replaced only by whoever has
-//! read it last. Each node first makes its directory, with a random member id that is durable there, and then
-//! adds that id to the key. Once all voters of group 0 stand there, one of them turns the key into the founding
-//! record, with the ids of the first members. Exactly one proposal can win that, so there is one first
-//! configuration, and each member that it names writes it as the first entry of its log.
+//! **Bootstrap.** Each group has a record in one key of group 0, which is written only by compare-and-set. A node
+//! first creates its directory with a random, durable member id, and then adds that id to the record. Once all voters
+//! of group 0 are listed, one of them writes the initial configuration into the record. Only one such write can win,
+//! and each member that it names appends it as the first entry of its log.
+//!
+//! **Membership.** A membership change of the cluster is done once every group that is open on the leader has
+//! followed it. A voter is removed only if each of those groups keeps its quorum.
 //!
 //! **One process.** The groups share clock, connections and threads. A group is a task; its jobs run on the threads
 //! that the runtime keeps for blocking work, so that the logs of several groups are synced side by side, and a
@@ -58,13 +60,13 @@ pub enum GroupError {
     #[error("group 0 is the metadata group, which every node runs: give this one another number")]
     Zero,
     /// It runs already.
-    #[error("this node runs group {0} already: keep the handle that the first call returned")]
+    #[error("group {0} is already open on this node: keep the handle that the first call returned")]
     Open(u64),
     /// The node has stopped, or stops.
-    #[error("the node stops, and group {0} with it")]
+    #[error("the node is stopping, and group {0} with it")]
     Stopping(u64),
-    /// The node itself is held.
-    #[error("this node is held, so that no group of it may vote: {0}")]
+    /// The node itself is fenced.
+    #[error("this node is fenced, so none of its groups may vote: {0}")]
     Held(String),
     /// The directory cannot be made.
     #[error("directory {dir} of the group: {error}")]
@@ -114,7 +116,7 @@ pub enum GroupError {
     Panicked(u64),
 }
 
-/// What a group last said of itself on this node.
+/// The latest status of a group on this node.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct GroupStatus {
@@ -122,7 +124,7 @@ pub struct GroupStatus {
     pub group: u64,
     /// Its replica here.
     pub replica: ReplicaStatus,
-    /// Why it runs here no more, if it does not.
+    /// Why it has stopped on this node, if it has.
     pub stopped: Option<String>,
     /// Its configuration is committed, and no joint one.
     is_settled: bool,
@@ -164,8 +166,8 @@ impl GroupStatus {
     }
 }
 
-/// A group on this node. It runs until the node stops or somebody calls [`Group::stop`], whether a handle is left
-/// or not; a clone is another handle.
+/// A group on this node. It runs until the node stops or [`Group::stop`] is called, even if every handle is
+/// dropped; a clone is another handle.
 pub struct Group<M: StateMachine> {
     number: u64,
     node: Arc<Node>,
@@ -188,13 +190,13 @@ impl<M: StateMachine> Group<M> {
     /// Runs group `number` on this node. `machine` opens its state machine; it gets the directory of the group, in
     /// which the names `lock`, `identity`, `formed`, `held`, `log` and `snap` are taken.
     ///
-    /// The first time this returns once all voters of the metadata group have called it and the group is founded; on
-    /// a node that comes later, at once. After a restart it hears the other nodes, for an election timeout at most; if
-    /// they remember more of this member than its directory, it is held, and its status says so. Drop the future to
-    /// give up waiting.
+    /// The first call returns once all voters of the metadata group have called it and the group is bootstrapped. A
+    /// node that joins later does not wait for them. After a restart the call asks the other nodes, for at most an
+    /// election timeout, what this member had acknowledged. If its directory has less, the member is fenced, and its
+    /// status reports that. Drop the future to cancel the call.
     ///
     /// # Errors
-    /// [`GroupError`]; what cannot be used is as it was.
+    /// [`GroupError`]; a directory that cannot be used is left unchanged.
     pub async fn open<E: Display>(
         node: &Arc<Node>,
         number: u64,
@@ -219,7 +221,7 @@ impl<M: StateMachine> Group<M> {
         &self.view
     }
 
-    /// What it last said of itself here.
+    /// Its latest status on this node.
     #[must_use]
     pub fn status(&self) -> Arc<GroupStatus> {
         Arc::clone(&self.handle.status.borrow())
@@ -267,7 +269,7 @@ impl<M: StateMachine> Group<M> {
         self.handle.call(call, within).await
     }
 
-    /// Stops the group on this node in an orderly way, and waits until it has; the others go on without it.
+    /// Stops the group on this node in an orderly way, and waits until it has; the other members continue without it.
     /// [`Group::open`] starts it again.
     pub async fn stop(&self) {
         if self.handle.inputs.send(Input::Stop).is_ok() {

@@ -38,8 +38,8 @@ impl Account {
         let why = self.past.forgotten_since(told, now, self.highest)?;
         Some(format!(
             "{why}. The folder `{}` is an older copy, or its disk has lost what it had synced. Stop the group on this \
-             node, and put the folder back as it was last. If that is not to be had, remove it: the member comes back \
-             empty, and the others take it in",
+             node, and put the folder back as it was last. If you do not have it, remove the folder: the member \
+             then rejoins the group with an empty log",
             group_dir(self.group)
         ))
     }

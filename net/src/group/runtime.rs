@@ -364,7 +364,7 @@ impl<M: StateMachine> Runtime<M> {
         if let Some(why) = self.forgotten.take() {
             let disk = self.disk.clone();
             if let Ok(Err(e)) = tokio::task::spawn_blocking(move || hold(&disk, &why)).await {
-                tracing::error!(group, "group {group} is not held at its next start: {e}");
+                tracing::error!(group, "failed to persist the fencing of group {group}: {e}");
             }
         }
         let status = GroupStatus::of(group, &self.replica);
@@ -376,7 +376,10 @@ impl<M: StateMachine> Runtime<M> {
                 close(&mut *log, &mut *machine, proved, commit)
             });
             if let Ok(Err(why)) = closed.await {
-                tracing::warn!(group, "the end of group {group} was not written down: {why}");
+                tracing::warn!(
+                    group,
+                    "failed to persist the clean shutdown of group {group}: {why}"
+                );
             }
         }
         let stopped = match self.stopped {

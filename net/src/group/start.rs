@@ -160,7 +160,7 @@ async fn enter(
     let place = place(node, group, dir, home.identity())?;
     let recovered = home.log().recovered();
     if was_member && let Some(why) = probation::serve(node, place, &recovered).await {
-        tracing::error!(group, "this member of group {group} is held: {why}");
+        tracing::error!(group, "this member of group {group} is fenced: {why}");
         let dir = dir.to_path_buf();
         let hold = move || home.hold(&why).map(|()| (home, place)).map_err(|e| of_home(&dir, e));
         return blocking(group, hold).await;
@@ -248,7 +248,7 @@ async fn form(
             let next = known.record.joined((&me.name, here), &nodes, epoch);
             let missing = next.missing(&nodes).join(", ");
             if !missing.is_empty() && said.is_news("missing", &missing) {
-                tracing::info!(group, "group {group} is founded once {missing} takes part");
+                tracing::info!(group, "waiting for {missing} to bootstrap group {group}");
             }
             if next != known.record && replace(node, group, known, &next).await {
                 continue;
@@ -270,7 +270,7 @@ fn found(
         true => home.found(cluster, founded.epoch, membership),
         false => {
             tracing::warn!(
-                "a further group was founded with other members: this one is empty, and waits until they take it in"
+                "this member of an additional group is empty, and waits for the group's leader to add it"
             );
             home.adopt(cluster, founded.epoch)
         }

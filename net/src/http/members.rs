@@ -34,12 +34,12 @@ pub(super) const LOOK_WITHIN: Duration = Duration::from_secs(2);
 #[serde(deny_unknown_fields)]
 pub(super) struct MembersQuery {
     timeout_ms: Option<u64>,
-    /// Follow, and do not vote (`join`).
+    /// Join as a learner, which does not vote (`join`).
     #[serde(default)]
     learner: bool,
     /// Name of the empty node that takes the place (`replace`).
     with: Option<String>,
-    /// A node has passed this on already.
+    /// Set by a node that forwards the request to the leader.
     #[serde(default)]
     passed: bool,
 }
@@ -117,7 +117,9 @@ pub(super) async fn at_leader(
             return Ok(None);
         }
         if std::time::Instant::now() >= until {
-            return Err(unavailable("the leader is new, and has yet to hear who is there"));
+            return Err(unavailable(
+                "the leader was just elected and has not heard from the members yet",
+            ));
         }
         tokio::time::sleep(super::partitions::LOOK_EVERY).await;
     }
@@ -134,11 +136,11 @@ fn no_leader(node: &Node) -> ApiError {
     let other = replica.and_then(|r| Some((r, r.leader.filter(|leader| *leader != me)?)));
     unavailable(match other {
         Some((replica, leader)) => format!(
-            "{} leads, and did not answer this node at {}: ask it yourself, or correct its http_advertise",
+            "{} is the leader, but did not respond at {}: send the request to it directly, or correct its http_advertise",
             replica.membership.name_of(leader),
             self::leader(node).unwrap_or_else(|| "any address".to_owned()),
         ),
-        None => "no leader is known that could do this; try again: it does no harm".to_owned(),
+        None => "no leader is known; the request is safe to retry".to_owned(),
     })
 }
 

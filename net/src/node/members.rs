@@ -114,17 +114,17 @@ pub(super) enum Stage {
     Removes(Box<Removal>),
 }
 
-/// Why a wish does not get on.
+/// What blocks a membership request.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Hindrance {
-    /// The wish itself.
+    /// The request itself cannot be fulfilled.
     #[error(transparent)]
     Wish(#[from] Unfulfilled),
-    /// The change that would be next.
+    /// The leader rejects the next step.
     #[error(transparent)]
     Change(#[from] ChangeRefusal),
-    /// A change is under way.
-    #[error("a change of the members is under way")]
+    /// A change is in progress, in the metadata group or in another one.
+    #[error("a membership change is in progress")]
     UnderWay,
     /// The learner that is to vote still fetches the log.
     #[error("{name} has not caught up with the log yet: it is {entries} entries behind{note}")]
@@ -139,7 +139,7 @@ pub enum Hindrance {
 }
 
 impl Hindrance {
-    /// True if it may pass without anybody doing anything, or by starting or stopping a node.
+    /// True if the condition can clear on its own, or when a node is started or stopped.
     #[must_use]
     pub fn may_pass(&self) -> bool {
         match self {
@@ -156,7 +156,7 @@ impl Hindrance {
         }
     }
 
-    /// True if the next step is refused, and not merely yet to come: somebody has to start, stop or upgrade a node.
+    /// True if the next step is rejected and not just pending: an operator must start, stop or upgrade a node.
     #[must_use]
     pub fn is_refusal(&self) -> bool {
         !matches!(
@@ -186,7 +186,7 @@ impl Hindrance {
     }
 }
 
-/// What became of a wish in the time that it was given.
+/// The outcome of a membership request at its deadline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fulfilment {
     /// It is fulfilled by the configuration of this entry, which is committed.
@@ -196,11 +196,11 @@ pub enum Fulfilment {
         /// False if it was so already.
         changed: bool,
     },
-    /// It goes on when it is wished again; what it waits for.
+    /// It is waiting for this. Repeat the request to continue.
     Waits(Hindrance),
-    /// It cannot be fulfilled as things are.
+    /// It is rejected.
     Refused(Hindrance),
-    /// This node does not lead; who does, if that is known.
+    /// This node is not the leader. Holds the leader, if known.
     NotLeader(Option<MemberId>),
 }
 

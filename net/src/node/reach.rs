@@ -31,7 +31,7 @@ pub(super) fn difference(
     let strangers: Vec<&str> = listed.iter().copied().filter(|n| !names.contains(n)).collect();
     if !strangers.is_empty() {
         parts.push(format!(
-            "it lists {}, who the log does not know, and who is not dialled",
+            "it lists {}, which the log does not list and this node does not connect to",
             strangers.join(", ")
         ));
     }
@@ -39,7 +39,9 @@ pub(super) fn difference(
         parts.push(match known.iter().find(|at| at.name == **name) {
             Some(at) => format!("it leaves out {name}, who was last at {}", at.address),
             None => {
-                format!("it leaves out {name}, whose address is not known until it dials this node")
+                format!(
+                    "it leaves out {name}, whose address is unknown until it connects to this node"
+                )
             }
         });
     }

@@ -193,10 +193,12 @@ fn task(
         let why = match (last.allows(member), is_up(member)) {
             (true, false) => return true,
             (true, true) => {
-                format!("{name} takes no part, and is not replaced while it runs: stop it")
+                format!(
+                    "{name} is not participating, but cannot be replaced while it runs: stop it"
+                )
             }
             (false, _) => format!(
-                "{name} is lost, and another member was replaced within the last hour: this one waits, or for `holdfast cluster replace {name}`"
+                "{name} is lost, and another member was replaced within the last hour: waiting for the hour to pass; `holdfast cluster replace {name}` replaces it now"
             ),
         };
         if said.is_due("not replaced", &why) {
@@ -216,7 +218,7 @@ async fn carry_out(node: &Node, task: Task, last: &LastReplaced, said: &Said) {
         return;
     }
     if said.is_news("rules", &what) {
-        tracing::info!("{what}, as the rules of the cluster say");
+        tracing::info!("{what}, according to the cluster rules");
     }
     let (end, detail) = node.fulfil_explained(task.wish, WITHIN).await;
     match end {
@@ -234,11 +236,11 @@ async fn carry_out(node: &Node, task: Task, last: &LastReplaced, said: &Said) {
 
 fn described(wish: &Wish) -> String {
     match wish {
-        Wish::Join { name, .. } => format!("takes in {name}, which is empty"),
-        Wish::Promote { name } => format!("lets {name} vote"),
-        Wish::Leave { name, .. } => format!("lets {name} go"),
+        Wish::Join { name, .. } => format!("adding the empty node {name}"),
+        Wish::Promote { name } => format!("promoting {name}"),
+        Wish::Leave { name, .. } => format!("removing {name}"),
         Wish::Replace { name, .. } => {
-            format!("gives the place of {name}, which is lost, to the empty node of that name")
+            format!("replacing the lost member {name} with the empty node of that name")
         }
     }
 }

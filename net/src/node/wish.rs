@@ -1,5 +1,5 @@
-//! What an operator wants of the members, as the configuration that fulfils it. A wish names the end and not
-//! the way: whoever repeats it, to whichever leader, does no harm.
+//! Membership requests. A request describes the target configuration. It is idempotent, so it can be retried on any
+//! leader.
 
 use crate::peer::{Acquaintance, Peers};
 use holdfast_consensus::capabilities::Capabilities;
@@ -9,29 +9,29 @@ use holdfast_consensus::{ClusterId, Index, MemberId, Membership, Micros};
 use std::collections::BTreeMap;
 use thiserror::Error;
 
-/// What is wanted. Where a member is named, its id does as well.
+/// A membership request. A member can be given by name or by id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wish {
-    /// The empty node of this name is to be a member.
+    /// Add the empty node with this name.
     Join {
-        /// The name that it presents.
+        /// Its configured name.
         name: String,
-        /// Whether it is to vote once it has caught up.
+        /// Whether it becomes a voter once it has caught up.
         votes: bool,
     },
-    /// This learner is to vote.
+    /// Promote a learner to voter.
     Promote {
         /// Its name.
         name: String,
     },
-    /// This member is to go, while it runs or after it ended.
+    /// Remove a member, running or not.
     Leave {
         /// Its name.
         name: String,
-        /// It is lost for good: refused if it answers.
+        /// The member is permanently lost. The request is rejected if it responds.
         lost: bool,
     },
-    /// An empty node is to take the place of a member that is lost for good.
+    /// Replace a permanently lost member with an empty node.
     Replace {
         /// Name of the member.
         name: String,
@@ -40,27 +40,27 @@ pub enum Wish {
     },
 }
 
-/// Why a wish cannot be fulfilled as things are.
+/// Why a membership request cannot be fulfilled now.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Unfulfilled {
-    /// No member bears the name.
+    /// No member has the name.
     #[error("{name} is no member; the members are {members}")]
     NoMember {
         /// The name.
         name: String,
-        /// Those that there are.
+        /// The names of all members.
         members: String,
     },
-    /// Nobody waits under the name.
+    /// No empty node with the name is connected.
     #[error(
-        "no empty node calls itself {name}: start it with an empty data_dir and with a member in its initial_members"
+        "no empty node named {name} is connected: start it with an empty data_dir and with a member in its initial_members"
     )]
     NobodyWaits {
         /// The name.
         name: String,
     },
     /// Two nodes wait under one name.
-    #[error("two empty nodes call themselves {name} ({first} and {second}): stop one of them")]
+    #[error("two empty nodes are named {name} ({first} and {second}): stop one of them")]
     Ambiguous {
         /// The name.
         name: String,
@@ -80,7 +80,7 @@ pub enum Unfulfilled {
         /// Role and id of each.
         bearers: String,
     },
-    /// The member takes no part, being held or stuck, but it is connected. Members are dialled by name.
+    /// The member is fenced or stuck, but still connected. Members are dialled by name.
     #[error(
         "{name} still runs, at {http}, and the node that is to take its name cannot be reached beside it: stop it first"
     )]
@@ -103,29 +103,31 @@ pub enum Unfulfilled {
         /// The newest entry type that was used.
         kind: u16,
     },
-    /// A member bears the name already.
+    /// A member already has the name.
     #[error(
-        "{name} is a member already, and its directory is not the one of the empty node that calls itself so: put the \
+        "{name} is already a member, but the node with that name has an empty data directory: put the \
          directory back, or run `holdfast cluster replace {name}` if it is lost"
     )]
     NameTaken {
         /// The name.
         name: String,
     },
-    /// The member that is to go as lost answers.
+    /// The member that was declared lost responds.
     #[error("{name} is there: stop it first, or run `holdfast cluster leave {name}`")]
     Alive {
         /// Its name.
         name: String,
     },
-    /// The member is there, or was a moment ago.
-    #[error("{name} answered a moment ago; waits to see whether it still does")]
+    /// The member responded recently.
+    #[error(
+        "cannot treat {name} as lost yet: it responded recently; waiting to confirm that it is down"
+    )]
     Unsure {
         /// Its name.
         name: String,
     },
-    /// The node that is to take the place has one.
-    #[error("{by} votes already: it cannot take the place of {name} as well")]
+    /// The replacement is already a voter.
+    #[error("{by} is already a voter, so it cannot replace {name}")]
     HasPlace {
         /// The member that is lost.
         name: String,
@@ -133,7 +135,7 @@ pub enum Unfulfilled {
         by: String,
     },
     /// The last voter cannot go.
-    #[error("{name} is the only one that votes: the cluster would end with it")]
+    #[error("{name} is the only voter and cannot be removed")]
     LastVoter {
         /// Its name.
         name: String,
@@ -141,7 +143,7 @@ pub enum Unfulfilled {
 }
 
 impl Unfulfilled {
-    /// True if it may pass by itself: a node is still to be started, or to end.
+    /// True if the condition is temporary: a node has yet to start or stop.
     #[must_use]
     pub fn may_pass(&self) -> bool {
         matches!(self, Self::NobodyWaits { .. } | Self::Unsure { .. } | Self::StillRuns { .. })
