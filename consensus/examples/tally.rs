@@ -1,6 +1,6 @@
-//! A state machine of your own: one number that can be added to and taken from, replicated by the
-//! same driver that the real node and the simulator run. This file is a chapter of the book, an
-//! example (`cargo run -p holdfast-consensus --example tally`) and a test.
+//! A custom state machine: a counter that is replicated by the same driver as the node and the
+//! simulator. This file is part of the book, an example
+//! (`cargo run -p holdfast-consensus --example tally`) and a test.
 #![forbid(unsafe_code)]
 
 use bytes::Bytes;
@@ -21,7 +21,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 // ANCHOR: state
-/// All there is to know. `applied` moves with the total, never apart from it.
+/// The whole state. `applied` and the total always change together.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct State {
     applied: LogId,
@@ -42,7 +42,7 @@ pub(crate) fn command(kind: u16, amount: u64) -> Bytes {
 }
 
 impl State {
-    /// Carries out one command. A refusal is an answer like any other: every replica gives it.
+    /// Executes one command. A rejection is an ordinary response that every replica returns.
     fn run(&mut self, command: &[u8]) -> Bytes {
         let Some((kind, Ok(amount))) = command
             .split_first_chunk()
@@ -78,12 +78,12 @@ impl State {
 // ANCHOR_END: state
 
 // ANCHOR: machine
-/// What outlives the process: the state of the last checkpoint. A real machine has a file here.
+/// The last checkpoint, which outlives the process. A real state machine would use a file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Shelf(Arc<Mutex<State>>);
 
 impl Shelf {
-    /// Opens the machine on what the last checkpoint left; the log feeds it the rest again.
+    /// Opens the machine at its last checkpoint. The driver replays the rest of the log.
     pub(crate) fn open(&self) -> Tally {
         let live = self.lock().clone();
         Tally { live: Arc::new(Mutex::new(live)), shelf: self.clone(), skipped: 0 }
@@ -240,7 +240,7 @@ impl SnapshotSink for Restore {
 // ANCHOR_END: machine
 
 // ANCHOR: world
-/// The smallest world: one member, a log in memory, and time that jumps to the next deadline.
+/// A minimal host: one member, an in-memory log, and a clock that jumps to the next deadline.
 struct World {
     replica: Replica<MemoryLog, Tally>,
     log: MemoryLog,
@@ -308,7 +308,7 @@ impl World {
     }
 }
 
-/// Proposes three commands; returns their answers, and the total as the next start finds it.
+/// Proposes three commands. Returns their responses and the total after a restart.
 pub(crate) fn run() -> Result<(Vec<String>, u64), Box<dyn std::error::Error>> {
     let mut world = World::found(&Shelf::default())?;
     world.run_until(|w| w.replica.status(w.now).not_ready.is_none())?;

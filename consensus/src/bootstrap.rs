@@ -1,18 +1,19 @@
-//! Forming a cluster: who mints the cluster id, and who adopts it.
+//! Cluster bootstrap: which node generates the cluster id, and how the others adopt it.
 //!
-//! Empty members that were started with `new` exchange hellos. The first name of
-//! `initial_members` is the founder: only when every listed name has presented itself empty does
-//! it found; nobody else ever does. Everyone else adopts the cluster of a founder whose
-//! configuration lists its member id. Keeps: at most one cluster is ever formed by one set of
-//! members, and a member with data takes no part.
+//! Empty members started with `new` exchange hellos. The first name in `initial_members` is the
+//! bootstrap node. It creates the cluster only after every listed node has reported that it is
+//! empty, and no other node ever creates one. Any other node adopts a cluster whose configuration
+//! lists its member id. Invariant: one set of members forms at most one cluster, and a member that
+//! has data takes no part.
 //!
-//! The world makes the result durable in this order: identity in state *founding* (with the
-//! configuration), then the first log entry, then identity *formed*; a restart in *founding*
-//! writes the first entry again if the log is empty.
+//! The host must persist the result in this order: the identity in state *founding* (with the
+//! configuration), the first log entry, and the identity in state *formed*. After a restart in
+//! *founding*, it writes the first entry again if the log is empty.
 //!
-//! Whoever adopts a cluster can form no other one. So it writes the first entry as the founder did, if it
-//! can prove what that is: else the cluster would end with the disk of a founder that has not led yet.
-//! Keeps: all logs of a cluster begin with the same entry.
+//! A node that has adopted a cluster cannot form another. It therefore writes the same first entry
+//! as the bootstrap node, if it can verify what that entry is. Otherwise the cluster would be lost
+//! if the bootstrap node's disk failed before that node became leader. Invariant: all logs of a
+//! cluster start with the same entry.
 
 use crate::fault::{NEVER_OLDER, REPLACEMENT};
 use crate::handshake::Hello;
@@ -20,11 +21,12 @@ use crate::rng::SplitMix64;
 use crate::types::{ClusterId, MemberId, Membership};
 use std::collections::BTreeMap;
 
-/// The recovery epoch of a cluster that is founded with this id and first configuration: as random as the id, and
-/// never zero.
+/// Returns the recovery epoch of a cluster bootstrapped with this id and first configuration. It is
+/// as random as the id and never zero.
 ///
-/// It proves to an empty member that a configuration is the first one. Nothing else in a hello does: the one in
-/// force may be newer than the durable term and entry that stand beside it.
+/// The epoch lets an empty member verify that a configuration is the first one. No other field of a
+/// hello does, because the current configuration may be newer than the durable term and entry in
+/// the same hello.
 #[must_use]
 pub fn first_epoch(cluster: ClusterId, membership: &Membership) -> u64 {
     let Membership { voters, outgoing, learners, names } = membership;
@@ -48,33 +50,34 @@ pub fn first_epoch(cluster: ClusterId, membership: &Membership) -> u64 {
 pub enum Step {
     /// Keep waiting for these names.
     Wait {
-        /// Names that have not presented themselves empty yet.
+        /// The nodes that have not yet reported that they are empty.
         missing: Vec<String>,
     },
-    /// This member is the founder and everybody is there: found a cluster of these voters.
+    /// This member is the bootstrap node and all nodes are present. Create a cluster of these
+    /// voters.
     Found {
         /// The first configuration.
         membership: Membership,
     },
-    /// Join this cluster, whose configuration lists this member; with [`Forming::first_configuration`] as
-    /// the first entry of the log, if there is one.
+    /// Join this cluster, whose configuration lists this member. If
+    /// [`Forming::first_configuration`] is known, write it as the first log entry.
     Adopt {
         /// The cluster.
         cluster: ClusterId,
         /// Its recovery epoch.
         epoch: u64,
     },
-    /// A person must look: the text names the thing and the remedy. It stands until the peer that gave
-    /// rise to it says otherwise.
+    /// An operator must intervene. The text gives the cause and the remedy. The result persists
+    /// until the peer that caused it sends a different hello.
     Refuse(String),
-    /// A cluster knows this node's name under another member id: its directory was lost or replaced.
-    /// Nothing that arrives here changes that; it waits, and the text says who it was and what can
-    /// be done.
+    /// A cluster knows this node's name under another member id, so the node's directory was lost
+    /// or replaced. No later hello changes that. The node waits, and the text gives its former id
+    /// and the remedy.
     Stranger(String),
 }
 
-/// A member that is empty. With `initial` empty it was started with `existing`: it never founds
-/// and only waits for a cluster that lists it.
+/// The bootstrap state of an empty member. If `initial` is empty, the member was started with
+/// `existing`: it never creates a cluster and waits for one that lists it.
 #[derive(Clone, Debug)]
 pub struct Forming {
     name: String,
@@ -98,8 +101,8 @@ pub struct Forming {
 const WORDS_MAX: usize = 2;
 
 impl Forming {
-    /// A member that waits. `initial` holds the names of `initial_members` in their configured
-    /// order if the member was started with `new`, and nothing if with `existing`.
+    /// Creates a waiting member. `initial` is `initial_members` in the configured order if the
+    /// member was started with `new`, and empty if it was started with `existing`.
     #[must_use]
     pub fn new(name: &str, member: MemberId, initial: &[String]) -> Self {
         let mut present = BTreeMap::new();
@@ -118,20 +121,21 @@ impl Forming {
         }
     }
 
-    /// The first configuration of the cluster that the last [`Step::Adopt`] named. Unknown once the members
-    /// have changed, and where the founder took another epoch than [`first_epoch`]: a leader sends it then.
+    /// Returns the first configuration of the cluster named by the last [`Step::Adopt`]. It is
+    /// unknown if the membership has changed or the bootstrap node did not use [`first_epoch`]. In
+    /// that case a leader replicates it.
     #[must_use]
     pub const fn first_configuration(&self) -> Option<&Membership> {
         self.first.as_ref()
     }
 
-    /// What `forming` in this member's own hello must say.
+    /// Returns the value for `forming` in this member's hello.
     #[must_use]
     pub fn advertised(&self) -> Option<Vec<String>> {
         (!self.initial.is_empty()).then(|| self.initial.clone())
     }
 
-    /// What to do now, without news: a cluster of one founds at once.
+    /// Returns the next step without new input. A single-node cluster bootstraps immediately.
     #[must_use]
     pub fn step(&self) -> Step {
         if let Some((cluster, known)) = self.was.values().next() {
@@ -150,7 +154,7 @@ impl Forming {
         Step::Found { membership: Membership::of_voters(voters) }
     }
 
-    /// Learns of a peer.
+    /// Processes a peer's hello.
     pub fn hello(&mut self, peer: &Hello) -> Step {
         self.was.remove(&peer.name);
         self.without.remove(&peer.name);
@@ -200,7 +204,7 @@ impl Forming {
         self.step()
     }
 
-    /// A peer's connection ended: it must present itself again before it counts.
+    /// Forgets a peer whose connection closed. It counts again after its next hello.
     pub fn gone(&mut self, name: &str) {
         if name != self.name {
             self.present.remove(name);

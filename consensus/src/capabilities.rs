@@ -1,29 +1,28 @@
-//! What another member understands, and the gate that everything new passes before it is sent or
-//! proposed.
+//! Version gates for rolling upgrades: which messages and entries another member supports.
 //!
-//! While a cluster is upgraded, its members run different builds. Messages, outcomes, refusals and
-//! entry types are numbered in the order in which they were added, so one number says all that a
-//! build knows of a kind. A member announces its numbers in its hello
-//! ([`crate::wire::encode_hello`]); whoever announces none runs the first release.
+//! During an upgrade, members run different builds. Messages, outcomes, rejections and entry types
+//! are numbered in the order in which they were added, so one number per kind describes a build. A
+//! member announces its numbers in its hello ([`crate::wire::encode_hello`]). A member that
+//! announces none runs the first release.
 //!
-//! | not understood by the other side | what the gate does |
+//! | not supported by the peer | what the gate does |
 //! |---|---|
-//! | a message | [`Capabilities::pass`] gives it back: it must not be sent |
-//! | the outcome of a call | becomes [`Outcome::Unknown`], which is always true |
-//! | the reason of a refusal | becomes `Busy` (try later) or `NotLeader` (try elsewhere) |
-//! | the reason why a handshake is refused | becomes "upgrade the older one" |
-//! | an entry type | [`may_propose`] refuses it and names the member to upgrade |
-//! | states that are compared | [`Capabilities::compares`]: they are not sent |
-//! | a change of the configuration | [`Capabilities::follows_changes`]: the leader refuses it and names the member |
+//! | a message | [`Capabilities::pass`] returns it as an error, and it must not be sent |
+//! | the outcome of a call | substitutes [`Outcome::Unknown`], which is always correct |
+//! | the reason for a rejection | substitutes `Busy` (retry later) or `NotLeader` (retry elsewhere) |
+//! | the reason for rejecting a handshake | substitutes "upgrade the older one" |
+//! | an entry type | [`may_propose`] rejects it and names the member to upgrade |
+//! | state digests | [`Capabilities::compares`] is false, and they are not sent |
+//! | a membership change | [`Capabilities::follows_changes`] is false, and the leader rejects it and names the member |
 //!
-//! Why a gate: a decoder closes the connection at the first number that it does not know, and every
-//! other message on that connection is lost with it. An entry is worse: a member that cannot apply
-//! one stops there for good.
+//! The gate is needed because a decoder closes the connection at the first unknown number, which
+//! loses every other message on that connection. An unknown entry is worse: a member that cannot
+//! apply it stops there permanently.
 //!
-//! To add a variant, append it to its enum and to the wire, and give it the next number below. The
-//! compiler asks for the number, and for a refusal also for what an older member is told instead.
-//! Other enums inside messages ([`crate::message::TransferState`], entry bodies) have no number: a
-//! new case of theirs needs a new message.
+//! To add a variant, append it to its enum and to the wire format, and give it the next number
+//! below. The compiler requires the number and, for a rejection, the substitute for older members.
+//! Other enums inside messages ([`crate::message::TransferState`], entry bodies) have no number, so
+//! a new variant of those needs a new message.
 
 use crate::comparison::Told;
 use crate::fault::Refusal;
@@ -31,7 +30,7 @@ use crate::handshake::{Hello, HelloRefusal, NEWEST_PROTOCOL};
 use crate::message::{Message, Outcome};
 use thiserror::Error;
 
-/// The newest of each kind that a member understands.
+/// The newest variant of each kind that a member supports.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Capabilities {
@@ -43,17 +42,17 @@ pub struct Capabilities {
     pub refusal: u16,
     /// Newest [`HelloRefusal`], by [`hello_refusal_number`].
     pub hello_refusal: u16,
-    /// How a change of the configuration is followed: 0 not at all, 1 by joint consensus, to its end.
+    /// Support for membership changes: 0 for none, 1 for complete joint consensus.
     pub changes: u16,
-    /// Frames of which groups it takes: 0 those of group 0 alone, 1 those of any. One that knows a single group
-    /// closes the connection at the first frame of another.
+    /// Support for Raft groups: 0 for group 0 only, 1 for any group. A member with 0 closes the
+    /// connection at the first frame of another group.
     pub groups: u16,
-    /// Whether it compares its state with those of others: 0 for one that takes what they tell for a question.
+    /// Support for comparing state digests. A member with 0 would misread them as a query.
     pub states: u16,
 }
 
 impl Capabilities {
-    /// Of the first release, whose members announce nothing. Never changes.
+    /// The capabilities of the first release, whose members announce none. This never changes.
     pub const FIRST_RELEASE: Self = Self {
         message: 15,
         outcome: 4,
@@ -64,7 +63,7 @@ impl Capabilities {
         states: 0,
     };
 
-    /// Of this build.
+    /// The capabilities of this build.
     pub const THIS_BUILD: Self = Self {
         message: 15,
         outcome: 4,
@@ -75,30 +74,31 @@ impl Capabilities {
         states: 1,
     };
 
-    /// True if the member follows a change of the configuration to its end. One that does not takes the
-    /// joint configuration all the same, may even be elected under it, and then never leaves it.
+    /// True if the member can complete a membership change. A member that cannot still accepts the
+    /// joint configuration and may even be elected under it, but then never leaves it.
     #[must_use]
     pub const fn follows_changes(&self) -> bool {
         self.changes >= 1
     }
 
-    /// True if the member takes frames of other groups than 0, and drops those of a group that it does not run.
+    /// True if the member accepts frames for groups other than 0 and drops frames for groups that
+    /// it does not run.
     #[must_use]
     pub const fn knows_groups(&self) -> bool {
         self.groups >= 1
     }
 
-    /// True if the member compares its state with those of others.
+    /// True if the member compares its state digest with those of other members.
     #[must_use]
     pub const fn compares(&self) -> bool {
         self.states >= 1
     }
 
-    /// The message as the other side understands it: unchanged, or with an outcome or a refusal
-    /// translated.
+    /// Translates a message for the peer, replacing an outcome or rejection that it does not
+    /// support.
     ///
     /// # Errors
-    /// The message itself, if the other side does not know it. It must not be sent.
+    /// Returns the message if the peer does not support it. It must not be sent.
     pub fn pass(&self, message: Message) -> Result<Message, Box<Message>> {
         let states = !self.compares() && Told::of(&message).is_some();
         if states || message_number(&message) > self.message {
@@ -146,7 +146,7 @@ impl Capabilities {
         }
     }
 
-    /// The refusal of a handshake as `peer`, which understands `self`, can read it.
+    /// Translates a handshake rejection for `peer`, whose capabilities are `self`.
     #[must_use]
     pub fn hello_refusal(&self, refusal: HelloRefusal, peer: &Hello) -> HelloRefusal {
         if hello_refusal_number(&refusal) <= self.hello_refusal {
@@ -196,7 +196,7 @@ pub const fn outcome_number(outcome: &Outcome) -> u16 {
     }
 }
 
-/// The number of a refusal: its variant on the wire.
+/// The wire number of a rejection's variant.
 #[must_use]
 pub const fn refusal_number(refusal: &Refusal) -> u16 {
     match refusal {
@@ -212,7 +212,7 @@ pub const fn refusal_number(refusal: &Refusal) -> u16 {
     }
 }
 
-/// The number of a handshake's refusal: its variant on the wire.
+/// The wire number of a handshake rejection's variant.
 #[must_use]
 pub const fn hello_refusal_number(refusal: &HelloRefusal) -> u16 {
     match refusal {
@@ -225,7 +225,7 @@ pub const fn hello_refusal_number(refusal: &HelloRefusal) -> u16 {
     }
 }
 
-/// An entry that a member could not apply.
+/// The error for an entry type that some member cannot apply.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
     "{member} could not apply an entry of type {kind}, since it runs an older build or has not been heard of since \
@@ -238,13 +238,13 @@ pub struct OlderMember {
     pub kind: u16,
 }
 
-/// Whether an entry of type `kind` may enter the log of these members, each with its name and the
-/// newest entry type that it can apply ([`Hello::newest_type`]; of a member that was not heard of, the
-/// newest one of the first release). Keeps: no member ever stops at an entry that it does not know,
-/// however late it comes back.
+/// Checks that all members can apply an entry of type `kind`. Each member is given as its name and
+/// the newest entry type that it supports ([`Hello::newest_type`]). For a member that has sent no
+/// hello, pass the newest type of the first release. Invariant: no member stops at an unknown
+/// entry, however late it returns.
 ///
 /// # Errors
-/// The first member that could not apply it.
+/// The first member that cannot apply the entry.
 pub fn may_propose<'a>(
     kind: u16,
     members: impl IntoIterator<Item = (&'a str, u16)>,

@@ -1,15 +1,15 @@
-//! Changes of the configuration (dissertation chapter 4): what is asked for, why it is refused, and the
-//! steps that lead from any configuration to any other.
+//! Membership changes (dissertation chapter 4): requests, rejections, and the steps from one
+//! configuration to another.
 //!
-//! A change of the voters has two entries. From the first on, the *joint* configuration, a majority of
-//! the old voters and a majority of the new ones decide together; once that is committed the second
-//! leaves the decision to the new ones. Learners and names change with one entry.
+//! Changing the voters takes two entries. The first starts the *joint* configuration, in which
+//! decisions need a majority of both the old and the new voters. Once it is committed, the second
+//! entry switches to the new voters alone. Changing learners or names takes one entry.
 //!
-//! Two rules limit a single change. Who is to vote follows as a learner first, so that no cluster waits
-//! for a member that has to fetch the whole log. And the voters that stay are a majority of the new ones:
-//! if every newcomer dies between the two entries, the old voters alone still end the change. Of the
-//! changes that break this one is allowed, from one voter to two, because there is no way around it: from
-//! there on the loss of either blocks.
+//! Two rules limit a single change. A new voter must first be a learner, so that the cluster never
+//! waits for a member to fetch the whole log. And the remaining voters must be a majority of the
+//! new voters, so that they can finish the change even if every new member fails between the two
+//! entries. The one exception is growing from one voter to two, which cannot satisfy this rule.
+//! From then on, losing either voter blocks the cluster.
 
 use crate::capabilities::Capabilities;
 use crate::quorum::majority;
@@ -17,46 +17,46 @@ use crate::types::{Index, MemberId, Membership};
 use std::collections::BTreeMap;
 use thiserror::Error;
 
-/// A change that a leader is asked for.
+/// A request to the leader to change the membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The configuration that is wanted: its voters, its learners, and the name of each of them.
+    /// The target configuration: voters, learners and their names.
     pub to: Membership,
-    /// What members understand, by their last hello. Whoever is missing here counts as one of the
-    /// first release, which does not follow a change to its end.
+    /// Each member's capabilities, from its last hello. A missing member is treated as running the
+    /// first release, which cannot complete a membership change.
     pub understands: BTreeMap<MemberId, Capabilities>,
 }
 
-/// Why a change does not begin. Nothing of it has entered a log.
+/// The reason a membership change was rejected. Nothing was appended to any log.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ChangeRefusal {
-    /// This replica does not lead, or is about to stop leading.
+    /// This replica is not the leader, or is about to step down.
     #[error("not the leader")]
     NotLeader {
         /// The leader, where one is known.
         hint: Option<MemberId>,
     },
-    /// A configuration of an earlier leader may still turn up before the first entry of this one is
-    /// committed.
+    /// The leader has not yet committed an entry in its term, so a configuration from an earlier
+    /// leader could still appear.
     #[error("the leader was just elected and has committed nothing yet: try again")]
     JustElected,
-    /// One change at a time.
+    /// Another change is in progress.
     #[error("the configuration of entry {at} is not settled yet: try again when it is")]
     UnderWay {
-        /// The entry that began the change, or that is to end it.
+        /// The entry that started the change, or the one that will end it.
         at: Index,
     },
-    /// It makes no sense as a configuration.
+    /// The target is not a valid configuration.
     #[error("this is no configuration: {0}")]
     Malformed(&'static str),
     /// There is nothing to change.
     #[error("this is the configuration already, since entry {at}")]
     InForce {
-        /// The entry that brought it.
+        /// The index of the current configuration's entry.
         at: Index,
     },
-    /// A member would follow the first half of the change and never end it.
+    /// A member runs a build that would enter the joint configuration and never leave it.
     #[error(
         "{member} runs a build that cannot follow a change of members, or was not heard of: upgrade or start it first"
     )]
@@ -64,7 +64,7 @@ pub enum ChangeRefusal {
         /// Name of the member.
         member: String,
     },
-    /// It takes several changes.
+    /// The target cannot be reached in a single change.
     #[error("this takes more than one change; the next one leads to {}", described(next))]
     TooFar {
         /// The configuration to ask for next ([`next_step`]).
@@ -73,13 +73,13 @@ pub enum ChangeRefusal {
     /// The change could not be committed now.
     #[error("no majority of the voters before and after the change answers; silent: {}", silent.join(", "))]
     NoMajority {
-        /// Names of the voters that do not answer.
+        /// The names of the unresponsive voters.
         silent: Vec<String>,
     },
-    /// The cluster would wait for a member that still fetches the log.
+    /// A new voter has not caught up, and the cluster would have to wait for it.
     #[error("{member} has not caught up with the log yet: try again when it has")]
     Behind {
-        /// Name of the member that is to vote.
+        /// The name of the new voter.
         member: String,
     },
 }
@@ -95,9 +95,9 @@ fn described(membership: &Membership) -> String {
     }
 }
 
-/// The next configuration on the way from one to another: the wanted one itself if a single change may
-/// lead there. Both are settled ones, with voters and without outgoing ones; where one of them has no
-/// voters there is no way, and so no step.
+/// Returns the next configuration on the way to the target, which is the target itself if one
+/// change suffices. Neither argument may be a joint configuration. There is no step if either has
+/// no voters.
 #[must_use]
 pub fn next_step(from: &Membership, to: &Membership) -> Membership {
     if from.voters.is_empty() || to.voters.is_empty() {
@@ -117,7 +117,8 @@ pub fn next_step(from: &Membership, to: &Membership) -> Membership {
     with_names_of(Membership { voters, learners, ..Membership::default() }, [from, to])
 }
 
-/// Every configuration on the way from one to another, the wanted one last; none if it is the same.
+/// Returns every configuration on the way to the target, ending with the target. The result is
+/// empty if the two are equal.
 #[must_use]
 pub fn steps(from: &Membership, to: &Membership) -> Vec<Membership> {
     let mut all: Vec<Membership> = Vec::new();

@@ -1,5 +1,5 @@
-//! bincode, configured in one place: little-endian, fixed-size integers, a byte limit, and every
-//! byte consumed.
+//! The bincode configuration: little-endian, fixed-size integers, a size limit, and no trailing
+//! bytes.
 
 use bincode::config::{Configuration, Fixint, Limit, LittleEndian};
 use bincode::enc::write::SizeWriter;
@@ -8,8 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 
-/// Most bytes that one value may claim while it is decoded, in bytes. Lengths are checked against
-/// it before anything is allocated.
+/// The maximum size of a decoded value, in bytes. Lengths are checked against it before allocating.
 pub const DECODE_MAX_BYTES: usize = 32 << 20;
 
 const fn limited<const BYTES: usize>() -> Configuration<LittleEndian, Fixint, Limit<BYTES>> {
@@ -24,7 +23,7 @@ pub enum CodecError {
     Malformed {
         /// The type that was wanted.
         what: &'static str,
-        /// What bincode said.
+        /// The bincode error.
         why: String,
     },
     /// The value ended before the bytes did.
@@ -40,7 +39,7 @@ pub enum CodecError {
     Unencodable {
         /// The type.
         what: &'static str,
-        /// What bincode said.
+        /// The bincode error.
         why: String,
     },
 }
@@ -77,7 +76,7 @@ pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T
     }
 }
 
-/// Decodes a value from the front of `bytes` and says how many bytes it took.
+/// Decodes a value from the start of `bytes` and also returns the number of bytes consumed.
 ///
 /// # Errors
 /// [`CodecError::Malformed`].

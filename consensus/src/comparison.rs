@@ -1,9 +1,10 @@
-//! Whether the replicas of a group hold the same state.
+//! Detects replicas whose state has diverged.
 //!
-//! Entries in the same order give the same state, so equal applied indexes mean equal digests. Where they
-//! differ, something changed a state behind the back of its log, or applied an entry in another way. Which
-//! replica is wrong only a majority can say: [`judge`] decides that, from the digests that the voters had at one
-//! index. When replicas ask each other, and what follows, is the replica driver's.
+//! Replicas that apply the same entries in order reach the same state, so equal applied indexes
+//! imply equal digests. If digests differ, a state was modified outside the log or an entry was
+//! applied nondeterministically. Only a majority can determine which replica is wrong. [`judge`]
+//! makes that decision from the voters' digests at one index. The replica driver decides when to
+//! exchange digests and acts on the result.
 
 use crate::message::Message;
 use crate::quorum::{self, Verdict};
@@ -11,7 +12,7 @@ use crate::types::{Index, MemberId, Membership, Ticket};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use std::collections::BTreeMap;
 
-/// Most states that one message tells.
+/// The maximum number of digests in one message.
 pub const STATES_MAX: usize = 8;
 
 /// Nobody waits for an answer under this ticket, so no call bears it.
@@ -21,24 +22,25 @@ const MAGIC: [u8; 8] = *b"HFstates";
 /// Bytes of one state: index and digest.
 const STATE_BYTES: usize = 24;
 
-/// A state: the digest of everything that was applied up to an index.
+/// The digest of the state at an applied index.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct StateAt {
     /// The last entry that was applied.
     pub index: Index,
-    /// The digest of the state behind it.
+    /// The state digest after that entry.
     pub digest: u128,
 }
 
-/// States that a member tells another one.
+/// State digests that one member reports to another.
 ///
-/// They travel as the question of a [`Message::Confirm`] under ticket 0, for which nobody waits. A member that
-/// does not know them is not sent any ([`crate::capabilities::Capabilities::compares`]).
+/// They are sent as the question of a [`Message::Confirm`] with ticket 0, which no caller waits
+/// for. They are not sent to members that lack support
+/// ([`crate::capabilities::Capabilities::compares`]).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Told {
     /// At most [`STATES_MAX`] of them.
     pub states: Vec<StateAt>,
-    /// True if the sender wants to be told the same in return.
+    /// True if the sender wants the receiver's digests in return.
     pub asks: bool,
 }
 
@@ -56,7 +58,7 @@ impl Told {
         Message::Confirm { ticket: NOBODY, within: 0, question: question.freeze() }
     }
 
-    /// What a message tells; `None` of every other message, and of one that no member would send.
+    /// Extracts the digests from a message. Returns `None` for any other or malformed message.
     #[must_use]
     pub fn of(message: &Message) -> Option<Self> {
         match message {
@@ -79,27 +81,27 @@ impl Told {
     }
 }
 
-/// What the digests at one index say to a replica.
+/// The result of comparing digests at one index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// Too few were told, and none of them is another one.
+    /// Too few digests have arrived, and none of them differs.
     Open,
-    /// A majority of the voters holds the own state.
+    /// A majority of the voters has the same state as this replica.
     Confirmed {
-        /// Voters that hold another one.
+        /// The voters with a different state.
         odd: Vec<MemberId>,
     },
-    /// States differ, and none is that of a majority.
+    /// The states differ and none has a majority.
     Disputed,
-    /// A majority of the voters holds one and the same other state.
+    /// A majority of the voters agrees on a different state.
     Contradicted {
         /// Its digest.
         digest: u128,
     },
 }
 
-/// Compares the own digest at an index with those of other members at the same index. Learners and strangers do
-/// not count; while a change of the voters is under way both halves must have the majority.
+/// Compares this replica's digest with other members' digests at the same index. Learners and
+/// non-members do not count. A joint configuration requires a majority of both voter sets.
 #[must_use]
 pub fn judge(
     voters: &Membership,
@@ -134,7 +136,7 @@ pub struct Difference {
     pub at: Index,
     /// The digest of this replica there.
     pub mine: u128,
-    /// Those of others, as far as they were told.
+    /// The digests that other members have reported.
     pub theirs: BTreeMap<MemberId, u128>,
 }
 
@@ -143,7 +145,7 @@ impl Difference {
         Self { at, mine, theirs }
     }
 
-    /// Who holds what, with the names of the members.
+    /// Describes which member has which digest, by name.
     #[must_use]
     pub fn told(&self, membership: &Membership) -> String {
         let of = |(member, digest): (&MemberId, &u128)| {
@@ -154,7 +156,7 @@ impl Difference {
         format!("behind entry {at} its state has the digest {mine:032x}, and {}", theirs.join(", "))
     }
 
-    /// Why a replica stops that a majority contradicts.
+    /// Formats the stop reason for a replica that disagrees with the majority.
     #[must_use]
     pub fn evidence(&self, membership: &Membership) -> String {
         format!(
@@ -165,17 +167,17 @@ impl Difference {
     }
 }
 
-/// What a replica knows of its own state and those of the others.
+/// The results of a replica's state comparisons.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Compared {
-    /// The newest index at which a majority was found to hold this replica's state; zero before that.
+    /// The highest index at which a majority confirmed this replica's state, or zero.
     pub agreed: Index,
-    /// States differ, and no majority says which is right.
+    /// Set if states differ and none has a majority.
     pub dispute: Option<Difference>,
-    /// A majority holds another state than this replica, which has stopped over it.
+    /// Set if a majority has a different state. This replica has then stopped.
     pub contradiction: Option<Difference>,
-    /// Voters that a majority contradicts, this replica among it.
+    /// The voters that disagree with a majority, which may include this replica.
     pub odd: Vec<MemberId>,
 }
 

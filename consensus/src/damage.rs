@@ -1,17 +1,17 @@
-//! Damage below the durable end of a log, as recovery and reads name it ("Protocol-Aware
-//! Recovery for Consensus-Based Storage", Alagappan and others, FAST 2018).
+//! Corruption in the durable part of a log ("Protocol-Aware Recovery for Consensus-Based Storage",
+//! Alagappan et al., FAST 2018).
 //!
-//! An entry that does not verify any more is a *hole*. Where the log has kept what the entry was
-//! (a term and a checksum beside the record), any member can give it back. Where it has not, a leader
-//! can say what belongs there, of what is committed; and so can any member that holds the next known
-//! entry above the hole, for below an entry that two logs share they are the same.
+//! A corrupt entry ([`Hole`]) is a durable entry that fails its checksum. If the log still has the
+//! entry's identity (a term and checksum stored apart from the record), any member can supply a
+//! copy. If not, the leader can supply committed entries. So can any member that has the next known
+//! entry above the corrupt one, because two logs that share an entry are identical up to it.
 
 use crate::codec::{self, CodecError};
 use crate::types::{Body, Entry, Index, LogId, Membership, Micros, Recovered, Term};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// What identifies an entry at its index among all members.
+/// Identifies the entry at an index across all members.
 #[derive(
     Copy, Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -23,20 +23,20 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Of an entry of which no more than its term is told. That is enough to find it: an index and a
-    /// term name one entry among all members. It is not enough to tell whether its content is whole.
+    /// Creates an identity from a term alone. An index and a term are enough to find an entry on
+    /// any member, but not to verify its content.
     #[must_use]
     pub const fn of_term(term: Term) -> Self {
         Self { term, crc: 0 }
     }
 }
 
-/// An entry that is durable here and does not verify.
+/// A durable entry that fails its checksum. The index is not missing from the log.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Hole {
     /// Its index.
     pub index: Index,
-    /// Its identity, where the log has kept it elsewhere.
+    /// Its identity, if the log has a separate record of it.
     pub known: Option<Identity>,
 }
 
@@ -44,9 +44,9 @@ pub struct Hole {
 #[repr(align(8))]
 struct Head([u8; 25]);
 
-/// CRC-32C over term, index, form, log time and content of an entry, whatever record holds it: the
-/// same on every member. `form` is 0 for an empty entry, 1 for a command, 2 for a configuration
-/// (whose content is its encoding by [`codec`]).
+/// Computes the CRC-32C of an entry's term, index, form, log time and content. It does not depend
+/// on the enclosing record, so it is the same on every member. `form` is 0 for an empty entry, 1
+/// for a command and 2 for a configuration, whose content is its [`codec`] encoding.
 #[must_use]
 pub fn entry_crc(id: LogId, form: u8, time: Micros, content: &[u8]) -> u32 {
     let mut head = Head([0; 25]);
@@ -74,8 +74,8 @@ impl Entry {
     }
 }
 
-/// Takes in a configuration that something else than its entry knows of, if that is `damaged`: nothing else in
-/// the log may say then who the members are.
+/// Adds a configuration known from another source, if its entry is `damaged`. The log may then have
+/// no other record of the membership.
 pub fn recall(
     memberships: &mut Vec<(Index, Membership)>,
     damaged: bool,
@@ -90,14 +90,14 @@ pub fn recall(
 }
 
 impl Recovered {
-    /// Takes in a configuration that somebody else knows to be committed, if its entry is damaged here.
+    /// Adds a configuration known elsewhere to be committed, if its entry in this log is corrupt.
     pub fn recall(&mut self, at: Index, membership: &Membership) {
         let damaged = hole_at(&self.holes, at).is_some();
         recall(&mut self.memberships, damaged, at, membership);
     }
 
-    /// Term of the entry at `index`; `None` outside of base and log, and for a hole of unknown
-    /// identity.
+    /// Returns the term of the entry at `index`. Returns `None` outside the base and the log, and
+    /// for a corrupt entry of unknown identity.
     #[must_use]
     pub fn term_at(&self, index: Index) -> Option<Term> {
         if index == self.base.index {
@@ -112,8 +112,8 @@ impl Recovered {
         }
     }
 
-    /// True if the entry is the log's, or nothing that was proved says that it is not: a hole of
-    /// unknown identity may be any entry whose term its neighbours allow.
+    /// True if the log contains the entry or cannot rule it out. A corrupt entry of unknown
+    /// identity may be any entry whose term fits between its neighbours.
     #[must_use]
     pub fn may_hold(&self, id: LogId) -> bool {
         if id.index < self.base.index || id.index > self.last.index {
@@ -127,15 +127,15 @@ impl Recovered {
     }
 }
 
-/// The hole at an index, from a list in ascending order.
+/// Finds the corrupt entry at an index in an ascending list.
 #[must_use]
 pub fn hole_at(holes: &[Hole], index: Index) -> Option<&Hole> {
     holes.binary_search_by_key(&index, |hole| hole.index).ok().and_then(|at| holes.get(at))
 }
 
-/// True if an entry of `id`'s term may stand at its index, between the nearest neighbours whose
-/// terms `term_at` knows (the base's is always known): terms never fall along a log. The term of
-/// the last entry is known even where nothing else of it is, so nothing else fits there.
+/// True if `id`'s term fits between the nearest neighbours whose terms `term_at` knows, given that
+/// terms never decrease along a log. The base's term is always known. So is the last entry's term,
+/// even if nothing else about it is, so no other term fits there.
 #[must_use]
 pub fn allows(
     id: LogId,

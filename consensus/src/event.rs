@@ -1,5 +1,5 @@
-//! What happens inside, as values: the real node turns them into logs and metrics, the simulator
-//! into a trace. No event decides anything.
+//! Events for observability. The node turns them into logs and metrics, and the simulator into a
+//! trace. No decision depends on an event.
 
 use crate::types::{Index, LogId, MemberId, Micros, Term, TransferId};
 
@@ -8,16 +8,16 @@ use crate::types::{Index, LogId, MemberId, Micros, Term, TransferId};
 pub enum RoleKind {
     /// Follows a leader, or waits for one. Learners and members without a configuration too.
     Follower,
-    /// Asks whether an election could be won (dissertation 9.6).
+    /// Running a pre-vote (dissertation 9.6).
     PreCandidate,
     /// Campaigns: asks for votes in its own term.
     Candidate,
-    /// Leads.
+    /// The leader.
     Leader,
 }
 
 impl RoleKind {
-    /// The word that users see.
+    /// Returns the name shown to users.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -29,27 +29,27 @@ impl RoleKind {
     }
 }
 
-/// Why a leader gave up its role.
+/// The reason a leader stepped down.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum StepDown {
     /// A higher term was seen.
     HigherTerm,
-    /// No quorum answered within an election timeout, or its entries did not get through to one.
+    /// No quorum responded within an election timeout, or its entries did not reach a quorum.
     LostQuorum,
-    /// Its own write failed.
+    /// A local log write failed.
     WriteFailed,
-    /// Its own write found no space.
+    /// A local log write ran out of disk space.
     NoSpace,
     /// Its oldest write took too long.
     WriteStalled,
-    /// An entry of its own log does not verify any more.
+    /// An entry in its log is corrupt.
     Damaged,
-    /// It is no voter of the committed configuration.
+    /// It is not a voter in the committed configuration.
     Removed,
 }
 
 impl StepDown {
-    /// The reason as people read it.
+    /// Returns the reason as text for users.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -64,14 +64,14 @@ impl StepDown {
     }
 }
 
-/// Why a suffix of the log was cut. It was not known to be committed here in any case.
+/// The reason a log suffix was truncated. This replica never knew the suffix to be committed.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Cut {
-    /// A leader sent other entries for these places.
+    /// A leader sent different entries for these indexes.
     Replaced,
-    /// A snapshot that ends at or behind them holds another history.
+    /// A snapshot that ends at or after these entries has a different history.
     Snapshot,
-    /// They found no space on the disk. Others may hold and commit them all the same.
+    /// The disk had no space for the entries. Other members may still have them and commit them.
     NoSpace,
 }
 
@@ -92,18 +92,18 @@ pub enum Event {
         /// Its term.
         term: Term,
     },
-    /// A vote was granted, durably before it is sent.
+    /// A vote was granted. It is persisted before it is sent.
     VoteGranted {
         /// To whom.
         to: MemberId,
         /// For which term.
         term: Term,
     },
-    /// Leadership was given up.
+    /// The leader stepped down.
     SteppedDown {
         /// The term that was led.
         term: Term,
-        /// Why.
+        /// The reason.
         why: StepDown,
     },
     /// An election (or pre-vote) cannot be won yet: these voters have not answered.
@@ -129,10 +129,10 @@ pub enum Event {
         from: Index,
         /// Last index that was cut.
         last: Index,
-        /// Why.
+        /// The reason.
         why: Cut,
     },
-    /// A configuration came into force.
+    /// A configuration took effect.
     Membership {
         /// Index of its entry.
         at: Index,
@@ -143,7 +143,7 @@ pub enum Event {
         through: LogId,
         /// State digest there.
         digest: u128,
-        /// Entries of this job that the store already held.
+        /// The number of entries in this job that the store had already applied.
         skipped: u64,
     },
     /// The store's checkpoint is durable.
@@ -158,12 +158,13 @@ pub enum Event {
         /// Length of its content in bytes.
         bytes: u64,
     },
-    /// A snapshot could not be taken or read, or there is no space for one from the leader; tried again.
+    /// A snapshot could not be created or read, or there is no space for the leader's snapshot. The
+    /// operation will be retried.
     SnapshotFailed {
         /// The fault.
         why: String,
     },
-    /// A snapshot transfer began, at its sender or receiver.
+    /// A snapshot transfer started, at its sender or receiver.
     TransferBegan {
         /// Its name.
         transfer: TransferId,
@@ -186,12 +187,12 @@ pub enum Event {
         /// Its last entry.
         last: LogId,
     },
-    /// The log gave up entries.
+    /// The log was compacted.
     Compacted {
-        /// First index still held.
+        /// First index still stored.
         first: Index,
     },
-    /// Durable entries do not verify, found at the start or while running.
+    /// Corrupt entries were found, at startup or while running.
     Damaged {
         /// The lowest of them.
         first: Index,
@@ -200,7 +201,7 @@ pub enum Event {
         /// How many there are now.
         count: usize,
     },
-    /// Damaged entries were given back by another member, durably.
+    /// Corrupt entries were durably repaired from another member.
     Repaired {
         /// How many.
         count: usize,
@@ -216,7 +217,7 @@ pub enum Event {
     StoreReopened {
         /// The fault.
         fault: String,
-        /// The index it came back with.
+        /// Its applied index after reopening.
         applied: Index,
     },
     /// The log cannot get another spare segment (or can again).
@@ -224,11 +225,12 @@ pub enum Event {
         /// True while it cannot.
         low: bool,
     },
-    /// A message or call was refused or dropped for a reason worth counting.
+    /// A message or call was rejected or dropped for a reason worth counting.
     Dropped {
-        /// The reason, a stable lower-case word.
+        /// The reason, a stable lower-case name.
         reason: &'static str,
     },
-    /// An odd branch was taken; campaigns count how many seeds hit each.
+    /// A coverage point: a rare branch was taken. Simulator campaigns count the seeds that hit each
+    /// one.
     Mark(&'static str),
 }

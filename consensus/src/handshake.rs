@@ -1,65 +1,66 @@
-//! What two members tell each other before anything else, and whether they may talk.
+//! The peer handshake, and the check of whether two members may communicate.
 
 use crate::types::{ClusterId, Index, LogId, MemberId, Membership, Term};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// Version of the peer protocol that every build speaks. A hello bears it until a connection has
-/// agreed on a newer one.
+/// The peer protocol version that every build supports. A hello carries it until the connection has
+/// negotiated a newer one.
 pub const PROTOCOL_VERSION: u16 = 1;
 
-/// Newest version of the peer protocol that this build speaks; it speaks every one from
-/// [`PROTOCOL_VERSION`] on. In version 2 a hello also says what its sender understands.
+/// The newest peer protocol version of this build, which supports every version from
+/// [`PROTOCOL_VERSION`] up. Version 2 adds the sender's capabilities to the hello.
 pub const NEWEST_PROTOCOL: u16 = 2;
 
-/// True if this build speaks that version of the peer protocol.
+/// True if this build supports that peer protocol version.
 #[must_use]
 pub const fn speaks(protocol: u16) -> bool {
     PROTOCOL_VERSION <= protocol && protocol <= NEWEST_PROTOCOL
 }
 
-/// A member as it presents itself.
+/// The handshake message in which a member describes itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// Protocol version.
     pub protocol: u16,
     /// Configured node name.
     pub name: String,
-    /// Member id, durable in the log before it is first presented.
+    /// The member id. It is durable in the log before it is first sent.
     pub member: MemberId,
     /// Cluster id; zero while there is none.
     pub cluster: ClusterId,
-    /// Recovery epoch: a random id of the history that the cluster goes on with.
+    /// The recovery epoch: a random id for the cluster's current history.
     pub epoch: u64,
     /// Raft group.
     pub group: u64,
-    /// Number of this start; rises with every start, so that a copied or restored directory shows.
+    /// The boot counter. It increases on every start, which exposes copied or restored directories.
     pub boot: u64,
-    /// The durable term. It never falls: a lower one than before proves that the member lost its log, or
-    /// a part of it.
+    /// The durable term. It never decreases, so a lower value than before means that the member
+    /// lost all or part of its log.
     pub term: Term,
     /// Last durable entry.
     pub durable: LogId,
-    /// Commit index. It is not durable: a lower one than before proves no loss.
+    /// The commit index. It is not durable, so a lower value than before does not indicate data
+    /// loss.
     pub commit: Index,
-    /// `initial_members` of a member that was started with `new`, is empty and waits to form;
-    /// `None` for everybody else.
+    /// `initial_members`, if the member is empty, was started with `new` and is waiting to
+    /// bootstrap. Otherwise `None`.
     pub forming: Option<Vec<String>>,
-    /// Configuration in force (empty if none): names who belongs to `cluster`.
+    /// The current configuration of `cluster`, or empty if there is none.
     pub membership: Membership,
     /// Base URL of the member's HTTP API, for status and hints.
     pub http: String,
-    /// Build version, for people.
+    /// The build version, for display.
     pub build: String,
     /// Newest entry type that this build can apply.
     pub newest_type: u16,
-    /// Id of the disk that holds the member's topic directories; zero while it has none. The
-    /// leader gives partitions to a node and its disk together: a disk that was moved to another
-    /// node must not look like that node's own.
+    /// The id of the volume that stores the member's topic directories, or zero if there is none.
+    /// The leader assigns partitions to a node and volume together, so a disk moved to another node
+    /// is not mistaken for that node's own.
     pub volume: u128,
 }
 
-/// Why two members may not talk.
+/// The reason a handshake was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum HelloRefusal {
     /// Another protocol version.
@@ -98,7 +99,7 @@ pub enum HelloRefusal {
         /// Our epoch.
         ours: u64,
     },
-    /// Somebody whose name another member bears.
+    /// The peer's name belongs to a different member id.
     #[error(
         "peer {name} presents member id {member}, but {name} is member {known} now: it was replaced, or its directory is not that of the member; stop it"
     )]
@@ -110,7 +111,7 @@ pub enum HelloRefusal {
         /// The id that the configuration has for that name.
         known: String,
     },
-    /// Our own id or name: two live processes with one identity.
+    /// The peer has this node's id or name: two running processes share one identity.
     #[error("peer {name} presents this node's own {what}: two nodes are configured as one")]
     Myself {
         /// The peer.
@@ -118,7 +119,7 @@ pub enum HelloRefusal {
         /// What collides.
         what: String,
     },
-    /// The peer is empty and has no cluster; nothing but handshakes is exchanged with it.
+    /// The peer is empty and has no cluster. Only handshakes are exchanged with it.
     #[error("peer {name} is empty and waits for a cluster")]
     Empty {
         /// The peer.
@@ -126,11 +127,12 @@ pub enum HelloRefusal {
     },
 }
 
-/// Whether raft messages may flow between `me` and `peer`. Both sides evaluate it on both hellos,
-/// so either may refuse. Keeps: no message of another cluster or recovery epoch is ever handed to the core.
+/// Checks whether `me` and `peer` may exchange Raft messages. Both sides run the check on both
+/// hellos, so either may reject. Invariant: the core never receives a message from another cluster
+/// or recovery epoch.
 ///
 /// # Errors
-/// The refusal, which names the peer and the remedy.
+/// The rejection, which names the peer and the remedy.
 pub fn admit(me: &Hello, peer: &Hello) -> Result<(), HelloRefusal> {
     let name = peer.name.clone();
     if peer.protocol != me.protocol {
@@ -157,12 +159,13 @@ pub fn admit(me: &Hello, peer: &Hello) -> Result<(), HelloRefusal> {
     Ok(())
 }
 
-/// True if the hello of `peer` proves that `me` is no member any more: a configuration that leaves it out was
-/// committed with the entry `settled`, behind the last one in the log of `me` that names it ([`Core::named_at`]).
-/// That is zero for one that was taken in a moment ago: it reads older configurations first, and may meet a peer
-/// that knows no later one either.
+/// True if `peer`'s hello shows that `me` has been removed. That requires a configuration without
+/// `me`, committed at index `settled`, after the last entry in `me`'s log that lists it
+/// ([`Core::named_at`]). The latter is zero for a member that was just added, which replays older
+/// configurations first and may connect to a peer that knows no newer one.
 ///
-/// Keeps: nobody stops for a configuration that could still be replaced, nor for one that it has outlived.
+/// Invariant: a member never stops because of a configuration that could still be replaced or that
+/// has been superseded.
 ///
 /// [`Core::named_at`]: crate::core::Core::named_at
 #[must_use]

@@ -1,5 +1,5 @@
-//! What must be true of a core at all times (*basic*) and from one step to the next (*delta*).
-//! Cheap enough to run after every step of every test and simulation.
+//! Invariants of the core: those of a single state (*basic*) and those across a step (*delta*).
+//! They are cheap enough to check after every step of every test and simulation.
 
 use crate::core::Core;
 use crate::event::RoleKind;

@@ -1,4 +1,4 @@
-//! What goes into the core and what comes out.
+//! The core's inputs, effects and configuration.
 
 use crate::damage::Hole;
 use crate::entries::Entries;
@@ -11,30 +11,30 @@ use crate::types::{
 };
 use bytes::Bytes;
 
-/// One batch for the log, carried out in this order: truncate, append, hard state. The sequence
-/// number is its only name, never (term, index): the same (term, index) can be written twice.
+/// One batch of log writes, performed in this order: truncate, append, hard state. It is identified
+/// only by its sequence number, because the same (term, index) can be written twice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Persist {
-    /// Names this batch.
+    /// The batch's sequence number.
     pub seq: Seq,
-    /// Cut the log from this index on, before appending.
+    /// Truncate the log from this index before appending.
     pub truncate_from: Option<Index>,
-    /// Entries that follow the (cut) log without a gap.
+    /// Entries that follow the (truncated) log without a gap.
     pub append: Entries,
     /// The hard state from here on, if it changed.
     pub hard: Option<HardState>,
 }
 
 impl Persist {
-    /// True if a command is among the entries: what clients wrote, and not what keeps a term or a
-    /// configuration going.
+    /// True if the batch contains a client command, as opposed to only empty or configuration
+    /// entries.
     #[must_use]
     pub fn has_commands(&self) -> bool {
         self.append.iter().any(|e| matches!(e.body, Body::Command(_)))
     }
 }
 
-/// Something the core learns.
+/// An input to the core.
 #[derive(Debug)]
 pub enum Input {
     /// [`next_deadline`](crate::core::Core::next_deadline) has passed.
@@ -46,27 +46,28 @@ pub enum Input {
         /// The message.
         message: Message,
     },
-    /// A peer's host refused a reconnect after a reset: evidence for pre-vote, never for safety.
+    /// A peer's host refused a reconnection after a reset. This is a hint for pre-vote and never
+    /// affects safety.
     PeerReset {
         /// The peer.
         peer: MemberId,
     },
     /// Commands to append, if this replica leads.
     Propose {
-        /// Commands, each with the ticket that its place is reported under.
+        /// The commands, each with the ticket under which its log position is reported.
         batch: Vec<(Ticket, Bytes)>,
     },
-    /// As [`Input::Propose`], for commands that give space back: they are taken while disks are
+    /// Like [`Input::Propose`], for commands that free space. They are accepted even when disks are
     /// full.
     Free {
-        /// Commands, each with the ticket that its place is reported under.
+        /// The commands, each with the ticket under which its log position is reported.
         batch: Vec<(Ticket, Bytes)>,
     },
-    /// A read index is wanted (dissertation 6.4).
+    /// Requests a read index (dissertation 6.4).
     ReadIndex {
-        /// Names the request.
+        /// The request id.
         ticket: Ticket,
-        /// Give up at this time.
+        /// The deadline.
         deadline: Micros,
     },
     /// Every persist with a sequence number up to `through` is on stable storage.
@@ -74,51 +75,50 @@ pub enum Input {
         /// Highest such number.
         through: Seq,
     },
-    /// A persist failed and the log was poisoned: nothing from `at` on is durable, or ever will
-    /// be under its old sequence number. The driver has dropped every queued persist and reset
-    /// from `at` on; the core issues anew, after [`Input::Reopened`], what it still needs. `at`
-    /// may lie beyond the last number issued: then another write to the log failed.
+    /// A persist failed and poisoned the log. No write from `at` onwards is durable, or will become
+    /// durable under its old sequence number. The driver has dropped every queued persist and reset
+    /// from `at` onwards. After [`Input::Reopened`], the core reissues the writes it still needs.
+    /// `at` may be beyond the last issued number if some other log write failed.
     PersistFailed {
         /// The first failed sequence number.
         at: Seq,
         /// The fault.
         fault: LogFault,
     },
-    /// The log was reopened after [`Input::PersistFailed`]: it durably ends at `last` with `hard`.
-    /// The core persists again, from memory, what it still holds above that.
+    /// The log was reopened after [`Input::PersistFailed`] and durably ends at `last` with `hard`.
+    /// The core persists any later entries again from memory.
     Reopened {
         /// Durable end of the log.
         last: LogId,
         /// Durable hard state.
         hard: HardState,
-        /// Entries that are durable and do not verify.
+        /// Entries that are corrupt.
         holes: Vec<Hole>,
     },
-    /// There was no space for a persist, and nothing was written of it. The driver has
-    /// dropped it, every persist and reset behind it and a repair that waits; the core issues anew,
-    /// at once, what it still needs.
+    /// A persist ran out of space and wrote nothing. The driver has dropped it, all later persists
+    /// and resets, and any pending repair. The core immediately reissues the writes it still needs.
     NoSpace {
-        /// The log as it is on disk, cut or not.
+        /// The log as it is on disk, whether or not it was truncated.
         log: Box<Recovered>,
     },
-    /// Whether the log would find space for another command: none is taken before it would.
+    /// Reports whether the log has space for another command. The core accepts none until it does.
     Room {
-        /// False after a write that found no space, until this is said to be over.
+        /// False from a write that ran out of space until space is reported again.
         has: bool,
     },
-    /// Durable entries were found damaged while they were read: all that is known of them.
+    /// A read found corrupt entries. Contains everything known about them.
     Damaged {
-        /// The damaged entries, ascending.
+        /// The corrupt entries, ascending.
         holes: Vec<Hole>,
     },
-    /// The write that [`Effect::Repair`] asked for is over.
+    /// The write requested by [`Effect::Repair`] has finished.
     Repaired {
-        /// Indexes that it filled; empty if it was refused.
+        /// The repaired indexes. Empty if the repair was rejected.
         filled: Vec<Index>,
     },
     /// Entries that [`Effect::Fetch`] asked for.
     Fetched {
-        /// Names the request.
+        /// The request id.
         fetch: FetchId,
         /// The entries, or why there are none.
         entries: Result<Entries, LogFault>,
@@ -130,12 +130,12 @@ pub enum Input {
     },
     /// A snapshot was published and verified.
     Snapshotted {
-        /// Its label.
+        /// Its metadata.
         meta: SnapshotMeta,
     },
-    /// The log gave up entries before `first`.
+    /// The log discarded the entries before `first`.
     Compacted {
-        /// First index still held.
+        /// First index still stored.
         first: Index,
     },
     /// An outgoing snapshot transfer ended.
@@ -145,10 +145,10 @@ pub enum Input {
         /// True if the follower has the snapshot.
         ok: bool,
     },
-    /// A snapshot that [`Effect::Expect`] asked for is complete: verified, published, durable.
-    /// The core checks again that it is still wanted and answers with [`Effect::Reset`].
+    /// The snapshot announced by [`Effect::Expect`] is verified, published and durable. The core
+    /// checks that it is still needed and responds with [`Effect::Reset`].
     SnapshotReceived {
-        /// Its label.
+        /// Its metadata.
         meta: SnapshotMeta,
     },
     /// A snapshot that [`Effect::Expect`] asked for will not come; the leader will offer again.
@@ -156,43 +156,45 @@ pub enum Input {
         /// The transfer.
         transfer: TransferId,
     },
-    /// The next spare segment cannot be had, or can again.
+    /// The log cannot allocate the next spare segment, or can again.
     Headroom {
         /// True while it cannot.
         low: bool,
     },
-    /// Hand leadership to this voter, if this replica leads: within one election timeout it is
-    /// asked to campaign as soon as it holds the whole log; proposals are refused meanwhile.
+    /// Transfers leadership to this voter, if this replica is the leader. The voter is told to
+    /// campaign as soon as it has the whole log, within one election timeout. Proposals are
+    /// rejected meanwhile.
     Transfer {
         /// The voter.
         to: MemberId,
     },
 }
 
-/// Something the world must do.
+/// An action that the host must perform.
 ///
-/// Every effect may be carried out at once and in any order, with one exception: persists
-/// and resets are first in, first out. Whatever promises something waits inside the core until the
-/// persist it depends on is durable, so that no world can acknowledge too early.
+/// Effects may be performed immediately and in any order, except that persists and resets must stay
+/// in FIFO order. The core withholds votes and acknowledgements until the persist they depend on is
+/// durable, so a host cannot acknowledge too early.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Make this batch durable.
     Persist(Persist),
-    /// Put a durable base at the end of a received snapshot. First in, first out with the
-    /// persists, and completed like them by [`Input::Persisted`]. When it is durable, the driver
-    /// rebuilds the state machine from the snapshot before it applies anything behind it.
+    /// Durably set the log's base to the end of a received snapshot. Resets share the FIFO order of
+    /// persists and also complete with [`Input::Persisted`]. Once the reset is durable, the driver
+    /// restores the state machine from the snapshot before applying any later entry.
     Reset {
-        /// Names this write, from the same sequence as the persists.
+        /// The write's sequence number, from the same sequence as persists.
         seq: Seq,
-        /// Label of the snapshot.
+        /// The snapshot's metadata.
         meta: SnapshotMeta,
-        /// Last entry of the log afterwards, as the core knows it: `meta.last`, or the end of the
-        /// suffix that is kept because the entry at `meta.last` matches. The log must agree.
+        /// The expected last entry afterwards: `meta.last`, or the end of the suffix that is
+        /// retained because the entry at `meta.last` matches. The log must agree.
         last: LogId,
     },
-    /// Put these entries, which others gave back, in the place of damaged ones; answered by
-    /// [`Input::Repaired`], or by [`Input::PersistFailed`] or [`Input::NoSpace`]. At most one is
-    /// out. In no order with the persists: a log skips what is no hole any more.
+    /// Replace corrupt entries with these copies from other members. Completes with
+    /// [`Input::Repaired`], [`Input::PersistFailed`] or [`Input::NoSpace`]. At most one repair is
+    /// in flight. Repairs are not ordered with persists, because the log skips entries that are no
+    /// longer corrupt.
     Repair {
         /// The entries, ascending.
         entries: Vec<Entry>,
@@ -203,14 +205,14 @@ pub enum Effect {
         to: MemberId,
         /// The message.
         message: Message,
-        /// How it may queue.
+        /// The message's priority class.
         lane: SendLane,
     },
     /// Read entries older than the cached tail from the log.
     Fetch {
-        /// Names the request.
+        /// The request id.
         fetch: FetchId,
-        /// The follower that needs them: reads for one peer queue behind no other's.
+        /// The follower that needs the entries. Reads for one peer never wait for those of another.
         peer: MemberId,
         /// First index.
         from: Index,
@@ -224,22 +226,22 @@ pub enum Effect {
         /// The last committed entry.
         through: LogId,
     },
-    /// A proposal has a place in the log; its outcome follows by index and term.
+    /// A proposal was appended to the log. Its index and term determine its outcome.
     Accepted {
         /// The proposal.
         ticket: Ticket,
-        /// Its place.
+        /// Its index and term.
         at: LogId,
     },
-    /// A proposal or read was refused and never entered the log: not committed for sure.
+    /// A proposal or read was rejected without entering the log, so it is certainly not committed.
     Refused {
         /// The proposal or read.
         ticket: Ticket,
-        /// Why.
+        /// The reason.
         why: Refusal,
     },
-    /// Proposals from this index on were cut here. Their outcome is unknown: another member may
-    /// still hold and commit them.
+    /// Proposals from this index onwards were truncated locally. Their outcome is unknown, because
+    /// another member may still have them and commit them.
     Lost {
         /// First index that was cut.
         from: Index,
@@ -253,34 +255,34 @@ pub enum Effect {
     },
     /// Send a snapshot to a peer: offer it, then its chunks.
     Ship {
-        /// Names the transfer.
+        /// The transfer id.
         transfer: TransferId,
         /// The receiver.
         to: MemberId,
         /// The leader's term, for the offer and the chunks.
         term: Term,
-        /// Label of the snapshot.
+        /// The snapshot's metadata.
         meta: SnapshotMeta,
     },
     /// Stop an outgoing transfer (the peer was found not to need it, or leadership ended).
     StopShip {
-        /// Names the transfer.
+        /// The transfer id.
         transfer: TransferId,
     },
     /// Get ready to receive a snapshot.
     Expect {
-        /// Names the transfer.
+        /// The transfer id.
         transfer: TransferId,
         /// The sender.
         from: MemberId,
         /// The sender's term.
         term: Term,
-        /// Label of the snapshot.
+        /// The snapshot's metadata.
         meta: SnapshotMeta,
     },
-    /// Something to observe.
+    /// Report an event.
     Observe(Event),
-    /// This replica must stop; it has told nobody anything untrue.
+    /// This replica must stop. It has sent no incorrect result.
     Stop(crate::fault::StopReason),
 }
 
@@ -295,23 +297,24 @@ pub struct CoreConfig {
     pub election_max: Micros,
     /// Heartbeat interval.
     pub heartbeat: Micros,
-    /// Most bytes of entries in one append.
+    /// The maximum number of bytes of entries in one append.
     pub append_bytes: usize,
-    /// Most bytes of entries in flight to one peer.
+    /// The maximum number of bytes of entries in flight to one peer.
     pub window_bytes: usize,
-    /// Most appends with entries in flight to one peer.
+    /// The maximum number of appends with entries in flight to one peer.
     pub window_messages: usize,
-    /// Most bytes of entries that the leader holds uncommitted; beyond it callers get `Busy`.
+    /// The maximum number of bytes of entries that the leader holds uncommitted; beyond it callers
+    /// get `Busy`.
     pub uncommitted_bytes: usize,
-    /// Most bytes of durable entries kept in memory for followers and the applier.
+    /// The maximum number of bytes of durable entries kept in memory for followers and the applier.
     pub cache_bytes: usize,
     /// Largest command.
     pub command_bytes: usize,
-    /// Most reads waiting for confirmation.
+    /// The maximum number of reads waiting for confirmation.
     pub reads: usize,
-    /// A leader whose oldest write is outstanding this long steps down, whatever its disk usually
-    /// takes; before that, after an election timeout or four times the 99th percentile of its
-    /// writes, whichever is longer.
+    /// The longest a write may be outstanding before the leader steps down. The leader steps down
+    /// sooner if a write exceeds both an election timeout and four times the 99th percentile of its
+    /// write latency.
     pub write_stall: Micros,
 }
 

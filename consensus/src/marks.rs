@@ -1,10 +1,10 @@
-//! The marks: names of odd branches, which campaigns of the simulator count. A mark that no seed
+//! Coverage points: the names of rare branches that simulator campaigns count. A point that no seed
 //! hits is a blind spot of the simulator.
 //!
-//! Guarantee: the list is complete; a test compares it with the sources. A mark whose name begins
-//! with `unexpected-` stands for what should be impossible; the code goes on safely all the same.
+//! A test checks the list against the sources. A name that starts with `unexpected-` marks a branch
+//! that should be unreachable. The code continues safely if it is reached.
 
-/// Every mark and every reason of [`crate::event::Event::Dropped`], in the order of the alphabet.
+/// Every coverage point and every [`crate::event::Event::Dropped`] reason, in alphabetical order.
 pub const MARKS: &[&str] = &[
     "acknowledgement-kept-back",
     "answer-about-another-log",

@@ -22,7 +22,7 @@ pub enum Message {
         /// True if a leader asked the candidate to campaign: overrides leader stickiness.
         transfer: bool,
     },
-    /// Answer to [`Message::Vote`].
+    /// Response to [`Message::Vote`].
     VoteReply {
         /// If granted, the term that was asked for; else the voter's own current term.
         term: Term,
@@ -37,21 +37,22 @@ pub enum Message {
     TimeoutNow {
         /// The leader's term.
         term: Term,
-        /// The leader's last entry: who does not hold it ignores the request.
+        /// The leader's last entry. A receiver that lacks it ignores the request.
         last: LogId,
-        /// How long the request stays good, in microseconds from receipt.
+        /// How long the request is valid, in microseconds from receipt.
         within: Micros,
     },
     /// Entries or a heartbeat (empty).
     Append {
         /// The leader's term.
         term: Term,
-        /// Number of the leader's round in this term: keys reads, and binds replies to requests.
+        /// The leader's heartbeat round in this term. It identifies reads and matches replies to
+        /// requests.
         round: u64,
         /// The entry before `entries`.
         prev: LogId,
-        /// The leader's commit index, not capped by what the receiver holds: it tells the receiver
-        /// how far behind it is.
+        /// The leader's commit index. It is not capped at the receiver's log, so the receiver can
+        /// tell how far it lags.
         commit: Index,
         /// True if the leader has committed an entry of its own term: only then does `commit` cover
         /// all that was ever committed.
@@ -59,7 +60,7 @@ pub enum Message {
         /// Consecutive entries from `prev.index + 1`.
         entries: Entries,
     },
-    /// Answer to [`Message::Append`].
+    /// Response to [`Message::Append`].
     AppendReply {
         /// The follower's term.
         term: Term,
@@ -67,19 +68,21 @@ pub enum Message {
         round: u64,
         /// The durable log id, capped at what the request matched, or the conflict.
         result: Result<LogId, Conflict>,
-        /// "I will acknowledge no entry of a later leader for this long", in microseconds; 0 promises nothing.
+        /// The lease granted, in microseconds: the follower acknowledges no entry from a later
+        /// leader for this long. Zero grants none.
         promise: Micros,
-        /// True if the follower can take no more segments.
+        /// True if the follower has no space for more segments.
         low: bool,
     },
-    /// The leader offers a snapshot to a follower whose next entry was compacted. While nobody leads, any
-    /// member lends its own to one that asks for damaged entries which it has compacted.
+    /// The leader offers a snapshot to a follower whose next entry was compacted. When there is no
+    /// leader, any member offers its snapshot to a member that requests repair of entries it has
+    /// compacted.
     SnapshotOffer {
         /// The leader's term, or [`LENT`].
         term: Term,
-        /// Name of this transfer; of a lent snapshot, the term of its lender.
+        /// The transfer id. For a snapshot from a non-leader, this is the sender's term.
         transfer: TransferId,
-        /// Label of the snapshot.
+        /// The snapshot's metadata.
         meta: SnapshotMeta,
     },
     /// A piece of the snapshot.
@@ -93,7 +96,7 @@ pub enum Message {
         /// The piece.
         bytes: Bytes,
     },
-    /// Answer to an offer or a chunk.
+    /// Response to an offer or a chunk.
     SnapshotAck {
         /// The follower's term.
         term: Term,
@@ -101,76 +104,76 @@ pub enum Message {
         transfer: TransferId,
         /// The next offset wanted (resume point).
         next: u64,
-        /// What became of the transfer so far.
+        /// The outcome of the transfer so far.
         state: TransferState,
     },
-    /// A call that a replica passes on to the leader.
+    /// A call that a replica forwards to the leader.
     Forward {
-        /// The asker's ticket, returned in the reply.
+        /// The sender's ticket, returned in the reply.
         ticket: Ticket,
-        /// The term of the leader that is meant: in any other term it is refused, so that the
-        /// asker can tell when it can no longer enter a log.
+        /// The term of the intended leader. The call is rejected in any other term, so the sender
+        /// can tell when it can no longer enter a log.
         term: Term,
         /// The command.
         command: Bytes,
-        /// How long the asker still waits, in microseconds.
+        /// How long the sender still waits, in microseconds.
         within: Micros,
     },
-    /// Answer to [`Message::Forward`].
+    /// Response to [`Message::Forward`].
     ForwardReply {
-        /// The asker's ticket.
+        /// The sender's ticket.
         ticket: Ticket,
         /// The outcome.
         outcome: Outcome,
     },
     /// A replica asks the leader for a read index (dissertation 6.4).
     ReadIndex {
-        /// The asker's ticket.
+        /// The sender's ticket.
         ticket: Ticket,
-        /// How long the asker still waits, in microseconds.
+        /// How long the sender still waits, in microseconds.
         within: Micros,
     },
-    /// Answer to [`Message::ReadIndex`].
+    /// Response to [`Message::ReadIndex`].
     ReadIndexReply {
-        /// The asker's ticket.
+        /// The sender's ticket.
         ticket: Ticket,
         /// The index to wait for, or why there is none.
         result: Result<Index, Refusal>,
     },
-    /// A replica asks the leader a question about the replicated state, which only a leader that
-    /// has proved itself answers: one that was just elected may still be replaying its log.
+    /// A query about the replicated state. The leader responds only after confirming its leadership
+    /// and catching up, because a new leader may still be replaying its log.
     Confirm {
-        /// The asker's ticket, returned in the reply.
+        /// The sender's ticket, returned in the reply.
         ticket: Ticket,
-        /// How long the asker still waits, in microseconds.
+        /// How long the sender still waits, in microseconds.
         within: Micros,
         /// The question, at most [`CONFIRM_QUESTION_MAX`] bytes; the state machine's own encoding.
         question: Bytes,
     },
-    /// A member asks for entries that are damaged in its log. Any member answers with what
-    /// it holds of those whose identity is given, whatever it knows of leaders and commit indexes.
-    /// About the others a leader answers at or below its commit index, and anybody who holds an entry
-    /// above them that is named in the same request (if only by its term): up to that entry both
-    /// logs are the same.
+    /// Requests copies of entries that are corrupt in the sender's log. Any member returns the
+    /// entries it has whose identity is given, regardless of leader and commit index. Entries
+    /// without an identity are returned by the leader if they are at or below its commit index.
+    /// They are also returned by any member that has a later entry named in the same request (even
+    /// by term alone), because both logs are identical up to that entry.
     Repair {
         /// Number of the request, returned in the reply.
         ask: u64,
         /// What is wanted, ascending; at most [`REPAIR_WANTS_MAX`].
         wants: Vec<Hole>,
     },
-    /// Answer to [`Message::Repair`].
+    /// Response to [`Message::Repair`].
     RepairReply {
         /// Number of the request.
         ask: u64,
-        /// Entries that were asked for, ascending; at most [`REPAIR_WANTS_MAX`]. What is missing
-        /// the sender does not hold, or did not fit.
+        /// The requested entries in ascending order, at most [`REPAIR_WANTS_MAX`]. Entries that the
+        /// sender lacks or that did not fit are omitted.
         entries: Vec<Entry>,
     },
-    /// Answer to [`Message::Confirm`].
+    /// Response to [`Message::Confirm`].
     ConfirmReply {
-        /// The asker's ticket.
+        /// The sender's ticket.
         ticket: Ticket,
-        /// What was answered; any refusal means "unknown".
+        /// What was answered; any rejection means "unknown".
         result: Result<Confirmation, Refusal>,
     },
 }
@@ -224,46 +227,47 @@ impl Message {
         }
     }
 
-    /// True for what a client wants and a peer passes on. It may wait; what keeps the cluster together may not.
+    /// True for forwarded client requests. These may be delayed, unlike the messages that keep the
+    /// cluster running.
     #[must_use]
     pub const fn is_call(&self) -> bool {
         matches!(self, Self::Forward { .. } | Self::ReadIndex { .. } | Self::Confirm { .. })
     }
 }
 
-/// Stands for the term in the messages of a snapshot whose sender does not lead. Nobody leads in this term, so a
-/// build that knows nothing of lending refuses the offer as a stale one.
+/// The term used in snapshot messages from a non-leader. No leader ever has this term, so a build
+/// without this feature rejects the offer as stale.
 pub const LENT: Term = Term(0);
-/// Most entries that one [`Message::Repair`] asks for.
+/// The maximum number of entries that one [`Message::Repair`] asks for.
 pub const REPAIR_WANTS_MAX: usize = 64;
 /// Largest question of a [`Message::Confirm`], in bytes.
 pub const CONFIRM_QUESTION_MAX: usize = 4 << 10;
 /// Largest answer of a [`Confirmation`], in bytes.
 pub const CONFIRM_ANSWER_MAX: usize = 4 << 10;
 
-/// What a proven leader answered to a question about the replicated state: it led `term` by a
-/// quorum round sent after the question arrived, had applied everything committed before that,
-/// and read the answer from its state at `index`.
+/// A confirmed leader's response to a query about the replicated state. The leader confirmed its
+/// leadership of `term` with a quorum round sent after the query arrived. It then applied
+/// everything committed before that, and read the response from its state at `index`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Confirmation {
     /// The leader that answered.
     pub leader: MemberId,
     /// The term that it led.
     pub term: Term,
-    /// Applied index of the very read that the answer comes from.
+    /// The applied index of the read that produced the response.
     pub index: Index,
     /// The answer, at most [`CONFIRM_ANSWER_MAX`] bytes; the state machine's own encoding.
     pub answer: Bytes,
 }
 
-/// Where a snapshot transfer stands at its receiver.
+/// The receiver's state of a snapshot transfer.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TransferState {
     /// More chunks are wanted, from `next`.
     Wanted,
     /// Installed, or not needed any more.
     Done,
-    /// The receiver gave up; offer again later.
+    /// The receiver aborted. Offer the snapshot again later.
     Failed,
 }
 
@@ -272,8 +276,8 @@ pub enum TransferState {
 pub struct Conflict {
     /// The `prev` that did not match, so that the leader can tell an old answer from a new one.
     pub prev: LogId,
-    /// The follower's last index; before a hole of unknown identity at `prev`, the last one
-    /// whose term it knows.
+    /// The follower's last index. If `prev` is a corrupt entry of unknown identity, this is the
+    /// last index before it whose term is known.
     pub last: Index,
     /// The follower's term at `prev.index`; `None` if it does not know, never zero for "unknown".
     pub term: Option<Term>,
@@ -281,14 +285,14 @@ pub struct Conflict {
     pub first_of_term: Index,
 }
 
-/// What became of a call.
+/// The outcome of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// Committed and applied, with the state machine's answer.
+    /// Committed and applied, with the state machine's response.
     Committed {
         /// The entry.
         at: LogId,
-        /// The state machine's answer.
+        /// The state machine's response.
         result: Bytes,
     },
     /// A read may be served from the local replica.
@@ -302,12 +306,12 @@ pub enum Outcome {
     NotCommitted(Refusal),
     /// It may or may not take effect later: retry only under the same session and sequence.
     Unknown(Refusal),
-    /// A proven leader answered a question, and the local replica has applied at least the index
-    /// that it was answered at.
+    /// A confirmed leader responded to a query, and the local replica has applied at least the
+    /// index of that response.
     Confirmed(Confirmation),
 }
 
-/// How a message may queue. Heartbeats and votes never wait behind bulk data.
+/// The priority class of a message. Heartbeats and votes never wait for bulk data.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SendLane {
     /// Small and timely: votes, heartbeats, replies, reads.

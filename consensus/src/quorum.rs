@@ -1,6 +1,6 @@
-//! Quorum arithmetic as pure functions of a configuration. Every decision that needs "enough
-//! members" asks here, so that the joint phase (both majorities, dissertation 4.3) and the rule
-//! that learners never count are stated once.
+//! Quorum arithmetic as pure functions of a configuration. Every quorum decision uses this module,
+//! so two rules are implemented once: a joint configuration needs both majorities (dissertation
+//! 4.3), and learners never count.
 
 use crate::types::{Index, MemberId, Membership};
 use std::fmt;
@@ -8,12 +8,12 @@ use std::fmt;
 /// Voters that are counted without an allocation: a leader does it several times in each step.
 const ON_STACK: usize = 7;
 
-/// Where a vote stands.
+/// The result of a vote so far.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Every half has a majority in favour.
+    /// Every voter set has a majority in favour.
     Won,
-    /// Some half can no longer reach a majority.
+    /// Some voter set can no longer reach a majority.
     Lost,
     /// Neither yet.
     Pending,
@@ -36,8 +36,8 @@ fn halves(membership: &Membership) -> impl Iterator<Item = &[MemberId]> {
         .map(|(_, members)| members)
 }
 
-/// The highest value that a quorum has reached: in every half, a majority has at least this much.
-/// Zero if the configuration has no voters.
+/// Returns the highest value that a majority of every voter set has reached, or zero if there are
+/// no voters.
 #[must_use]
 pub fn reached(membership: &Membership, value: impl Fn(MemberId) -> u64) -> u64 {
     halves(membership)
@@ -62,7 +62,7 @@ pub fn committed(membership: &Membership, matched: impl Fn(MemberId) -> Index) -
     Index(reached(membership, |m| matched(m).0))
 }
 
-/// Where a vote stands; `vote` says what a member answered, `None` if nothing yet.
+/// Tallies a vote. `vote` returns a member's response, or `None` if it has not responded.
 #[must_use]
 pub fn verdict(membership: &Membership, vote: impl Fn(MemberId) -> Option<bool>) -> Verdict {
     let mut worst = Verdict::Won;
@@ -80,13 +80,14 @@ pub fn verdict(membership: &Membership, vote: impl Fn(MemberId) -> Option<bool>)
     worst
 }
 
-/// The voters for which `answered` is false: whom a member without a quorum waits for.
+/// Returns the voters for which `answered` is false, which a member without a quorum is waiting
+/// for.
 #[must_use]
 pub fn missing(membership: &Membership, answered: impl Fn(MemberId) -> bool) -> Vec<MemberId> {
     membership.members().into_iter().filter(|m| membership.is_voter(*m) && !answered(*m)).collect()
 }
 
-/// Draws who is where: one line a voter, a bar up to its index, and the quorum's index last.
+/// A text chart with one bar per voter up to its index, followed by the quorum's index.
 #[derive(Clone, Debug)]
 pub struct Picture<'a> {
     membership: &'a Membership,

@@ -1,38 +1,39 @@
-//! How the parts of a stopped member fit together: its log, its newest published snapshot, and the
-//! state that its state machine has applied.
+//! Checks at startup that a member's log, newest snapshot and state machine are consistent.
 //!
-//! Every start asks here, before a snapshot becomes the base of the log and hides what that one lost:
-//! the replica driver itself, and whoever opens log and state machine for it. The answer is pure and
-//! total. It rests on three facts:
+//! The replica driver runs this check on every start, and so does the code that opens the log and
+//! state machine for it. It must run before a snapshot becomes the log's base, which would hide
+//! lost entries. The check is a pure, total function based on three facts:
 //!
-//! - A state machine applies only what is committed, and makes only that durable which its log holds
-//!   durably. So a state that is ahead of its log proves that the log lost its end; the member may
-//!   have voted for, or acknowledged, what it no longer knows.
-//! - Two entries at one index with different terms belong to different histories (log matching, Raft
-//!   5.3).
-//! - A received snapshot is published before the log begins behind it. A crash between the two leaves
-//!   a snapshot that the log does not reach or contradicts; the install is then completed.
+//! - A state machine applies only committed entries and checkpoints only entries that are durable
+//!   in its log. A state that is ahead of its log therefore means that the log lost its end, and
+//!   the member may have forgotten votes or acknowledgements.
+//! - Two entries with the same index and different terms belong to different histories (log
+//!   matching, Raft 5.3).
+//! - A received snapshot is published before the log is reset to it. A crash between the two leaves
+//!   a snapshot that the log does not reach or that conflicts with it. The next start completes the
+//!   install.
 
 use crate::fault::{NEVER_OLDER, REPLACEMENT};
 use crate::types::{Index, LogId, Recovered, Term};
 use thiserror::Error;
 
-/// What a start does with the state.
+/// How to bring the state machine up to date at startup.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// The log feeds it from this index on.
+    /// Replay the log from this index.
     Feed {
         /// The first entry that the state does not hold.
         from: Index,
     },
-    /// It is restored from the newest snapshot, then fed by the log.
+    /// Restore the newest snapshot, then replay the log.
     Restore {
         /// Last entry of the snapshot.
         snapshot: LogId,
     },
 }
 
-/// Why log, snapshot and state must not run together. Nothing was changed.
+/// An inconsistency between log, snapshot and state machine that prevents startup. Nothing was
+/// changed.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Mismatch {
@@ -66,7 +67,7 @@ pub enum Mismatch {
         /// Last entry of the snapshot.
         snapshot: LogId,
     },
-    /// Entries between state and log are nowhere.
+    /// Entries between the state and the start of the log are missing.
     #[error(
         "the store has applied up to {state}, the log begins at {first}, and no verified snapshot covers what lies between. The store was not changed. Put the newest snapshot file back. {REPLACEMENT}"
     )]
@@ -79,19 +80,21 @@ pub enum Mismatch {
 }
 
 impl Recovered {
-    /// True if the log has to begin behind this published snapshot before it is used: it does not
-    /// reach the snapshot, contradicts it, or holds damaged entries that the snapshot covers, which
-    /// nobody needs to give back then.
+    /// True if the log must be reset to this published snapshot before use. That is the case if the
+    /// log does not reach the snapshot, conflicts with it, or has corrupt entries that the snapshot
+    /// covers and that therefore need no repair.
     #[must_use]
     pub fn begins_behind(&self, snapshot: LogId) -> bool {
         let covers_damage = || self.holes.first().is_some_and(|hole| hole.index <= snapshot.index);
         snapshot.index > self.base.index && (!self.may_hold(snapshot) || covers_damage())
     }
 
-    /// What a start does with a state that has applied everything up to `state`. Not to be asked of
-    /// a log that proves too little to be compared with anything ([`Recovered::held`]).
+    /// Decides how to start a state machine that has applied everything up to `state`. Do not call
+    /// this on a fenced log ([`Recovered::held`]), whose contents are too uncertain to compare.
     ///
     /// # Errors
+    /// [`Mismatch`] if the parts are inconsistent.
+    ///
     /// [`Mismatch`]: the parts must not run together.
     pub fn reconcile(&self, state: LogId) -> Result<Next, Mismatch> {
         // First, and whatever a snapshot holds: a snapshot does not bring back votes.

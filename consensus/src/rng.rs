@@ -1,4 +1,4 @@
-//! The one generator of the core: SplitMix64, seeded by the world that runs it.
+//! The core's only random number generator: SplitMix64, seeded by the host.
 
 /// SplitMix64 (Steele, Lea, Flood 2014): small, clonable, the same on every machine.
 #[derive(Clone, Debug)]

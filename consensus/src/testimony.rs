@@ -1,30 +1,34 @@
-//! What members remember of each other, so that one that comes back with less than it had is recognised: its
-//! directory was put back from an older copy, its virtual machine was rolled back, or its disk forgot what it
-//! had synced. Such a member would vote a second time in a term, or help elect a leader that lacks what it had
-//! acknowledged, and nothing in its own files tells it so.
+//! Peer records, which detect a member whose durable state was rolled back.
 //!
-//! What may never fall is the durable term, and within one term the vote, and what was acknowledged to that term's
-//! leader. The end of the log may: another leader replaces what it finds there.
+//! A rollback happens when a directory is restored from an older copy, a virtual machine is
+//! reverted, or a disk loses synced writes. The member could then vote twice in a term, or help
+//! elect a leader that lacks entries it had acknowledged. Its own files cannot reveal this, so its
+//! peers keep records.
 //!
-//! A leader promises, too: it has voted for itself, and it counts its own log towards each commit. So it
-//! acknowledges its entries to its followers, who would else know nothing of its disk.
+//! A member's durable term must never decrease. Within a term, it must not forget its vote or what
+//! it acknowledged to that term's leader. The end of its log may move back, because a new leader
+//! can replace entries.
+//!
+//! The same applies to a leader, which voted for itself and counts its own log towards each commit.
+//! It therefore acknowledges its entries to its followers, which would otherwise know nothing about
+//! its disk.
 
 use crate::handshake::Hello;
 use crate::message::Message;
 use crate::types::{HardState, LogId, MemberId, Recovered, Term};
 use std::collections::BTreeMap;
 
-/// How the reason begins why a member is held that has forgotten something. Its log is whole, so nothing of it is
-/// to be repaired.
+/// The prefix of the reason for fencing a member that was rolled back. Its log is intact, so there
+/// is nothing to repair.
 pub const FORGOTTEN: &str = "others remember more of this member than its directory";
 
-/// What somebody remembers of a member.
+/// A peer's record of a member's term, vote and acknowledgements.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Testimony {
     /// The member.
     pub of: MemberId,
-    /// The number of its start in which it said so, or of a later one: what a member said in a start that goes on
-    /// must never count as said before it.
+    /// The member's boot counter when it reported this, or a later one. A report from the current
+    /// boot must never be attributed to an earlier boot.
     pub boot: u64,
     /// The highest term that was durable there.
     pub term: Term,
@@ -35,7 +39,8 @@ pub struct Testimony {
 }
 
 impl Testimony {
-    /// What of it the member has forgotten whose directory holds this; `None` if it may have said all of it.
+    /// Describes what a member with this hard state and last entry has lost, compared with the
+    /// record. Returns `None` if they are consistent.
     #[must_use]
     pub fn forgotten(&self, hard: &HardState, last: LogId) -> Option<String> {
         let Self { term, voted_for, acked, .. } = *self;
@@ -68,29 +73,29 @@ impl Testimony {
     }
 }
 
-/// What the directory said of its member when it was opened.
+/// A member's durable state at the time its directory was opened.
 #[derive(Copy, Clone, Debug, Default)]
 pub struct Past {
-    /// Number of this start.
+    /// The boot counter of this start.
     pub boot: u64,
     hard: HardState,
     last: LogId,
 }
 
 impl Past {
-    /// By what recovery proved.
+    /// Creates it from the recovered log state.
     #[must_use]
     pub const fn of(recovered: &Recovered) -> Self {
         Self { boot: recovered.boot, hard: recovered.hard, last: recovered.last }
     }
 
-    /// Why this member is to be held, if it has forgotten anything. What others remember of earlier starts is
-    /// compared with what the directory held at the beginning of this one. What they remember of this one, or of
-    /// one that this directory knows nothing of, may include what was said since: it cannot go beyond what is there
-    /// `now`.
+    /// Returns the reason to fence this member, if the records show a rollback. Records from
+    /// earlier boots are compared with the directory's state at startup. Records from this boot, or
+    /// from a boot unknown to this directory, may include later activity, so they are compared with
+    /// the state `now`.
     ///
-    /// A later start than this one proves nothing by its number: it may be that of a stale copy, which was started
-    /// more often than the directory that lacks nothing.
+    /// A higher boot counter alone proves nothing. It may come from a stale copy that was started
+    /// more often than the intact directory.
     #[must_use]
     pub fn forgotten(&self, told: &[Testimony], now: (HardState, LogId)) -> Option<String> {
         let what = told.iter().find_map(|told| match told.boot < self.boot {
@@ -100,11 +105,13 @@ impl Past {
         Some(format!("{FORGOTTEN}: {what}"))
     }
 
-    /// As [`Past::forgotten`], of a member that has taken part since its start, and has named no entry beyond
-    /// `highest` to anybody meanwhile ([`acknowledged`], and its hellos).
+    /// Like [`Past::forgotten`], for a member that has taken part in Raft since it started.
+    /// `highest` is the highest entry that it has reported since then, in acknowledgements
+    /// ([`acknowledged`]) or hellos.
     ///
-    /// A higher term then excuses no entry that this start has never had: the member could still help elect a leader
-    /// that lacks it. Once it has a later entry, its log is that of a later leader, and nothing is left to prevent.
+    /// A higher term does not excuse an entry that the member has lacked since startup, because it
+    /// could still help elect a leader without that entry. Once it has a later entry, its log comes
+    /// from a later leader and there is nothing left to prevent.
     #[must_use]
     pub fn forgotten_since(
         &self,
@@ -134,33 +141,34 @@ pub const fn acknowledged(message: &Message) -> Option<LogId> {
     }
 }
 
-/// The memory of one member. Bounded by those whom it is told to keep.
+/// One member's records of its peers. The size is bounded by the members that the caller retains.
+/// This is not a witness in the Raft sense of a voter without data.
 #[derive(Clone, Debug, Default)]
 pub struct Witness(BTreeMap<MemberId, Testimony>);
 
 impl Witness {
-    /// Somebody remembers this, maybe from an earlier start of this member.
+    /// Merges a record from a peer or from an earlier boot of this member.
     pub fn learn(&mut self, testimony: &Testimony) {
         let known =
             self.0.entry(testimony.of).or_insert(Testimony { of: testimony.of, ..*testimony });
         known.learn(testimony);
     }
 
-    /// A member presented itself. `term` must be durable there.
+    /// Records a member's boot counter and term. `term` must be durable on that member.
     pub fn presented(&mut self, of: MemberId, boot: u64, term: Term) {
         self.learn(&Testimony { of, boot, term, ..Testimony::default() });
     }
 
-    /// A member presented itself by a hello whose term is durable. Entries of that very term are replaced only in
-    /// a later one, so they count as acknowledged.
+    /// Records a hello whose term is durable. Entries of that term can only be replaced in a later
+    /// term, so they count as acknowledged.
     pub fn met(&mut self, hello: &Hello) {
         let Hello { member: of, boot, term, durable, .. } = *hello;
         let acked = if durable.term == term { durable } else { LogId::default() };
         self.learn(&Testimony { of, boot, term, voted_for: MemberId(0), acked });
     }
 
-    /// A message came to `me` from the start `boot` of a member, or from an earlier one. Votes and
-    /// acknowledgements leave a member only when they are durable.
+    /// Records a message to `me` from a member's boot `boot` or an earlier one. A member sends
+    /// votes and acknowledgements only once they are durable.
     pub fn heard(&mut self, me: MemberId, (of, boot): (MemberId, u64), message: &Message) {
         let told = match *message {
             Message::VoteReply { pre: false, granted: true, asked, .. } => {
@@ -177,12 +185,12 @@ impl Witness {
         self.learn(&told);
     }
 
-    /// Forgets everybody else: who is no member any more has nothing to come back to.
+    /// Drops the records of all other members, since a removed member cannot return.
     pub fn keep_only(&mut self, members: &[MemberId]) {
         self.0.retain(|member, _| members.contains(member));
     }
 
-    /// All that is remembered.
+    /// Returns all records.
     pub fn all(&self) -> impl Iterator<Item = &Testimony> {
         self.0.values()
     }

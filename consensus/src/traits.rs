@@ -1,8 +1,9 @@
-//! What the replica driver needs of a log and of a state machine. `holdfast-log` and
-//! `holdfast-fsm` implement these; so may an embedder, with the suites of [`crate::conformance`].
+//! The storage traits that the replica driver needs: a log and a state machine. `holdfast-log` and
+//! `holdfast-fsm` implement them. Test your own implementations with [`crate::conformance`].
 //!
-//! All traits are blocking. Each of the two owners (log lane, apply lane) calls its object from
-//! one thread at a time; readers, views and snapshot handles are used from any thread meanwhile.
+//! All methods are blocking. The log lane owns the log and the apply lane owns the state machine,
+//! and each calls its object from one thread at a time. Readers, views and snapshot handles may be
+//! used concurrently from any thread.
 
 use crate::damage::Hole;
 use crate::entries::Entries;
@@ -17,45 +18,45 @@ pub trait LogStore: Send + 'static {
     type Reader: LogReader;
     /// The snapshot files that belong to the log.
     type Snapshots: SnapshotStore;
-    /// A segment being prepared away from the log lane.
+    /// A spare segment, prepared outside the log lane.
     type Spare: SpareWork;
 
-    /// What the last open, reset or reopen proved.
+    /// Returns the state verified by the last open, reset or reopen.
     fn recovered(&self) -> Recovered;
     /// A reader.
     fn reader(&self) -> Self::Reader;
     /// The snapshot store.
     fn snapshots(&self) -> Self::Snapshots;
-    /// Carries out all batches in order, then makes them durable with ONE sync. Returns the
-    /// highest sequence number.
+    /// Writes all batches in order, then makes them durable with a single sync. Returns the highest
+    /// sequence number.
     ///
     /// # Errors
-    /// [`LogFault::Full`] if there was no space for them, before anything was written: the log is
-    /// as it was, and the call may be repeated. Any other error poisons the log: nothing of
-    /// these batches may be counted durable by this process, and only [`LogStore::reopen`] helps.
-    /// While the log is [low](LogStore::low), commands are refused before votes and the entries
-    /// that carry none.
+    /// [`LogFault::Full`] if there was no space and nothing was written. The log is unchanged and
+    /// the call may be retried. Any other error poisons the log: this process must not treat any of
+    /// these batches as durable, and must call [`LogStore::reopen`]. While the log is
+    /// [low](LogStore::low) on space, it rejects commands before it rejects votes and other
+    /// entries.
     fn persist(&mut self, batches: &[Persist]) -> Result<Seq, LogFault>;
-    /// Stores the durable position and this commit index; durable with the next batch or
-    /// after a second call with nothing written between.
+    /// Records the durable position and this commit index. The record becomes durable with the next
+    /// batch, or after a second call with no write in between.
     ///
     /// # Errors
     /// As [`LogStore::persist`].
     fn watermark(&mut self, commit: Index) -> Result<(), LogFault>;
-    /// Fills holes: makes these entries durable, each in the place of the damaged entry at
-    /// its index, with one sync. Returns the indexes at which the given entry stands and can be
-    /// read now, ascending: those that were filled, and those where it stood all along, since
-    /// whoever called them damaged met a read that failed for a moment. Any other entry at an index
-    /// that is no hole is skipped. Bytes of the damaged record stay as they are.
+    /// Durably replaces corrupt entries with these copies, using one sync. Returns the ascending
+    /// indexes at which the given entry is now readable. That includes entries that were intact all
+    /// along and were reported corrupt after a transient read error. A different entry at an index
+    /// that is not corrupt is skipped. The bytes of the corrupt record are left in place.
     ///
-    /// The caller vouches for the entries; the log checks what it can: an entry of another
-    /// identity than the one it has kept, or of a term that its neighbours rule out, is
-    /// [`LogFault::Refused`], and then nothing was written and the log is not poisoned.
+    /// The caller is responsible for the entries being correct, but the log checks what it can. It
+    /// returns [`LogFault::Refused`] if an entry differs from the recorded identity or its term
+    /// does not fit between its neighbours. In that case nothing is written and the log is not
+    /// poisoned.
     ///
     /// # Errors
     /// As [`LogStore::persist`], and [`LogFault::Refused`].
     fn repair(&mut self, entries: &[Entry]) -> Result<Vec<Index>, LogFault>;
-    /// A spare that is wanted and not yet being made.
+    /// Returns a spare segment to prepare, if one is needed and none is in progress.
     fn spare(&mut self) -> Option<Self::Spare>;
     /// Takes a finished spare.
     ///
@@ -68,29 +69,30 @@ pub trait LogStore: Send + 'static {
     fn has_room(&self) -> bool {
         true
     }
-    /// Gives up whole segments whose entries are all at or below `through`; returns the first
-    /// index still held. The entry before it is never a hole of unknown identity: it becomes the
-    /// base, whose term must be known.
+    /// Removes whole segments whose entries are all at or below `through`, and returns the first
+    /// remaining index. The entry before that index becomes the base, whose term must be known, so
+    /// it is never a corrupt entry of unknown identity.
     ///
     /// # Errors
     /// As [`LogStore::persist`].
     fn compact(&mut self, through: Index) -> Result<Index, LogFault>;
-    /// Puts a durable base at `to.last`: keeps the suffix if the entry there has the same
-    /// term, else starts empty after it. A hole of unknown identity there has the same term if its
-    /// neighbours allow it ([`Recovered::may_hold`]). Returns the last entry of the log afterwards.
+    /// Durably sets the log's base to `to.last`. If the entry there has the same term, the suffix
+    /// is retained. Otherwise the log is empty after the base. A corrupt entry of unknown identity
+    /// counts as matching if its neighbours allow the term ([`Recovered::may_hold`]). Returns the
+    /// new last entry.
     ///
     /// # Errors
     /// As [`LogStore::persist`].
     fn reset(&mut self, to: &SnapshotMeta) -> Result<LogId, LogFault>;
-    /// Opens the log again after a fault: what cannot be proved durable is cut or copied
-    /// before it counts.
+    /// Reopens the log after a fault. Data that is not known to be durable is truncated or
+    /// rewritten before it counts.
     ///
     /// # Errors
     /// Any [`LogFault`]; may be tried again.
     fn reopen(&mut self) -> Result<Recovered, LogFault>;
 }
 
-/// Reads durable entries, from any thread, while the writer goes on.
+/// Reads durable entries from any thread, concurrently with the writer.
 pub trait LogReader: Clone + Send + Sync + 'static {
     /// Entries `from..=to`, stopping after `max_bytes` of weight (but at least one entry), and
     /// before the first one that does not verify.
@@ -99,14 +101,15 @@ pub trait LogReader: Clone + Send + Sync + 'static {
     /// [`LogFault::Compacted`], [`LogFault::Damaged`] if the entry at `from` does not verify, or
     /// [`LogFault::Poisoned`]; asking for entries that are not durable is [`LogFault::Refused`].
     fn read(&self, from: Index, to: Index, max_bytes: usize) -> Result<Entries, LogFault>;
-    /// What the log has kept of the identities of entries that do not verify: a hole for every
-    /// index of `from..=to`, from memory. A log that keeps nothing beside its records knows none.
+    /// Returns a [`Hole`] for every index in `from..=to`, with the entry's identity if the log has
+    /// it in memory. A log that stores no identities apart from its records reports them all as
+    /// unknown.
     fn holes(&self, from: Index, to: Index) -> Vec<Hole> {
         (from.0..=to.0).map(|index| Hole { index: Index(index), known: None }).collect()
     }
 }
 
-/// A spare segment under preparation; runs on a lane of its own, a bounded piece at a time.
+/// A spare segment being prepared in bounded steps on its own lane.
 pub trait SpareWork: Send + 'static {
     /// Does the next piece; true when the spare is complete and durable.
     ///
@@ -122,14 +125,14 @@ pub trait SnapshotStore: Clone + Send + 'static {
     /// Reads one.
     type Reader: SnapshotSource;
 
-    /// Begins a snapshot, or resumes a partial file with an equal label
-    /// ([`SnapshotSink::offset`] tells where).
+    /// Creates a snapshot file, or resumes a partial file with the same metadata at
+    /// [`SnapshotSink::offset`].
     ///
     /// # Errors
     /// [`StoreFault::Full`], [`StoreFault::Poisoned`] or [`StoreFault::Snapshot`].
     fn create(&self, meta: &SnapshotMeta) -> Result<Self::Writer, StoreFault>;
-    /// Completes it: read back and verified, synced, renamed, directory synced, all but the
-    /// newest two removed. Returns the label with its length in bytes.
+    /// Completes a snapshot: reads it back to verify it, syncs and renames it, syncs the directory,
+    /// and removes all but the newest two. Returns the metadata with the length in bytes.
     ///
     /// # Errors
     /// As [`SnapshotStore::create`]; then nothing was published.
@@ -166,7 +169,7 @@ pub trait SnapshotSink: Send + 'static {
     fn put_chunk(&mut self, offset: u64, chunk: &[u8]) -> Result<(), StoreFault>;
 }
 
-/// How far a state machine has come.
+/// A state machine's progress.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Applied {
     /// Last entry whose effects the machine holds.
@@ -175,7 +178,7 @@ pub struct Applied {
     pub durable: LogId,
     /// State digest at `last`.
     pub digest: u128,
-    /// Entries handed again and skipped since open.
+    /// The number of already applied entries that were skipped since open.
     pub skipped: u64,
 }
 
@@ -191,14 +194,15 @@ pub trait StateMachine: Send + 'static {
     /// A second state under construction beside the live one.
     type Restore: SnapshotSink;
 
-    /// How far it has come.
+    /// Returns the machine's progress.
     fn applied(&self) -> Applied;
     /// A view for local reads.
     fn view(&self) -> Self::View;
-    /// Applies entries in one transaction; a machine whose answers grow too large may end it early, and is then
-    /// given the rest again. Entries at or below `applied().last` are skipped and
-    /// counted; a gap is [`StoreFault::Untrusted`]. A deterministic refusal is a reply, not an
-    /// error. On an error nothing of the batch took effect, unless the store must be reopened.
+    /// Applies entries in one transaction. If the replies grow too large, the machine may stop
+    /// early, and the driver passes the remaining entries again. Entries at or below
+    /// `applied().last` are skipped and counted. A gap is [`StoreFault::Untrusted`]. A
+    /// deterministic rejection is a reply, not an error. After an error, either none of the batch
+    /// took effect or the store must be reopened.
     ///
     /// # Errors
     /// [`StoreFault::UnknownType`] stops the replica; others are retried after
@@ -214,80 +218,82 @@ pub trait StateMachine: Send + 'static {
     /// # Errors
     /// Any store fault.
     fn checkpoint(&mut self) -> Result<Applied, StoreFault>;
-    /// As [`StateMachine::checkpoint`], but it may return before the disk has answered, so that entries are applied
-    /// meanwhile: `durable` rises in the result of a later call then. While it has not, this begins no other
-    /// checkpoint, and says how far that one is.
+    /// Like [`StateMachine::checkpoint`], but may return before the sync completes, so that entries
+    /// can be applied meanwhile. A later call then reports the higher `durable`. While a checkpoint
+    /// is in progress, this only reports its status and starts no other.
     ///
     /// # Errors
-    /// Any store fault, also one of the checkpoint that was under way.
+    /// Any store fault, including one from the checkpoint in progress.
     fn begin_checkpoint(&mut self) -> Result<Applied, StoreFault> {
         self.checkpoint()
     }
-    /// True if a checkpoint should come before its time, since it would take too long by then. Asked behind each apply,
-    /// by the thread of the driver: it must not wait.
+    /// True if a checkpoint should start early because it would otherwise take too long. The
+    /// driver's thread calls this after each apply, so it must not block.
     fn wants_checkpoint(view: &Self::View) -> bool {
         let _ = view;
         false
     }
-    /// Pins an image together with its label, both from one read transaction. The label's
-    /// configuration is the one in force at `last`.
+    /// Pins an image and its metadata from one read transaction. The metadata contains the
+    /// configuration in effect at `last`.
     ///
     /// # Errors
     /// Any store fault.
     fn pin(&mut self) -> Result<(SnapshotMeta, Self::Image), StoreFault>;
-    /// Begins a second state beside the live one.
+    /// Creates a second state next to the live one, to restore a snapshot into.
     ///
     /// # Errors
     /// Any store fault.
     fn restore(&mut self, meta: &SnapshotMeta) -> Result<Self::Restore, StoreFault>;
-    /// Verifies the restored state against its label, makes it durable and swaps it in.
-    /// Ignored (dropped, current state returned) if the machine has already applied more.
+    /// Verifies the restored state against its metadata, makes it durable and swaps it in. If the
+    /// machine has already applied more, it drops the restored state and returns its current
+    /// progress.
     ///
     /// # Errors
-    /// [`StoreFault::Snapshot`] if it does not verify: the live state is untouched.
+    /// [`StoreFault::Snapshot`] if verification fails. The live state is unchanged.
     fn adopt(&mut self, restored: Self::Restore) -> Result<Applied, StoreFault>;
-    /// True while the machine may soon find no space: it goes on, but wants nothing new.
+    /// True while the machine is low on disk space. It keeps applying entries, but new commands
+    /// should be rejected.
     fn low(&self) -> bool {
         false
     }
-    /// What the system said then, for the operator: a quota or a limit on the length of files is another
-    /// matter than a full disk.
+    /// Returns the system's error for the low space, so that an operator can tell a quota or file
+    /// size limit from a full disk.
     fn lacks(&self) -> Option<String> {
         None
     }
-    /// Tries to end that; called now and then while it lasts.
+    /// Tries to reserve space. Called periodically while the machine is low on it.
     fn make_room(&mut self) {}
-    /// Gives up space that is only kept for later, until entries are applied again: a snapshot that is to
-    /// replace this state finds none. What heals comes before what is reserved.
+    /// Releases reserved space until entries are next applied, because the snapshot that will
+    /// replace this state needs it. Recovery takes priority over reservations.
     fn give_room(&mut self) {}
-    /// Opens the store again after a fault. May return a lower `last`; entries are then handed
-    /// again. A machine that refused a job with [`StoreFault::Full`] before it touched its store
-    /// need not close it.
+    /// Reopens the store after a fault. It may return a lower `last`, and the driver then replays
+    /// the missing entries. A machine that rejected a job with [`StoreFault::Full`] before touching
+    /// its store need not close it.
     ///
     /// # Errors
     /// Any store fault; may be tried again.
     fn reopen(&mut self) -> Result<Applied, StoreFault>;
 
-    /// True if applying a command gives space back: such commands are taken while a disk is full,
-    /// so that clients can make room. A wrong answer costs space, never data.
+    /// True if applying the command frees space. Such commands are accepted while a disk is full,
+    /// so that clients can make room. A wrong result costs space but never data.
     fn frees(command: &Bytes) -> bool {
         let _ = command;
         false
     }
 
-    /// Answers a question about the state, for [`crate::replica::Call::Confirm`]: the answer and the
-    /// applied index of the very read that it comes from. Called on a leader that has proved
-    /// itself, from any thread. `None` says "unknown": a question that does not decode, a read
-    /// that fails, a state that may not be trusted. A machine that answers no questions keeps
-    /// this default.
+    /// Answers a query for [`crate::replica::Call::Confirm`]. Returns the response and the applied
+    /// index of the read that produced it. It is called on a confirmed leader, from any thread.
+    /// `None` means "unknown": the query is malformed, the read failed or the state is not trusted.
+    /// A machine that supports no queries can keep the default.
     fn confirm(view: &Self::View, question: &Bytes) -> Option<(Index, Bytes)> {
         let (_, _) = (view, question);
         None
     }
 }
 
-/// Contact with the current leader, for the guard: what this leader itself said since boot and
-/// since the last install. What was said before says nothing about the state that is held now.
+/// The latest contact with the current leader, for the deletion guard. It covers only messages from
+/// this leader since startup and the last snapshot install, because earlier ones do not describe
+/// the current state.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Contact {
     /// The leader.
@@ -298,6 +304,6 @@ pub struct Contact {
     pub commit: Index,
     /// True if it has committed an entry of its own term.
     pub own_term: bool,
-    /// When it was heard.
+    /// When the message arrived.
     pub at: Micros,
 }

@@ -52,10 +52,10 @@ pub const FRAME_HEADER: usize = 64;
 pub const FRAME_VERSION: u16 = 1;
 /// Largest frame body in bytes.
 pub const FRAME_BODY_MAX: usize = 16 << 20;
-/// Most entries in one message.
+/// The maximum number of entries in one message.
 pub const ENTRIES_MAX: usize = 1 << 16;
 
-/// How every frame begins.
+/// How every frame starts.
 pub const FRAME_MAGIC: [u8; 4] = *b"HFfr";
 
 /// What a frame carries.
@@ -133,15 +133,15 @@ pub enum FrameError {
     /// The body does not decode.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// The body decodes to something that no member would send.
+    /// The body decodes, but is not a valid message.
     #[error("malformed message: {0}")]
     Malformed(&'static str),
 }
 
-/// Length of the body that a header announces, checked before anything is allocated.
+/// Returns the body length from a header, checked before anything is allocated.
 ///
 /// # Errors
-/// [`FrameError`] if the header is not one of ours.
+/// [`FrameError`] if the header is invalid.
 pub fn body_len(header: &[u8; FRAME_HEADER]) -> Result<usize, FrameError> {
     let magic = [header[0], header[1], header[2], header[3]];
     if magic != FRAME_MAGIC {
@@ -188,8 +188,8 @@ pub fn encode_frame(frame: &Frame, body: &[u8]) -> Result<Bytes, FrameError> {
     Ok(out.freeze())
 }
 
-/// Makes a frame of a buffer whose first [`FRAME_HEADER`] bytes were left free for the header: a body that is
-/// written where it is sent from is not copied.
+/// Writes the header into the first [`FRAME_HEADER`] bytes of a buffer that already contains the
+/// body. This avoids copying the body.
 ///
 /// # Errors
 /// [`FrameError::TooLong`].
@@ -421,10 +421,10 @@ pub fn encode_message(message: &Message) -> Result<Bytes, FrameError> {
     Ok(out.freeze())
 }
 
-/// Appends a whole frame with a message to the buffer that it is sent from: payloads are copied once.
+/// Appends a message as a complete frame to a send buffer, copying payloads once.
 ///
 /// # Errors
-/// As [`encode_message`]; the buffer holds what it held before.
+/// As [`encode_message`]. The buffer is unchanged.
 pub fn put_frame(out: &mut BytesMut, frame: &Frame, message: &Message) -> Result<(), FrameError> {
     let start = out.len();
     out.put_bytes(0, FRAME_HEADER);

@@ -12,17 +12,18 @@ use holdfast_log::MemDisk;
 use holdfast_log::disk::Disk;
 use std::io;
 
-/// What a majority that contradicts this replica means for its store.
+/// What happens to the store when a majority has a different state.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Contradicted {
-    /// It carries a mark now: the next start sets it aside and builds it anew from snapshot and log.
+    /// The store is marked. The next start sets it aside and rebuilds it from the snapshot and log.
     Rebuilt,
-    /// One was set aside before, so what it would be built from may be wrong itself: it is left as it is.
+    /// The store is left unchanged. An earlier store was already set aside, so the snapshot or log
+    /// may be wrong too.
     Kept,
 }
 
 impl Contradicted {
-    /// What an operator has to know.
+    /// Returns instructions for the operator.
     #[must_use]
     pub const fn remedy(self) -> &'static str {
         match self {
@@ -38,11 +39,12 @@ impl Contradicted {
     }
 }
 
-/// A majority holds another state than the store on this disk: it is built anew, once. The log is not touched: votes
-/// and acknowledgements rest on it alone. A second time would fill the disk with stores that were set aside.
+/// Marks the store on this disk for a rebuild, because a majority has a different state. This
+/// happens only once, since repeated rebuilds would fill the disk with old stores. The log is not
+/// modified, and votes and acknowledgements depend only on the log.
 ///
 /// # Errors
-/// What the disk answers.
+/// Any I/O error.
 pub fn contradicted<D: Disk>(disk: &D, why: &str) -> io::Result<Contradicted> {
     if disk.list(STORE_DIR)?.iter().any(|name| name.starts_with("stale-")) {
         return Ok(Contradicted::Kept);
@@ -51,8 +53,8 @@ pub fn contradicted<D: Disk>(disk: &D, why: &str) -> io::Result<Contradicted> {
     Ok(Contradicted::Rebuilt)
 }
 
-/// The file of a store that has applied these entries, but another command at one of them. It is sound in itself, so
-/// that no check of one node finds anything.
+/// Builds a store file that applied these entries with one command replaced. The file is internally
+/// consistent, so no check on a single node detects the change.
 ///
 /// # Errors
 /// As [`Metastore::apply`].

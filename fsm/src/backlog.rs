@@ -90,12 +90,14 @@ pub(crate) trait Behind: Debug + Send + Sync {
     fn step(&self) -> bool;
 }
 
-/// Writes and syncs of a store that are due. Call [`Writeback::step`] until it says false, on a thread that may wait.
+/// A store's pending writes and syncs. Call [`Writeback::step`] until it returns false, on a thread
+/// that may block.
 #[derive(Clone, Debug)]
 pub struct Writeback(pub(crate) Arc<dyn Behind>);
 
 impl Writeback {
-    /// Does one write or sync; true if there may be more. The store reports a failure when it is used next.
+    /// Performs one write or sync, and returns true if there may be more. The store reports any
+    /// failure on its next use.
     #[must_use]
     pub fn step(&self) -> bool {
         self.0.step()

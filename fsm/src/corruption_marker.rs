@@ -11,15 +11,15 @@ use holdfast_consensus::fault::StoreFault;
 use holdfast_log::disk::{Disk, DiskFile, Mode};
 use std::io;
 
-/// The mark, beside the store. Its content is the reason, as text.
+/// The marker file for a corrupt store. It contains the reason as text.
 pub const DISTRUST_FILE: &str = "store/untrusted";
 /// Longest reason that is kept, in bytes.
 const REASON_MAX: usize = 1024;
 
-/// Marks the store of a disk as damaged, durably. The first reason stays.
+/// Durably marks the store on a disk as corrupt. An existing marker keeps its reason.
 ///
 /// # Errors
-/// What the disk answers.
+/// Any I/O error.
 pub fn distrust<D: Disk>(disk: &D, why: &str) -> io::Result<()> {
     let file = match disk.open(DISTRUST_FILE, Mode::CreateNew) {
         Ok(file) => file,

@@ -1,9 +1,8 @@
-//! The state digest: an order-independent 128-bit sum over record hashes.
+//! The state digest: an order-independent 128-bit sum of record hashes.
 //!
-//! Guarantees: equal sets of records give equal digests on every machine, whatever the order of
-//! the writes; the sum is kept incrementally (add what is written, subtract what was replaced).
-//! Assumes: nobody searches for collisions. The digest finds rot, bugs and strangers' writes; it
-//! is not a signature.
+//! Equal sets of records have equal digests on every machine, regardless of write order. The sum is
+//! maintained incrementally by adding new records and subtracting replaced ones. It detects bit
+//! rot, bugs and outside writes. It is not a signature and does not resist deliberate collisions.
 
 /// Multipliers and increments of the two lanes: odd, taken from the fractional parts of the
 /// golden ratio, of the square roots of 3 and 5, and of splitmix64. Frozen: digests are compared

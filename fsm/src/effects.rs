@@ -43,7 +43,7 @@ impl Effects {
         self.parts.iter().map(|changed| u32::from(*changed)).sum()
     }
 
-    /// Whether everything held that a transaction compared, and so which branch was carried out.
+    /// True if all of a transaction's comparisons succeeded, which determines the branch that ran.
     #[must_use]
     pub const fn held(&self) -> bool {
         self.held

@@ -1,5 +1,5 @@
-//! The header of a state: everything about it that is not a record. Written in the same
-//! transaction as the effects it describes, and first in every snapshot.
+//! The state's header, which contains everything other than the records. It is written in the same
+//! transaction as the effects it describes, and comes first in every snapshot.
 
 use crate::command::kind;
 use crate::records::Counts;
@@ -36,7 +36,7 @@ pub struct Header {
     pub membership_index: Index,
     /// State digest: the sum of the hashes of all records.
     pub digest: u128,
-    /// Newest entry type ever applied; never goes back.
+    /// Newest entry type ever applied; never decreases.
     pub newest_type: u16,
     /// Rows per table.
     pub counts: Counts,
@@ -136,7 +136,7 @@ impl Header {
         Ok(header)
     }
 
-    /// The label of a snapshot of this state; its length is not known yet.
+    /// Returns the metadata for a snapshot of this state, without the length.
     #[must_use]
     pub fn label(&self) -> SnapshotMeta {
         SnapshotMeta {
@@ -153,7 +153,7 @@ impl Header {
         }
     }
 
-    /// Names the first field in which a label differs from this header, if any does.
+    /// Returns the first field in which snapshot metadata differs from this header, if any.
     #[must_use]
     pub fn differs_from(&self, label: &SnapshotMeta) -> Option<&'static str> {
         let mine = self.label();

@@ -14,8 +14,8 @@ thread_local! {
     static INSIDE: Cell<u32> = const { Cell::new(0) };
 }
 
-/// True on a thread whose present panic is one of the store's library over a damaged page: it is
-/// caught, and becomes a fault with its text. A panic hook that stops the process asks this first.
+/// True if the current thread is panicking inside redb on a corrupt page. Such a panic is caught
+/// and returned as a fault. A panic hook that aborts the process must check this first.
 #[must_use]
 pub fn panic_is_contained() -> bool {
     INSIDE.get() > 0

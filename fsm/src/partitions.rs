@@ -1,7 +1,7 @@
 //! The guard and the partition directories of [`holdfast_partitions`], under the names by which
 //! programs that use them together with the store know them.
 
-/// The guard, asked with this store's [`View`](crate::View).
+/// The deletion guard, used with this store's [`View`](crate::View).
 pub mod guard {
     pub use crate::view::ClaimRows as Evidence;
     pub use holdfast_partitions::guard::{
@@ -9,14 +9,14 @@ pub mod guard {
         Verdict, inquiry, standing,
     };
 
-    /// The first line.
+    /// The local check.
     pub mod local {
         use super::{Claim, Evidence, Keep, Verdict};
 
-        /// What the rows of a state say to a claim.
+        /// Evaluates a claim against the rows of a state.
         ///
         /// # Errors
-        /// [`Keep`] if they say neither that the claim holds nor what lives instead.
+        /// [`Keep`] if the rows show neither that the claim holds nor what exists instead.
         pub fn judge(claim: &Claim, evidence: &Evidence) -> Result<Verdict, Keep> {
             holdfast_partitions::guard::local::judge(claim, &evidence.clone().into())
         }

@@ -59,7 +59,7 @@ impl TableId {
         Self::ALL.into_iter().find(|table| *table as u8 == number)
     }
 
-    /// Its place in [`Counts`].
+    /// Its index in [`Counts`].
     #[must_use]
     pub const fn position(self) -> usize {
         self as usize - 1
@@ -91,7 +91,7 @@ pub struct Topic {
     pub stamp: Stamp,
     /// Number of partitions.
     pub partitions: u32,
-    /// How long records are kept, in milliseconds; `None` keeps them for ever.
+    /// How long records are kept, in milliseconds; `None` keeps them forever.
     pub retention_ms: Option<u64>,
     /// Wall time at the proposer, in milliseconds since 1970.
     pub created_at_ms: u64,
@@ -151,7 +151,7 @@ pub struct KvValue {
 
 /// A record with a fixed table.
 pub trait Record: Serialize + DeserializeOwned {
-    /// Where it lives.
+    /// Its table.
     const TABLE: TableId;
     /// Its name in errors.
     const WHAT: &'static str;

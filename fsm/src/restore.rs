@@ -14,8 +14,8 @@ use holdfast_consensus::traits::SnapshotSink;
 /// durable. The file says that nothing was applied until its footer has come, so a crash leaves nothing that counts.
 const UNSYNCED_MAX: u64 = 8 << 20;
 
-/// A state under construction. It is verified against its own footer and against its label, made
-/// durable and walked whole when the footer arrives; only then can it be adopted.
+/// A state being restored from a snapshot. When the footer arrives, the state is verified against
+/// the footer and the snapshot metadata, synced and fully scanned. Only then can it be adopted.
 pub struct Restore {
     store: Store,
     path: String,

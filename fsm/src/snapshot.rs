@@ -2,8 +2,8 @@
 //!
 //! A stream is a sequence of frames: `kind: u8, length: u32, crc32c: u32` (over kind, length and
 //! payload), payload. First one header frame, then the records in key order in record frames, then
-//! one footer frame, and nothing behind it. The header frame's payload is `magic, version: u16`
-//! and a bincode [`Header`]; a record is bincode `(table: u8, key, value)`, and a frame holds whole
+//! one footer frame, and nothing after it. The header frame's payload is `magic, version: u16` and
+//! a bincode [`Header`]; a record is bincode `(table: u8, key, value)`, and a frame holds whole
 //! records; the footer is bincode `(digest, counts)`. Nothing in it depends on the replica: the
 //! same state gives the same bytes everywhere.
 //!
@@ -131,7 +131,7 @@ enum Stage {
 }
 
 impl Parser {
-    /// Takes more bytes. Ask [`Parser::next_part`] until it has none before the next call: then
+    /// Adds input. Call [`Parser::next_part`] until it returns no part before feeding more, so that
     /// at most one frame is buffered.
     pub fn feed(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
@@ -143,11 +143,11 @@ impl Parser {
         self.stage == Stage::End && self.buffer.is_empty()
     }
 
-    /// The next whole part, or `None` if more bytes are needed. After an error the stream is
-    /// worthless.
+    /// Returns the next complete part, or `None` if more bytes are needed. The stream is unusable
+    /// after an error.
     ///
     /// # Errors
-    /// What does not verify, in words. A newer type or version is said as such.
+    /// A description of the corruption, or of a newer entry type or version.
     pub fn next_part(&mut self) -> Result<Option<Part>, String> {
         if self.stage == Stage::End && !self.buffer.is_empty() {
             return Err(format!("{} bytes behind the footer", self.buffer.len()));

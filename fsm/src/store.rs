@@ -51,8 +51,8 @@ pub struct StoreOptions {
     pub group: u64,
     /// Memory for cached pages, in bytes.
     pub cache_bytes: usize,
-    /// Have the blocks of the next growth ahead of need, so that a full disk shows before pages are written
-    /// there, and no read waits while the file grows.
+    /// Preallocate blocks for the file's next growth. A full disk is then detected before pages are
+    /// written, and reads do not wait while the file grows.
     pub reserve: bool,
 }
 
@@ -70,7 +70,7 @@ impl StoreOptions {
     }
 }
 
-/// Why a store was not opened. Every byte of it is as it was.
+/// The reason a store was not opened. It was not modified.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum OpenError {
     /// It belongs to another cluster.
@@ -100,7 +100,7 @@ pub enum OpenError {
     /// A newer build wrote it, or one from before the first release.
     #[error("the store {STORE_FILE} was {0}")]
     Newer(HeaderFault),
-    /// Its content contradicts itself: it must not be used.
+    /// It is internally inconsistent and must not be used.
     #[error("the store {STORE_FILE} cannot be trusted: {0}")]
     Untrusted(String),
     /// The disk failed.

@@ -9,7 +9,7 @@ use crate::records::{TOPICS_PREFIX, TableId};
 use crate::rules::KV_LIFETIMES;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Records that are read together, and what names one of them.
+/// A group of records that are read together, and the name that identifies one of them.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Family {
@@ -19,7 +19,7 @@ pub enum Family {
     Placements,
     /// The link of a child, by the name of the child.
     Links,
-    /// The value of a key. How long it lives is no part of it.
+    /// The value of a key, excluding its TTL.
     Keys,
 }
 

@@ -1,9 +1,8 @@
-//! Local reads from any thread, while entries are applied.
+//! Local reads from any thread, concurrent with applying entries.
 //!
-//! A view reads the state of one moment: value, applied index and digest come from one read
-//! transaction. It goes on across a reopened or replaced store. After a fault it answers with a
-//! typed error until the state has caught up with everything that anybody was ever answered from:
-//! nobody sees time go back.
+//! Each read is consistent: the value, applied index and digest come from one read transaction. A
+//! view stays usable when the store is reopened or replaced. After a fault it returns a typed error
+//! until the state has caught up with every earlier response, so reads never go back in time.
 
 mod cache;
 mod evidence;
@@ -40,15 +39,15 @@ pub use tombstones::Reapable;
 pub use topics::{OfTopic, Schema, WholeTopic};
 pub use trust::{DigestWalk, WalkStep};
 
-/// Most rows of one listing; ask again from behind the last one for more.
+/// The maximum number of rows in one listing. To get more, list again after the last row.
 pub const LIST_MAX: usize = 10_000;
 /// A listing ends once it has this many bytes of values.
 pub const LIST_BYTES_MAX: usize = 4 << 20;
 
-/// Why a read was not answered.
+/// The reason a read failed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ReadError {
-    /// The store is closed after a fault, or for good.
+    /// The store is closed, either after a fault or permanently.
     #[error("the store is closed (generation {generation}): {why}")]
     Closed {
         /// Generation of the store that was closed.
@@ -56,7 +55,7 @@ pub enum ReadError {
         /// The fault that closed it.
         why: String,
     },
-    /// The store was reopened and has not yet applied again what was answered before.
+    /// The store was reopened and has not yet caught up with earlier responses.
     #[error("the store was reopened and is catching up: {applied} of {needed} applied")]
     CatchingUp {
         /// Applied so far.
@@ -78,10 +77,10 @@ pub struct At<T> {
     pub applied: Index,
 }
 
-/// What a replica holds: position, digest and sizes, read together.
+/// A summary of a replica's state: position, digest and row counts, read together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Held {
-    /// Generation of the store: rises when it is reopened or replaced.
+    /// Generation of the store: increases when it is reopened or replaced.
     pub generation: u64,
     /// The cluster.
     pub cluster: ClusterId,
@@ -239,14 +238,16 @@ impl View {
         }
     }
 
-    /// Rises, before anybody is answered, with every change of a [reserved key](crate::rules::KV_RESERVED) that is
-    /// applied, but for those by which keys [live](crate::rules::KV_LIFETIMES) or go. What was read of them behind the last rise still holds; asking costs next to nothing.
+    /// Returns a counter that increases with every applied change to a [reserved
+    /// key](crate::rules::KV_RESERVED), before the change is acknowledged. Changes to [TTL
+    /// keys](crate::rules::KV_LIFETIMES) are excluded. Values read since the last increase are
+    /// still current. The call is very cheap.
     #[must_use]
     pub fn reserved_changes(&self) -> u64 {
         self.slot.reserved.load(Ordering::Acquire)
     }
 
-    /// The same for placements of partitions, and moves of them.
+    /// Returns the same kind of counter for partition placements and moves.
     #[must_use]
     pub fn placement_changes(&self) -> u64 {
         self.version(Family::Placements)
@@ -302,8 +303,8 @@ impl View {
         ReadError::Store(fault)
     }
 
-    /// The state as it is now, to be streamed while entries go on being applied. The pages of this moment
-    /// stay in the file until the image is dropped.
+    /// Pins the current state so that it can be streamed while entries are applied. Its pages stay
+    /// in the file until the image is dropped.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -369,7 +370,7 @@ impl View {
         self.read(|reader, _| reader.get(&records::key(TableId::Topics, name.as_bytes())))
     }
 
-    /// Topics in the order of their names, from behind `after`, at most `limit` (and
+    /// Topics in the order of their names, starting after `after`, at most `limit` (and
     /// [`LIST_MAX`], [`LIST_BYTES_MAX`]).
     ///
     /// # Errors
@@ -381,8 +382,8 @@ impl View {
         })
     }
 
-    /// The tombstone of exactly this stamp, if its deletion was applied: the proof that data of
-    /// this incarnation may go.
+    /// Returns the tombstone for exactly this stamp, if its deletion was applied. It is the proof
+    /// that this incarnation's data may be deleted.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -393,7 +394,8 @@ impl View {
         })
     }
 
-    /// What a request is answered that was carried out before; `None` if none was under this key.
+    /// Returns the stored response to an earlier request with this key, or `None` if there was
+    /// none.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -404,9 +406,9 @@ impl View {
         })
     }
 
-    /// Which of the entries `from..=to`, all of them applied, changed no key and no topic although they might
-    /// have; `None` if this replica does not know it of all of them: it has not applied them one by one, or long
-    /// ago.
+    /// Returns the entries in `from..=to` that could have changed a key or topic but did not. All
+    /// must be applied. Returns `None` if this replica lacks that information for some of them,
+    /// because it did not apply them individually or applied them long ago.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -421,7 +423,8 @@ impl View {
         store.idle(from, to).map_err(failed)
     }
 
-    /// The newest entry type ever applied: every member applies it, or has stopped for good.
+    /// Returns the newest entry type ever applied. Every member either supports it or has stopped
+    /// permanently.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -437,7 +440,7 @@ impl View {
         self.read(|reader, _| lifetimes::held(reader, key))
     }
 
-    /// Keys with a prefix, with their values, in key order, from behind `after`, at most `limit`
+    /// Keys with a prefix, with their values, in key order, starting after `after`, at most `limit`
     /// (and [`LIST_MAX`]).
     ///
     /// # Errors
@@ -470,7 +473,7 @@ impl View {
         self.read(|reader, _| reader.get(&records::number_key(TableId::Members, member.0)))
     }
 
-    /// Walks every record and compares digest and counts with the header.
+    /// Scans every record and compares the digest and counts with the header.
     ///
     /// # Errors
     /// [`ReadError::Store`] with [`StoreFault::Untrusted`] if they differ; the store is closed.

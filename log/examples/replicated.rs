@@ -1,7 +1,7 @@
-//! Three members that replicate a state machine of your own over the durable log. The network is a
-//! queue and time jumps from deadline to deadline, so that one thread shows everything that a real
-//! host does. This file is part of the book, an example (`cargo run -p holdfast-log --example
-//! replicated`) and a test.
+//! Three members that replicate a custom state machine on the durable log. The network is a queue
+//! and the clock jumps between deadlines, so one thread can show everything a real host does. This
+//! file is part of the book, an example (`cargo run -p holdfast-log --example replicated`) and a
+//! test.
 #![forbid(unsafe_code)]
 
 #[path = "../../consensus/examples/tally.rs"]
@@ -29,7 +29,7 @@ struct Member {
     _lock: Box<dyn Send + Sync>,
 }
 
-/// Opens the directory of one member. The first start founds the cluster or joins it.
+/// Opens one member's directory. The first start bootstraps or joins the cluster.
 fn open(root: &Path, id: MemberId, voters: &Membership) -> Result<Member, Box<dyn Error>> {
     let name = voters.name_of(id);
     let options = HomeOptions { name: name.clone(), fresh_member: id, log: LogOptions::default() };
@@ -61,7 +61,7 @@ struct Host {
 }
 
 impl Host {
-    /// Gives one replica one input and carries out what it asks for.
+    /// Passes one input to a replica and performs its effects.
     fn step(&mut self, to: MemberId, input: Input) -> Result<(), Box<dyn Error>> {
         let member = self.members.iter_mut().find(|m| m.id == to).ok_or("no such member")?;
         let mut effects = Vec::new();
@@ -89,7 +89,7 @@ impl Host {
         Ok(())
     }
 
-    /// Takes the next input; if there is none, time goes on to the next deadline.
+    /// Processes the next input, or advances the clock to the next deadline if there is none.
     fn turn(&mut self) -> Result<(), Box<dyn Error>> {
         if let Some((to, input)) = self.inbox.pop_front() {
             return self.step(to, input);

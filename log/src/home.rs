@@ -1,9 +1,11 @@
-//! A data directory: its lock, its identity, its log.
+//! A data directory with its lock, identity and log.
 //!
-//! Layout: `lock`, `identity`, `formed` (exists once the member belongs to a cluster), `held` (why the member is
-//! held, if others have proved that the log is an older copy), `log/`, `snap/`; the state machine keeps its store beside them.
-//! That is the directory of group 0. Each further group has one like it, with a lock, a member id and a log of its own,
-//! in [`group_dir`].
+//! The directory contains `lock`, `identity`, `log/` and `snap/`. The file `formed` exists once the
+//! member belongs to a cluster. The file `held` records why the member is fenced, if peers have
+//! shown that its log was rolled back. The state machine keeps its store in the same directory.
+//!
+//! This is the layout of group 0. Each additional Raft group has the same layout in [`group_dir`],
+//! with its own lock, member id and log.
 
 use crate::disk::{Disk, Mode};
 use crate::fault::{REMEDY, remedy};
@@ -38,7 +40,7 @@ pub struct HomeOptions {
     pub log: LogOptions,
 }
 
-/// Why a data directory cannot be used. Every byte of it is untouched.
+/// The reason a data directory cannot be used. The directory was not modified.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum HomeError {
     /// Another process holds the directory.
@@ -49,8 +51,8 @@ pub enum HomeError {
         /// The lock file, relative to the directory.
         path: String,
     },
-    /// The directory belongs to somebody else, is newer than this build, or has lost a part; the
-    /// text names both sides and the remedy.
+    /// The directory belongs to another node, was written by a newer build or is incomplete. The
+    /// text describes the mismatch and the remedy.
     #[error("{0}")]
     Refused(String),
     /// The log cannot be used.
@@ -61,38 +63,39 @@ pub enum HomeError {
     Disk(String),
 }
 
-/// Who is asked, while the directory is locked and before a byte of it changes, whether a node may
-/// start on it: what lies beside the log has a say too. An error is why not, with the remedy.
+/// Startup checks for the files next to the log. They run while the directory is locked and before
+/// it is modified. An error prevents the start and should include the remedy.
 pub trait Admit<D: Disk> {
-    /// Whether everything in the directory can be used at all.
+    /// Checks that every file in the directory is accessible.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason and the remedy.
     fn files(&mut self, disk: &D) -> Result<(), String>;
-    /// Whether what lies in the directory of this member belongs to it. The identity of a directory
-    /// that has none yet is the one that it will get.
+    /// Checks that the directory's contents belong to this member. For a new directory, `identity`
+    /// is the one it will get.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason and the remedy.
     fn member(&mut self, disk: &D, identity: &Identity) -> Result<(), String>;
-    /// Whether what lies beside the log goes with the log as it lies there, before a snapshot becomes
-    /// its base. Not asked if the log is held: nothing is changed then.
+    /// Checks that the other files are consistent with the log, before a snapshot becomes the log's
+    /// base. It is not called for a fenced log, which is never modified.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason and the remedy.
     fn log(&mut self, disk: &D, identity: &Identity, log: &Recovered) -> Result<(), String>;
 }
 
-/// Others have proved that the log on this disk lacks what its member had promised: the next start holds it.
+/// Fences the log on this disk from the next start, because peers have shown that it lost votes or
+/// acknowledged entries.
 ///
 /// # Errors
-/// [`HomeError::Disk`] if that cannot be written down.
+/// [`HomeError::Disk`] if that cannot be persisted.
 pub fn hold<D: Disk>(disk: &D, why: &str) -> Result<(), HomeError> {
     let written = crate::recovery::hold(disk, why);
     written.map_err(|e| HomeError::Disk(format!("write down why this member is held: {e}")))
 }
 
-/// Where a group lies in the data directory of its node: group 0 at the root, which is `""`.
+/// Returns a group's path within the data directory. Group 0 is at the root, `""`.
 #[must_use]
 pub fn group_dir(group: u64) -> String {
     if group == 0 { String::new() } else { format!("groups/{group}") }
@@ -107,19 +110,19 @@ pub struct Home<D: Disk> {
 }
 
 impl<D: Disk> Home<D> {
-    /// Locks the directory, proves its identity and opens its log. The member id is durable in a
-    /// segment header before this returns. A founding that was cut short is completed.
+    /// Locks the directory, verifies its identity and opens its log. The member id is durable in a
+    /// segment header before this returns. An interrupted bootstrap is completed.
     ///
     /// # Errors
-    /// [`HomeError`]; a refusal leaves every byte but the lock file's as it was.
+    /// [`HomeError`]. A rejection modifies nothing but the lock file.
     pub fn open(disk: D, options: &HomeOptions) -> Result<Self, HomeError> {
         Self::open_if(disk, options, None)
     }
 
-    /// As [`Home::open`], but `admit` is asked first.
+    /// Like [`Home::open`], but runs the `admit` checks first.
     ///
     /// # Errors
-    /// As [`Home::open`]; what `admit` has against it is [`HomeError::Refused`].
+    /// As [`Home::open`]. A failed check is [`HomeError::Refused`].
     pub fn open_if(
         disk: D,
         options: &HomeOptions,
@@ -128,18 +131,19 @@ impl<D: Disk> Home<D> {
         Self::open_group_if(disk, 0, options, admit)
     }
 
-    /// As [`Home::open`], of another group than 0: `disk` is its own directory, [`group_dir`].
+    /// Like [`Home::open`], for an additional Raft group. `disk` is the group's directory,
+    /// [`group_dir`].
     ///
     /// # Errors
-    /// As [`Home::open`]; what belongs to another group is [`HomeError::Refused`].
+    /// As [`Home::open`]. Another group's directory is [`HomeError::Refused`].
     pub fn open_group(disk: D, group: u64, options: &HomeOptions) -> Result<Self, HomeError> {
         Self::open_group_if(disk, group, options, None)
     }
 
-    /// As [`Home::open_group`], but `admit` is asked first.
+    /// Like [`Home::open_group`], but runs the `admit` checks first.
     ///
     /// # Errors
-    /// As [`Home::open_group`]; what `admit` has against it is [`HomeError::Refused`].
+    /// As [`Home::open_group`]. A failed check is [`HomeError::Refused`].
     pub fn open_group_if(
         disk: D,
         group: u64,
@@ -220,7 +224,7 @@ impl<D: Disk> Home<D> {
         }
     }
 
-    /// Who the directory belongs to.
+    /// Returns the directory's identity.
     #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.identity
@@ -232,22 +236,22 @@ impl<D: Disk> Home<D> {
         self.identity.state == IdentityState::Formed
     }
 
-    /// Others have proved that this log lacks what the member had promised: it is held, now and in later starts. The
-    /// log itself stays as it is.
+    /// Fences the member now and on later starts, because peers have shown that its log lost votes
+    /// or acknowledged entries. The log is not modified.
     ///
     /// # Errors
-    /// [`HomeError::Disk`] if that cannot be written down.
+    /// [`HomeError::Disk`] if that cannot be persisted.
     pub fn hold(&mut self, why: &str) -> Result<(), HomeError> {
         hold(&self.disk, why)?;
         self.log.held = Some(why.to_owned());
         Ok(())
     }
 
-    /// Founds a cluster: the identity says so durably, then the first entry of the log is its
-    /// configuration (term 1, index 1), then the identity is formed.
+    /// Bootstraps a cluster. It persists the identity as founding, writes the configuration as the
+    /// first log entry (term 1, index 1), and then marks the identity as formed.
     ///
     /// # Errors
-    /// [`HomeError`]; the next open completes what had become durable.
+    /// [`HomeError`]. The next open resumes from what was persisted.
     pub fn found(
         &mut self,
         cluster: ClusterId,
@@ -287,7 +291,7 @@ impl<D: Disk> Home<D> {
         self.mark_formed()
     }
 
-    /// Joins the cluster of a founder whose configuration lists this member.
+    /// Joins a cluster that another node bootstrapped and whose configuration lists this member.
     ///
     /// # Errors
     /// [`HomeError`].
@@ -297,8 +301,9 @@ impl<D: Disk> Home<D> {
         self.mark_formed()
     }
 
-    /// Founds a cluster on a state that was made elsewhere, of which this is the published snapshot: the log begins
-    /// behind it. The identity says so last, and a directory without one refuses to start on a snapshot.
+    /// Bootstraps a cluster from imported state, given as a published snapshot. The log starts
+    /// after the snapshot. The identity is written last, and a directory with a snapshot but no
+    /// identity does not start.
     ///
     /// # Errors
     /// [`HomeError`].

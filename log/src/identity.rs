@@ -9,12 +9,12 @@ use holdfast_consensus::{ClusterId, MemberId, Membership, codec};
 use serde::{Deserialize, Serialize};
 use std::io;
 
-/// How far the forming of a cluster has come.
+/// The progress of bootstrap.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IdentityState {
     /// The member has a durable id and belongs to no cluster yet.
     Empty,
-    /// This member founds the cluster; its first entry may not be durable yet.
+    /// This member is bootstrapping the cluster. Its first entry may not be durable yet.
     Founding {
         /// The first configuration.
         membership: Membership,
@@ -23,7 +23,7 @@ pub enum IdentityState {
     Formed,
 }
 
-/// What a directory says about its owner.
+/// The contents of a data directory's identity file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     /// The member; must equal the id in the log's segment headers.
@@ -34,7 +34,7 @@ pub struct Identity {
     pub cluster: ClusterId,
     /// Recovery epoch, as in the log's segment headers.
     pub epoch: u64,
-    /// State of forming.
+    /// The progress of bootstrap.
     pub state: IdentityState,
     /// Inode number and birth time of this file in nanoseconds, to recognise a copied directory; not
     /// recorded yet.

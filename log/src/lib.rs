@@ -1,4 +1,43 @@
-//! Durable storage of Holdfast: the segmented log and snapshot files, on any [`disk`].
+//! Holdfast's durable Raft log: checksummed segments and snapshot files on any [`disk`].
+//!
+//! Recovery distinguishes a torn write, which it truncates, from corruption of synced data, which
+//! it reports for repair. [`Log`] implements [`LogStore`](holdfast_consensus::traits::LogStore).
+//! [`Home`] adds the lock and identity of a data directory, and [`inspect`] reads a log without
+//! opening it.
+//!
+//! # Example
+//!
+//! A persisted entry survives a power failure. Use `RealDisk` in place of [`MemDisk`] for real
+//! files.
+//!
+//! ```
+//! use holdfast_consensus::io::Persist;
+//! use holdfast_consensus::traits::{LogReader, LogStore};
+//! use holdfast_consensus::{Body, Entries, Entry, HardState, Index, LogId, MemberId, Seq, Term};
+//! use holdfast_log::mem_disk::LoseAll;
+//! use holdfast_log::{Log, LogOptions, MemDisk, Owner};
+//!
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let disk = MemDisk::new();
+//! let owner = Owner { member: MemberId(1), ..Owner::default() };
+//! let options = LogOptions { segment_bytes: 64 << 10 };
+//! let mut log = Log::open(disk.clone(), owner, options.clone())?;
+//!
+//! let entry = Entry { id: LogId::new(1, 1), time: 0, body: Body::Command("hello".into()) };
+//! log.persist(&[Persist {
+//!     seq: Seq(1),
+//!     truncate_from: None,
+//!     append: Entries::new(vec![entry.clone()]).ok_or("entries out of order")?,
+//!     hard: Some(HardState { term: Term(1), voted_for: None }),
+//! }])?;
+//!
+//! // Cut the power, losing everything that was not synced.
+//! let log = Log::open(disk.crash(&mut LoseAll), owner, options)?;
+//! assert_eq!(log.recovered().hard.term, Term(1));
+//! assert_eq!(log.reader().read(Index(1), Index(1), 1 << 20)?.as_slice(), [entry]);
+//! # Ok(())
+//! # }
+//! ```
 #![forbid(unsafe_code)]
 
 pub mod explore;
@@ -24,7 +63,7 @@ pub use fault::remedy;
 pub use format::segment::Owner;
 pub use fuzz::parts::{fuzz_dump, fuzz_header, fuzz_record, sample_parts};
 pub use fuzz::{fuzz_recover, sample_files};
-/// The disk under the log, a crate of its own.
+/// The disk abstraction that the log runs on.
 pub use holdfast_disk as disk;
 #[cfg(unix)]
 pub use holdfast_disk::real::mapped::{MappedDisk, MappedFile};

@@ -83,14 +83,15 @@ pub struct Log<D: Disk> {
 }
 
 impl<D: Disk> Log<D> {
-    /// Opens the log, or creates it if there is none, and proves what it holds. The owner's
-    /// id is durable in a segment header before this returns, so that a restart presents the same one.
-    /// Of an existing log, `owner` must be the owner.
+    /// Opens and verifies the log, or creates it if there is none. The owner's id is durable in a
+    /// segment header before this returns, so a restart uses the same id. For an existing log,
+    /// `owner` must match.
     ///
-    /// A published snapshot that the log does not reach changes nothing here. Either a crash came
-    /// between publishing a received snapshot and the base record, or an older log was put back, and
-    /// only the state machine's store can tell: [`Replica::open`] compares them, then moves the base.
-    /// Who uses the log alone asks [`Recovered::begins_behind`], and then calls [`LogStore::reset`].
+    /// This does not act on a published snapshot that is ahead of the log. Either a crash occurred
+    /// between publishing a received snapshot and resetting the log, or an older log was restored,
+    /// and only the state machine's store can tell which. [`Replica::open`] compares them and then
+    /// moves the base. If you use the log on its own, check [`Recovered::begins_behind`] and then
+    /// call [`LogStore::reset`].
     ///
     /// [`Replica::open`]: holdfast_consensus::replica::Replica::open
     ///
@@ -176,14 +177,14 @@ impl<D: Disk> Log<D> {
         Ok(log)
     }
 
-    /// Whose log it is.
+    /// Returns the log's owner.
     #[must_use]
     pub fn owner(&self) -> Owner {
         self.owner
     }
 
-    /// Takes in a configuration that the state machine has applied, if its entry is damaged here: it is in
-    /// force until that is back, or one that is older would be.
+    /// Adds a configuration that the state machine has applied, if its entry in this log is
+    /// corrupt. Without it, an older configuration would be in effect until the entry is repaired.
     pub fn recall(&mut self, at: Index, membership: &Membership) {
         self.state.recall(Some(&(at, membership.clone())));
     }

@@ -1,5 +1,5 @@
-//! How long the promises of this member last, for whoever starts it again: a leader counts on them while the
-//! member is down, and its process had them in memory only (`consensus/src/core/lease.rs`).
+//! Persists the duration of the leases that this member grants. A leader relies on them while the
+//! member is down, so a restarted member must honour them (`consensus/src/core/lease.rs`).
 
 use holdfast_consensus::Micros;
 use holdfast_consensus::replica::PROMISE_MAX;
@@ -10,8 +10,8 @@ const FILE: &str = "promise";
 /// Longest such text, in bytes.
 const MOST: u64 = 64;
 
-/// No promise of this member has lasted longer, in microseconds; zero if it never gave any. What cannot be read
-/// may have been the longest.
+/// Returns an upper bound on the leases this member has granted, in microseconds, or zero if it
+/// never granted one. If the record is unreadable, it returns the maximum lease duration.
 pub fn longest<D: Disk>(disk: &D) -> Micros {
     match atomic_file::read(disk, FILE, MOST) {
         Ok(None) => 0,
@@ -23,11 +23,11 @@ pub fn longest<D: Disk>(disk: &D) -> Micros {
     }
 }
 
-/// Writes down that none lasts longer from now on, before the first of them is given. A shorter time than the
-/// one that stands there is written only once promises of that length are over.
+/// Persists the longest lease duration. Call this before granting a lease of that duration. Record
+/// a shorter duration only after all longer leases have expired.
 ///
 /// # Errors
-/// What the disk says. Then nothing may be promised.
+/// Any I/O error. No lease may be granted in that case.
 pub fn note<D: Disk>(disk: &D, longest: Micros) -> io::Result<()> {
     atomic_file::replace(disk, FILE, format!("{longest}\n").as_bytes())
 }

@@ -12,7 +12,7 @@ use crate::types::{Body, Entry, HardState, Index, LogId, MemberId, Recovered, Se
 /// Runs every case for a log.
 ///
 /// # Errors
-/// The first broken sentence of the contract.
+/// The first contract violation.
 pub fn log_store<F: LogFactory>(factory: &mut F) -> Verdict {
     named("fresh log", || fresh(factory))?;
     named("persist and recover", || persist_and_recover(factory))?;

@@ -1,8 +1,8 @@
-//! Suites that tell whether an implementation of [`crate::traits`] keeps its contract.
+//! Conformance test suites for implementations of [`crate::traits`].
 //!
-//! An embedder who brings a log or a state machine of his own writes a factory and calls
-//! [`log_store`], [`snapshot_store`] and [`state_machine`] from a test. Each runs a number of
-//! cases on fresh objects and returns the first broken sentence of the contract.
+//! To test your own log or state machine, implement a factory and call [`log_store`],
+//! [`snapshot_store`] or [`state_machine`] from a test. Each suite runs its cases on fresh objects
+//! and returns the first contract violation.
 
 mod log_damage;
 mod log_store;
@@ -20,36 +20,36 @@ use crate::types::Index;
 use bytes::Bytes;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// What a case returns: a sentence that names what was broken.
+/// The result of a test case. The error describes the violation.
 pub type Verdict = Result<(), String>;
 
-/// Makes logs for the suites.
+/// Creates logs for the suites.
 pub trait LogFactory {
     /// The log under test.
     type Log: LogStore;
 
-    /// An empty log in a place of its own.
+    /// Creates an empty log with its own storage.
     ///
     /// # Errors
-    /// A sentence; the suite stops with it.
+    /// A description of the failure, which ends the suite.
     fn create(&mut self) -> Result<Self::Log, String>;
-    /// Closes the log in good order and opens it again.
+    /// Closes the log cleanly and reopens it.
     ///
     /// # Errors
     /// As [`LogFactory::create`].
     fn restart(&mut self, log: Self::Log) -> Result<Self::Log, String>;
-    /// Opens what would be left if the power failed now.
+    /// Simulates a power failure and reopens the log.
     ///
     /// # Errors
     /// As [`LogFactory::create`].
     fn crash(&mut self, log: Self::Log) -> Result<Self::Log, String>;
-    /// Makes the next persist fail. False if the factory cannot: the case is left out.
+    /// Makes the next persist fail. Return false if unsupported, and the case is skipped.
     fn fail_next_persist(&mut self, _log: &Self::Log) -> bool {
         false
     }
-    /// Closes the log, damages the durable entry at an index where it is stored, and opens the log
-    /// again. `kept` tells whether what the log has noted of the entry's identity elsewhere stays
-    /// readable. `None` if the factory cannot: the cases are left out.
+    /// Closes the log, corrupts the stored entry at an index, and reopens the log. If `kept` is
+    /// true, the log's separate record of the entry's identity stays readable. Return `None` if
+    /// unsupported, and the cases are skipped.
     ///
     /// # Errors
     /// As [`LogFactory::create`].
@@ -61,32 +61,33 @@ pub trait LogFactory {
     ) -> Result<Option<Self::Log>, String> {
         Ok(None)
     }
-    /// Damages the content of the newest published snapshot where it is stored. False if the
-    /// factory cannot: the case is left out.
+    /// Corrupts the stored content of the newest published snapshot. Return false if unsupported,
+    /// and the case is skipped.
     fn damage_newest_snapshot(&mut self, _log: &Self::Log) -> bool {
         false
     }
 }
 
-/// Makes state machines, and commands for them, for the suite.
+/// Creates state machines and commands for the suite.
 pub trait MachineFactory {
     /// The state machine under test.
     type Machine: StateMachine;
 
-    /// An empty machine in a place of its own. All machines belong to one cluster and epoch.
+    /// Creates an empty state machine with its own storage. All machines belong to the same cluster
+    /// and epoch.
     ///
     /// # Errors
-    /// A sentence; the suite stops with it.
+    /// A description of the failure, which ends the suite.
     fn create(&mut self) -> Result<Self::Machine, String>;
-    /// Opens what would be left if the power failed now.
+    /// Simulates a power failure and reopens the state machine.
     ///
     /// # Errors
     /// As [`MachineFactory::create`].
     fn crash(&mut self, machine: Self::Machine) -> Result<Self::Machine, String>;
-    /// A command that changes the state when it stands at index `n` behind the commands of
-    /// all lower indexes, the first of which stands at index 2.
+    /// Returns a command that changes the state when applied at index `n`, after the commands for
+    /// all lower indexes. The first command is at index 2.
     fn command(&self, n: u64) -> Bytes;
-    /// A command that is well formed and refused whatever the state.
+    /// Returns a well-formed command that is rejected in every state.
     fn refused(&self) -> Bytes;
     /// A command of an entry type that the machine does not know.
     fn unknown(&self) -> Bytes;

@@ -44,7 +44,7 @@ pub fn history(command: &dyn Fn(u64) -> Bytes, last: u64) -> Entries {
     run(std::iter::once(first).chain(rest).collect())
 }
 
-/// A label for a snapshot at an entry, with a configuration of two voters.
+/// Returns metadata for a snapshot at an entry, with a configuration of two voters.
 #[must_use]
 pub fn label(last: LogId) -> SnapshotMeta {
     SnapshotMeta {

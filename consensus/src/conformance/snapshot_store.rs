@@ -5,10 +5,10 @@ use super::{LogFactory, Verdict, ensure, ensure_eq, named, said};
 use crate::traits::{LogStore, SnapshotSink, SnapshotSource, SnapshotStore};
 use crate::types::{LogId, SnapshotMeta};
 
-/// Runs every case for the snapshot files of a log.
+/// Runs every case for a log's snapshot store.
 ///
 /// # Errors
-/// The first broken sentence of the contract.
+/// The first contract violation.
 pub fn snapshot_store<F: LogFactory>(factory: &mut F) -> Verdict {
     named("publish and read", || publish_and_read(factory))?;
     named("resume", || resume(factory))?;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 /// Runs every case for a state machine.
 ///
 /// # Errors
-/// The first broken sentence of the contract.
+/// The first contract violation.
 pub fn state_machine<F: MachineFactory>(factory: &mut F) -> Verdict {
     named("fresh machine", || fresh(factory))?;
     named("replies", || replies(factory))?;

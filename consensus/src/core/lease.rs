@@ -191,8 +191,8 @@ impl Leader {
 }
 
 impl Core {
-    /// The index at which a linearizable read may be served at once: this member leads, and holds the lease
-    /// at `now`, a time that was taken after the read had arrived.
+    /// Returns the index at which a linearizable read may be served immediately, if this member is
+    /// the leader and holds the lease at `now`. `now` must be read after the request arrived.
     #[must_use]
     pub fn leased(&self, now: Micros) -> Option<Index> {
         let Role::Leader(leader) = &self.role else { return None };
@@ -201,12 +201,14 @@ impl Core {
         (leased && !shared.stopped).then(|| shared.commit())
     }
 
-    /// Promises leaders so much from now on, and counts on as much of what others promise; zero for nothing.
+    /// Sets the lease duration that this member grants to leaders, and the most that it relies on
+    /// from other members. Zero disables leases.
     pub const fn promise(&mut self, length: Micros) {
         self.shared.promises.length = length;
     }
 
-    /// An earlier process of this member may have promised so much a moment ago.
+    /// Records that an earlier process of this member may have just granted a lease of this
+    /// duration.
     pub fn has_promised(&mut self, length: Micros) {
         let (term, until) = (self.shared.term(), self.shared.now.saturating_add(length));
         self.shared.promises.remember(term, until);

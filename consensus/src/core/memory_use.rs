@@ -4,27 +4,28 @@
 use super::Core;
 use super::role::Role;
 
-/// What a replica holds. Bytes are weights ([`Entry::weight`](crate::Entry::weight)).
+/// A replica's memory use. Sizes are entry weights ([`Entry::weight`](crate::Entry::weight)).
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Weights {
     /// Bytes of cached entries.
     pub cached: usize,
-    /// Bytes of those among them that are not durable or not committed, and must be kept.
+    /// Bytes of cached entries that cannot be evicted because they are not durable or not
+    /// committed.
     pub unsettled: usize,
-    /// Bytes of uncommitted entries that a leader is charged with.
+    /// Bytes of uncommitted entries that count towards the leader's limit.
     pub uncommitted: usize,
-    /// Most bytes of entries in flight to one peer.
+    /// The maximum number of bytes of entries in flight to one peer.
     pub flight_bytes: usize,
-    /// Most appends with entries in flight to one peer.
+    /// The maximum number of appends with entries in flight to one peer.
     pub flight_messages: usize,
-    /// Reads that wait for a round of the leader.
+    /// Reads that are waiting for a heartbeat round.
     pub reads: usize,
     /// Bytes of calls that wait for an outcome.
     pub waiting: usize,
 }
 
 impl Core {
-    /// What the core holds; `waiting` is the driver's.
+    /// Returns the core's memory use. The driver fills in `waiting`.
     #[must_use]
     pub fn weights(&self) -> Weights {
         let tail = self.shared.log.tail();

@@ -1,9 +1,9 @@
-//! The pure Raft core.
+//! The Raft protocol as a state machine without I/O.
 //!
-//! Time and input go in, effects come out. The core keeps what all roles share apart from the
-//! role, whose data live and end with it; handlers say what the role should become, and only this
-//! module replaces it. Everything that another member may rely on waits inside, keyed by the
-//! write it depends on, until that write is durable.
+//! The core takes inputs and the time, and returns effects. State shared by all roles is separate
+//! from role state, which is dropped when the role changes. Handlers return the next role, and only
+//! this module switches to it. Any message that another member may rely on is withheld until the
+//! write it depends on is durable.
 
 mod catch_up;
 mod deferred;
@@ -59,8 +59,8 @@ pub struct Core {
 }
 
 impl Core {
-    /// A core on what recovery proved. It starts as a follower; alone in its configuration it
-    /// campaigns at its first wake.
+    /// Creates a core from the recovered log state. It starts as a follower. If it is the only
+    /// member, it campaigns on its first wake.
     #[must_use]
     pub fn new(config: CoreConfig, seed: u64, recovered: Recovered, now: Micros) -> Self {
         let (hard, floor) = (recovered.hard, recovered.commit);
@@ -83,10 +83,10 @@ impl Core {
         Self { shared, role: Role::Follower(Follower { deadline }) }
     }
 
-    /// Takes one input at time `now` (never less than before) and appends effects to `out`.
+    /// Processes one input and appends the effects to `out`. `now` must never decrease.
     ///
-    /// The commit index that recovery proved is announced by the first step. After
-    /// [`Effect::Stop`] nothing is accepted any more; calls are refused.
+    /// The first step announces the recovered commit index. After [`Effect::Stop`], the core
+    /// accepts no input and rejects all calls.
     #[inline]
     pub fn step(&mut self, now: Micros, input: Input, out: &mut Vec<Effect>) {
         self.step_before(now, input, false, out);
@@ -317,7 +317,7 @@ impl Core {
         self.shared.observe(Event::Role { role, term });
     }
 
-    /// When the core wants [`Input::Wake`] next.
+    /// Returns the time at which the core next needs [`Input::Wake`].
     #[must_use]
     pub fn next_deadline(&self) -> Option<Micros> {
         if self.shared.stopped || self.shared.held {
@@ -354,7 +354,7 @@ impl Core {
         self.shared.hard()
     }
 
-    /// The term that survives a crash, and so the one to present to others as this member's own.
+    /// Returns the durable term. This is the term to report to other members.
     #[must_use]
     pub fn durable_term(&self) -> Term {
         self.shared.disk.hard().term
@@ -371,20 +371,20 @@ impl Core {
         self.shared.disk_full
     }
 
-    /// The one durable watermark: what an acknowledgement may report. Truncation lowers it, and so
-    /// does damage.
+    /// Returns the durable watermark, which is the highest entry an acknowledgement may report.
+    /// Truncation and corruption both lower it.
     #[must_use]
     pub fn durable(&self) -> LogId {
         self.shared.durable()
     }
 
-    /// The durable end of the log, damaged entries included: what votes are given by.
+    /// Returns the durable end of the log, including corrupt entries. Votes are based on it.
     #[must_use]
     pub fn proved(&self) -> LogId {
         self.shared.disk.durable()
     }
 
-    /// Damaged entries of the log, ascending.
+    /// Corrupt entries of the log, ascending.
     #[must_use]
     pub fn holes(&self) -> &[Hole] {
         self.shared.log.holes()
@@ -421,21 +421,21 @@ impl Core {
         self.shared.log.term_at(index)
     }
 
-    /// Entries from memory, a suffix of `from..=to`: everything of that range that is cached.
-    /// Entries above [`Core::proved`] are never evicted, so they are always in it.
+    /// Returns the cached entries in `from..=to`, which are a suffix of that range. Entries above
+    /// [`Core::proved`] are never evicted, so they are always included.
     #[must_use]
     pub fn cached(&self, from: Index, to: Index) -> Entries {
         self.shared.log.cached(from, to, usize::MAX)
     }
 
-    /// Configuration in force (the last in the log, committed or not) and its index.
+    /// Returns the current configuration (the last in the log, committed or not) and its index.
     #[must_use]
     pub fn membership(&self) -> (Index, &Membership) {
         self.shared.log.membership()
     }
 
-    /// The others whom the configuration in force names no more, while that is not known to be committed. They may yet
-    /// be handed entries, and be needed for a majority.
+    /// Returns the other members that the current configuration removed, while it is not known to
+    /// be committed. They may still receive entries and be needed for a majority.
     #[must_use]
     pub fn leaving(&self) -> BTreeMap<MemberId, String> {
         let all = self.shared.log.memberships();
@@ -446,12 +446,12 @@ impl Core {
         left.map(|(id, name)| (*id, name.clone())).collect()
     }
 
-    /// The last entry of this log whose configuration names this member, once it certainly was one; zero
-    /// before, and as far as the log does not go back. It is older than the one in force once the member has
-    /// left.
+    /// Returns the index of the last configuration entry that lists this member, once it is certain
+    /// to have been a member. Returns zero before that, or if the log does not reach back that far.
+    /// After the member's removal, this entry is older than the current configuration.
     ///
-    /// A learner may have been named by an entry that never was committed: then it is still to come. Whoever
-    /// votes was a learner before, by one that was.
+    /// A learner may have been listed only by an entry that was never committed, in which case it
+    /// has yet to join. A voter was always a learner first, in a committed entry.
     #[must_use]
     pub fn named_at(&self) -> Index {
         let me = self.member();
@@ -471,8 +471,8 @@ impl Core {
         }
     }
 
-    /// What the current leader itself said, since boot and since the last install. A leader
-    /// speaks for itself, as of the last time a quorum had answered it.
+    /// Returns the latest contact with the current leader since startup and the last snapshot
+    /// install. On the leader, it is as of the last time a quorum responded.
     #[must_use]
     pub fn contact(&self) -> Option<Contact> {
         let Role::Leader(leader) = &self.role else { return self.shared.contact };

@@ -12,7 +12,7 @@ pub struct PeerStatus {
     pub member: MemberId,
     /// Highest index known durable there.
     pub match_index: Index,
-    /// Time since its last answer, in microseconds; `None` if it never answered this leader.
+    /// Microseconds since its last response, or `None` if it has never responded to this leader.
     pub silent: Option<Micros>,
     /// `probe`, `replicate` or `snapshot`.
     pub state: &'static str,

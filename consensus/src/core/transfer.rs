@@ -127,8 +127,8 @@ impl Core {
         !self.shared.low && leader.peers.get(&to).is_some_and(|peer| peer.low)
     }
 
-    /// Whom this member would hand leadership to if it stopped now; `None` if it does not lead, or
-    /// if no other voter answers.
+    /// Returns the voter to which this member would transfer leadership on shutdown. Returns `None`
+    /// if it is not the leader or no other voter responds.
     #[must_use]
     pub fn successor(&self) -> Option<MemberId> {
         let Role::Leader(leader) = &self.role else { return None };

@@ -8,8 +8,8 @@ use bytes::Bytes;
 
 /// Work on the state machine.
 pub enum ApplyJob<L: LogStore, M: StateMachine> {
-    /// Apply from `from` on, up to `to`, in one transaction: as far as the log reader goes in one
-    /// read, or, if the first entry is cached, what is cached.
+    /// Apply entries from `from` up to at most `to` in one transaction. This covers the cached
+    /// entries if the first one is cached, and otherwise one read from the log.
     Entries {
         /// First index.
         from: Index,
@@ -22,22 +22,23 @@ pub enum ApplyJob<L: LogStore, M: StateMachine> {
         /// Report the commands that were handed to the machine ([`ApplyDone::commands`]).
         report: bool,
     },
-    /// Begin to make the store durable, as far as the log is; or see whether that has ended.
+    /// Start a checkpoint of the store up to the log's durable position, or poll the one in
+    /// progress.
     Checkpoint,
     /// Pin an image for a snapshot.
     Pin,
-    /// Begin a second store beside the live one, for this snapshot.
+    /// Create a second store next to the live one, to restore this snapshot into.
     Restore {
-        /// Its label.
+        /// Its metadata.
         meta: SnapshotMeta,
     },
     /// Swap in a restored store.
     Adopt(M::Restore),
     /// Open the store again after a fault.
     Reopen,
-    /// Try to get space while the machine is low.
+    /// Try to reserve space while the state machine is low on it.
     MakeRoom,
-    /// Give up the space that the machine keeps for later: a snapshot finds none.
+    /// Release the state machine's reserved space, because a snapshot needs it.
     GiveRoom,
 }
 
@@ -45,7 +46,7 @@ pub enum ApplyJob<L: LogStore, M: StateMachine> {
 const APPLY_READ_BYTES: usize = 4 << 20;
 
 impl<L: LogStore, M: StateMachine> ApplyJob<L, M> {
-    /// A stable lower-case word.
+    /// A stable lower-case name.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Entries { .. } => "apply",
@@ -59,10 +60,10 @@ impl<L: LogStore, M: StateMachine> ApplyJob<L, M> {
         }
     }
 
-    /// Carries it out.
+    /// Runs the job.
     ///
     /// # Errors
-    /// What the state machine or the log reader says.
+    /// Any error from the state machine or the log reader.
     pub fn run(self, machine: &mut M) -> Result<ApplyDone<M>, StoreFault> {
         let mut replies = Vec::new();
         let mut commands = Vec::new();
@@ -120,18 +121,18 @@ fn command_of(entry: &Entry) -> Option<(LogId, Bytes)> {
 
 /// What an apply job achieved.
 pub struct ApplyDone<M: StateMachine> {
-    /// How far the machine has come.
+    /// The state machine's progress.
     pub applied: Applied,
-    /// Answers of newly applied commands.
+    /// Responses to newly applied commands.
     pub replies: Vec<(Index, Bytes)>,
-    /// The commands that were handed over, if the job was to report them.
+    /// The commands passed to the state machine, if the job asked for them.
     pub commands: Vec<(LogId, Bytes)>,
-    /// A pinned image with its label.
+    /// A pinned image with its metadata.
     pub pinned: Option<(SnapshotMeta, M::Image)>,
     /// A second store to fill.
     pub restore: Option<M::Restore>,
-    /// True while the machine may soon find no space.
+    /// True while the state machine is low on disk space.
     pub low: bool,
-    /// What the system said when it last found none.
+    /// The system's error from the last time it ran out of space.
     pub lacks: Option<String>,
 }

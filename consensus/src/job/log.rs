@@ -11,7 +11,7 @@ pub enum LogJob<L: LogStore> {
     Persist(Vec<Persist>),
     /// Take a finished spare.
     AddSpare(L::Spare),
-    /// Give up whole segments at or below this index.
+    /// Remove whole segments at or below this index.
     Compact {
         /// Last index that is not needed.
         through: Index,
@@ -21,19 +21,19 @@ pub enum LogJob<L: LogStore> {
         /// Commit index.
         commit: Index,
     },
-    /// Put a base where a snapshot ends.
+    /// Set the log's base to the end of a snapshot.
     Reset {
-        /// Label of the snapshot.
+        /// The snapshot's metadata.
         to: SnapshotMeta,
     },
-    /// Put these entries in the place of damaged ones.
+    /// Replace corrupt entries with these.
     Repair(Vec<Entry>),
     /// Open the log again after a fault.
     Reopen,
 }
 
 impl<L: LogStore> LogJob<L> {
-    /// A stable lower-case word.
+    /// A stable lower-case name.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Persist(_) => "persist",
@@ -46,10 +46,10 @@ impl<L: LogStore> LogJob<L> {
         }
     }
 
-    /// Carries it out.
+    /// Runs the job.
     ///
     /// # Errors
-    /// What the log says.
+    /// Any error from the log.
     pub fn run(self, log: &mut L) -> Result<LogDone<L>, LogFault> {
         let mut again = None;
         let result = match self {
@@ -89,11 +89,11 @@ impl<L: LogStore> LogJob<L> {
     }
 }
 
-/// What a log job achieved, and what the log wants next.
+/// The result of a log job, and the log's current needs.
 pub struct LogDone<L: LogStore> {
     /// What was done.
     pub result: LogResult,
-    /// The job itself, given back untouched if there was no space for it.
+    /// The unchanged job, returned if there was no space for it.
     pub again: Option<LogJob<L>>,
     /// A spare that the log wants prepared.
     pub spare: Option<L::Spare>,
@@ -113,9 +113,9 @@ pub enum LogResult {
     },
     /// The spare was taken.
     SpareAdded,
-    /// Segments were given up.
+    /// Segments were removed.
     Compacted {
-        /// First index still held.
+        /// First index still stored.
         first: Index,
     },
     /// The watermark was written.
@@ -125,7 +125,7 @@ pub enum LogResult {
         /// Last entry of the log now.
         last: LogId,
     },
-    /// Damaged entries were replaced durably.
+    /// Corrupt entries were replaced durably.
     Repaired {
         /// Their indexes.
         filled: Vec<Index>,

@@ -1,9 +1,10 @@
-//! Work that the replica driver hands to its world, lane by lane.
+//! Jobs: the I/O that the replica driver asks its host to run.
 //!
-//! A job is a value. At most one job per lane is out; what arrives meanwhile is merged into the
-//! next one, so that group commit is decided in shared code. The real node runs a job on the
-//! lane's thread, the simulator at the job's virtual end; nothing of it is visible before its
-//! [`Done`] is handed back. To a world a job is opaque: `lane`, `kind`, `run`.
+//! A job is a value that belongs to a lane (a worker queue). Each lane has at most one job in
+//! flight. Work that arrives meanwhile is merged into the next job, so group commit is implemented
+//! once for all hosts. The node runs a job on the lane's thread, and the simulator runs it at its
+//! virtual completion time. The replica sees no result until the host returns the [`Done`]. A host
+//! only needs `lane`, `kind` and `run`.
 
 mod apply;
 mod log;
@@ -18,8 +19,8 @@ use crate::fault::{LogFault, StoreFault};
 use crate::traits::{LogStore, SnapshotStore, StateMachine};
 use crate::types::MemberId;
 
-/// A lane runs at most one job at a time. Lanes are per purpose and per peer, so that a slow one
-/// holds up no other.
+/// A worker queue that runs one job at a time. There are separate lanes for each purpose and peer,
+/// so a slow lane does not block the others.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
     /// Everything that writes the log.
@@ -36,9 +37,9 @@ pub enum Lane {
     Ship(MemberId),
     /// Writes a received snapshot file, and restores a store from one.
     Receive,
-    /// Answers questions from the state.
+    /// Answers queries from the state.
     Answer,
-    /// Reads entries that other members have lost to damage.
+    /// Reads entries to repair other members' logs.
     Repair,
 }
 
@@ -53,7 +54,7 @@ pub enum Job<L: LogStore, M: StateMachine> {
     Log(LogJob<L>),
     /// For the owner of the state machine.
     Apply(ApplyJob<L, M>),
-    /// Owns all it needs; one bounded step.
+    /// One bounded step that owns all of its resources.
     Side(Lane, SideJob<L, M>),
 }
 
@@ -67,7 +68,7 @@ impl<L: LogStore, M: StateMachine> Job<L, M> {
         }
     }
 
-    /// A stable lower-case word for traces and metrics.
+    /// A stable lower-case name for traces and metrics.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Log(job) => job.kind(),

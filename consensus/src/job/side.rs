@@ -10,11 +10,11 @@ use crate::traits::{
 use crate::types::{Entry, FetchId, Index, SnapshotMeta};
 use bytes::Bytes;
 
-/// Work that owns all it needs.
+/// A job that owns all of its resources.
 pub enum SideJob<L: LogStore, M: StateMachine> {
     /// Read older entries.
     Fetch {
-        /// Names the request.
+        /// The request id.
         fetch: FetchId,
         /// Where to read.
         reader: L::Reader,
@@ -25,35 +25,35 @@ pub enum SideJob<L: LogStore, M: StateMachine> {
         /// Weight to stop after.
         max_bytes: usize,
     },
-    /// Prepare a segment a little further.
+    /// Run the next step of preparing a spare segment.
     Spare(L::Spare),
-    /// Begin a snapshot file.
+    /// Start a snapshot file.
     BuildBegin {
-        /// Its label.
+        /// Its metadata.
         meta: SnapshotMeta,
         /// The content.
         image: M::Image,
-        /// Where.
+        /// The snapshot store.
         snapshots: L::Snapshots,
     },
     /// Write the next chunk of a snapshot file, or publish it.
     Build {
         /// The content.
         image: M::Image,
-        /// Offset of the image's next chunk: below the writer's in a resumed file.
+        /// The offset of the image's next chunk. In a resumed file it is below the writer's offset.
         at: u64,
         /// The file.
         writer: SnapWriter<L>,
-        /// Where.
+        /// The snapshot store.
         snapshots: L::Snapshots,
     },
     /// Open a snapshot for shipping.
     ShipBegin {
-        /// Its label.
+        /// Its metadata.
         meta: SnapshotMeta,
         /// Where to begin.
         offset: u64,
-        /// Where.
+        /// The snapshot store.
         snapshots: L::Snapshots,
     },
     /// Read the next chunk for shipping.
@@ -65,9 +65,9 @@ pub enum SideJob<L: LogStore, M: StateMachine> {
     },
     /// Open the file that a snapshot is received into.
     ReceiveBegin {
-        /// Its label.
+        /// Its metadata.
         meta: SnapshotMeta,
-        /// Where.
+        /// The snapshot store.
         snapshots: L::Snapshots,
     },
     /// Write a received chunk.
@@ -83,14 +83,14 @@ pub enum SideJob<L: LogStore, M: StateMachine> {
     Publish {
         /// The file.
         writer: SnapWriter<L>,
-        /// Where.
+        /// The snapshot store.
         snapshots: L::Snapshots,
     },
     /// Open a published snapshot for restoring.
     RestoreBegin {
-        /// Its label.
+        /// Its metadata.
         meta: SnapshotMeta,
-        /// Where.
+        /// The snapshot store.
         snapshots: L::Snapshots,
         /// The store to fill.
         sink: M::Restore,
@@ -102,16 +102,16 @@ pub enum SideJob<L: LogStore, M: StateMachine> {
         /// The store to fill.
         sink: M::Restore,
     },
-    /// Read entries that another member has lost to damage.
+    /// Read entries to repair another member's log.
     Repair {
         /// Where to read.
         reader: L::Reader,
-        /// What is wanted; without an identity, whatever stands there.
+        /// The requested entries. A request without an identity matches any entry at its index.
         wants: Vec<Hole>,
         /// Stop after this weight (but return at least one entry, if any).
         max_bytes: usize,
     },
-    /// Answer questions about the state; the leader has proved itself for each of them.
+    /// Answer queries about the state. Leadership has been confirmed for each of them.
     Answer {
         /// Where to read.
         view: M::View,
@@ -120,11 +120,11 @@ pub enum SideJob<L: LogStore, M: StateMachine> {
     },
 }
 
-/// What one step of a side job achieved; what has to go on comes back in it.
+/// The result of one step of a side job, including any work that remains.
 pub enum SideDone<L: LogStore, M: StateMachine> {
     /// Entries were read.
     Fetched {
-        /// Names the request.
+        /// The request id.
         fetch: FetchId,
         /// The entries.
         entries: Result<Entries, LogFault>,
@@ -141,22 +141,21 @@ pub enum SideDone<L: LogStore, M: StateMachine> {
     Receiving(SnapWriter<L>),
     /// The second store is complete.
     Restored(M::Restore),
-    /// What was found of the entries that another member wants.
+    /// The requested entries that were found for another member's repair.
     Repair {
         /// Entries of the wanted identities, ascending.
         entries: Vec<Entry>,
-        /// Entries that turned out to be damaged here too.
+        /// Entries that turned out to be corrupt here too.
         damaged: Vec<Hole>,
     },
-    /// Questions were answered: the answers with the index that each was read at, or `None` for
-    /// "unknown".
+    /// The responses to queries, each with the index at which it was read, or `None` for "unknown".
     Answered(Vec<(u64, Option<(Index, Bytes)>)>),
     /// The step failed.
     Failed(StoreFault),
 }
 
 impl<L: LogStore, M: StateMachine> SideJob<L, M> {
-    /// A stable lower-case word.
+    /// A stable lower-case name.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Fetch { .. } => "fetch",
@@ -171,7 +170,7 @@ impl<L: LogStore, M: StateMachine> SideJob<L, M> {
         }
     }
 
-    /// Carries out one bounded step.
+    /// Runs one bounded step.
     pub fn run(self) -> SideDone<L, M> {
         self.step().unwrap_or_else(SideDone::Failed)
     }

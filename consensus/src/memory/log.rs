@@ -157,7 +157,7 @@ impl MemoryLogDisk {
         Self::default()
     }
 
-    /// Opens the log: raises the boot counter and cuts off every older handle.
+    /// Opens the log, increments the boot counter and invalidates all older handles.
     #[must_use]
     pub fn open(&self) -> MemoryLog {
         let mut state = locked(&self.state);
@@ -170,7 +170,7 @@ impl MemoryLogDisk {
         MemoryLog { disk: self.clone(), generation }
     }
 
-    /// The process dies: handles that still exist can change nothing more.
+    /// Simulates a process crash. Existing handles can no longer change anything.
     pub fn crash(&self) {
         locked(&self.state).generation += 1;
         self.snapshots.crash();
@@ -181,9 +181,9 @@ impl MemoryLogDisk {
         locked(&self.state).failing = count;
     }
 
-    /// The durable entry at an index does not verify any more; `kept` tells whether its identity
-    /// is still known. Handles notice at their next read or open. False if there is no such entry,
-    /// or it is the last one and its identity would be lost (then the log must be held).
+    /// Corrupts the durable entry at an index. If `kept` is true, its identity stays known. Handles
+    /// notice on their next read or open. Returns false if there is no such entry, or if it is the
+    /// last entry and its identity would be lost, which would fence the log.
     #[must_use]
     pub fn damage(&self, index: Index, kept: bool) -> bool {
         let mut state = locked(&self.state);
@@ -195,12 +195,12 @@ impl MemoryLogDisk {
         fits
     }
 
-    /// The log is held from the next open on.
+    /// Fences the log from the next open onwards.
     pub fn hold(&self, why: &str) {
         locked(&self.state).held = Some(why.into());
     }
 
-    /// While set, no further spare can be had.
+    /// While set, no spare segment can be allocated.
     pub fn set_full(&self, full: bool) {
         locked(&self.state).full = full;
     }
@@ -212,7 +212,7 @@ impl MemoryLogDisk {
     }
 }
 
-/// A log in memory. See the module's word on durability.
+/// An in-memory log. The module documentation describes its durability.
 #[derive(Debug)]
 pub struct MemoryLog {
     disk: MemoryLogDisk,
@@ -464,7 +464,7 @@ impl LogReader for MemoryLogReader {
     }
 }
 
-/// A spare segment of a [`MemoryLog`]: nothing but a few steps.
+/// A spare segment of a [`MemoryLog`]. It only counts steps.
 #[derive(Debug)]
 pub struct MemorySpare {
     state: Arc<Mutex<State>>,

@@ -26,7 +26,7 @@ pub enum MemoryCommand {
         /// What to add.
         amount: u64,
     },
-    /// Takes from a counter; refused if it holds less. Type 2.
+    /// Takes from a counter; rejected if it holds less. Type 2.
     Take {
         /// The counter.
         name: String,
@@ -55,20 +55,20 @@ impl MemoryCommand {
     }
 }
 
-/// What a [`MemoryCommand`] is answered with.
+/// The response to a [`MemoryCommand`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemoryReply {
     /// The counter, or the length of the list, afterwards.
     Now(u64),
-    /// Refused, with the reason; nothing changed.
+    /// Rejected, with the reason; nothing changed.
     Refused(String),
 }
 
 impl MemoryReply {
-    /// The reply in an answer.
+    /// Decodes a reply.
     ///
     /// # Errors
-    /// What the codec says.
+    /// Any codec error.
     pub fn decode(bytes: &[u8]) -> Result<Self, codec::CodecError> {
         codec::decode("memory reply", bytes)
     }
@@ -201,7 +201,7 @@ impl MemoryMachineDisk {
         MemoryMachine { disk: self.clone(), generation, skipped: 0 }
     }
 
-    /// The process dies: handles that still exist can change nothing more.
+    /// Simulates a process crash. Existing handles can no longer change anything.
     pub fn crash(&self) {
         let mut stored = locked(&self.stored);
         stored.generation += 1;
@@ -213,12 +213,13 @@ impl MemoryMachineDisk {
         locked(&self.stored).failing = count;
     }
 
-    /// The next checkpoint takes effect, and fails all the same: what was to be done behind it found no space.
+    /// Makes the next checkpoint take effect but return an error, as if a later step ran out of
+    /// space.
     pub fn fail_behind_checkpoint(&self) {
         locked(&self.stored).failing_late = true;
     }
 
-    /// Somebody adds to a counter behind the back of the log.
+    /// Adds to a counter without going through the log.
     pub fn alter(&self, name: &str, amount: u64) {
         let mut stored = locked(&self.stored);
         let Stored { durable, live, .. } = &mut *stored;
@@ -228,7 +229,7 @@ impl MemoryMachineDisk {
         }
     }
 
-    /// While it is full, every write is refused before it touches anything.
+    /// While it is full, every write is rejected before it touches anything.
     pub fn set_full(&self, full: bool) {
         locked(&self.stored).full = full;
     }

@@ -1,8 +1,9 @@
-//! In-memory implementations of [`crate::traits`], for tests, models and embedders' first steps.
+//! In-memory implementations of [`crate::traits`], for tests, models and getting started.
 //!
-//! They keep the durability contract: what a `*Disk` handle holds is what a crash leaves. A log
-//! keeps what was persisted, a machine what was checkpointed, a snapshot store what was published
-//! and the chunks of one partial file. An object that outlived a crash can change nothing more.
+//! They follow the durability contract: a `*Disk` handle contains exactly what survives a crash.
+//! That is the persisted part of a log, the last checkpoint of a state machine, and a snapshot
+//! store's published files plus one partial file. Objects opened before a crash can no longer
+//! change anything.
 
 mod log;
 mod machine;

@@ -39,8 +39,7 @@ pub struct MemorySnapshots {
 }
 
 impl MemorySnapshots {
-    /// Flips a byte, so to say, in the newest published file that is still good. False if there
-    /// is none.
+    /// Corrupts the newest intact published snapshot. Returns false if there is none.
     #[must_use]
     pub fn corrupt(&self) -> bool {
         let mut state = locked(&self.state);

@@ -653,8 +653,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
     }
 
-    /// The world is about to end this replica: refuses the calls that wait for a leader. Nothing was done
-    /// for them, and others may know one.
+    /// Rejects the calls that are waiting for a leader, before the host shuts this replica down.
+    /// They had no effect, and another node may know the leader.
     pub fn refuse_leaderless(&mut self, out: &mut Vec<ReplicaEffect<L, M>>) {
         let idle = |id: &u64| {
             let waiter = self.calls.get(*id).filter(|w| matches!(w.origin, Origin::Local(_)));
@@ -668,8 +668,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         out.append(&mut self.out);
     }
 
-    /// The world ends this replica: answers every call that still waits. Only those are in doubt whose
-    /// command entered a log or was passed on.
+    /// Completes every pending call when the host shuts this replica down. The outcome is unknown
+    /// only for commands that entered a log or were forwarded.
     pub fn dismiss(&mut self, out: &mut Vec<ReplicaEffect<L, M>>) {
         self.answer_stopping();
         out.append(&mut self.out);

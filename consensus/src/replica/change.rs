@@ -13,13 +13,13 @@ use crate::types::{Micros, Ticket};
 use bytes::Bytes;
 
 impl<L: LogStore, M: StateMachine> Replica<L, M> {
-    /// Asks this replica, if it leads, to change the configuration. Once it has begun, `ticket` is answered
-    /// like a call: [`Outcome::Committed`] with the entry of the settled configuration, not of the joint one
-    /// before it; [`Outcome::NotCommitted`] if a later leader has replaced the change; else
-    /// [`Outcome::Unknown`], and the configuration in force tells in time.
+    /// Starts a membership change, if this replica is the leader. `ticket` then completes like a
+    /// call. The outcome is [`Outcome::Committed`] with the entry of the final (not the joint)
+    /// configuration, or [`Outcome::NotCommitted`] if a later leader replaced the change. Otherwise
+    /// it is [`Outcome::Unknown`], and the current configuration eventually shows the result.
     ///
     /// # Errors
-    /// Why the change does not begin. `ticket` is not answered then.
+    /// The reason the change was not started. `ticket` then gets no outcome.
     pub fn change(
         &mut self,
         now: Micros,

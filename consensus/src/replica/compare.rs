@@ -129,7 +129,7 @@ fn other_voters(membership: &Membership, me: MemberId) -> Vec<MemberId> {
 }
 
 impl<L: LogStore, M: StateMachine> Replica<L, M> {
-    /// What is known of the own state and those of the others.
+    /// Returns the results of comparing this replica's state with the other members'.
     pub const fn compared(&self) -> &Compared {
         &self.comparing.found
     }

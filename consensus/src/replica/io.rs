@@ -16,29 +16,31 @@ pub enum Call {
         /// Entry type and payload.
         command: Bytes,
     },
-    /// As [`Call::Propose`], for a command whose bytes occur nowhere else: the caller has stamped
-    /// it with a request id of its own. Then the replica can tell from the entries it applies
-    /// what became of a command that it passed on to a leader which fell silent, and passes it on
-    /// again once it cannot be in any log any more: the call survives the leader's death without
-    /// waiting for its deadline, and still takes effect at most once.
+    /// Like [`Call::Propose`], for a command that the caller has made unique with a request id. If
+    /// the replica forwards it to a leader that stops responding, it can tell from the applied
+    /// entries whether the command committed. It forwards the command again once the first copy
+    /// cannot be in any log. The call thus survives a leader failure without waiting for its
+    /// deadline, and still takes effect at most once.
     ProposeUnique {
         /// Entry type and payload, unique.
         command: Bytes,
     },
-    /// Confirmed leadership now, and this replica has applied everything committed before the
-    /// call. Answered with [`Outcome::Ready`] of age 0. Never writes to the log.
+    /// A read barrier. It completes with [`Outcome::Ready`] of age 0 once leadership is confirmed
+    /// and this replica has applied everything committed before the call. It never writes to the
+    /// log.
     Barrier,
-    /// Hand leadership to a voter; refused at once ([`Refusal::NotVoter`]) for any other member.
+    /// Transfers leadership to a voter. Any other target is rejected immediately with
+    /// [`Refusal::NotVoter`].
     ///
     /// [`Refusal::NotVoter`]: crate::fault::Refusal::NotVoter
     Transfer {
         /// The voter.
         to: MemberId,
     },
-    /// A question about the replicated state that only a proven leader may answer
-    /// ([`Confirmation`]), whoever is asked. Answered with [`Outcome::Confirmed`] once this
-    /// replica has applied at least the index of the answer; every other outcome means "unknown".
-    /// Never writes to the log.
+    /// A query about the replicated state that only a confirmed leader may answer
+    /// ([`Confirmation`]), whichever replica receives it. It completes with [`Outcome::Confirmed`]
+    /// once this replica has applied the index of the response. Every other outcome means
+    /// "unknown". It never writes to the log.
     ///
     /// [`Confirmation`]: crate::message::Confirmation
     Confirm {
@@ -50,7 +52,7 @@ pub enum Call {
     },
 }
 
-/// Something the replica learns.
+/// An input to the replica.
 pub enum ReplicaInput<L: LogStore, M: StateMachine> {
     /// Its deadline has passed.
     Wake,
@@ -61,19 +63,19 @@ pub enum ReplicaInput<L: LogStore, M: StateMachine> {
         /// The message.
         message: Message,
     },
-    /// A peer's host refused a reconnect after a reset.
+    /// A peer's host rejected a reconnect after a reset.
     PeerReset(MemberId),
-    /// A verification beside the replica met entries of its log that are damaged
-    /// ([`LogFault::Damaged`]; other faults say nothing here). It goes the way of damage that the
-    /// replica's own reads meet; what is known already is no news.
+    /// A check outside the replica, such as a scrub, found corrupt log entries
+    /// ([`LogFault::Damaged`]). They are handled like corruption found by the replica's own reads.
+    /// Other faults and already known corruption are ignored.
     Damaged(LogFault),
     /// A client's call.
     Call {
-        /// Names the call; never reused.
+        /// The call's id, which must never be reused.
         ticket: Ticket,
         /// The call.
         call: Call,
-        /// Give up at this time.
+        /// The deadline.
         deadline: Micros,
     },
     /// A finished job.
@@ -91,7 +93,7 @@ impl<L: LogStore, M: StateMachine> ReplicaInput<L, M> {
     }
 }
 
-/// Something the world must do for the replica. Any order, any delay.
+/// An action that the host must perform for the replica, in any order and with any delay.
 pub enum ReplicaEffect<L: LogStore, M: StateMachine> {
     /// Send a message.
     Send {
@@ -99,7 +101,7 @@ pub enum ReplicaEffect<L: LogStore, M: StateMachine> {
         to: MemberId,
         /// The message.
         message: Message,
-        /// How it may queue.
+        /// The message's priority class.
         lane: SendLane,
     },
     /// Run a job on its lane.
@@ -111,7 +113,7 @@ pub enum ReplicaEffect<L: LogStore, M: StateMachine> {
         /// Its outcome.
         outcome: Outcome,
     },
-    /// Something to observe.
+    /// Report an event.
     Observe(Event),
     /// Stop: no further input will be accepted. The process reports the reason and exits.
     Stop(StopReason),

@@ -1,9 +1,9 @@
-//! The replica driver: core, log and state machine together, sans-IO.
+//! The sans-IO replica driver, which connects the core, the log and the state machine.
 //!
-//! It takes one input at a time and returns what the world must do. Work goes out lane by lane, at
-//! most one job each; whatever decides anything about safety (the order of writes, what may be
-//! answered, when a store may be made durable, what may be given up) is decided here or in the
-//! core, so that both worlds run the same decisions.
+//! It takes one input at a time and returns effects for the host, with at most one job in flight
+//! per lane. The driver and the core make the replica's safety decisions: the order of writes, when
+//! to respond, when to checkpoint and what to compact. The node and the simulator therefore run the
+//! same decisions.
 
 mod apply_lane;
 mod calls;
@@ -59,17 +59,17 @@ pub struct ReplicaConfig {
     pub core: CoreConfig,
     /// Take a snapshot after this many entries since the last one.
     pub snapshot_entries: u64,
-    /// Keep this many entries behind a snapshot for slow followers.
+    /// The number of entries to retain before a snapshot, for slow followers.
     pub kept_entries: u64,
     /// Checkpoint the store after this weight of applied entries.
     pub checkpoint_bytes: u64,
-    /// Checkpoint the store at the latest this long after an apply.
+    /// The longest delay between an apply and the next checkpoint.
     pub checkpoint_after: Micros,
-    /// How long a forwarded write waits for the local replica before it is answered all the same.
+    /// How long a forwarded write waits for the local replica to apply it before responding anyway.
     pub read_your_writes: Micros,
-    /// How long a failing store is reopened and fed again before the replica stops.
+    /// How long to keep reopening a failing store and replaying the log before the replica stops.
     pub store_retry: Micros,
-    /// Most bytes of calls waiting for an outcome; beyond it `Busy`.
+    /// The maximum number of bytes of calls waiting for an outcome; beyond it `Busy`.
     pub waiting_bytes: usize,
 }
 
@@ -106,9 +106,9 @@ pub struct ReplicaStatus {
     pub commit: Index,
     /// Last entry of the log.
     pub last: LogId,
-    /// Durable watermark: ends before the first damaged entry.
+    /// Durable watermark: ends before the first corrupt entry.
     pub durable: LogId,
-    /// Durable end of the log, damaged entries included.
+    /// Durable end of the log, corrupt entries included.
     pub proved: LogId,
     /// First index that the log holds.
     pub first: Index,
@@ -116,7 +116,7 @@ pub struct ReplicaStatus {
     pub applied: Applied,
     /// Index of the newest snapshot, zero if none.
     pub snapshot: Index,
-    /// Configuration in force.
+    /// The current configuration.
     pub membership: Membership,
     /// Peers, if this replica leads.
     pub peers: Vec<PeerStatus>,
@@ -124,11 +124,11 @@ pub struct ReplicaStatus {
     pub contact: Option<Contact>,
     /// `None` if local reads may be served and calls are likely to succeed; else why not.
     pub not_ready: Option<String>,
-    /// Why this member has no space to go on with, if it has none; it ends by itself.
+    /// Why this member is out of disk space, if it is. The condition clears automatically.
     pub no_space: Option<String>,
-    /// Damaged entries of the log that are being fetched from other members.
+    /// Corrupt entries of the log that are being fetched from other members.
     pub damaged: Option<DamageStatus>,
-    /// Why this member is held, if it is.
+    /// Why this member is fenced, if it is.
     pub held: Option<String>,
 }
 
@@ -201,12 +201,12 @@ fn refuse_stopped<L: LogStore, M: StateMachine>(
 }
 
 impl<L: LogStore, M: StateMachine> Replica<L, M> {
-    /// Starts a replica on an open log and state machine. Effects of the start are returned by
-    /// the first [`Replica::step`].
+    /// Starts a replica on an open log and state machine. The first [`Replica::step`] returns the
+    /// startup effects.
     ///
     /// # Errors
-    /// [`StopReason`] if log and machine contradict each other: nothing was changed then, but for
-    /// a base that a published snapshot already called for.
+    /// [`StopReason`] if the log and state machine are inconsistent. Nothing was changed, except
+    /// that the log may have been reset to an already published snapshot.
     pub fn open(
         config: ReplicaConfig,
         seed: u64,
@@ -263,7 +263,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         Ok(replica)
     }
 
-    /// Takes one input at time `now` (never less than before) and appends what follows to `out`.
+    /// Processes one input and appends the effects to `out`. `now` must never decrease.
     pub fn step(
         &mut self,
         now: Micros,
@@ -279,11 +279,11 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         out.append(&mut self.out);
     }
 
-    /// Takes all that has come since the last step as one: the calls among it become one proposal, and each
-    /// follower gets one append. `inputs` is empty afterwards.
+    /// Processes a batch of inputs as one step and leaves `inputs` empty. The calls in the batch
+    /// become one proposal, and each follower gets one append.
     ///
-    /// Calls come last, and meet the core as everything before them leaves it. So what was passed on to the
-    /// leader of a term enters the log in that term or never, as when each input is a step of its own.
+    /// Calls are processed last, after all other inputs. A call forwarded to the leader of a term
+    /// therefore enters the log in that term or never, just as when each input is a separate step.
     pub fn burst(
         &mut self,
         now: Micros,
@@ -329,7 +329,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
     }
 
-    /// When the replica wants [`ReplicaInput::Wake`] next.
+    /// Returns the time at which the replica next needs [`ReplicaInput::Wake`].
     pub fn next_deadline(&self) -> Option<Micros> {
         if self.stopped {
             return None;
@@ -376,17 +376,18 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
     }
 
-    /// What the current leader itself said, since boot and since the last install.
+    /// Returns the latest contact with the current leader since startup and the last snapshot
+    /// install.
     pub fn contact(&self) -> Option<Contact> {
         self.core.contact()
     }
 
-    /// True once the replica has stopped by itself.
+    /// True once the replica has stopped itself.
     pub fn stopped(&self) -> bool {
         self.stopped
     }
 
-    /// What the replica holds in memory for others.
+    /// Returns the replica's memory use for entries and pending calls.
     pub fn weights(&self) -> Weights {
         Weights { waiting: self.calls.bytes(), ..self.core.weights() }
     }
@@ -396,8 +397,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         &self.config
     }
 
-    /// This member has just written the first entry of a cluster that another one founded: it does not campaign
-    /// for a while. Called before the first step.
+    /// Delays campaigning. Call this before the first step if the member has just written the first
+    /// entry of a cluster that another node bootstrapped.
     pub fn wait_for_founder(&mut self) {
         self.core.wait_for_founder();
     }

@@ -16,7 +16,7 @@ const LAG_ENTRIES: u64 = 10_000;
 pub struct Lag {
     /// Entries that are committed and not applied here.
     pub entries: u64,
-    /// Time from hearing that an entry is committed until it is applied here.
+    /// The time from learning that an entry is committed until it is applied locally.
     pub time: Micros,
 }
 
@@ -109,7 +109,7 @@ impl Ready {
 }
 
 impl<L: LogStore, M: StateMachine> Replica<L, M> {
-    /// From now on it stays ready while it is no further behind than this.
+    /// Sets how far the replica may lag and still report that it is ready.
     pub const fn allow_lag(&mut self, lag: Lag) {
         self.ready.allowed = lag;
     }

@@ -31,23 +31,23 @@ pub(super) struct Serving {
     out: Option<Asked>,
 }
 
-/// Damage of this log, for people.
+/// A summary of the log's corrupt entries, for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DamageStatus {
-    /// The lowest damaged entry.
+    /// The lowest corrupt entry.
     pub first: Index,
-    /// The highest damaged entry.
+    /// The highest corrupt entry.
     pub last: Index,
     /// How many there are.
     pub count: usize,
 }
 
-/// Refuses a start that nobody could help: damaged entries of the only member, or a held log of the only
-/// voter. Asked at [`Replica::open`]; who opens the log may ask it
-/// before.
+/// Rejects a start that no peer could help with: the only member has corrupt entries, or the only
+/// voter's log is fenced. [`Replica::open`] calls this, and the code that opens the log may call it
+/// earlier.
 ///
 /// # Errors
-/// Why it does not start, with the remedy. Nothing was changed.
+/// The reason and the remedy. Nothing was changed.
 pub fn refuse_alone(recovered: &Recovered, member: MemberId) -> Result<(), StopReason> {
     let in_force = recovered.memberships.last();
     let is = |alone: fn(&Membership, MemberId) -> bool| {

@@ -6,13 +6,13 @@ use crate::handshake::{Hello, PROTOCOL_VERSION};
 use crate::testimony::Testimony;
 use crate::types::{Index, LogId, MemberId, Term};
 
-/// Most fields behind a hello.
+/// The maximum number of extension fields after a hello.
 pub const FIELDS_MAX: usize = 64;
 
-/// Most addresses of its sender in a hello, and most bytes of them together.
+/// The maximum number of the sender's addresses in a hello. Their total length is also limited.
 pub const ADDRESSES_MAX: usize = 4;
 const ADDRESSES_BYTES: usize = 2048;
-/// Most other members whose addresses a hello names, and most bytes of them together.
+/// The maximum number of other members' addresses in a hello. Their total length is also limited.
 pub const OTHERS_MAX: usize = 64;
 const OTHERS_BYTES: usize = 8192;
 
@@ -44,33 +44,36 @@ mod field {
     pub(super) const IN_GROUPS: u16 = 19;
 }
 
-/// What a member says beside its hello, from protocol 2 on.
+/// The extension fields of a hello, from protocol 2 onwards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Introduction {
-    /// What it understands.
+    /// The sender's capabilities.
     pub understands: Capabilities,
-    /// Where it listens for its peers (HOST:PORT), the best first: whoever it dials can so dial it back.
+    /// The sender's peer addresses (HOST:PORT) in order of preference, so that the receiver can
+    /// connect back.
     pub addresses: Vec<String>,
-    /// Where it last met others: name and HOST:PORT. An empty node finds all members by the address of one.
+    /// The last known name and HOST:PORT of other members. This lets an empty node discover all
+    /// members from one address.
     pub others: Vec<(String, String)>,
-    /// The entry that brought the configuration in its hello, if that is committed; zero if it is not. So
-    /// whoever that configuration leaves out knows that it was removed.
+    /// The index of the hello's configuration if it is committed, and zero otherwise. A member
+    /// missing from that configuration learns that it was removed.
     pub settled: Index,
-    /// What it remembers of other members.
+    /// The sender's peer records.
     pub testimonies: Vec<Testimony>,
-    /// A random number of its process, which tells two starts of copies of one directory apart; zero if it has none.
+    /// A random process id, or zero. It distinguishes processes started from copies of one
+    /// directory.
     pub process: u64,
-    /// What it remembers of the members of further groups, each with the number of its group.
+    /// The sender's peer records for additional Raft groups, each with its group number.
     pub in_groups: Vec<(u64, Testimony)>,
 }
 
 impl Introduction {
-    /// Most members of further groups that one hello tells of.
+    /// The maximum number of peer records for additional groups in one hello.
     pub const IN_GROUPS_MAX: usize = 512;
 }
 
 impl Default for Introduction {
-    /// Of the first release, which says nothing beside its hello.
+    /// The values for the first release, which sends no extension fields.
     fn default() -> Self {
         Self {
             understands: Capabilities::FIRST_RELEASE,
@@ -84,7 +87,7 @@ impl Default for Introduction {
     }
 }
 
-/// The bytes of a hello in its own protocol, followed by what its sender understands and says of nothing else.
+/// Encodes a hello in its protocol version, with the sender's capabilities as the only extension.
 ///
 /// # Errors
 /// [`CodecError::Unencodable`] if it is too large.
@@ -93,8 +96,8 @@ pub fn encode_hello(hello: &Hello, understands: &Capabilities) -> Result<Vec<u8>
     encode_introduction(hello, &Introduction { understands, ..Introduction::default() })
 }
 
-/// The bytes of a hello in its own protocol: in version 1 the hello alone, as the first release
-/// wrote it; from version 2 on followed by the introduction. Hints that are too long are left out.
+/// Encodes a hello in its protocol version. Version 1 is the hello alone, as in the first release.
+/// From version 2 the introduction follows it. Hints that are too long are omitted.
 ///
 /// # Errors
 /// [`CodecError::Unencodable`] if it is too large.
@@ -150,7 +153,7 @@ pub fn encode_introduction(hello: &Hello, said: &Introduction) -> Result<Vec<u8>
     Ok(bytes)
 }
 
-/// Reads a hello on a connection that speaks `protocol`, and what its sender understands.
+/// Decodes a hello and the sender's capabilities on a connection that uses `protocol`.
 ///
 /// # Errors
 /// As [`decode_introduction`].
@@ -158,11 +161,11 @@ pub fn decode_hello(protocol: u16, bytes: &[u8]) -> Result<(Hello, Capabilities)
     decode_introduction(protocol, bytes).map(|(hello, said)| (hello, said.understands))
 }
 
-/// Reads a hello on a connection that speaks `protocol`, and the introduction behind it. Addresses are
-/// hints, so those that make no sense are left out, and refuse nobody.
+/// Decodes a hello and its introduction on a connection that uses `protocol`. Addresses are only
+/// hints, so invalid ones are dropped without an error.
 ///
 /// # Errors
-/// [`CodecError`] for anything that [`encode_introduction`] of no build would write.
+/// [`CodecError`] for input that no build's [`encode_introduction`] would produce.
 pub fn decode_introduction(
     protocol: u16,
     bytes: &[u8],

@@ -1,4 +1,4 @@
-//! What a command is answered with: the result that every replica computes alike.
+//! Responses to commands. Every replica computes the same response.
 
 use crate::rules::Rule;
 use bytes::Bytes;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// this bounds them.
 pub const CURRENT_VALUE_MAX: usize = 4 << 10;
 
-/// What a key held when a compare-and-set missed.
+/// A key's value when a compare-and-set failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Current {
     /// Nothing.
@@ -32,7 +32,7 @@ pub enum Answer {
         /// Index of the creating entry.
         incarnation: u64,
     },
-    /// A topic of that name lives already; nothing changed.
+    /// A topic of that name already exists; nothing changed.
     TopicExists {
         /// Its incarnation.
         incarnation: u64,
@@ -44,12 +44,12 @@ pub enum Answer {
     },
     /// There is no such thing; nothing changed.
     NotFound,
-    /// Another incarnation lives under the name; nothing changed.
+    /// Another incarnation has the name; nothing changed.
     WrongIncarnation {
-        /// The one that lives.
+        /// The current incarnation.
         current: u64,
     },
-    /// The command broke a limit; nothing changed.
+    /// The command violated a limit; nothing changed.
     Invalid(Rule),
     /// The command's payload could not be decoded; nothing changed.
     Undecodable,
@@ -85,7 +85,7 @@ pub enum Answer {
     },
     /// The partition has an owner already; nothing changed.
     AlreadyAssigned {
-        /// The placement in force.
+        /// The current placement.
         placed: u64,
     },
     /// The topic has fewer partitions; nothing changed.
@@ -93,26 +93,26 @@ pub enum Answer {
         /// Its partitions.
         partitions: u32,
     },
-    /// Another placement is in force; nothing changed.
+    /// Another placement is in effect; nothing changed.
     WrongPlacement {
-        /// The one in force.
+        /// The current one.
         current: u64,
     },
     /// The target owns the partition already; nothing changed.
     AlreadyOwner,
-    /// The move began.
+    /// The move started.
     MoveStarted {
         /// The move.
         incarnation: u64,
     },
-    /// Another move is under way; nothing changed.
+    /// Another move is in progress; nothing changed.
     MoveUnderWay {
         /// That move.
         incarnation: u64,
     },
-    /// No move is under way; nothing changed.
+    /// No move is in progress; nothing changed.
     NoMove {
-        /// The placement in force.
+        /// The current placement.
         placed: u64,
     },
     /// The target owns the partition now.
@@ -120,7 +120,7 @@ pub enum Answer {
         /// The move, which is now the placement.
         incarnation: u64,
     },
-    /// The move was given up; the owner is as before.
+    /// The move was aborted; the owner is as before.
     MoveAborted {
         /// The move.
         incarnation: u64,
@@ -132,7 +132,7 @@ pub enum Answer {
     },
     /// The child is attached already; nothing changed.
     AlreadyAttached {
-        /// The attachment in force.
+        /// The current attachment.
         incarnation: u64,
     },
     /// The attachment needs one tail for each partition of the parent; nothing changed.

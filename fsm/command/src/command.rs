@@ -1,11 +1,13 @@
-//! Commands, their envelope, and their answers. Numbers, payloads and the order of variants are
-//! frozen: entries written today are applied by every later build.
+//! Commands and their envelope. Type numbers, payloads and the order of variants are frozen, so
+//! every later build can apply today's entries.
 //!
-//! An entry's command is `type: u16`, `flags: u8`, then `client: u64, sequence: u64` if flag bit 0
-//! is set, then `request: u128` if flag bit 1 is set, then the payload in the one bincode configuration of the project. All integers are
-//! little-endian. The other flag bits are zero for the types of today, for ever: a build that needs
-//! more of them takes new type numbers, so that an older one stops at the entry instead of reading
-//! it in its own way. A known type with another flag is undecodable, which is a result.
+//! An encoded command is `type: u16`, `flags: u8`, then `client: u64, sequence: u64` if flag bit 0
+//! is set, then `request: u128` if flag bit 1 is set, then the bincode payload. All integers are
+//! little-endian.
+//!
+//! The other flag bits will always be zero for existing types. A build that needs more flags must
+//! use new type numbers, so that an older build stops at the entry instead of misreading it. A
+//! known type with an unknown flag is undecodable, which is a response and not a fault.
 
 mod plane;
 
@@ -18,8 +20,8 @@ pub use plane::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Numbers of the entry types. Below 1000 they are those of the feature list; from 1000 on they
-/// are Holdfast's own.
+/// Entry type numbers. Those below 1000 come from the original broker's feature list, and those
+/// from 1000 are Holdfast's own.
 pub mod kind {
     /// Create a topic.
     pub const CREATE_TOPIC: u16 = 1;
@@ -33,11 +35,11 @@ pub mod kind {
     pub const ATTACH_CHILD: u16 = 13;
     /// Detach a child topic.
     pub const DETACH_CHILD: u16 = 14;
-    /// Begin to move a partition.
+    /// Start moving a partition.
     pub const SET_TARGET: u16 = 15;
     /// Complete the move of a partition.
     pub const COMPLETE_MOVE: u16 = 16;
-    /// Give up the move of a partition.
+    /// Abort the move of a partition.
     pub const ABORT_MOVE: u16 = 17;
     /// Register a client session.
     pub const REGISTER_SESSION: u16 = 1000;
@@ -49,19 +51,19 @@ pub mod kind {
     pub const KV_CAS: u16 = 1011;
     /// Delete a key.
     pub const KV_DELETE: u16 = 1012;
-    /// Carry a command out once for all attempts of a request ([`Once`](crate::once::Once)).
+    /// Execute a command at most once across retries ([`Once`](crate::once::Once)).
     pub const ONCE: u16 = 1013;
     /// Compare and change several keys at once ([`Transaction`](crate::transaction::Transaction)).
     pub const TRANSACTION: u16 = 1014;
-    /// Delete keys whose time to live is over ([`Expire`](crate::expire::Expire)).
+    /// Delete expired keys ([`Expire`](crate::expire::Expire)).
     pub const EXPIRE: u16 = 1015;
     /// Alter a topic ([`AlterTopic`](crate::topics::AlterTopic)).
     pub const ALTER_TOPIC: u16 = 1016;
     /// Add a schema to a topic ([`AddSchema`](crate::topics::AddSchema)).
     pub const ADD_SCHEMA: u16 = 1017;
-    /// Create a topic with everything that may be said of it ([`CreateWhole`](crate::topics::CreateWhole)).
+    /// Create a topic with all of its settings ([`CreateWhole`](crate::topics::CreateWhole)).
     pub const CREATE_WHOLE_TOPIC: u16 = 1018;
-    /// Remove tombstones that nobody needs any more ([`Reap`](crate::reap::Reap)).
+    /// Remove tombstones that are no longer needed ([`Reap`](crate::reap::Reap)).
     pub const REAP: u16 = 1019;
     /// Anything about streams of events ([`StreamCommand`](crate::streams::StreamCommand)).
     pub const STREAM: u16 = 1020;
@@ -83,11 +85,12 @@ pub mod kind {
         KV_CAS,
         KV_DELETE,
     ];
-    /// Types with a payload of their own: [`Command`](super::Command) had all its variants when they came.
+    /// Types with their own payload, added after the variants of [`Command`](super::Command) were
+    /// frozen.
     pub const LATER: [u16; 8] =
         [ONCE, TRANSACTION, EXPIRE, ALTER_TOPIC, ADD_SCHEMA, CREATE_WHOLE_TOPIC, REAP, STREAM];
-    /// The newest type that this build applies. A store or snapshot whose mark is above it was
-    /// written by a newer build and is refused.
+    /// The newest type that this build applies. A store or snapshot that has applied a newer type
+    /// is rejected.
     pub const NEWEST: u16 = STREAM;
 }
 
@@ -95,11 +98,11 @@ const FLAG_SESSION: u8 = 1;
 /// A request id follows (behind the session, if there is one).
 const FLAG_REQUEST: u8 = 2;
 
-/// Names one command of one client session, so that a retry is answered with the first result.
-/// A session has one command under way at a time; sequence numbers start at 1 and rise.
+/// Identifies a command within a client session, so that a retry gets the original response. A
+/// session has one command in flight at a time. Sequence numbers start at 1 and increase.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SessionRef {
-    /// The session: the number that its registration was answered with.
+    /// The session id returned by its registration.
     pub client: u64,
     /// The command's number within the session.
     pub sequence: u64,
@@ -112,7 +115,7 @@ pub struct CreateTopic {
     pub name: String,
     /// Number of partitions ([`rules::partitions`]).
     pub partitions: u32,
-    /// How long records are kept, in milliseconds; `None` keeps them for ever.
+    /// How long records are kept, in milliseconds; `None` keeps them forever.
     pub retention_ms: Option<u64>,
     /// Wall time at the proposer, in milliseconds since 1970.
     pub created_at_ms: u64,
@@ -123,7 +126,7 @@ pub struct CreateTopic {
 pub struct DeleteTopic {
     /// Name.
     pub name: String,
-    /// Delete only this incarnation; `None` deletes whichever lives.
+    /// Delete only this incarnation. `None` deletes the current one.
     pub incarnation: Option<u64>,
 }
 
@@ -185,11 +188,11 @@ pub enum Command {
     AttachChild(AttachChild),
     /// Detach a child topic, leaving a tombstone (type 14).
     DetachChild(DetachChild),
-    /// Begin to move a partition (type 15).
+    /// Start moving a partition (type 15).
     SetTarget(SetTarget),
     /// Complete the move of a partition (type 16).
     CompleteMove(CompleteMove),
-    /// Give up the move of a partition, leaving a tombstone (type 17).
+    /// Abort the move of a partition, leaving a tombstone (type 17).
     AbortMove(AbortMove),
 }
 
@@ -218,7 +221,7 @@ impl Command {
     /// Checks the limits, for the API before it proposes. `apply` checks them again.
     ///
     /// # Errors
-    /// The [`Rule`] that is broken.
+    /// The [`Rule`] that is violated.
     pub fn validate(&self) -> Result<(), Rule> {
         match self {
             Self::CreateTopic(c) => {
@@ -256,10 +259,9 @@ impl Command {
         self.encode_with(session, None)
     }
 
-    /// As [`Command::encode`], stamped with a request id that occurs nowhere else, so that the
-    /// bytes may be handed to
+    /// Like [`Command::encode`], with a unique request id so that the bytes can be passed to
     /// [`Call::ProposeUnique`](holdfast_consensus::job::Call::ProposeUnique). The state machine
-    /// does not look at the id.
+    /// ignores the id.
     ///
     /// # Errors
     /// As [`Command::encode`].
@@ -344,12 +346,13 @@ pub struct Envelope<'a> {
 /// Why an envelope could not be opened.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum EnvelopeFault {
-    /// A type that this build does not know: a newer build wrote it. Stop, never skip.
+    /// An unknown type, written by a newer build. The replica must stop and never skip the entry.
     Unknown {
         /// The type.
         kind: u16,
     },
-    /// Too short, or with a strange flag: no build wrote it. A result, the same on every replica.
+    /// The envelope is too short or has an unknown flag, which no build produces. Every replica
+    /// returns the same response.
     Malformed,
 }
 
@@ -389,7 +392,8 @@ impl<'a> Envelope<'a> {
     /// Decodes the payload.
     ///
     /// # Errors
-    /// [`CodecError`]; the same on every replica, hence a result. Also for the types in [`kind::LATER`].
+    /// [`CodecError`]; it is the same on every replica, so it is returned as a response. Also for
+    /// the types in [`kind::LATER`].
     pub fn command(&self) -> Result<Command, CodecError> {
         const WHAT: &str = "command";
         let payload = self.payload;
@@ -425,8 +429,8 @@ impl<'a> Envelope<'a> {
     }
 }
 
-/// The bytes of a command that came without a request id, with one: what
-/// [`Command::encode_unique`] would have made of it.
+/// Adds a request id to an encoded command that has none. The result is the same as from
+/// [`Command::encode_unique`].
 ///
 /// # Errors
 /// [`EnvelopeFault`], also if there is a request id already.

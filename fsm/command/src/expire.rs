@@ -1,4 +1,5 @@
-//! Keys whose time to live is over. The leader names them, and each replica looks whether that still holds.
+//! Key expiry. The leader lists the expired keys, and each replica checks that they are still
+//! expired.
 
 use crate::command::{Envelope, enclose, kind};
 use bytes::Bytes;
@@ -6,15 +7,16 @@ use holdfast_consensus::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
 
 const WHAT: &str = "expiry";
-/// Most keys that one entry names.
+/// The maximum number of keys that one entry names.
 pub const EXPIRED_MAX: usize = 128;
 
-/// A key as it was when its time was over.
+/// A key as it was when it expired.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expired {
     /// The key.
     pub key: Bytes,
-    /// Index of the entry that wrote its value. A key that was written since is another one.
+    /// The index of the entry that wrote its value. A key that has been written since then does not
+    /// match.
     pub modified: u64,
 }
 
@@ -38,7 +40,8 @@ impl Expire {
     /// Decodes the payload of an envelope of type [`kind::EXPIRE`].
     ///
     /// # Errors
-    /// [`CodecError`], also for too many keys; the same on every replica, hence a result.
+    /// [`CodecError`], also for too many keys; it is the same on every replica, so it is returned
+    /// as a response.
     pub fn open(envelope: &Envelope<'_>) -> Result<Self, CodecError> {
         let found: Self = codec::decode(WHAT, envelope.payload())?;
         if found.keys.len() > EXPIRED_MAX {
@@ -49,11 +52,11 @@ impl Expire {
     }
 }
 
-/// What an [`Expire`] is answered with. New variants come last.
+/// The response to an [`Expire`]. New variants come last.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ExpireAnswer {
-    /// So many of the keys were deleted; the others live, or are gone already.
+    /// The number of keys deleted. The others are still live or were already gone.
     Deleted(u32),
     /// The payload could not be decoded; nothing changed.
     Undecodable,

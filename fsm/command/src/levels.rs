@@ -1,5 +1,5 @@
-//! Which commands may be given while members run different builds. Keeps: no member meets an entry of a type that it
-//! does not know, at which it would stop for good.
+//! Decides which commands may be used while members run different builds. Invariant: no member
+//! receives an entry type that it does not support, which would stop it permanently.
 
 use crate::command::kind;
 use holdfast_consensus::capabilities::{self, OlderMember};
@@ -7,8 +7,9 @@ use holdfast_consensus::capabilities::{self, OlderMember};
 /// Newest entry type that every released build can apply.
 pub const TYPE_OF_FIRST_RELEASE: u16 = kind::KV_DELETE;
 
-/// The type that all members must know for this command, if it is not certain that they do. `used` tells the newest one
-/// that was applied: whoever could not apply that is no member any more, so one that is away holds nobody up.
+/// Returns the entry type that all members must support for this command, unless that is already
+/// certain. `used` returns the newest type applied so far. Every remaining member supports that
+/// type, so an offline member does not block it.
 pub fn to_be_known(command: &[u8], used: impl FnOnce() -> u16) -> Option<u16> {
     // A command begins with its type.
     let kind = match command.first_chunk().map_or(0, |kind| u16::from_le_bytes(*kind)) {
@@ -19,12 +20,12 @@ pub fn to_be_known(command: &[u8], used: impl FnOnce() -> u16) -> Option<u16> {
     (kind > TYPE_OF_FIRST_RELEASE && kind > used()).then_some(kind)
 }
 
-/// Whether `me` may be the first to use a type. `members` are those of its configuration and those whose removal is
-/// not committed yet, each with the newest type that it was heard to know.
+/// Checks whether `me` may be the first to use an entry type. `members` lists its configuration
+/// plus any members whose removal is not yet committed, each with the newest type it has reported.
 ///
 /// # Errors
-/// A member that may not know it. If the configuration does not name `me`, it is an old one or none, and says nothing
-/// about who the members are.
+/// A member that may not support the type. A configuration without `me` is stale or empty, and
+/// cannot show who the members are.
 pub fn may_use(kind: u16, me: &str, members: &[(&str, Option<u16>)]) -> Result<(), OlderMember> {
     let known = members.iter().map(|(name, heard)| (*name, heard.unwrap_or(TYPE_OF_FIRST_RELEASE)));
     let is_named = members.iter().any(|(name, _)| *name == me);

@@ -1,6 +1,26 @@
-//! What clients of the metadata store ask, what they are told, and what the limits are.
+//! The commands, responses and limits of Holdfast's metadata store.
 //!
-//! Programs that only talk to a cluster need these values, and neither the log nor the store.
+//! Clients can use these types without depending on the log or the store.
+//!
+//! # Example
+//!
+//! ```
+//! use holdfast_command::{Command, Rule, SessionRef, command};
+//!
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let put = Command::KvPut { key: "color".into(), value: "green".into() };
+//! put.validate()?;
+//!
+//! // A session makes retries safe: the store executes each sequence number once.
+//! let session = Some(SessionRef { client: 12, sequence: 1 });
+//! let bytes = put.encode(session)?;
+//! assert_eq!(command::decode(&bytes)?, (session, put));
+//!
+//! let empty_key = Command::KvDelete { key: "".into() };
+//! assert_eq!(empty_key.validate(), Err(Rule::KvKey));
+//! # Ok(())
+//! # }
+//! ```
 #![forbid(unsafe_code)]
 
 pub mod answer;

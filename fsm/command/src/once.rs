@@ -1,8 +1,9 @@
-//! A command that is carried out once, however often its request is sent: what an `Idempotency-Key` of
-//! HTTP becomes in the log.
+//! Idempotent commands, which execute once however often a request is sent. This is the log form of
+//! HTTP's `Idempotency-Key`.
 //!
-//! Sessions give the same to clients that keep one ([`SessionRef`](crate::SessionRef)). Whoever sends a
-//! request now and then has none: there the key names the request, and its first answer is kept under it.
+//! Sessions ([`SessionRef`](crate::SessionRef)) give the same guarantee to clients that keep one.
+//! For occasional requests without a session, the key identifies the request and its first response
+//! is stored under it.
 
 use crate::command::{Command, Envelope, enclose, kind};
 use bytes::Bytes;
@@ -15,12 +16,12 @@ const WHAT: &str = "once";
 const ALLOWED: [u16; 5] =
     [kind::CREATE_TOPIC, kind::DELETE_TOPIC, kind::KV_PUT, kind::KV_CAS, kind::KV_DELETE];
 
-/// Names a request by its key, and says what it asks for.
+/// Identifies a request by its idempotency key and its content.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Ticket {
-    /// Digest of the key; its two highest bits do not count.
+    /// A digest of the key. The two highest bits are ignored.
     pub key: u64,
-    /// Digest of what is asked for: the same key with another one is refused.
+    /// A digest of the request. Reusing a key with a different request is rejected.
     pub request: u64,
 }
 
@@ -29,15 +30,16 @@ pub struct Ticket {
 pub struct Once {
     /// The request.
     pub ticket: Ticket,
-    /// Whether an answer by which a comparison missed is kept too. A node that compares again and again
-    /// for one request keeps only the last one.
+    /// Whether to also store the response if a comparison fails. A node that retries the comparison
+    /// for one request stores only the last response.
     pub keeps_misses: bool,
     command: Bytes,
 }
 
 impl Once {
     /// # Errors
-    /// [`CodecError`] if the command cannot be encoded, or is of a type that cannot be carried out once.
+    /// [`CodecError`] if the command cannot be encoded, or is of a type that cannot be executed
+    /// once.
     pub fn new(ticket: Ticket, keeps_misses: bool, command: &Command) -> Result<Self, CodecError> {
         if !ALLOWED.contains(&command.kind()) {
             let why = format!("a command of type {} cannot be carried out once", command.kind());
@@ -57,7 +59,7 @@ impl Once {
     /// Decodes the payload of an envelope of type [`kind::ONCE`], and the command in it.
     ///
     /// # Errors
-    /// [`CodecError`]; the same on every replica, hence a result.
+    /// [`CodecError`]; it is the same on every replica, so it is returned as a response.
     pub fn open(envelope: &Envelope<'_>) -> Result<(Self, Command), CodecError> {
         let once: Self = codec::decode(WHAT, envelope.payload())?;
         let command = Envelope::open(&once.command)
@@ -74,13 +76,13 @@ impl Once {
     }
 }
 
-/// What a [`Once`] is answered with. Encoded in replies; new variants come last.
+/// The response to a [`Once`]. Encoded in replies; new variants come last.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum OnceAnswer {
-    /// The command was carried out by this entry; its encoded [`Answer`](crate::Answer).
+    /// The command was executed by this entry; its encoded [`Answer`](crate::Answer).
     Done(Bytes),
-    /// An earlier entry carried it out; nothing changed.
+    /// An earlier entry executed it; nothing changed.
     Before {
         /// That entry.
         index: u64,
@@ -89,10 +91,10 @@ pub enum OnceAnswer {
     },
     /// The key belongs to another request; nothing changed.
     OtherRequest {
-        /// The entry that carried that one out.
+        /// The entry that executed that one.
         index: u64,
     },
-    /// As many answers are kept as there may be, and none is old enough to go; nothing changed.
+    /// The table of responses is full and none is old enough to evict. Nothing changed.
     Full,
 }
 

@@ -1,7 +1,9 @@
-//! Tombstones that nobody needs any more. The leader names them, and each replica looks whether they may go.
+//! Garbage collection of tombstones. The leader lists candidates, and each replica checks that they
+//! may be removed.
 //!
-//! No data is lost by a tombstone that goes too soon: without it the guard keeps what it would have let go, for good.
-//! So it stays until every member has [reported](report) that nothing on its disk rests on it.
+//! Removing a tombstone too early loses no data, but the guard then permanently keeps data that it
+//! could have deleted. A tombstone therefore stays until every member has [reported](report) that
+//! nothing on its disk depends on it.
 
 use crate::command::{Command, Envelope, enclose, kind};
 use bytes::Bytes;
@@ -11,11 +13,12 @@ use holdfast_partitions::stamp::Stamp;
 use serde::{Deserialize, Serialize};
 
 const WHAT: &str = "removal of tombstones";
-/// Most tombstones that one entry names.
+/// The maximum number of tombstones that one entry names.
 pub const REAPED_MAX: usize = 128;
-/// A tombstone of this age waits for no member any more, in milliseconds of log time: 30 days.
+/// The age after which a tombstone no longer waits for members' reports: 30 days, in milliseconds
+/// of log time.
 pub const PATIENCE_MS: u64 = 30 * 86_400_000;
-/// The keys of the members' reports begin so.
+/// The key prefix of the members' reports.
 pub const REPORTS: &str = "_holdfast/cleared/";
 
 /// The key of a member's report.
@@ -24,13 +27,13 @@ pub fn report_key(member: MemberId) -> Bytes {
     format!("{REPORTS}{:016x}", member.0).into()
 }
 
-/// The command by which a member says that it needs no tombstone of an entry up to this one.
+/// Returns the command with which a member reports that it needs no tombstones up to this index.
 #[must_use]
 pub fn report(member: MemberId, through: Index) -> Command {
     Command::KvPut { key: report_key(member), value: through.0.to_string().into() }
 }
 
-/// What a report says. One that cannot be read clears nothing.
+/// Decodes a report. An unreadable report releases no tombstones.
 #[must_use]
 pub fn reported(value: &[u8]) -> Index {
     Index(std::str::from_utf8(value).ok().and_then(|text| text.parse().ok()).unwrap_or(0))
@@ -39,7 +42,8 @@ pub fn reported(value: &[u8]) -> Index {
 /// Payload of an entry of type [`kind::REAP`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reap {
-    /// Younger tombstones stay, in milliseconds of log time: brokers that are no members ask for them too.
+    /// The minimum age of a removed tombstone, in milliseconds of log time. Brokers that are not
+    /// members also need tombstones.
     pub keep_ms: u64,
     /// What was deleted; at most [`REAPED_MAX`].
     pub stamps: Vec<Stamp>,
@@ -57,7 +61,8 @@ impl Reap {
     /// Decodes the payload of an envelope of type [`kind::REAP`].
     ///
     /// # Errors
-    /// [`CodecError`], also for too many tombstones; the same on every replica, hence a result.
+    /// [`CodecError`], also for too many tombstones; it is the same on every replica, so it is
+    /// returned as a response.
     pub fn open(envelope: &Envelope<'_>) -> Result<Self, CodecError> {
         let found: Self = codec::decode(WHAT, envelope.payload())?;
         match found.stamps.len() {
@@ -70,5 +75,6 @@ impl Reap {
     }
 }
 
-/// A [`Reap`] is answered as an [`Expire`](crate::Expire) is: with the number of rows that went.
+/// The response to a [`Reap`] is the same as for an [`Expire`](crate::Expire): the number of rows
+/// removed.
 pub type ReapAnswer = crate::ExpireAnswer;

@@ -1,7 +1,8 @@
-//! The limits that a command must keep, each with the sentence that a client reads.
+//! Limits on commands, each with its error message.
 //!
-//! The API checks them before it proposes, and every replica checks them again when it applies:
-//! an entry that breaks one is a result, not an error, and moves the applied index like any other.
+//! The API checks them before proposing, and every replica checks them again when applying. An
+//! entry that violates a limit gets an error response and advances the applied index like any
+//! other.
 
 use holdfast_partitions::stamp::{Owner, VolumeId};
 use serde::{Deserialize, Serialize};
@@ -9,13 +10,13 @@ use thiserror::Error;
 
 /// Longest topic name, in bytes.
 pub const TOPIC_NAME_MAX: usize = 249;
-/// Most partitions of a topic.
+/// The maximum number of partitions of a topic.
 pub const PARTITIONS_MAX: u32 = 100_000;
 /// Longest key of the `kv` table, in bytes.
 pub const KV_KEY_MAX: usize = 256;
-/// Keys that begin so are the cluster's own: its rules, its users and their rights.
+/// The prefix of keys reserved for the cluster's rules, users and permissions.
 pub const KV_RESERVED: &[u8] = b"_holdfast/";
-/// Under these the state machine keeps how long keys live. Nobody else reads or writes them.
+/// The prefix under which the state machine stores TTLs. Nothing else may read or write these keys.
 pub const KV_LIFETIMES: &[u8] = b"_holdfast/ttl/";
 /// Largest value of the `kv` table, in bytes.
 pub const KV_VALUE_MAX: usize = 64 << 10;
@@ -24,8 +25,8 @@ pub const MEMBER_NAME_MAX: usize = 255;
 /// Longest address or build of a member, in bytes.
 pub const MEMBER_TEXT_MAX: usize = 512;
 
-/// A rule that a command broke. Stored with session results: the order is frozen, and new rules
-/// come last. The sentences are not stored and may be improved.
+/// A rule that a command violated. Stored with session results: the order is frozen, and new rules
+/// come last. The messages are not stored and may be improved.
 #[derive(
     Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Error, Serialize, Deserialize,
 )]

@@ -1,7 +1,7 @@
-//! Streams of events: appended to at an expected version, read by consumers that keep a cursor, cut by age and size.
+//! Event streams, with conditional appends, consumer cursors, and retention by age and size.
 //!
-//! The first event of a stream has version 1, and the version of a stream is that of its last event. Every command may
-//! carry a [`Ticket`], by which it is carried out once for all attempts of a request.
+//! The first event has version 1, and a stream's version is that of its last event. Any command may
+//! carry a [`Ticket`], which makes it execute once across retries.
 
 use crate::command::{Envelope, enclose, kind};
 use crate::once::Ticket;
@@ -14,38 +14,39 @@ use thiserror::Error;
 const WHAT: &str = "stream command";
 /// Largest event, in bytes.
 pub const EVENT_MAX: usize = 64 << 10;
-/// Most events of one append.
+/// The maximum number of events of one append.
 pub const APPENDED_MAX: usize = 128;
-/// Most bytes of one append.
+/// The maximum number of bytes of one append.
 pub const APPENDED_BYTES_MAX: usize = 256 << 10;
-/// Most rows that one entry removes: more than an append adds, so that a stream at its limit stays there.
+/// The maximum number of rows that one entry removes. It exceeds what an append adds, so a stream
+/// stays within its limit.
 pub const REMOVED_MAX: usize = 2 * APPENDED_MAX;
-/// Most consumers of one stream.
+/// The maximum number of consumers of one stream.
 pub const CONSUMERS_MAX: u32 = 1000;
 
-/// What the sender of an append waits for, the weakest first.
+/// The acknowledgement level of an append, from weakest to strongest.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Ack {
-    /// Nothing: the events may be lost, and nobody hears of it.
+    /// No acknowledgement. The events may be lost silently.
     None,
     /// The events are on the disks of a majority, and have their versions.
     #[default]
     Quorum,
 }
 
-/// What can be said of a stream.
+/// A stream's settings.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
-    /// Events go at this age, in milliseconds of log time.
+    /// The age at which events are removed, in milliseconds of log time.
     pub retention_ms: Option<u64>,
-    /// The oldest event goes while the newer ones have this many bytes without it.
+    /// The oldest event is removed while the newer events alone total at least this many bytes.
     pub retention_bytes: Option<u64>,
-    /// An append that waits for less is refused.
+    /// Appends with a weaker acknowledgement level are rejected.
     pub min_ack: Ack,
 }
 
-/// What is to be different. What is `None` stays; `Some(None)` takes a limit away.
+/// A change to the settings. `None` leaves a field unchanged, and `Some(None)` removes a limit.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
     /// See [`Settings::retention_ms`].
@@ -68,12 +69,12 @@ impl Change {
     }
 }
 
-/// Events for the end of a stream: all of them, or none.
+/// Events to append to a stream atomically.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Append {
     /// Only if the stream has this version.
     pub expected: Option<u64>,
-    /// What its sender waits for.
+    /// The acknowledgement level.
     pub ack: Ack,
     /// Wall time at the proposer, in milliseconds since 1970.
     pub at_ms: u64,
@@ -81,7 +82,7 @@ pub struct Append {
     pub events: Vec<Bytes>,
 }
 
-/// What is done with a stream that there is. Stored in logs: new variants come last.
+/// An operation on an existing stream. It is stored in logs, so new variants go last.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Deed {
     /// Changes its settings.
@@ -94,7 +95,7 @@ pub enum Deed {
     Acknowledge {
         /// Its name.
         consumer: String,
-        /// It is done with all events up to this version.
+        /// The consumer has processed all events up to this version.
         through: u64,
         /// The cursor may go back. Without this a late acknowledgement changes nothing.
         rewind: bool,
@@ -109,11 +110,11 @@ pub enum Deed {
 /// Payload of an entry of type [`kind::STREAM`]. Stored in logs: new variants come last.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StreamCommand {
-    /// Of the metadata group: says which group keeps the streams.
+    /// Records in the metadata group which group stores the streams.
     Place {
         /// Its number.
         group: u64,
-        /// Only if that is this one so far, or with `None` if there is none.
+        /// Apply only if this is the current group, or if there is none for `None`.
         instead_of: Option<u64>,
     },
     /// Creates a stream.
@@ -122,24 +123,25 @@ pub enum StreamCommand {
         name: String,
         /// Its settings.
         settings: Settings,
-        /// Wall time at the proposer, in milliseconds since 1970. Its incarnation is no lower, so that it is not that
-        /// of a stream of an earlier group or cluster either.
+        /// Wall time at the proposer, in milliseconds since 1970. The incarnation is at least this
+        /// value, so it differs from those of streams in an earlier group or cluster.
         at_ms: u64,
     },
-    /// Does something with one.
+    /// Operates on an existing stream.
     With {
         /// Its name.
         name: String,
-        /// Only with this incarnation; `None` takes whichever lives.
+        /// Apply only to this incarnation. `None` means the current one.
         incarnation: Option<u64>,
-        /// What is done.
+        /// The operation.
         deed: Deed,
     },
-    /// Removes some of the events that are over by the log time of the entry, or belong to a deleted stream.
+    /// Removes a batch of events that have expired by the entry's log time or belong to a deleted
+    /// stream.
     Trim,
 }
 
-/// A rule that a command broke. Kept with tickets: new rules come last.
+/// A rule that a command violated. Kept with tickets: new rules come last.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum StreamRule {
@@ -202,10 +204,10 @@ impl Append {
 }
 
 impl StreamCommand {
-    /// Checks the limits that a command keeps or breaks by itself.
+    /// Checks the limits that do not depend on the state.
     ///
     /// # Errors
-    /// The [`StreamRule`] that is broken.
+    /// The [`StreamRule`] that is violated.
     pub fn validate(&self) -> Result<(), StreamRule> {
         match self {
             Self::Place { .. } | Self::Trim => Ok(()),
@@ -219,7 +221,7 @@ impl StreamCommand {
         }
     }
 
-    /// True of what is needed to get out of a full disk, and takes next to no space itself.
+    /// True for commands that are needed to recover from a full disk and use almost no space.
     #[must_use]
     pub const fn frees(&self) -> bool {
         match self {
@@ -241,32 +243,32 @@ impl StreamCommand {
     /// Decodes the payload of an envelope of type [`kind::STREAM`].
     ///
     /// # Errors
-    /// [`CodecError`]; the same on every replica, hence a result.
+    /// [`CodecError`]; it is the same on every replica, so it is returned as a response.
     pub fn open(envelope: &Envelope<'_>) -> Result<(Option<Ticket>, Self), CodecError> {
         codec::decode(WHAT, envelope.payload())
     }
 }
 
-/// What a [`StreamCommand`] is answered with, inside a [`OnceAnswer`](crate::OnceAnswer). Kept with tickets: new
-/// variants come last.
+/// The response to a [`StreamCommand`], inside a [`OnceAnswer`](crate::OnceAnswer). Kept with
+/// tickets: new variants come last.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum StreamAnswer {
-    /// This group keeps the streams now, whether it is the one that was asked for or not.
+    /// The group that now stores the streams, which may not be the requested one.
     Placed {
         /// Its number.
         group: Option<u64>,
     },
     /// It was done.
     Done {
-        /// The stream that it was done with.
+        /// The stream's incarnation.
         incarnation: u64,
-        /// Its version now; of an acknowledgement, where the cursor stands.
+        /// The stream's version or, for an acknowledgement, the cursor's position.
         version: u64,
     },
-    /// So many rows went.
+    /// The number of rows removed.
     Trimmed(u32),
-    /// A stream of that name lives already; nothing changed.
+    /// A stream of that name already exists; nothing changed.
     Exists {
         /// Its incarnation.
         incarnation: u64,
@@ -275,17 +277,18 @@ pub enum StreamAnswer {
     NotFound,
     /// There is no such consumer; nothing changed.
     NoConsumer,
-    /// Another incarnation lives under the name; nothing changed.
+    /// Another incarnation has the name; nothing changed.
     WrongIncarnation {
-        /// The one that lives.
+        /// The current incarnation.
         current: u64,
     },
-    /// The stream has another version than the expected one, or not yet the acknowledged one; nothing changed.
+    /// The stream is not at the expected version, or has not reached the acknowledged one. Nothing
+    /// changed.
     WrongVersion {
         /// The one that it has.
         current: u64,
     },
-    /// The command broke a limit; nothing changed.
+    /// The command violated a limit; nothing changed.
     Invalid(StreamRule),
     /// The payload could not be decoded; nothing changed.
     Undecodable,

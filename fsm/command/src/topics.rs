@@ -1,7 +1,8 @@
-//! What a topic is beyond its name: altering it, and the schemas of its records.
+//! Commands for topic settings and schemas.
 //!
-//! [`Command`](crate::Command) had all its variants when these came, so they have payloads and answers of
-//! their own. Each may carry a [`Ticket`], by which it is carried out once for all attempts of a request.
+//! They were added after the variants of [`Command`](crate::Command) were frozen, so they have
+//! their own payloads and responses. Each may carry a [`Ticket`], which makes it execute once
+//! across retries.
 
 mod rules;
 
@@ -18,11 +19,11 @@ use std::collections::BTreeMap;
 
 const WHAT: &str = "topic command";
 
-/// Who may look at a topic.
+/// Who may read a topic.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Visibility {
-    /// Those whom a role lets read it, and its owner.
+    /// Its owner, and users whose role allows it.
     #[default]
     Private,
     /// Every user.
@@ -34,37 +35,37 @@ pub enum Visibility {
 pub struct TopicOwner {
     /// Its name.
     pub name: String,
-    /// Its random id: a later user of the same name is another one.
+    /// The user's random id, which distinguishes it from a later user with the same name.
     pub id: String,
 }
 
-/// What is to be different about a topic. What is `None` stays as it is.
+/// A change to a topic. `None` leaves a field unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicChange {
     /// Number of partitions, never fewer than before.
     pub partitions: Option<u32>,
-    /// How long records are kept, in milliseconds; `Some(None)` keeps them for ever.
+    /// How long records are kept, in milliseconds; `Some(None)` keeps them forever.
     pub retention_ms: Option<Option<u64>>,
     /// Largest record, in bytes; `Some(None)` leaves it to the broker.
     pub max_record_bytes: Option<Option<u64>>,
-    /// Who may look at it.
+    /// Who may read it.
     pub visibility: Option<Visibility>,
-    /// Whose it is; `Some(None)` is nobody's.
+    /// Its owner. `Some(None)` removes the owner.
     pub owner: Option<Option<TopicOwner>>,
     /// Labels to set, or with `None` to remove.
     pub labels: BTreeMap<String, Option<String>>,
 }
 
-/// Changes a topic, all of what is asked for or nothing.
+/// Changes a topic atomically.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlterTopic {
     /// Name.
     pub name: String,
-    /// The incarnation that was looked at.
+    /// The expected incarnation.
     pub incarnation: u64,
-    /// The version of it that was looked at: the index of the entry that changed it last.
+    /// The expected version, which is the index of the entry that last changed the topic.
     pub version: u64,
-    /// What is to be different.
+    /// The change.
     pub change: TopicChange,
 }
 
@@ -75,16 +76,16 @@ pub struct AddSchema {
     pub name: String,
     /// Its incarnation.
     pub incarnation: u64,
-    /// The document, as it is to be given out.
+    /// The schema document, exactly as it will be returned.
     pub document: Bytes,
 }
 
-/// Creates a topic with everything that may be said of it, or not at all.
+/// Atomically creates a topic with all of its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateWhole {
     /// The topic.
     pub topic: CreateTopic,
-    /// The rest of it. Partitions and retention stand in `topic`.
+    /// The other settings. Partitions and retention belong in `topic`.
     pub with: TopicChange,
     /// The first version of its schemas.
     pub schema: Option<Bytes>,
@@ -125,10 +126,10 @@ impl TopicCommand {
         }
     }
 
-    /// Checks the limits that a command keeps or breaks by itself.
+    /// Checks the limits that do not depend on the state.
     ///
     /// # Errors
-    /// The [`TopicRule`] that is broken.
+    /// The [`TopicRule`] that is violated.
     pub fn validate(&self) -> Result<(), TopicRule> {
         match self {
             Self::Alter(c) => {
@@ -169,7 +170,7 @@ impl TopicCommand {
     /// Decodes the payload of an envelope of one of [`TopicCommand::KINDS`].
     ///
     /// # Errors
-    /// [`CodecError`]; the same on every replica, hence a result.
+    /// [`CodecError`]; it is the same on every replica, so it is returned as a response.
     pub fn open(envelope: &Envelope<'_>) -> Result<(Option<Ticket>, Self), CodecError> {
         let payload = envelope.payload();
         Ok(match envelope.kind {
@@ -193,8 +194,8 @@ impl TopicCommand {
     }
 }
 
-/// What a [`TopicCommand`] is answered with, inside a [`OnceAnswer`](crate::OnceAnswer). Encoded in replies and
-/// kept with tickets: new variants come last.
+/// The response to a [`TopicCommand`], inside a [`OnceAnswer`](crate::OnceAnswer). Encoded in
+/// replies and kept with tickets: new variants come last.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum TopicAnswer {
@@ -203,12 +204,12 @@ pub enum TopicAnswer {
         /// Index of the creating entry.
         incarnation: u64,
     },
-    /// A topic of that name lives already; nothing changed.
+    /// A topic of that name already exists; nothing changed.
     Exists {
         /// Its incarnation.
         incarnation: u64,
     },
-    /// The topic is as it was asked for.
+    /// The topic is unchanged asked for.
     Altered {
         /// Its incarnation.
         incarnation: u64,
@@ -224,12 +225,12 @@ pub enum TopicAnswer {
     },
     /// There is no such topic; nothing changed.
     NotFound,
-    /// Another incarnation lives under the name; nothing changed.
+    /// Another incarnation has the name; nothing changed.
     WrongIncarnation {
-        /// The one that lives.
+        /// The current incarnation.
         current: u64,
     },
-    /// The topic was altered since it was looked at; nothing changed.
+    /// The topic is no longer at the expected version. Nothing changed.
     WrongVersion {
         /// The version that it has.
         current: u64,
@@ -239,14 +240,14 @@ pub enum TopicAnswer {
         /// Its partitions.
         partitions: u32,
     },
-    /// The command broke a limit; nothing changed.
+    /// The command violated a limit; nothing changed.
     Invalid(TopicRule),
     /// The command's payload could not be decoded; nothing changed.
     Undecodable,
 }
 
 impl TopicAnswer {
-    /// True if the command did what it is for.
+    /// True if the command succeeded.
     #[must_use]
     pub const fn is_done(&self) -> bool {
         matches!(self, Self::Created { .. } | Self::Altered { .. } | Self::SchemaAdded { .. })

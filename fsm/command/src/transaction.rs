@@ -1,4 +1,4 @@
-//! Several keys compared and changed by one entry: all of it, or nothing.
+//! Transactions: atomic comparisons and changes of several keys in one entry.
 
 use crate::command::{Envelope, enclose, kind};
 use crate::once::Ticket;
@@ -9,14 +9,16 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 const WHAT: &str = "transaction";
-/// Most comparisons and operations of a transaction, both branches together.
+/// The maximum number of comparisons and operations of a transaction, both branches together.
 pub const PARTS_MAX: usize = 128;
-/// Most bytes of keys and values in a transaction, and of the values that one reads.
+/// The maximum number of bytes of keys and values in a transaction, and of the values that one
+/// reads.
 pub const BYTES_MAX: usize = 1 << 20;
 /// Longest time to live, in milliseconds: a hundred years.
 pub const TTL_MAX_MS: u64 = 100 * 365 * 86_400_000;
 
-/// Something that must hold. Frozen: a replica that knew more variants would answer differently from the others.
+/// A condition. The variants are frozen, because a replica that knew more would respond differently
+/// from the others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Compare {
     /// The key holds this value.
@@ -43,7 +45,7 @@ pub enum Compare {
         /// Index of the entry.
         index: u64,
     },
-    /// This incarnation of the topic lives.
+    /// This incarnation of the topic exists.
     Topic {
         /// Its name.
         name: String,
@@ -52,7 +54,7 @@ pub enum Compare {
     },
 }
 
-/// Something to do. Frozen like [`Compare`].
+/// An operation. The variants are frozen like those of [`Compare`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operation {
     /// Store a value.
@@ -61,7 +63,7 @@ pub enum Operation {
         key: Bytes,
         /// The value.
         value: Bytes,
-        /// How long it lives, in milliseconds of log time; `None` keeps it for good.
+        /// The TTL in milliseconds of log time. `None` means no expiry.
         ttl_ms: Option<u64>,
     },
     /// Delete a key.
@@ -69,12 +71,12 @@ pub enum Operation {
         /// The key.
         key: Bytes,
     },
-    /// Read a key, behind what stands before this.
+    /// Read a key, including the effects of earlier operations in the transaction.
     Get {
         /// The key.
         key: Bytes,
     },
-    /// Let a key live for so long from now on, and leave its value as it is.
+    /// Reset a key's TTL without changing its value.
     Renew {
         /// The key.
         key: Bytes,
@@ -83,35 +85,35 @@ pub enum Operation {
     },
 }
 
-/// One branch or the other, by what holds. Everything in it takes effect at one entry.
+/// Runs one of two branches, depending on the conditions. All of it takes effect in one entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transaction {
-    /// What must hold for the first branch.
+    /// The conditions.
     pub compare: Vec<Compare>,
-    /// What is done if all of it holds.
+    /// The operations to run if all conditions hold.
     pub then: Vec<Operation>,
-    /// What is done otherwise.
+    /// The operations to run otherwise.
     pub otherwise: Vec<Operation>,
 }
 
-/// Names the request of a transaction, so that it is carried out once however often it is sent.
+/// Identifies a transaction's request, so that it executes once across retries.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Repeated {
     /// The request.
     pub ticket: Ticket,
-    /// Whether the answer is kept too if something did not hold. A node that compares again and again for one
-    /// request keeps only the last one.
+    /// Whether to also store the response if a condition fails. A node that retries the comparison
+    /// for one request stores only the last response.
     pub keeps_misses: bool,
 }
 
-/// A limit that a transaction broke. New variants come last.
+/// A limit that a transaction violated. New variants come last.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum TransactionRule {
     /// One that other commands have as well.
     #[error(transparent)]
     Common(Rule),
-    /// Too much to do.
+    /// Too many comparisons and operations.
     #[error("a transaction has at most 128 comparisons and operations in all")]
     Parts,
     /// Too much to store.
@@ -156,7 +158,7 @@ impl Compare {
     /// Checks the limits of this part.
     ///
     /// # Errors
-    /// The rule that is broken.
+    /// The rule that is violated.
     pub fn validate(&self) -> Result<(), TransactionRule> {
         match self {
             Self::Value { key, value } => {
@@ -183,7 +185,7 @@ impl Operation {
     /// Checks the limits of this part.
     ///
     /// # Errors
-    /// The rule that is broken.
+    /// The rule that is violated.
     pub fn validate(&self) -> Result<(), TransactionRule> {
         check_key(self.key())?;
         match self {
@@ -216,7 +218,7 @@ impl Transaction {
     /// Checks the limits, for the API before it proposes. Every replica checks them again.
     ///
     /// # Errors
-    /// The rule that is broken.
+    /// The rule that is violated.
     pub fn validate(&self) -> Result<(), TransactionRule> {
         let operations = || self.then.iter().chain(&self.otherwise);
         if self.compare.len() + operations().count() > PARTS_MAX {
@@ -258,8 +260,9 @@ impl Transaction {
     /// Decodes the payload of an envelope of type [`kind::TRANSACTION`].
     ///
     /// # Errors
-    /// [`CodecError`]; the same on every replica, hence a result. A session has its own way to repeat a command,
-    /// and keeps small answers alone: there is none around a transaction.
+    /// [`CodecError`], which is the same on every replica and is therefore returned as a response.
+    /// A transaction cannot belong to a session, because sessions have their own retry mechanism
+    /// and store only small responses.
     pub fn open(envelope: &Envelope<'_>) -> Result<(Option<Repeated>, Self), CodecError> {
         if envelope.session.is_some() {
             let why = "it belongs to a session".to_owned();
@@ -269,7 +272,7 @@ impl Transaction {
     }
 }
 
-/// What became of an operation. New variants come last.
+/// The outcome of an operation. New variants come last.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Outcome {
@@ -277,7 +280,7 @@ pub enum Outcome {
     Stored,
     /// The key was deleted.
     Deleted,
-    /// The key lives on for its new time.
+    /// The key's TTL was reset.
     Renewed,
     /// There is no such key; nothing changed.
     Missing,
@@ -288,7 +291,7 @@ pub enum Outcome {
         /// The value.
         value: Bytes,
     },
-    /// The key held a value that is not repeated when the request comes again; read it.
+    /// The value is too large to store for retries. Read the key instead.
     Large {
         /// Index of the entry that wrote it.
         modified: u64,
@@ -297,19 +300,19 @@ pub enum Outcome {
     },
 }
 
-/// What a [`Transaction`] is answered with, in the `Done` or `Before` of an [`OnceAnswer`](crate::OnceAnswer).
-/// New variants come last.
+/// The response to a [`Transaction`], in the `Done` or `Before` of an
+/// [`OnceAnswer`](crate::OnceAnswer). New variants come last.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum TransactionAnswer {
-    /// A branch was carried out.
+    /// A branch was executed.
     Done {
         /// Whether all comparisons held, and so which branch it was.
         held: bool,
-        /// What became of each operation, in their order.
+        /// The outcome of each operation, in their order.
         outcomes: Vec<Outcome>,
     },
-    /// It broke a limit; nothing changed.
+    /// It violated a limit; nothing changed.
     Invalid(TransactionRule),
     /// Its payload could not be decoded; nothing changed.
     Undecodable,

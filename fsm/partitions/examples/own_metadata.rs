@@ -1,5 +1,5 @@
-//! A broker with metadata of its own keeps its partitions in guarded directories: a replica that is
-//! behind destroys nothing, and one that has seen the deletion moves the copy to the trash.
+//! A broker with its own metadata stores its partitions in guarded directories. A stale replica
+//! destroys nothing, and a replica that has applied the deletion moves the copy to the trash.
 
 use holdfast_consensus::{ClusterId, Index, MemberId};
 use holdfast_disk::MemDisk;
@@ -11,7 +11,7 @@ use holdfast_partitions::stamp::{CopyStamp, ResourceKind, Stamp, VolumeId, move_
 const CLUSTER: ClusterId = ClusterId(7);
 const DISK: VolumeId = VolumeId(1);
 
-/// The broker's replicated state: what lives, and what was deleted.
+/// The broker's replicated state: live and deleted topics.
 #[derive(Default)]
 struct Topics {
     applied: u64,

@@ -1,8 +1,9 @@
-//! Which tombstones a node needs no more.
+//! Determines which tombstones a node no longer needs.
 //!
-//! A copy needs that of its topic or its move, and a cursor that of its attachment, until it has left the trash, where
-//! it is proved gone once more. What a broker keeps elsewhere, such as accepted records, nobody can see here: it has
-//! the time between two looks to let that go.
+//! A partition copy needs the tombstone of its topic or move, and a cursor needs that of its
+//! attachment, until it has left the trash, where the deletion is verified again. Data that a
+//! broker keeps elsewhere, such as accepted records, is not visible here. The broker has the
+//! interval between two checks to discard it.
 
 use crate::guard::Claim;
 use crate::keeper::PassError;
@@ -12,7 +13,7 @@ use crate::stamp::CopyStamp;
 use holdfast_consensus::Index;
 use holdfast_disk::Disk;
 
-/// What one process has found out about it.
+/// The results of this process's checks so far.
 #[derive(Clone, Debug, Default)]
 pub struct Clearing {
     /// What was clear at the look before.
@@ -21,9 +22,9 @@ pub struct Clearing {
 }
 
 impl Clearing {
-    /// Looks through the directories of a node that has caught up, and had `applied` this entry before the call.
-    /// Returns the entry up to which no tombstone was needed at this look nor at the one before; `None` if that is
-    /// not known yet.
+    /// Checks the directories of a node that has caught up and had `applied` this entry before the
+    /// call. Returns the index up to which neither this check nor the previous one needed a
+    /// tombstone, or `None` if that is not known yet.
     ///
     /// # Errors
     /// [`PassError`].
@@ -41,7 +42,8 @@ impl Clearing {
         Ok(earlier.zip(self.earlier).map(|(earlier, now)| earlier.min(now)))
     }
 
-    /// What the last look could not read, and why. It may need any tombstone, and so holds all of them up.
+    /// Returns what the last check could not read, and why. It might need any tombstone, so it
+    /// blocks the removal of all of them.
     #[must_use]
     pub fn unreadable(&self) -> Option<&str> {
         self.unreadable.as_deref()

@@ -1,22 +1,23 @@
-//! The guard: nothing is destroyed because of metadata without a [`Permit`], and only this module
-//! makes one.
+//! The deletion guard. Destroying data on the basis of metadata requires a [`Permit`], and only
+//! this module can create one.
 //!
-//! A replica that was restored from a snapshot does not know how far it is behind: what was created
-//! since is missing in it, and what was deleted since still lives. Brokers have lost data to both.
-//! So nothing here takes a missing row for a deletion, and no replica takes itself for current.
+//! A replica restored from a snapshot does not know how stale it is. It lacks what was created
+//! since and still lists what was deleted since, and brokers have lost data to both. The guard
+//! therefore never treats a missing row as a deletion, and never assumes that a replica is current.
+//! It has two checks:
 //!
-//! - **First line, local proof** ([`Guard::prove`]): the tombstone of exactly this incarnation,
-//!   deleted in the current state epoch, read together with everything that makes it believable.
-//!   An incarnation never returns, so that the proof cannot go stale.
-//! - **Second line, the leader's word** ([`Guard::inquire`], [`Guard::conclude`]): for what can
-//!   change back (ownership, which attachment is in force), and for what is not known here. The
-//!   replica must be provably current ([`AppliedCaughtUp`]), the leader must have proved
-//!   itself before it answered, and a second look at the own state must agree.
+//! - **Local proof** ([`Guard::prove`]) needs the tombstone of exactly this incarnation, from the
+//!   current state epoch, read in one transaction with the data that validates it. An incarnation
+//!   is never reused, so the proof cannot become stale.
+//! - **Leader confirmation** ([`Guard::inquire`], [`Guard::conclude`]) covers facts that can change
+//!   back, such as ownership and the current attachment, and facts that are unknown locally. The
+//!   replica must be caught up ([`AppliedCaughtUp`]), the leader must confirm its leadership before
+//!   responding, and a second read of the local state must agree.
 //!
-//! Every other outcome keeps the data and says why ([`Keep`]). A keep is never final in a healthy
-//! cluster: ask again at the next pass.
+//! Any other outcome keeps the data and gives a reason ([`Keep`]). In a healthy cluster that is
+//! never final, so try again on the next pass.
 //!
-//! Each step is a small function of its own in [`local`], [`standing`] and [`inquiry`].
+//! Each step is a small function in [`local`], [`standing`] or [`inquiry`].
 
 mod claim;
 pub mod inquiry;
@@ -35,7 +36,8 @@ use crate::metadata::Metadata;
 use bytes::Bytes;
 use holdfast_consensus::message::Outcome;
 
-/// Judges claims, always with both lines. Holds no state: ask it from any thread.
+/// Evaluates claims, with both checks always enabled. It is stateless and can be used from any
+/// thread.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Guard;
 
@@ -46,10 +48,10 @@ impl Guard {
         Self
     }
 
-    /// First line: proves the claim from what is held here, if that can be done.
+    /// Tries to prove the claim from the local state.
     ///
     /// # Errors
-    /// [`Keep`]; [`Keep::needs_leader`] says that the second line may help.
+    /// [`Keep`]. [`Keep::needs_leader`] tells whether leader confirmation may help.
     pub fn prove(
         &self,
         claim: Claim,
@@ -63,12 +65,12 @@ impl Guard {
         Err(Keep::AskLeader)
     }
 
-    /// Second line: begins an inquiry. Its question goes to the leader
-    /// ([`Call::Confirm`](holdfast_consensus::job::Call::Confirm)); `nonce` tells it from every
-    /// other inquiry of this node, so that a late reply is never taken for the answer.
+    /// Starts a leader confirmation. Send the inquiry's question to the leader with
+    /// [`Call::Confirm`](holdfast_consensus::job::Call::Confirm). `nonce` must be unique on this
+    /// node, so that a late reply to another inquiry is never accepted.
     ///
     /// # Errors
-    /// [`Keep`] if the state here already says that there is nothing to ask.
+    /// [`Keep`] if the local state already rules the claim out.
     pub fn inquire(
         &self,
         claim: Claim,
@@ -80,10 +82,10 @@ impl Guard {
         Inquiry::begin(claim, view, standing, nonce)
     }
 
-    /// Second line: ends an inquiry with the outcome of its call.
+    /// Completes a leader confirmation with the outcome of its call.
     ///
     /// # Errors
-    /// [`Keep`]; ask again at the next pass.
+    /// [`Keep`]. Try again on the next pass.
     pub fn conclude(
         &self,
         inquiry: Inquiry,
@@ -96,11 +98,11 @@ impl Guard {
         Ok(Permit::confirmed(inquiry, &told, &caught_up))
     }
 
-    /// Second line, whole: puts the question to `ask`, which waits for the outcome. `standing` is
-    /// called before and after, since the replica may change while the leader answers.
+    /// Runs a complete leader confirmation. `ask` sends the question and waits for the outcome.
+    /// `standing` is called before and after, because the replica may change meanwhile.
     ///
     /// # Errors
-    /// [`Keep`]; ask again at the next pass.
+    /// [`Keep`]. Try again on the next pass.
     pub fn ask_leader(
         &self,
         claim: Claim,

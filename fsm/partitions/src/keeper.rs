@@ -1,6 +1,6 @@
-//! Keeps the copies of one node in step with the metadata: makes what is missing, lets go of what
-//! was deleted, and looks through the trash. All state is on the disk and in the metadata, so that
-//! a pass may end anywhere and the next one goes on.
+//! Reconciles a node's partition copies with the metadata. It creates missing copies, moves deleted
+//! ones to the trash and processes the trash. All state is on disk or in the metadata, so a pass
+//! can be interrupted at any point and the next one continues.
 
 use crate::guard::{Claim, Guard, Keep, Permit, Proof, Standing};
 use crate::metadata::{Metadata, Unreadable};
@@ -17,50 +17,50 @@ use thiserror::Error;
 /// Most questions to the leader in one look through the trash.
 const REAP_QUESTIONS: usize = 16;
 
-/// The node that a keeper works for.
+/// The node that the reconciler runs on.
 pub trait Host {
-    /// The replica, now, as the guard has to see it: with this volume and state epoch. Once it is
-    /// shutting down, nothing more is destroyed.
+    /// Returns the replica's current status for the guard, with this volume and state epoch.
+    /// Nothing is destroyed once it reports a shutdown.
     fn standing(&self, volume: &Volume, state_epoch: u64) -> Standing;
 
-    /// A number that tells a question of this process from every other.
+    /// Returns a number that is unique to each question from this process.
     fn nonce(&self) -> u64;
 
     /// Puts a question to the leader ([`Call::Confirm`](holdfast_consensus::job::Call::Confirm)),
     /// and waits for the outcome.
     fn ask(&self, question: Bytes) -> Outcome;
 
-    /// Hears what was done, for logs and metrics.
+    /// Receives an event, for logs and metrics.
     fn done(&self, event: Event<'_>);
 
-    /// Hears that the disk failed when something was to go or to come back, and why. It is tried again at the next look; of one
-    /// look only the first failure is told.
+    /// Receives a disk error from removing or restoring data. The next pass retries. Only the first
+    /// error of each pass is reported.
     fn failed(&self, what: &str, why: &Keep) {
         let _ = (what, why);
     }
 
-    /// How many records a copy has from which its partition has moved away. `None` while somebody may still write
-    /// into it: then it stays.
+    /// Returns the number of records in a copy whose partition has moved away. Return `None` if it
+    /// may still be written to, and the copy is kept.
     fn length(&self, place: &Place) -> Option<u64> {
         let _ = place;
         None
     }
 }
 
-/// What a keeper did.
+/// An action of the reconciler.
 #[derive(Debug)]
 pub enum Event<'a> {
     /// It made the directory of a copy.
     Created(&'a Place, &'a CopyStamp),
-    /// The guard permitted that a copy goes.
+    /// The guard permitted the removal of a copy.
     Permitted(&'a Proof),
     /// A copy went to the trash.
     Trashed(&'a Place, &'a Proof),
-    /// A copy came back from the trash: it lives again.
+    /// A copy was restored from the trash because it is live again.
     PutBack(&'a Place),
-    /// A copy was removed from the trash for good.
+    /// A copy was removed from the trash permanently.
     Reaped(&'a Place),
-    /// Something else stands where a copy belongs: a person must look.
+    /// Something else occupies a copy's path. An operator must inspect it.
     Occupied(&'a PlaneError),
 }
 
@@ -75,7 +75,7 @@ pub enum PassError {
     Metadata(#[from] Unreadable),
 }
 
-/// Makes copies and lets them go.
+/// The reconciler, which creates and removes partition copies to match the metadata.
 #[derive(Debug)]
 pub struct Keeper<D: Disk, M, H> {
     plane: Plane<D>,
@@ -87,7 +87,7 @@ pub struct Keeper<D: Disk, M, H> {
 }
 
 impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
-    /// A keeper of these directories.
+    /// Creates a reconciler for these directories.
     pub const fn new(plane: Plane<D>, metadata: M, host: H) -> Self {
         Self { plane, metadata, host, guard: Guard::new(), state_epoch: Mutex::new(None) }
     }
@@ -123,8 +123,8 @@ impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
         Ok(epoch)
     }
 
-    /// Leave for what a broker destroys itself, a cursor or accepted records: by the own state, or else by the
-    /// leader's word, for which it waits.
+    /// Gets a permit for data that the broker destroys itself, such as a cursor or accepted
+    /// records. It tries the local proof, and otherwise waits for leader confirmation.
     ///
     /// # Errors
     /// [`Keep`]; ask again later.
@@ -134,7 +134,7 @@ impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
         self.permit(claim, proved, &mut 1)
     }
 
-    /// Drops the cursors of attachments that the own state proves gone; how many.
+    /// Drops the cursors of attachments that the local state proves deleted, and returns how many.
     ///
     /// # Errors
     /// [`PassError`].
@@ -154,8 +154,8 @@ impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
         }
     }
 
-    /// Makes the directory of a copy, or takes it back from the trash. Where something else stands,
-    /// that stays, and the host hears of it.
+    /// Creates a copy's directory or restores it from the trash. If something else occupies the
+    /// path, it is left alone and reported to the host.
     ///
     /// # Errors
     /// [`PlaneError`].
@@ -175,9 +175,9 @@ impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
         Ok(())
     }
 
-    /// One pass over the copies: what was deleted goes to the trash, and what its partition has moved away from if
-    /// the new owner has all of it. Where the own state proves nothing, the leader is asked, for at most `questions`
-    /// copies.
+    /// Runs one pass over the copies. A copy is moved to the trash if it was deleted, or if its
+    /// partition moved to an owner that has all of its records. If the local state has no proof,
+    /// the leader is asked, for at most `questions` copies.
     ///
     /// # Errors
     /// [`PassError`].
@@ -255,8 +255,9 @@ impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
         Ok(())
     }
 
-    /// Looks through the trash. What lives again comes back; what has lain there for `delay`, and is
-    /// proved gone once more, goes for good. The number of entries that were there.
+    /// Processes the trash and returns the number of entries it had. Copies that are live again are
+    /// restored. Entries that have been there for `delay` are removed permanently if their deletion
+    /// is verified again.
     ///
     /// # Errors
     /// [`PlaneError::Disk`] if the trash cannot be listed.

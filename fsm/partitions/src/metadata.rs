@@ -1,4 +1,4 @@
-//! What the guard asks of a broker's metadata.
+//! The interface between the guard and a broker's metadata.
 
 use crate::guard::{Claim, Keep};
 use crate::stamp::{Owner, Stamp};
@@ -6,20 +6,20 @@ use holdfast_consensus::{ClusterId, Index};
 use std::ops::Deref;
 use thiserror::Error;
 
-/// A replica of the metadata, as the guard reads it. Each answer comes from one read transaction.
+/// A metadata replica as the guard reads it. Each result must come from one read transaction.
 ///
-/// Whatever dereferences to metadata is metadata as well, such as a reference or an `Arc`.
+/// The trait is also implemented for pointers to metadata, such as references and `Arc`.
 pub trait Metadata {
-    /// Which state this is.
+    /// Returns the identity of the current state.
     ///
     /// # Errors
     /// [`Unreadable`].
     fn state_id(&self) -> Result<StateId, Unreadable>;
 
-    /// What the state says about a claim.
+    /// Returns the rows relevant to a claim.
     ///
     /// # Errors
-    /// [`Unreadable`]. A failed read is never an empty answer.
+    /// [`Unreadable`]. Never report a failed read as an empty result.
     fn evidence(&self, claim: &Claim) -> Result<Evidence, Unreadable>;
 }
 
@@ -44,30 +44,30 @@ impl From<Unreadable> for Keep {
     }
 }
 
-/// Tells one state from another: what was proved by one says nothing about the next.
+/// Identifies a state. A proof from one state is not valid for another.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct StateId {
     /// The cluster.
     pub cluster: ClusterId,
     /// Changes when the cluster is restored from an export.
     pub state_epoch: u64,
-    /// Rises when the store of this replica is reopened or replaced.
+    /// Increases when the store of this replica is reopened or replaced.
     pub generation: u64,
 }
 
 /// How far the open store is trusted.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Trust {
-    /// Its records have not been walked since it was opened.
+    /// Its records have not been scanned since it was opened.
     Unwalked,
-    /// All its records were walked in this open and match its digest.
+    /// All of its records were scanned since it was opened, and they match its digest.
     Walked,
-    /// It took the place of a store that was set aside in this start.
+    /// It replaced a store that was set aside during this start.
     Rebuilt,
 }
 
-/// What one read transaction says about a claim: everything that a judgement may use. The guard
-/// compares stamps itself, so the metadata may hand over whatever has the right name.
+/// Everything the guard may use to evaluate a claim, from one read transaction. The guard compares
+/// stamps itself, so the metadata may return any row with a matching name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Evidence {
     /// Generation of the store.
@@ -82,10 +82,10 @@ pub struct Evidence {
     pub applied: Index,
     /// Recorded deletions of what the claim names ([`Claim::stamps`]).
     pub tombstones: Vec<Deletion>,
-    /// What lives under the names that the claim names, whatever its incarnation. For a move:
-    /// the placement in force, and the move under way.
+    /// The live resources with the claim's names, of any incarnation. For a move, these are the
+    /// current placement and the move in progress.
     pub live: Vec<Stamp>,
-    /// The placement in force, if the claim is about a copy.
+    /// The current placement, if the claim is about a copy.
     pub placement: Option<Placement>,
 }
 
@@ -100,10 +100,10 @@ pub struct Deletion {
     pub deleted_at: u64,
 }
 
-/// Who owns a partition.
+/// The placement of a partition on its owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placement {
-    /// The placement. Its incarnation rises with every change of the owner.
+    /// The placement. Its incarnation increases with every change of the owner.
     pub stamp: Stamp,
     /// The topic.
     pub topic: Stamp,
@@ -113,6 +113,7 @@ pub struct Placement {
     pub owner: Owner,
     /// Length of the owner's durable copy, in records, as it reported when it took over.
     pub length: u64,
-    /// The last placement that was forced without covering the copy of the owner before it.
+    /// The last placement that was forced without the new owner having all of the previous owner's
+    /// records.
     pub forced_at: Option<u64>,
 }

@@ -1,13 +1,14 @@
-//! Which partitions move where: a pure function of who has what, and who is there.
+//! Plans partition moves, as a pure function of the current assignments and the available nodes.
 //!
-//! Level-triggered like the [spread](crate::spread) of new partitions: it looks at the state as it is. Moves under
-//! way count as done, so a plan that was carried out in part, or by two leaders in turn, is continued and not begun
-//! anew. Each move names the placement that it was planned from, and comes to nothing if that has changed.
+//! Like the [spread](crate::spread) of new partitions, it is level-triggered and uses only the
+//! current state. Moves in progress count as complete, so a partly executed plan is continued, even
+//! by another leader. Each move names the placement it was planned from and has no effect if that
+//! has changed.
 
 use crate::stamp::Owner;
 use std::collections::BTreeMap;
 
-/// A partition, as it was placed when somebody looked.
+/// A partition and its placement at the time it was read.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Placed {
     /// Name of the topic.
@@ -20,12 +21,12 @@ pub struct Placed {
     pub placed: u64,
 }
 
-/// What an owner has.
+/// The partitions of one owner.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Holding {
-    /// Partitions that it has once all moves under way are complete.
+    /// Partitions that it has once all moves in progress are complete.
     pub count: u64,
-    /// Those of them that may be moved, or the first of these: the next plan has the others.
+    /// The partitions that may be moved. This may be a prefix, and the next plan covers the rest.
     pub movable: Vec<Placed>,
 }
 
@@ -34,14 +35,14 @@ pub struct Holding {
 pub struct Move {
     /// What moves.
     pub of: Placed,
-    /// Who owns it.
+    /// The current owner.
     pub from: Owner,
-    /// Who gets it.
+    /// The new owner.
     pub to: Owner,
 }
 
-/// Moves everything that `leaving` have to `staying`, at most `most` partitions. Each goes to whom has the fewest
-/// by then, the first by name among equals.
+/// Plans up to `most` moves from the `leaving` owners to the `staying` ones. Each partition goes to
+/// the owner with the fewest at that point, with ties broken by name.
 #[must_use]
 pub fn drain(
     held: &BTreeMap<Owner, Holding>,
@@ -55,7 +56,8 @@ pub fn drain(
     hand_out(given.take(most), held, staying)
 }
 
-/// Moves as few partitions as bring each of `among` within one of the others, at most `most`.
+/// Plans the fewest moves, up to `most`, that bring the owners in `among` within one partition of
+/// each other.
 #[must_use]
 pub fn rebalance(held: &BTreeMap<Owner, Holding>, among: &[Owner], most: usize) -> Vec<Move> {
     let mut load: Vec<_> = among.iter().map(|owner| (count(held, owner), owner)).collect();

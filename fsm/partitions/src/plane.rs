@@ -1,26 +1,28 @@
-//! The data plane's directory: the one place through which copies of partitions, cursors and
-//! accepted records are made and destroyed.
+//! Partition storage: the only code that creates and destroys partition copies, cursors and
+//! accepted records.
 //!
 //! Guarantees:
-//! - Everything that destroys takes a [`Permit`] by value, and checks again, under the lock of the
-//!   topic's name, that the disk holds what was permitted and that the state is still the one that
-//!   proved it. What is destroyed goes to the trash first, with a reason file.
-//! - Two incarnations, and two placements of one partition, never share a path, on file systems
-//!   that fold cases either: the path is made of numbers, the name in it is a hint.
-//! - A copy is made complete and durable with its stamp before its first record. A missing or
-//!   unreadable stamp is quarantine, and a read error is never taken for absence.
-//! - A crash anywhere leaves a copy whole at its place, or whole in the trash.
+//!
+//! - Every destructive operation consumes a [`Permit`]. Under the lock of the topic's name, it
+//!   checks again that the data on disk is what was permitted and that the state is still the one
+//!   that proved it. Destroyed data first goes to the trash, with a reason file.
+//! - Two incarnations, or two placements of one partition, never share a path, even on
+//!   case-insensitive file systems. Paths are built from numbers, and the name in them is only a
+//!   hint.
+//! - A copy and its stamp are complete and durable before the first record. A copy with a missing
+//!   or unreadable stamp is quarantined, and a read error is never treated as absence.
+//! - A crash at any point leaves a copy intact, either in place or in the trash.
 //!
 //! ```text
-//! data/volume                      cluster, node and volume that the plane belongs to
-//! data/topics/PLACE/stamp          a copy of a partition, with its records and cursors beside it
-//! data/trash/PLACE, PLACE.reason   a copy that was let go, and why
-//! data/trash/note-N.reason         a cursor that was replaced, or records that were discarded
-//! data/tmp/                        what is being made or removed; emptied at every open
+//! data/volume                      the cluster, node and volume that own this directory
+//! data/topics/PLACE/stamp          a partition copy, with its records and cursors next to it
+//! data/trash/PLACE, PLACE.reason   a removed copy, and the reason
+//! data/trash/note-N.reason         a replaced cursor or discarded records
+//! data/tmp/                        unfinished creations and removals; emptied on every open
 //! ```
 //!
-//! Assumes: one process has the directory (the data directory's lock), and only this module
-//! renames or removes anything in it but the broker's own files inside a live copy.
+//! The module assumes that one process holds the data directory's lock. No other code may rename or
+//! remove anything here, except for the broker's own files inside a live copy.
 
 mod copies;
 mod cursors;
@@ -50,12 +52,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use thiserror::Error;
 use writer_gate::WriterGates;
 
-/// Who a data plane belongs to: the content of its volume file.
+/// The owner of the partition storage, as recorded in its volume file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Volume {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The configured node name: a volume that is mounted at another node is recognised by it.
+    /// The configured node name, which detects a volume mounted on the wrong node.
     pub node: String,
     /// The disk.
     pub volume: VolumeId,
@@ -66,27 +68,27 @@ impl Checksummed for Volume {
     const WHAT: &'static str = "volume file";
 }
 
-/// Why the data plane could not do what was asked.
+/// An error from the partition storage.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PlaneError {
-    /// It belongs to somebody else, or says not to whom. Nothing was changed.
+    /// It belongs to another node or cluster, or its owner is unknown. Nothing was changed.
     #[error("{0}")]
     Foreign(String),
-    /// Something else stands where the copy would go.
+    /// Something else occupies the copy's path.
     #[error("{path} is not the copy that belongs there ({why}); look at it by hand")]
     Occupied {
-        /// Where.
+        /// The path.
         path: String,
         /// What is wrong with it.
         why: String,
     },
-    /// The copy lies in the trash: put it back ([`Plane::put_back`]).
+    /// The copy is in the trash. Restore it with [`Plane::put_back`].
     #[error("{0} lies in the trash; put it back")]
     InTrash(Place),
     /// There is no such copy.
     #[error("there is no copy {0}")]
     Missing(Place),
-    /// The copy was let go: its writers are closed.
+    /// The copy was removed and its writers are closed.
     #[error("the copy {0} is closed for writing: it is being let go")]
     Closed(Place),
     /// A file operation failed.
@@ -100,7 +102,7 @@ impl From<io::Error> for PlaneError {
     }
 }
 
-/// The data plane of one node.
+/// A node's partition storage: the directories under `data/`.
 #[derive(Debug)]
 pub struct Plane<D: Disk> {
     disk: D,
@@ -116,12 +118,12 @@ pub struct Plane<D: Disk> {
 }
 
 impl<D: Disk> Plane<D> {
-    /// Opens the data plane of `node`, making an empty one, on the volume `fresh`, if there is
-    /// none. What an earlier process left half made, or had already let go, is cleared.
+    /// Opens the partition storage of `node`, or creates it with the volume id `fresh`. Cleans up
+    /// an earlier process's unfinished creations and removals.
     ///
     /// # Errors
-    /// [`PlaneError::Foreign`] if it belongs to another cluster or node, or holds copies without
-    /// saying to whom they belong: nothing was changed. [`PlaneError::Disk`].
+    /// [`PlaneError::Foreign`], with nothing changed, if it belongs to another cluster or node or
+    /// has copies but no recorded owner. [`PlaneError::Disk`] for I/O errors.
     pub fn open(
         disk: D,
         cluster: ClusterId,
@@ -155,7 +157,8 @@ impl<D: Disk> Plane<D> {
         Ok(plane)
     }
 
-    /// Whose the data plane on a disk is: `node`'s, or nobody's yet. Nothing is changed.
+    /// Checks that the partition storage on a disk belongs to `node` or has no owner yet. It
+    /// changes nothing.
     ///
     /// # Errors
     /// As [`Plane::open`].
@@ -172,13 +175,13 @@ impl<D: Disk> Plane<D> {
         }
     }
 
-    /// Who it belongs to.
+    /// Returns its owner.
     #[must_use]
     pub const fn volume(&self) -> &Volume {
         &self.volume
     }
 
-    /// True if this open made it, on a volume of which nobody has heard.
+    /// True if this open created it, with a new volume id.
     #[must_use]
     pub const fn is_new(&self) -> bool {
         self.new

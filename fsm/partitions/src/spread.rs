@@ -1,9 +1,10 @@
-//! Which partitions get which owner: a pure function of what is assigned and who is there.
+//! Assigns owners to new partitions, as a pure function of the current assignments and the live
+//! nodes.
 //!
-//! Level-triggered: it looks at the state as it is, not at what changed, so a pass that was cut
-//! short, or made twice, or by two leaders in turn, ends in the same place. It only ever gives an
-//! owner to a partition that has none: the owner of a partition that is there stays, also while it
-//! is dead, since its disk may hold the only records.
+//! It is level-triggered and uses only the current state. A pass that is interrupted, repeated or
+//! continued by another leader therefore reaches the same result. It only assigns partitions that
+//! have no owner. An existing owner is kept even while it is down, because its disk may have the
+//! only copy of the records.
 
 use crate::stamp::Owner;
 use std::collections::BTreeMap;
@@ -32,9 +33,9 @@ pub struct Planned {
     pub owner: Owner,
 }
 
-/// Gives every partition of `unowned` to one of `live`, at most `most` of them. Each goes to whom
-/// has the fewest so far (`owned` counts what everybody has already), the first by name among
-/// equals: from nothing, the spread is at most one.
+/// Assigns up to `most` partitions of `unowned` to owners in `live`. Each goes to the owner with
+/// the fewest so far, counting `owned`, with ties broken by name. Starting from empty, the counts
+/// differ by at most one.
 #[must_use]
 pub fn plan(
     unowned: &[Unowned],

@@ -1,11 +1,11 @@
-//! The identities of topics, attachments, placements and copies. Encodings are frozen: stamps lie in
-//! the files of partition directories, and travel in questions to the leader.
+//! The identities of topics, attachments, placements and copies. The encodings are frozen, because
+//! stamps are stored in partition directories and sent to the leader.
 
 use holdfast_consensus::ClusterId;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// What a stamp is of.
+/// The kind of resource that a stamp identifies.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ResourceKind {
     /// A topic.
@@ -17,7 +17,7 @@ pub enum ResourceKind {
 }
 
 impl ResourceKind {
-    /// A stable lower-case word.
+    /// A stable lower-case name.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -38,8 +38,8 @@ impl ResourceKind {
     }
 }
 
-/// The full identity of a resource. Equality of full stamps means the same thing, across recovery
-/// and import; an incarnation alone is unique only within one kind and name.
+/// The full identity of a resource. Equal stamps denote the same resource, even across recovery and
+/// import. An incarnation alone is unique only within one kind and name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Stamp {
     /// The cluster that created it.
@@ -62,8 +62,8 @@ impl fmt::Display for Stamp {
     }
 }
 
-/// Names the disk of a data plane. Random, never zero, made with the data plane's directory; it
-/// survives a change of the member's id.
+/// Identifies the disk that stores a node's partitions. It is random, never zero, created with the
+/// partition directory, and survives a change of member id.
 #[derive(
     Copy, Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -75,7 +75,7 @@ impl fmt::Display for VolumeId {
     }
 }
 
-/// Who holds a copy: a node by name, and the disk that it is on.
+/// The owner of a copy: a node name and a volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Owner {
     /// Configured node name.

@@ -56,8 +56,8 @@ impl Saving {
 }
 
 impl<D: Disk> Metastore<D> {
-    /// From now on applying entries does not wait for the syncs of the store. `worker` is given what is due, and must
-    /// see that it is done soon, without waiting for it. Call it once.
+    /// Makes applying entries independent of the store's syncs. `worker` receives the pending
+    /// writes. It must arrange for them to run soon and must not block. Call this once.
     pub fn write_behind(&mut self, worker: impl Fn(Writeback) + Send + Sync + 'static) {
         self.saving.worker = Some(Arc::new(worker));
         self.saving.defer();

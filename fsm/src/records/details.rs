@@ -11,19 +11,19 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Keys of the `kv` table that begin so belong to topics.
+/// The prefix of the `kv` keys that belong to topics.
 pub const TOPICS_PREFIX: &str = "_holdfast/topics/";
 
-/// What can be said of a topic beside its partitions and its retention.
+/// A topic's settings other than partitions and retention.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicDetails {
     /// Largest record, in bytes; `None` leaves it to the broker.
     pub max_record_bytes: Option<u64>,
-    /// Who may look at it.
+    /// Who may read it.
     pub visibility: Visibility,
-    /// Whose it is.
+    /// Its owner.
     pub owner: Option<TopicOwner>,
-    /// Whatever its users want to say of it.
+    /// User-defined labels.
     pub labels: BTreeMap<String, String>,
 }
 
@@ -32,7 +32,7 @@ pub struct TopicDetails {
 pub struct SchemaCount {
     /// The newest version; zero if there is none.
     pub latest: u32,
-    /// What all versions have together, in bytes.
+    /// The total size of all versions, in bytes.
     pub bytes: u64,
 }
 

@@ -8,21 +8,21 @@
 use super::{Owner, Stamp, TableId, key};
 use serde::{Deserialize, Serialize};
 
-/// A move that is under way.
+/// A move that is in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Target {
-    /// The move: kind [`ResourceKind::Move`](super::ResourceKind::Move). Its incarnation is the index of the entry that began
-    /// it, and becomes the placement's when the move is completed.
+    /// The move: kind [`ResourceKind::Move`](super::ResourceKind::Move). Its incarnation is the
+    /// index of the entry that started it, and becomes the placement's when the move is completed.
     pub stamp: Stamp,
-    /// Who the copy moves to.
+    /// The destination.
     pub owner: Owner,
 }
 
-/// Who owns one partition of a topic.
+/// The assignment of one partition to its owner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assignment {
-    /// The placement in force: kind [`ResourceKind::Move`](super::ResourceKind::Move), name [`move_name`](super::move_name). Rises with every
-    /// change of the owner.
+    /// The current placement: kind [`ResourceKind::Move`](super::ResourceKind::Move), name
+    /// [`move_name`](super::move_name). Increases with every change of the owner.
     pub stamp: Stamp,
     /// The topic.
     pub topic: Stamp,
@@ -30,13 +30,14 @@ pub struct Assignment {
     pub partition: u32,
     /// The owner.
     pub owner: Owner,
-    /// The move that is under way, if there is one.
+    /// The move that is in progress, if there is one.
     pub target: Option<Target>,
     /// Length of the owner's durable copy, in records, as it reported when it took over; zero for
     /// a first assignment. A longer copy elsewhere is kept.
     pub length: u64,
-    /// The last move that was forced, without the old owner's copy being covered: no copy from
-    /// before it is ever destroyed for ownership, since it may hold the only last records.
+    /// The last move that was forced without the new owner having all of the old owner's records.
+    /// Older copies are never deleted because of an ownership change, since they may have the only
+    /// copy of the latest records.
     pub forced_at: Option<u64>,
 }
 
@@ -52,15 +53,16 @@ pub struct Link {
     pub parent: Stamp,
     /// How long a record waits before it is handed to the child, in milliseconds.
     pub delay_ms: u64,
-    /// Per partition of the parent, the tail that its owner reported before the attachment was
-    /// proposed: a cursor begins there, however late it is made, and skips nothing.
+    /// For each parent partition, the tail that its owner reported before the attachment was
+    /// proposed. A cursor starts there however late it is created, so it skips nothing.
     ///
-    /// A partition that the parent was given later has none, and its cursor begins at zero ([`Link::tail`]).
+    /// A partition added to the parent later has no tail, and its cursor starts at zero
+    /// ([`Link::tail`]).
     pub tails: Vec<u64>,
 }
 
 impl Link {
-    /// Where the cursor of a partition of the parent begins.
+    /// Where the cursor of a partition of the parent starts.
     #[must_use]
     pub fn tail(&self, partition: u32) -> u64 {
         usize::try_from(partition).ok().and_then(|at| self.tails.get(at)).copied().unwrap_or(0)

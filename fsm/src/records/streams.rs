@@ -8,21 +8,21 @@ use holdfast_command::streams::Settings;
 use holdfast_consensus::Micros;
 use serde::{Deserialize, Serialize};
 
-/// Keys of the `kv` table that begin so belong to streams.
+/// The prefix of the `kv` keys that belong to streams.
 pub const STREAMS_PREFIX: &str = "_holdfast/streams/";
 
 /// A stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stream {
-    /// Tells it from every other stream that this group ever had.
+    /// Distinguishes it from every other stream that this group has had.
     pub incarnation: u64,
-    /// What was said of it.
+    /// Its settings.
     pub settings: Settings,
     /// Version of its last event; zero before the first.
     pub version: u64,
     /// Events up to this version are gone.
     pub trimmed: u64,
-    /// Bytes of those that are there.
+    /// The total size of the retained events, in bytes.
     pub bytes: u64,
     /// How many consumers it has.
     pub consumers: u32,
@@ -33,13 +33,13 @@ pub struct Stream {
 /// An event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// Its place in its stream.
+    /// Its position in the stream.
     pub version: u64,
     /// Log time of the entry that appended it.
     pub time: Micros,
     /// Wall time at the proposer, in milliseconds since 1970.
     pub at_ms: u64,
-    /// What it says.
+    /// Its payload.
     pub value: Bytes,
 }
 

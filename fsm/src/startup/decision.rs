@@ -1,23 +1,23 @@
-//! What a start does with the store, decided from what was proved of log, snapshots and store.
+//! Decides what to do with the store at startup, from the verified log, snapshots and store.
 //!
-//! Each of them can be missing, old or damaged. [`decide`] is one exhaustive function without side
-//! effects. How a log fits a state that can be trusted is the same question for every state machine,
-//! and answered in [`holdfast_consensus::reconcile`].
+//! Each of the three can be missing, stale or corrupt. [`decide`] is a pure function that covers
+//! every case. Matching a log to a trusted state is the same for every state machine, and is
+//! implemented in [`holdfast_consensus::reconcile`].
 //!
-//! | log | store | then |
+//! | log | store | action |
 //! |---|---|---|
-//! | holds nothing | holds nothing | fresh |
-//! | any | another cluster's, or a newer build's | refuse |
-//! | held: it proves too little to be compared | any other | look: nothing is written, the store is read if it can be |
-//! | ends before the store's last entry | trusted | refuse: the log was lost |
-//! | holds another entry there | trusted | refuse: they do not belong together |
-//! | conflicts with a snapshot that the store is ahead of | trusted | refuse: one is a stranger's |
-//! | conflicts with a snapshot, or ends before it | behind it | restore it: its install was cut short |
-//! | goes on behind the store's last entry | trusted | replay from there; the snapshot is not needed |
-//! | begins later, a snapshot covers the gap | trusted or missing | restore the snapshot, then replay |
-//! | begins later, no snapshot covers the gap | trusted or missing | refuse |
-//! | begins at 1, or a snapshot covers its begin | not trusted | set the store aside and rebuild it |
-//! | begins later, no snapshot | not trusted | refuse |
+//! | empty | empty | start fresh |
+//! | any | from another cluster or a newer build | reject |
+//! | fenced, so it cannot be compared | any other | open read-only, if the store is readable |
+//! | ends before the store's last entry | trusted | reject: the log was lost |
+//! | has a different entry at that index | trusted | reject: they have different histories |
+//! | conflicts with a snapshot that the store is ahead of | trusted | reject: one of them is foreign |
+//! | conflicts with a snapshot, or ends before it | older than the snapshot | restore the snapshot: its install was interrupted |
+//! | continues after the store's last entry | trusted | replay from there, without the snapshot |
+//! | starts later, and a snapshot covers the gap | trusted or missing | restore the snapshot, then replay |
+//! | starts later, and no snapshot covers the gap | trusted or missing | reject |
+//! | starts at 1, or a snapshot covers its start | not trusted | set the store aside and rebuild it |
+//! | starts later, with no snapshot | not trusted | reject |
 
 use holdfast_consensus::fault::REPLACEMENT;
 use holdfast_consensus::reconcile::{Mismatch, Next};
@@ -31,23 +31,23 @@ pub enum StoreFacts {
     Empty,
     /// It can be trusted and has applied up to here.
     Holds(LogId),
-    /// It contradicts itself: what it says of itself proves nothing.
+    /// It is internally inconsistent, so none of its content can be trusted.
     Untrusted(String),
-    /// It must not be used or replaced by this node: the text names the thing and the remedy.
+    /// This node must not use or replace it. The text gives the cause and the remedy.
     Foreign(String),
 }
 
-/// What a start does with the store.
+/// What startup does with the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Plan {
-    /// Nothing was ever here.
+    /// The directory is new.
     Fresh,
-    /// The log feeds the store from this index on.
+    /// Replay the log from this index.
     Replay {
         /// The first entry that the store does not hold.
         from: Index,
     },
-    /// The store is restored from this snapshot before the log feeds it.
+    /// Restore the store from this snapshot, then replay the log.
     Install {
         /// Last entry of the snapshot.
         snapshot: LogId,
@@ -57,17 +57,17 @@ pub enum Plan {
         /// Why it cannot be trusted.
         why: String,
     },
-    /// The log is held: no byte of the directory changes, and nothing that the log does not prove
-    /// is compared with the store.
+    /// The log is fenced. The directory is opened read-only, and the unverified log is not compared
+    /// with the store.
     Look {
-        /// Why the log is held.
+        /// Why the log is fenced.
         held: String,
     },
     /// The node does not start.
     Refuse(Refused),
 }
 
-/// Why a start is refused. The store was not changed.
+/// Why a start is rejected. The store was not changed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Refused {
     /// Evidence of a lost log.
@@ -94,7 +94,7 @@ pub enum Refused {
         /// Last entry of the snapshot.
         snapshot: LogId,
     },
-    /// Entries between store and log are nowhere.
+    /// Entries between the store and the start of the log are missing.
     #[error("{}", Mismatch::Gap { state: *store, first: *first })]
     Gap {
         /// Last entry applied; zero if none.
@@ -102,7 +102,7 @@ pub enum Refused {
         /// First entry of the log.
         first: Index,
     },
-    /// The store is damaged, and nothing is here to rebuild it from.
+    /// The store is corrupt, and nothing is here to rebuild it from.
     #[error(
         "{why}; the log begins at {first} and no snapshot covers what lies before, so that the store cannot be rebuilt here. The store was not changed. Put the newest snapshot file back. {}",
         REPLACEMENT
@@ -118,7 +118,7 @@ pub enum Refused {
     Foreign(String),
 }
 
-/// Decides what a start does, from what was proved. Pure and total.
+/// Decides what startup does with the store. This is a pure, total function.
 #[must_use]
 pub fn decide(log: &Recovered, store: &StoreFacts) -> Plan {
     let applied = match (store, &log.held) {

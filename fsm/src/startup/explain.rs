@@ -1,13 +1,13 @@
-//! What a start on a directory would do, found out without doing it: the start itself, with all of
-//! its decisions, runs over an [`Overlay`], and what it would have changed is read off that.
+//! A dry run of startup. The real startup code runs on an [`Overlay`], which records what it would
+//! have changed.
 //!
-//! Guarantees: not a byte of the directory changes, and no decision is made here. What is told is
-//! what the start does at the state of the directory that was read. A process that runs on the
-//! directory goes on meanwhile; then what is told is what a start would find if that process ended
-//! now without a word, and if no unwritten page were lost with it.
+//! The directory is not modified, and this module makes no decisions of its own. The result
+//! describes the directory as it was read. If a node is running on it, the result is what a start
+//! would find if that process were killed now and no unwritten page were lost.
 //!
-//! Left out: space (an overlay is never full), and everything after the start, such as what peers
-//! send. The first entry of a cluster that is still being founded is written as a start would.
+//! The dry run does not cover disk space, because an overlay is never full, or anything after
+//! startup, such as messages from peers. If bootstrap is unfinished, it writes the first entry to
+//! the overlay as a real start would.
 
 use super::decision::{Plan, StoreFacts};
 use super::{Directory, Partitions, Refusal};
@@ -23,7 +23,7 @@ use holdfast_log::overlay::{Changed, Overlay};
 use holdfast_log::{HomeOptions, Identity, LogOptions};
 use std::io;
 
-/// With what the start would be configured.
+/// The configuration for the dry run.
 #[derive(Clone, Debug)]
 pub struct Configured {
     /// The node name; `None` for that of the directory.
@@ -34,7 +34,7 @@ pub struct Configured {
     pub store: fn(ClusterId, u64) -> StoreOptions,
 }
 
-/// Which part of a start refuses.
+/// The startup stage that failed.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// The data directory: its identity and its log.
@@ -52,7 +52,7 @@ pub enum Stage {
 pub enum End {
     /// It would not start.
     Refused {
-        /// Which part says so.
+        /// The stage that rejected it.
         by: Stage,
         /// Why, with the remedy.
         why: String,
@@ -63,7 +63,7 @@ pub enum End {
     Runs {
         /// What it does with the store.
         plan: Plan,
-        /// The log as the start opened it; its boot is the number of that start.
+        /// The recovered log, including the boot counter that the start would have.
         recovered: Box<Recovered>,
         /// The replica before its first input.
         status: Box<ReplicaStatus>,
@@ -73,23 +73,23 @@ pub enum End {
 /// What a start on a directory would do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explained {
-    /// Who the directory says that it belongs to, if it says so and that can be read.
+    /// The directory's identity, if it has a readable one.
     pub identity: Option<Identity>,
-    /// What recovery proves of the log as it lies there; the fault if nothing could be judged.
+    /// The log's verification report, or the fault that prevented verification.
     pub log: Result<Report, LogFault>,
     /// What is known of the store before it is opened; `None` if the start does not get that far.
     pub store: Option<StoreFacts>,
     /// How it would end.
     pub end: End,
-    /// What it would change, by path, up to where it would run or refuse.
+    /// The changes that startup would make before running or failing, by path.
     pub changes: Vec<Changed>,
 }
 
-/// Finds out what a start on the directory would do, and changes nothing.
+/// Reports what a start on the directory would do, without modifying it.
 ///
 /// # Errors
-/// What the disk says of the directory itself, or of a file that is compared at the end;
-/// `PermissionDenied` if this user may not read all of it: another one's start would find more.
+/// An I/O error from the directory or from comparing a changed file. `PermissionDenied` if this
+/// user cannot read all of it, since the result could then differ for the node's user.
 pub fn explain<D: Disk>(disk: &D, configured: &Configured) -> io::Result<Explained> {
     let scratch = Overlay::over(disk.clone())?;
     // What refuses to be read here refuses the start too, and is told by it.

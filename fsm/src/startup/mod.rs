@@ -1,17 +1,18 @@
-//! The one way to start a member on its data directory. The node, the simulator and
-//! `holdfast explain-restart` all go through [`Directory`]; none of them decides anything itself.
+//! Starts a member on its data directory. The node, the simulator and `holdfast explain-restart`
+//! share this logic through [`Directory`].
 //!
-//! 1. **Look.** [`Directory::open`] takes the directory's lock and asks everything that can be known
-//!    without writing: can every file be used; whose are identity, log, store and partitions; do log,
-//!    snapshots and store fit together; can anybody give back what is damaged ([`preflight`]).
-//! 2. **Decide.** What log, snapshots and store prove leads to one plan ([`decision`]).
-//! 3. **Form.** A directory that belongs to nobody yet founds or joins a cluster
-//!    ([`Directory::found`], [`Directory::adopt`]), after what lies beside the log was looked at again
-//!    with the cluster's name in hand.
-//! 4. **Open.** [`Directory::start`] opens the store as planned, then the replica on log and store.
+//! 1. **Check.** [`Directory::open`] locks the directory and runs the read-only checks in
+//!    [`preflight`]. Every file must be accessible. The identity, log, store and partitions must
+//!    belong to this member. The log, snapshots and store must be consistent. If entries are
+//!    corrupt, there must be a peer to repair them from.
+//! 2. **Decide.** The verified log, snapshots and store determine one plan ([`decision`]).
+//! 3. **Bootstrap.** A new directory creates or joins a cluster ([`Directory::found`],
+//!    [`Directory::adopt`]), after the files next to the log are checked again against the cluster
+//!    id.
+//! 4. **Open.** [`Directory::start`] opens the store as planned, then the replica.
 //!
-//! Invariant: whoever refuses in steps 1 and 2 has changed no byte but the lock file's. So a start
-//! that fails can be repeated, and the evidence is still there when somebody looks at it.
+//! Invariant: a rejection in steps 1 and 2 modifies nothing but the lock file. A failed start can
+//! therefore be repeated, and the evidence is preserved for inspection.
 
 pub mod decision;
 pub mod explain;
@@ -35,13 +36,13 @@ use thiserror::Error;
 /// The settings of the store, for the cluster and recovery epoch that the directory belongs to.
 pub type StoreSettings = fn(ClusterId, u64) -> StoreOptions;
 
-/// Who keeps the partitions of this node.
+/// Where this node's partitions are managed.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
 pub enum Partitions {
-    /// They lie in the data directory, and must belong to this node.
+    /// They are in the data directory and must belong to this node.
     #[default]
     Here,
-    /// A broker keeps them by its own rules: they are not looked at.
+    /// A broker manages them itself, and they are not checked.
     Elsewhere,
 }
 
@@ -52,7 +53,7 @@ pub enum Refusal {
     /// The directory cannot be used as it is.
     #[error("{why}")]
     Directory {
-        /// Which part of it says so.
+        /// The stage that rejected it.
         by: Stage,
         /// Why, with the remedy.
         why: HomeError,
@@ -60,13 +61,13 @@ pub enum Refusal {
     /// The store was not opened.
     #[error(transparent)]
     Store(#[from] StartError),
-    /// Log and state machine do not make a replica.
+    /// The log and state machine are inconsistent.
     #[error("{0}")]
     Replica(StopReason),
 }
 
 impl Refusal {
-    /// Which part of the start refuses.
+    /// Returns the startup stage that failed.
     #[must_use]
     pub const fn by(&self) -> Stage {
         match self {
@@ -77,7 +78,7 @@ impl Refusal {
     }
 }
 
-/// A data directory that was looked at and is locked, with its log open.
+/// A data directory that is checked and locked, with its log open.
 pub struct Directory<D: Disk> {
     disk: D,
     group: u64,
@@ -91,7 +92,7 @@ pub struct Directory<D: Disk> {
 }
 
 impl<D: Disk> Directory<D> {
-    /// Locks a data directory, looks at all of it, and opens its log.
+    /// Locks a data directory, checks all of it and opens its log.
     ///
     /// # Errors
     /// [`Refusal::Directory`]. Nothing was changed, unless the disk failed while the log was being
@@ -105,11 +106,11 @@ impl<D: Disk> Directory<D> {
         Self::open_group(disk, 0, options, settings, partitions)
     }
 
-    /// As [`Directory::open`], of another group than 0: `disk` is its own directory
+    /// Like [`Directory::open`], for an additional Raft group. `disk` is the group's directory
     /// ([`holdfast_log::home::group_dir`]).
     ///
     /// # Errors
-    /// As [`Directory::open`]; a log or store of another group is refused.
+    /// As [`Directory::open`]; a log or store of another group is rejected.
     pub fn open_group(
         disk: D,
         group: u64,
@@ -122,7 +123,7 @@ impl<D: Disk> Directory<D> {
         Ok(Self { disk, group, home, settings, partitions, store, follows_founder: false })
     }
 
-    /// Who the directory belongs to.
+    /// Returns the directory's identity.
     #[must_use]
     pub fn identity(&self) -> &Identity {
         self.home.identity()
@@ -145,20 +146,20 @@ impl<D: Disk> Directory<D> {
         &self.store
     }
 
-    /// Others have proved that the log lacks what this member had promised: it is held from here on, and in later
-    /// starts.
+    /// Fences the member now and on later starts, because peers have shown that its log lost votes
+    /// or acknowledged entries.
     ///
     /// # Errors
-    /// [`Refusal::Directory`] if that cannot be written down.
+    /// [`Refusal::Directory`] if that cannot be persisted.
     pub fn hold(&mut self, why: &str) -> Result<(), Refusal> {
         self.home.hold(why).map_err(of_directory)
     }
 
-    /// Founds a cluster, with this first configuration.
+    /// Bootstraps a cluster with this first configuration.
     ///
     /// # Errors
-    /// [`Refusal::Directory`]. Nothing was founded if something in the directory belongs to another
-    /// cluster.
+    /// [`Refusal::Directory`]. No cluster is created if anything in the directory belongs to
+    /// another cluster.
     pub fn found(
         &mut self,
         cluster: ClusterId,
@@ -169,7 +170,7 @@ impl<D: Disk> Directory<D> {
         self.home.found(cluster, epoch, membership).map_err(of_directory)
     }
 
-    /// Joins the cluster of a founder whose configuration lists this member.
+    /// Joins a cluster that another node bootstrapped and whose configuration lists this member.
     ///
     /// # Errors
     /// As [`Directory::found`].
@@ -178,8 +179,9 @@ impl<D: Disk> Directory<D> {
         self.home.adopt(cluster, epoch).map_err(of_directory)
     }
 
-    /// As [`Directory::adopt`]. With the `first` configuration of that cluster
-    /// ([`holdfast_consensus::bootstrap::Forming::first_configuration`]) this member can lead it if the founder is lost.
+    /// Like [`Directory::adopt`]. Given the cluster's `first` configuration
+    /// ([`holdfast_consensus::bootstrap::Forming::first_configuration`]), this member can become
+    /// leader even if the bootstrap node is lost.
     ///
     /// # Errors
     /// As [`Directory::found`].
@@ -244,9 +246,9 @@ fn of_directory(why: HomeError) -> Refusal {
 pub struct Member<D: Disk> {
     /// The lock of the directory: keep it for the life of the process.
     pub lock: Box<dyn Send + Sync>,
-    /// Who the directory belongs to.
+    /// The directory's identity.
     pub identity: Identity,
-    /// What was done with the store: for the log of events. A snapshot is restored by the replica.
+    /// What was done with the store, for logging. The replica restores any snapshot.
     pub plan: Plan,
     /// The log.
     pub log: Log<D>,
@@ -258,11 +260,11 @@ pub struct Member<D: Disk> {
 }
 
 impl<D: Disk> Member<D> {
-    /// Opens the directories of the node's partitions, on the volume `fresh` if there are none yet.
-    /// Last, so that they are made only for a member that runs.
+    /// Opens the node's partition directories, creating them with the volume id `fresh` if there
+    /// are none. Call this last, so that they are only created for a member that starts.
     ///
     /// # Errors
-    /// As [`Plane::open`]; whose they are was asked before the log was opened.
+    /// As [`Plane::open`]. Their ownership was already checked before the log was opened.
     pub fn open_partitions(&self, fresh: VolumeId) -> Result<Plane<D>, PlaneError> {
         Plane::open(self.disk.clone(), self.identity.cluster, &self.identity.name, fresh)
     }

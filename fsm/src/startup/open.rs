@@ -1,4 +1,4 @@
-//! Opening what a start has looked at: the store as it was decided, then the replica on both.
+//! The last stage of startup: opens the store as planned, then the replica.
 
 use super::decision::{Plan, Refused, StoreFacts, decide};
 use crate::metastore::Metastore;
@@ -13,13 +13,13 @@ use thiserror::Error;
 pub struct Started<D: Disk> {
     /// The lock of the directory: keep it for the life of the process.
     pub lock: Box<dyn Send + Sync>,
-    /// Who the directory belongs to.
+    /// The directory's identity.
     pub identity: Identity,
     /// The log.
     pub log: Log<D>,
     /// The store.
     pub store: Metastore<D>,
-    /// What was decided: for the log of events. [`Plan::Install`] is carried out by the driver.
+    /// The startup plan, for logging. The driver carries out [`Plan::Install`].
     pub plan: Plan,
 }
 
@@ -29,7 +29,7 @@ pub enum StartError {
     /// The directory belongs to no cluster yet: form or join one first.
     #[error("the data directory belongs to no cluster yet")]
     NotFormed,
-    /// The evidence forbids it; every byte of the store is as it was.
+    /// The startup checks failed. The store was not modified.
     #[error(transparent)]
     Refused(#[from] Refused),
     /// The store could not be read or opened.
@@ -81,7 +81,7 @@ pub(super) fn open_store<D: Disk>(
     Ok(Started { lock, identity, log, store, plan })
 }
 
-/// Looks at the store without writing a byte.
+/// Inspects the store without writing.
 ///
 /// # Errors
 /// [`OpenError::Disk`] if it cannot be read.

@@ -5,23 +5,24 @@ use crate::versions::{Counter, Family};
 use std::collections::BTreeMap;
 
 impl View {
-    /// Rises with every change of a record of this family, before anybody is answered for it, and when the store is
-    /// replaced. The numbers are this process's own: another replica has others.
+    /// Returns a counter that increases when a record of this family changes, before the change is
+    /// acknowledged, and when the store is replaced. The values are local to this process.
     #[must_use]
     pub fn version(&self, family: Family) -> u64 {
         self.slot.versions.of_family(family)
     }
 
-    /// The same for one name, whether there is such a record or not. Now and then it rises for another name of the
-    /// family too.
+    /// Returns the same kind of counter for one name, whether or not the record exists. It
+    /// occasionally also increases for another name in the family.
     #[must_use]
     pub fn version_of(&self, family: Family, name: &[u8]) -> u64 {
         self.slot.versions.of_name(Counter::of(family, name))
     }
 }
 
-/// What a broker has made of the records of one family, by name. It holds every write that this replica has answered
-/// and all that a barrier has waited for, and answers nothing of a store that is closed. One for each thread.
+/// A per-thread cache of values derived from one family of records, keyed by name. It reflects
+/// every write that this replica has acknowledged or that a read barrier has waited for. It serves
+/// nothing while the store is closed.
 #[derive(Debug)]
 pub struct Cache<T> {
     view: View,
@@ -32,16 +33,17 @@ pub struct Cache<T> {
 }
 
 impl<T: Clone> Cache<T> {
-    /// One that keeps at most `capacity` names, and forgets them all when there is one more.
+    /// Creates a cache of at most `capacity` names. Exceeding that clears the cache.
     #[must_use]
     pub const fn new(view: View, family: Family, capacity: usize) -> Self {
         Self { view, family, capacity, kept: BTreeMap::new() }
     }
 
-    /// What is kept under this name, or else what `read` makes: of the records of this family and name alone.
+    /// Returns the cached value for this name, or computes it with `read`. `read` must depend only
+    /// on the records of this family and name.
     ///
     /// # Errors
-    /// What `read` says.
+    /// Any error from `read`.
     pub fn get(
         &mut self,
         name: &[u8],

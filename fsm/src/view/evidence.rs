@@ -30,11 +30,11 @@ pub struct ClaimRows {
     pub applied: Index,
     /// Tombstones under the keys of what the claim names, whatever stamps they hold.
     pub tombstones: Vec<Tombstone>,
-    /// The topic that lives under the name, if the claim is about one.
+    /// The live topic with that name, if the claim is about a topic.
     pub topic: Option<Topic>,
-    /// The attachment in force, if the claim is about one.
+    /// The current attachment, if the claim is about one.
     pub link: Option<Link>,
-    /// The placement in force, if the claim is about a move or a copy.
+    /// The current placement, if the claim is about a move or a copy.
     pub assignment: Option<Assignment>,
 }
 
@@ -84,7 +84,7 @@ impl Metadata for View {
 }
 
 impl View {
-    /// What the state says about a claim, from one read transaction.
+    /// Reads the rows relevant to a claim in one read transaction.
     ///
     /// # Errors
     /// [`ReadError`].

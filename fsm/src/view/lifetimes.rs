@@ -13,23 +13,23 @@ use holdfast_command::Expired;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{Index, Micros};
 
-/// A key with the time that it has.
+/// A key's value and expiry time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Living {
     /// Its value.
     pub held: KvValue,
-    /// Log time at which its time is over; `None` if it lives for good.
+    /// The log time at which it expires, or `None` if it has no TTL.
     pub over_at: Option<Micros>,
     /// Log time of the last applied entry.
     pub now: Micros,
 }
 
-/// The keys that go next.
+/// The keys that expire next.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Going {
     /// Log time of the last applied entry.
     pub now: Micros,
-    /// Keys with the log times at which their time is over, the first one first.
+    /// The keys with their expiry times in log time, earliest first.
     pub keys: Vec<(Micros, Expired)>,
 }
 
@@ -65,7 +65,7 @@ pub(super) fn keys(
 }
 
 impl View {
-    /// A value of the `kv` table, with the time that it has.
+    /// Returns a value of the `kv` table with its expiry time.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -81,7 +81,7 @@ impl View {
         })
     }
 
-    /// The keys whose time is over first, at most `limit`.
+    /// Returns up to `limit` keys that expire first.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -107,8 +107,8 @@ impl View {
         })
     }
 
-    /// What those of the entries `from..=to` changed that have several parts; all of them are applied. Kept for as
-    /// long as what [`View::idle`] tells.
+    /// Returns the changes made by the multi-part entries in `from..=to`, which must all be
+    /// applied. They are retained as long as the data for [`View::idle`].
     ///
     /// # Errors
     /// [`ReadError`].

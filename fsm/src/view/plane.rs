@@ -7,7 +7,7 @@ use crate::records::{
 use crate::rows::Walk;
 
 impl View {
-    /// Who owns a partition of a topic.
+    /// Returns the assignment of a partition.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -19,8 +19,8 @@ impl View {
         self.read(|reader, _| reader.get(&assignment_key(topic, partition)))
     }
 
-    /// Placements of a topic in the order of its partitions, from behind `after`, at most `limit`
-    /// (and [`LIST_MAX`]).
+    /// Placements of a topic in the order of its partitions, starting after `after`, at most
+    /// `limit` (and [`LIST_MAX`]).
     ///
     /// # Errors
     /// [`ReadError`].
@@ -38,8 +38,8 @@ impl View {
         })
     }
 
-    /// Placements of all topics in the order of topic and partition, from behind `after`, at most `limit` (and
-    /// [`LIST_MAX`]).
+    /// Placements of all topics in the order of topic and partition, starting after `after`, at
+    /// most `limit` (and [`LIST_MAX`]).
     ///
     /// # Errors
     /// [`ReadError`].
@@ -55,8 +55,8 @@ impl View {
         })
     }
 
-    /// Placements and targets of one owner in the order of topic and partition, from behind
-    /// `after`, at most `limit` (and [`LIST_MAX`]). Looks at every placement.
+    /// Placements and targets of one owner in the order of topic and partition, starting after
+    /// `after`, at most `limit` (and [`LIST_MAX`]). Scans every placement.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -90,7 +90,7 @@ impl View {
         })
     }
 
-    /// What feeds a child topic.
+    /// Returns the link that feeds a child topic.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -98,7 +98,7 @@ impl View {
         self.read(|reader, _| reader.get(&link_key(child)))
     }
 
-    /// Links in the order of their children, from behind `after`, at most `limit` (and
+    /// Links in the order of their children, starting after `after`, at most `limit` (and
     /// [`LIST_MAX`]).
     ///
     /// # Errors
@@ -111,7 +111,7 @@ impl View {
     }
 
     /// The links of the children that exactly this parent feeds, in the order of the children, at
-    /// most [`LIST_MAX`]. Looks at every link.
+    /// most [`LIST_MAX`]. Scans every link.
     ///
     /// # Errors
     /// [`ReadError`].

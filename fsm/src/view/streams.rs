@@ -11,21 +11,22 @@ use holdfast_consensus::Micros;
 use holdfast_consensus::fault::StoreFault;
 use serde::de::DeserializeOwned;
 
-/// Where a read of events begins.
+/// The position at which a read of events starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Position {
-    /// Behind this version.
+    /// After this version.
     After(u64),
-    /// Behind the cursor of this consumer; one that has none begins with the oldest event.
+    /// After this consumer's cursor. A consumer without one starts at the oldest event.
     Of(String),
 }
 
-/// Events that follow each other.
+/// A run of consecutive events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Events {
     /// Their stream.
     pub stream: Stream,
-    /// The version behind which they were asked for. If more is trimmed, the events between are lost to this reader.
+    /// The version after which events were requested. If the stream was trimmed beyond it, this
+    /// reader missed the events in between.
     pub after: u64,
     /// The events.
     pub events: Vec<Event>,
@@ -36,7 +37,7 @@ pub struct Events {
 pub struct Consumed {
     /// The stream.
     pub stream: Stream,
-    /// By name, the version up to which each is done.
+    /// Each consumer's name and last acknowledged version.
     pub cursors: Vec<(String, u64)>,
 }
 
@@ -60,7 +61,7 @@ fn under<T: DeserializeOwned>(
 }
 
 impl View {
-    /// Of the metadata group: the group that keeps the streams, once there is one.
+    /// On the metadata group, returns the group that stores the streams, if there is one.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -68,7 +69,7 @@ impl View {
         self.read(|reader, _| get(reader, &group_key()))
     }
 
-    /// Streams in the order of their names, from behind `after`, at most `limit`.
+    /// Streams in the order of their names, starting after `after`, at most `limit`.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -116,7 +117,8 @@ impl View {
         })
     }
 
-    /// The log time of the last entry, and the one from which on a trim would remove something.
+    /// Returns the log time of the last entry, and the log time from which a trim would remove
+    /// something.
     ///
     /// # Errors
     /// [`ReadError`].

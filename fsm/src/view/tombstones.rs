@@ -6,18 +6,19 @@ use crate::tombstones::Horizon;
 use holdfast_command::reap::{REAPED_MAX, Reap};
 use holdfast_consensus::Micros;
 
-/// What a look at some tombstones found.
+/// The result of checking a batch of tombstones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reapable {
-    /// The entry that removes those that may go; it may name none.
+    /// The entry that removes the eligible tombstones. It may list none.
     pub reap: Reap,
-    /// The last one that was looked at; `None` if there was none left.
+    /// The last tombstone checked, or `None` if there were none left.
     pub last: Option<Stamp>,
 }
 
 impl View {
-    /// Looks at the next tombstones behind `after`, as many as an entry can name. They go once they are `keep_ms`
-    /// old at the log time `now`, or at that of the last entry if it is later.
+    /// Checks the next tombstones after `after`, as many as one entry can list. A tombstone is
+    /// eligible once it is `keep_ms` old at log time `now`, or at the last entry's time if that is
+    /// later.
     ///
     /// # Errors
     /// [`ReadError`].

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use holdfast_consensus::Index;
 use holdfast_consensus::fault::StoreFault;
 
-/// A topic with all that is said of it.
+/// A topic with all of its details.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WholeTopic {
     /// Its row.
@@ -36,7 +36,7 @@ pub struct Schema {
 pub type OfTopic<T> = Option<(WholeTopic, T)>;
 
 impl View {
-    /// A topic by name, with all that is said of it.
+    /// Returns a topic with all of its details.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -47,7 +47,7 @@ impl View {
         })
     }
 
-    /// As [`View::topics`], with all that is said of them.
+    /// Like [`View::topics`], with all details.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -62,7 +62,7 @@ impl View {
         })
     }
 
-    /// The entry that gave a topic more partitions last; zero if none did.
+    /// Returns the last entry that added partitions to a topic, or zero.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -92,8 +92,9 @@ impl View {
         })
     }
 
-    /// The schemas of a topic in the order of their versions, from behind `after`, at most `limit` (and
-    /// [`LIST_MAX`](super::LIST_MAX), [`LIST_BYTES_MAX`](super::LIST_BYTES_MAX)); with the topic, if there is one.
+    /// The schemas of a topic in the order of their versions, starting after `after`, at most
+    /// `limit` (and [`LIST_MAX`](super::LIST_MAX), [`LIST_BYTES_MAX`](super::LIST_BYTES_MAX)); with
+    /// the topic, if there is one.
     ///
     /// # Errors
     /// [`ReadError`].

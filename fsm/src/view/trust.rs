@@ -11,19 +11,19 @@ use holdfast_consensus::fault::StoreFault;
 use holdfast_partitions::metadata::Trust;
 use std::sync::Arc;
 
-/// What a step of a [`DigestWalk`] came to.
+/// The result of one step of a [`DigestWalk`].
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum WalkStep {
-    /// There is more to walk.
+    /// There are more records to scan.
     More,
     /// The store passed; it is trusted until it is closed.
     Passed,
-    /// The store was closed or replaced meanwhile: begin again.
+    /// The store was closed or replaced during the scan. Start again.
     Replaced,
 }
 
-/// A walk over every record of one open store, in bounded steps. Holds a read transaction: the
-/// pages of its moment stay until it ends.
+/// A full scan of an open store's records, in bounded steps. It holds a read transaction, which
+/// pins its pages until the scan ends.
 pub struct DigestWalk {
     view: View,
     reader: Reader,
@@ -38,7 +38,7 @@ pub struct DigestWalk {
 }
 
 impl DigestWalk {
-    /// Walks up to `rows` more records.
+    /// Scans up to `rows` more records.
     ///
     /// # Errors
     /// [`ReadError::Store`] if the records contradict the digest, or cannot be read; the store is
@@ -108,8 +108,8 @@ impl Slot {
 }
 
 impl View {
-    /// Begins a walk over the records of the open store. redb verifies no checksum in ordinary
-    /// reads, so that only a whole walk shows that no page has rotted.
+    /// Starts a full scan of the open store. redb does not verify checksums on ordinary reads, so
+    /// only a full scan shows that no page is corrupt.
     ///
     /// # Errors
     /// [`ReadError`].

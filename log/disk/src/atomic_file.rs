@@ -1,13 +1,13 @@
-//! Small files that are replaced whole: a crash leaves the old content or the new one.
+//! Atomic replacement of small files. A crash leaves either the old or the new content.
 
 use crate::{Disk, DiskFile, Mode};
 use std::io;
 
-/// The content of a file; `None` if there is none.
+/// Reads a file. Returns `None` if it does not exist.
 ///
 /// # Errors
-/// `InvalidData` if it has more than `most` bytes, of which none are read then; or what the system
-/// says.
+/// `InvalidData`, without reading, if the file is larger than `most` bytes. Otherwise any I/O
+/// error.
 pub fn read<D: Disk>(disk: &D, path: &str, most: u64) -> io::Result<Option<Vec<u8>>> {
     let file = match disk.open(path, Mode::Read) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -26,13 +26,12 @@ pub fn read<D: Disk>(disk: &D, path: &str, most: u64) -> io::Result<Option<Vec<u
     Ok(Some(bytes))
 }
 
-/// Replaces the file `path` of the root directory; durable when it returns. The content is written
-/// and synced under the name `path.tmp` before it takes the place of the old one, and a leftover of
-/// that name is removed first.
+/// Atomically and durably replaces the file `path` in the root directory. It removes any leftover
+/// `path.tmp`, writes and syncs the content under that name, and renames it.
 ///
 /// # Errors
-/// What the system says. The old content stands, unless only the sync of the directory failed: then
-/// either may be there after a crash.
+/// Any I/O error. The old content remains, unless only the directory sync failed. In that case a
+/// crash may leave either version.
 pub fn replace<D: Disk>(disk: &D, path: &str, bytes: &[u8]) -> io::Result<()> {
     let tmp = format!("{path}.tmp");
     match disk.unlink(&tmp) {

@@ -14,63 +14,64 @@ pub trait Disk: Clone + Send + Sync + Debug + 'static {
     /// Opens a file.
     ///
     /// # Errors
-    /// `NotFound`, `AlreadyExists` (for [`Mode::CreateNew`]), `StorageFull`, or what the system says
-    /// ([`is_full`](crate::is_full) knows every spelling of a full disk).
+    /// `NotFound`, `AlreadyExists` (for [`Mode::CreateNew`]), `StorageFull`, or another I/O error.
+    /// [`is_full`](crate::is_full) recognizes all out-of-space errors.
     fn open(&self, path: &str, mode: Mode) -> io::Result<Self::File>;
     /// Names of the entries of a directory, sorted. The root is `""`.
     ///
     /// # Errors
-    /// `NotFound`, or what the system says.
+    /// `NotFound`, or another I/O error.
     fn list(&self, dir: &str) -> io::Result<Vec<String>>;
-    /// Renames a file, replacing the file that stands at `to`; or a directory with everything
-    /// beneath it, to a name that must be free. One operation: a crash keeps or undoes it whole.
-    /// Durable after [`Disk::sync_dir`] of both parents.
+    /// Renames a file, replacing any file at `to`, or renames a directory to an unused name. The
+    /// rename is atomic, and durable after [`Disk::sync_dir`] of both parents.
     ///
     /// # Errors
-    /// What the system says.
+    /// Any I/O error.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     /// Removes a file. Durable after [`Disk::sync_dir`].
     ///
     /// # Errors
-    /// What the system says.
+    /// Any I/O error.
     fn unlink(&self, path: &str) -> io::Result<()>;
-    /// Makes a directory; one that exists is fine. Durable after syncing its parent.
+    /// Creates a directory if it does not exist. Durable after syncing its parent.
     ///
     /// # Errors
-    /// What the system says.
+    /// Any I/O error.
     fn make_dir(&self, path: &str) -> io::Result<()>;
-    /// True if a directory stands at the path, false if a file does.
+    /// True if the path is a directory, false if it is a file.
     ///
     /// # Errors
-    /// `NotFound` if nothing does, or what the system says.
+    /// `NotFound` if nothing does, or another I/O error.
     fn is_dir(&self, path: &str) -> io::Result<bool>;
     /// Removes an empty directory. Durable after syncing its parent.
     ///
     /// # Errors
-    /// `DirectoryNotEmpty`, or what the system says.
+    /// `DirectoryNotEmpty`, or another I/O error.
     fn remove_dir(&self, path: &str) -> io::Result<()>;
     /// Makes creations, renames and removals in a directory durable.
     ///
     /// # Errors
-    /// What the system says.
+    /// Any I/O error.
     fn sync_dir(&self, path: &str) -> io::Result<()>;
-    /// On how many threads a start may read files at once. More than one only where the order of
-    /// reads has no meaning: a simulated disk counts every operation, and keeps the default of one.
+    /// Returns the number of threads that startup may use to read files. Return more than one only
+    /// if the order of reads does not matter. A simulated disk counts every operation and keeps the
+    /// default of one.
     fn lanes(&self) -> usize {
         1
     }
-    /// An error unless this process may read and write what stands at the path, and search it if it is
-    /// a directory. A disk without users and permissions says yes to everything.
+    /// Checks that this process may read and write the path, and search it if it is a directory. A
+    /// disk without permissions always succeeds.
     ///
     /// # Errors
-    /// `NotFound`, `PermissionDenied`, `ReadOnlyFilesystem`, or what the system says.
+    /// `NotFound`, `PermissionDenied`, `ReadOnlyFilesystem`, or another I/O error.
     fn permits(&self, _path: &str) -> io::Result<()> {
         Ok(())
     }
-    /// Locks a file (creating it if needed) against every other process until the value drops.
+    /// Locks a file against other processes until the returned value is dropped. Creates the file
+    /// if needed.
     ///
     /// # Errors
-    /// `WouldBlock` if somebody holds it.
+    /// `WouldBlock` if it is already locked.
     fn lock(&self, path: &str) -> io::Result<Box<dyn Send + Sync>>;
 }
 
@@ -90,7 +91,7 @@ pub trait DiskFile: Send + Sync + Debug + 'static {
     /// Length in bytes.
     ///
     /// # Errors
-    /// What the system says.
+    /// Any I/O error.
     fn len(&self) -> io::Result<u64>;
     /// True if the file has no bytes.
     ///
@@ -99,50 +100,49 @@ pub trait DiskFile: Send + Sync + Debug + 'static {
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// Cuts or extends (with zeros) the file.
+    /// Truncates the file or extends it with zeros.
     ///
     /// # Errors
-    /// `StorageFull`, or what the system says.
+    /// `StorageFull`, or another I/O error.
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// Gives the file blocks up to the offset `end`, whatever its length: it grows into them later without
-    /// asking for space. Neither length nor content change. [`DiskFile::set_len`] gives back what lies
-    /// behind the new length, the old one included. False if this disk cannot promise space: then nothing
-    /// was done.
+    /// Preallocates blocks up to offset `end`, so that the file can grow that far without running
+    /// out of space. The length and content do not change. [`DiskFile::set_len`] releases the
+    /// blocks beyond the new length, even if the length is unchanged. Returns false, and does
+    /// nothing, if the disk cannot preallocate.
     ///
     /// # Errors
-    /// `StorageFull`, or what the system says.
+    /// `StorageFull`, or another I/O error.
     fn reserve(&self, _end: u64) -> io::Result<bool> {
         Ok(false)
     }
     /// Reads exactly `into.len()` bytes at `offset`.
     ///
     /// # Errors
-    /// `UnexpectedEof` behind the end, or what the system says.
+    /// `UnexpectedEof` after the end, or another I/O error.
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()>;
     /// Writes all of `data` at `offset`, extending the file if needed.
     ///
     /// # Errors
-    /// `StorageFull`, or what the system says; some of the bytes may have been written.
+    /// `StorageFull`, or another I/O error; some of the bytes may have been written.
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()>;
-    /// Makes content and length durable (`fdatasync`). Never call it again to make up for a failure:
-    /// Linux marks the pages clean all the same, so that the next call succeeds without writing them.
+    /// Makes the content and length durable (`fdatasync`). Never retry a failed sync: Linux marks
+    /// the pages clean anyway, so the retry succeeds without writing them.
     ///
     /// # Errors
-    /// What the system says.
+    /// Any I/O error.
     fn sync(&self) -> io::Result<()>;
-    /// Bytes `offset..offset + len` for sharing: a view into a map on a real disk, a copy on one
-    /// in memory. Only for ranges that were verified by [`DiskFile::read_at`] in this open and
-    /// that are never written again.
+    /// Returns the bytes `offset..offset + len`, as a view into a memory map on a real disk or as a
+    /// copy on an in-memory disk. Use it only for ranges that were verified with
+    /// [`DiskFile::read_at`] since the file was opened and that will never be written again.
     ///
     /// # Errors
     /// As [`DiskFile::read_at`].
     fn share(&self, offset: u64, len: usize) -> io::Result<Bytes>;
-    /// Advice: these bytes need not stay in memory, so that the next read of them asks the medium.
-    /// A system that does not take it reads what it has, and that is no error.
+    /// Advises the system to drop these bytes from its cache, so that the next read goes to the
+    /// device. The system may ignore the advice.
     fn forget(&self, _offset: u64, _len: u64) {}
-    /// True if somebody may still hold bytes that [`DiskFile::share`] gave out. A write to the file
-    /// would change those under their holder, so nothing of it may be written again. A file that cannot
-    /// tell says yes, and is never used again.
+    /// True if bytes returned by [`DiskFile::share`] may still be in use. The file must not be
+    /// overwritten while they are. A file that cannot tell returns true and is never reused.
     fn is_shared(&self) -> bool {
         true
     }

@@ -1,8 +1,8 @@
-//! A layer over a disk: it changes some operations and hands every other one to the disk below.
+//! Disk wrappers that override some operations and forward the rest.
 //!
-//! Whatever implements [`DiskLayer`] is a [`Disk`], and whatever implements [`FileLayer`] a
-//! [`DiskFile`]. An operation that a layer does not define reaches the disk below, those with a default
-//! in [`Disk`] too: a layer never falls back to that default by accident.
+//! Every [`DiskLayer`] is a [`Disk`], and every [`FileLayer`] is a [`DiskFile`]. An operation that
+//! a layer does not define is forwarded to the underlying disk, even if [`Disk`] has a default for
+//! it. A layer therefore never falls back to that default by accident.
 //!
 //! ```
 //! use holdfast_disk::layer::DiskLayer;
@@ -43,10 +43,10 @@ use bytes::Bytes;
 use std::fmt::Debug;
 use std::io;
 
-/// A disk that changes some operations of another one. The methods are those of [`Disk`].
+/// A disk wrapper that overrides some operations. The methods are those of [`Disk`].
 #[expect(clippy::missing_errors_doc, reason = "the errors are those of the same method of `Disk`")]
 pub trait DiskLayer: Clone + Send + Sync + Debug + 'static {
-    /// The disk that gets every operation that the layer leaves alone.
+    /// The underlying disk, which receives every operation that is not overridden.
     type Below: Disk;
     /// An open file: that of the disk below, or a [`FileLayer`] over it.
     type File: DiskFile;
@@ -138,14 +138,14 @@ impl<L: DiskLayer> Disk for L {
     }
 }
 
-/// An open file that changes some operations of another one. The methods are those of [`DiskFile`].
+/// A file wrapper that overrides some operations. The methods are those of [`DiskFile`].
 #[expect(
     clippy::missing_errors_doc,
     clippy::len_without_is_empty,
     reason = "the methods are those of `DiskFile`, with its errors"
 )]
 pub trait FileLayer: Send + Sync + Debug + 'static {
-    /// The file that gets every operation that the layer leaves alone.
+    /// The underlying file, which receives every operation that is not overridden.
     type Below: DiskFile;
 
     /// The file below.

@@ -1,12 +1,34 @@
-//! A disk as a trait, so that a program that must survive crashes can be tested against every one of
-//! them. The crate knows nothing of logs or of consensus.
+//! A file system abstraction for testing that a program survives crashes. It is independent of logs
+//! and consensus.
 //!
-//! - [`Disk`] and [`DiskFile`]: the few operations that durable storage needs.
-//! - [`RealDisk`]: a directory of the file system.
-//! - [`MemDisk`]: a disk in memory that loses, at a power cut, what a real one may lose.
-//! - [`Overlay`]: everything over another disk can be changed, and the disk below never is.
-//! - [`layer`]: a disk that changes a few operations of another one and hands on the rest.
-//! - [`atomic_file`]: small files that are replaced whole.
+//! - [`Disk`] and [`DiskFile`]: the operations that durable storage needs.
+//! - [`RealDisk`]: a directory on the real file system.
+//! - [`MemDisk`]: an in-memory disk that simulates power loss and I/O errors.
+//! - [`Overlay`]: a copy-on-write view of another disk, for dry runs.
+//! - [`layer`]: wrappers that override some operations of another disk.
+//! - [`atomic_file`]: atomic replacement of small files.
+//!
+//! # Example
+//!
+//! Only synced data is certain to survive a power failure:
+//!
+//! ```
+//! use holdfast_disk::mem_disk::LoseAll;
+//! use holdfast_disk::{Disk, DiskFile, MemDisk, Mode};
+//!
+//! # fn main() -> std::io::Result<()> {
+//! let disk = MemDisk::new();
+//! let file = disk.open("journal", Mode::CreateNew)?;
+//! file.write_at(0, b"synced")?;
+//! file.sync()?;
+//! disk.sync_dir("")?; // Makes the file's name durable.
+//! file.write_at(6, b", not synced")?;
+//!
+//! let after = disk.crash(&mut LoseAll);
+//! assert_eq!(after.files()["journal"], b"synced");
+//! # Ok(())
+//! # }
+//! ```
 // `unsafe_code` is denied by the workspace; only the map module expects it, with a reason.
 
 pub mod atomic_file;

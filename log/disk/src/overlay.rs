@@ -1,12 +1,13 @@
-//! A disk laid over another one: everything can be read and changed, and the one below never is.
+//! A copy-on-write disk for dry runs. It can be read and written, but never modifies the underlying
+//! disk.
 //!
-//! Guarantees: no method of the disk below but `open` for reading, `list`, `is_dir`, and the reads of
-//! what it opened is ever called. What is written stays in memory, in pages; zeros behind the end of
-//! the file below take none. [`Overlay::changes`] says what became different.
+//! On the underlying disk it calls only `list`, `is_dir`, `open` for reading, and reads. Writes are
+//! kept in memory in pages, and zeros beyond the end of the underlying file take no space.
+//! [`Overlay::changes`] lists the differences.
 //!
-//! The names are those that the disk below had when the overlay was made; a file's length is that of
-//! its first opening. A file that vanishes below before it is opened is then `NotFound`.
-//! Nothing is ever full here, and syncs do nothing: this is for finding out what some code would do.
+//! File names are read when the overlay is created, and a file's length when it is first opened. A
+//! file that disappears before it is opened is `NotFound`. An overlay is never full, and syncs do
+//! nothing.
 
 use crate::{Disk, DiskFile, Mode};
 use bytes::Bytes;
@@ -17,16 +18,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 /// Bytes of a page.
 const PAGE: usize = 4096;
 
-/// How one path became different.
+/// How a path changed.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// It is new; of a file the length in bytes.
+    /// It was created. For a file, this is its length in bytes.
     Made(Option<u64>),
     /// It is gone.
     Removed,
-    /// Another file stands there now, of this length in bytes.
+    /// It was replaced by a file of this length in bytes.
     Replaced(u64),
-    /// Bytes of it differ from this offset on; it was as long as the first number, now the second.
+    /// Its content changed.
     Rewritten {
         /// Offset of the first byte that differs.
         from: u64,
@@ -37,10 +38,10 @@ pub enum Change {
     },
 }
 
-/// What became different of one path.
+/// The changes to one path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Changed {
-    /// The path as it was, or as it is for what is new.
+    /// The original path, or the current path of a new file.
     pub path: String,
     /// Its new name, if it was renamed.
     pub to: Option<String>,
@@ -129,11 +130,11 @@ fn beneath<'a, F>(
 }
 
 impl<D: Disk> Overlay<D> {
-    /// Lays an overlay over a disk, whose names are read now.
+    /// Creates an overlay and reads the underlying disk's file names.
     ///
     /// # Errors
-    /// What the disk says of its root. A directory further down that cannot be listed gives its
-    /// error when somebody lists it.
+    /// Any error from listing the root. The error for a subdirectory is returned when that
+    /// directory is listed.
     pub fn over(below: D) -> io::Result<Self> {
         let mut names = BTreeMap::new();
         let mut dirs = vec![String::new()];
@@ -168,8 +169,8 @@ impl<D: Disk> Overlay<D> {
         Ok(Self(Arc::new(Inner { below, before, names, denied })))
     }
 
-    /// What this process was not allowed to read so far: then what was found out over this disk is
-    /// not what another user would find.
+    /// Returns what this process was denied permission to read, if anything. Another user might
+    /// then get different results.
     #[must_use]
     pub fn denied(&self) -> Option<String> {
         self.0.denied.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -179,10 +180,10 @@ impl<D: Disk> Overlay<D> {
         self.0.names.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What became different, by path.
+    /// Returns the changes, sorted by path.
     ///
     /// # Errors
-    /// What the disk below says when a changed file is compared.
+    /// Any I/O error from comparing a changed file.
     pub fn changes(&self) -> io::Result<Vec<Changed>> {
         let (names, before) = (self.names(), &self.0.before);
         let mut changes = Vec::new();
@@ -476,8 +477,8 @@ impl<D: Disk> Disk for Overlay<D> {
         said
     }
 
-    /// Granted wherever a file stands or can be made: whether somebody holds the one below is for the
-    /// caller to find out.
+    /// Succeeds wherever the file exists or can be created. It does not check whether the
+    /// underlying file is locked.
     fn lock(&self, path: &str) -> io::Result<Box<dyn Send + Sync>> {
         if matches!(self.names().get(path), Some(Node::Dir(_))) {
             return Err(error(io::ErrorKind::IsADirectory, path));

@@ -2,7 +2,7 @@
 
 use std::io;
 
-/// What to do about a file or directory that cannot be used, by the kind of the error.
+/// Returns advice for an operator about an unusable file or directory, based on the error kind.
 #[must_use]
 pub const fn remedy(kind: io::ErrorKind) -> &'static str {
     match kind {

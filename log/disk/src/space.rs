@@ -2,9 +2,9 @@
 
 use std::io;
 
-/// True if an operation found no space. Systems say it in several ways: no blocks or no inodes are left, a
-/// quota of a user or project is used up, or a file is as long as a limit of the process allows. All of
-/// them end by themselves once somebody makes room, and none is a fault of the disk.
+/// True if an operation ran out of space: no blocks or inodes are left, a user or project quota is
+/// exhausted, or a file reached the process's size limit. These conditions clear once space is
+/// freed and do not indicate a disk fault.
 #[must_use]
 pub fn is_full(error: &io::Error) -> bool {
     use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};

@@ -1,21 +1,25 @@
-//! Crash exploration: short sequences of operations on a log, a power cut at every moment between
-//! two disk operations, every legal outcome of it, and a recovery from each.
+//! Crash testing by exhaustive search. It runs short sequences of log operations, cuts the power
+//! between every two disk operations, and recovers from every legal outcome.
 //!
-//! # What is demanded of every recovery
-//! Everything acknowledged is there (entries with their content, hard state, base, configurations,
-//! the newest published snapshot, the member), nothing unknown is, an operation that was cut short
-//! happened up to a point that it may have come to, the number of the start rises, and no commit
-//! index comes back that the log was never told. Behind the recovery, and after crashes inside it
-//! the same holds; what a recovery once reported is never taken back; and a recovered log
-//! takes another entry, which the next recovery finds.
+//! # What every recovery must satisfy
+//!
+//! - Everything acknowledged is present: entries and their content, hard state, base,
+//!   configurations, the newest published snapshot and the member id. Nothing unknown is present.
+//! - An interrupted operation took effect only up to a point that it could have reached.
+//! - The boot counter increases, and the commit index is one that the log was given.
+//! - The same holds after crashes during and after the recovery. What one recovery reported is
+//!   never lost later.
+//! - The recovered log accepts another entry, which the next recovery finds.
 //!
 //! # What is exhaustive
-//! Every sequence of up to [`Bounds::ops`] steps behind each [`Start`]; every moment of it; at each
-//! moment every legal set of names, lengths and sectors, up to [`Bounds::outcomes`] of them, beyond
-//! which the extremes and a seeded sample are taken ([`Report`] counts both). Equal images are
-//! recovered once: an image is known by the hash of its names and bytes.
 //!
-//! hashicorp/raft-wal explores its `append` in the same way from outside, with ALICE (Pillai et al.,
+//! The search covers every sequence of up to [`Bounds::ops`] steps after each [`Start`], and every
+//! crash point in it. At each point it visits every legal combination of names, lengths and
+//! sectors, up to [`Bounds::outcomes`]. Beyond that it takes the extremes and a seeded sample, and
+//! [`Report`] counts both cases. Identical disk images, compared by a hash of names and bytes, are
+//! recovered once.
+//!
+//! hashicorp/raft-wal tests its `append` in the same way from outside, with ALICE (Pillai et al.,
 //! OSDI 2014).
 
 mod content;
@@ -28,21 +32,22 @@ use serde::Serialize;
 use std::fmt;
 pub use steps::Step;
 
-/// How far the exploration goes.
+/// The limits of the search.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// Most steps of a sequence behind its start.
+    /// The maximum number of steps in a sequence.
     pub ops: u32,
-    /// Crashes inside a recovery that follow one another: 1 crashes each recovery everywhere, 2
-    /// the recoveries from those crashes too.
+    /// The number of nested crashes during recovery. 1 crashes each recovery at every point, and 2
+    /// also crashes the recoveries from those crashes.
     pub depth: u32,
     /// Sequences of up to this many steps are crashed inside their recoveries too.
     pub inside: u32,
-    /// Most outcomes of a moment that are all visited.
+    /// The maximum number of outcomes for which a crash point is covered exhaustively.
     pub outcomes: usize,
-    /// Outcomes of each moment that are drawn besides, with sectors torn at any byte and garbage.
+    /// The number of extra random outcomes per crash point, with garbage and with sectors torn at
+    /// any byte.
     pub draws: usize,
-    /// What the draws come from.
+    /// The seed for random outcomes.
     pub seed: u64,
 }
 
@@ -52,7 +57,7 @@ impl Default for Bounds {
     }
 }
 
-/// What stands on the disk before a sequence.
+/// The initial disk state of a sequence.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Start {
     /// A log that was just created.
@@ -87,15 +92,15 @@ impl Start {
 pub struct Report {
     /// Sequences.
     pub sequences: u64,
-    /// Moments between two disk operations at which the power failed.
+    /// Crash points: power failures between two disk operations.
     pub points: u64,
-    /// Moments inside a recovery at which it failed again.
+    /// Crash points during a recovery.
     pub inner_points: u64,
-    /// Moments of the sequences all of whose outcomes were visited, torn sectors included.
+    /// Crash points for which all outcomes were visited, including torn sectors.
     pub whole: u64,
-    /// Moments all of whose subsets were visited, with no sector torn.
+    /// Crash points for which all subsets of writes were visited, without torn sectors.
     pub subsets: u64,
-    /// Moments of which a sample was visited.
+    /// Crash points that were sampled.
     pub sampled: u64,
     /// Outcomes.
     pub outcomes: u64,
@@ -105,10 +110,10 @@ pub struct Report {
     pub recoveries: u64,
 }
 
-/// A promise that did not hold.
+/// A violated durability guarantee.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Where the sequence began.
+    /// Where the sequence started.
     pub start: Start,
     /// The steps.
     pub sequence: Vec<Step>,
@@ -126,8 +131,9 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Explores a log on disks that `over` makes of one in memory (the disk itself, or one that does
-/// something wrong, to see that this is seen). Returns what was visited and the first violation.
+/// Runs the search and returns its coverage and the first violation. `over` wraps each in-memory
+/// disk. It can return the disk itself, or a faulty wrapper to check that the search detects the
+/// fault.
 pub fn explore<D: Disk>(
     bounds: Bounds,
     over: &dyn Fn(MemDisk) -> D,

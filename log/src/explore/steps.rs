@@ -53,7 +53,7 @@ pub enum Step {
     Watermark,
     /// The spare segment is prepared, if one is wanted.
     Spare,
-    /// Segments at or below the commit index are given up.
+    /// Segments at or below the commit index are removed.
     Compact,
     /// A snapshot at the commit index is published.
     Publish,

@@ -20,17 +20,17 @@ pub(crate) const HEADER_COPY: u64 = BLOCK;
 /// Offset of the first batch.
 pub(crate) const FIRST_BATCH: u64 = 2 * BLOCK;
 
-/// Whose log it is; stands in every segment header.
+/// The owner of a log, recorded in every segment header.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Owner {
-    /// The member: lives in the log alone and dies with it, so that a member that lost its
-    /// votes never returns under the same id.
+    /// The member id. It is lost together with the log, so a member that lost its votes never
+    /// returns under the same id.
     pub member: MemberId,
-    /// Raft group; zero, since a node runs one.
+    /// The Raft group.
     pub group: u64,
     /// The cluster; zero until one is formed.
     pub cluster: ClusterId,
-    /// Recovery epoch: another one after each recovery by an operator, so that the logs of two
+    /// The recovery epoch. It changes with each recovery by an operator, so that logs from two
     /// recoveries never mix.
     pub epoch: u64,
 }

@@ -22,7 +22,7 @@ const OPTIONS: LogOptions = LogOptions { segment_bytes: LogOptions::SEGMENT_MIN 
 const OWNER: Owner =
     Owner { member: MemberId(7), group: 0, cluster: holdfast_consensus::ClusterId(0), epoch: 0 };
 
-/// The files of a small sound log of several segments: the seed of the corpus.
+/// Returns the files of a small valid log with several segments, as a seed corpus.
 #[must_use]
 pub fn sample_files() -> BTreeMap<String, Vec<u8>> {
     static FILES: OnceLock<BTreeMap<String, Vec<u8>>> = OnceLock::new();
@@ -54,12 +54,13 @@ fn sample() -> Result<BTreeMap<String, Vec<u8>>, LogFault> {
     Ok(disk.files())
 }
 
-/// Opens a log made of arbitrary bytes. The first byte chooses: a single segment whose content is
-/// the rest, or a sound log that the rest damages (5 bytes a blow: file, place, place, kind, value).
+/// Opens a log built from arbitrary bytes. The first byte selects how the rest is used: as the
+/// content of a single segment, or as corruptions of a valid log (5 bytes each: file, two for the
+/// offset, kind, value).
 ///
 /// # Panics
-/// If recovery breaks a promise: a refusal changed a byte, or what it reported cannot be read,
-/// written on, and recovered again.
+/// If recovery modified a log that it rejected, or if the recovered log cannot be read, appended to
+/// and recovered again.
 pub fn fuzz_recover(data: &[u8]) {
     let Some(files) = battered(data) else { return };
     let disk = MemDisk::from_files(files.clone());

@@ -20,8 +20,8 @@ use std::collections::BTreeMap;
 /// The unique id under which records are checked here.
 const UNIQUE: u64 = 1;
 
-/// Decodes one record. An odd first byte lets the record's checksum be put right first, so that the
-/// fuzzer comes past it; an even one leaves the bytes as they are.
+/// Decodes one record. If the first byte is odd, the record's checksum is corrected first so that
+/// the fuzzer gets past it.
 ///
 /// # Panics
 /// If what decodes does not survive being encoded and decoded again.
@@ -64,8 +64,8 @@ pub fn fuzz_record(data: &[u8]) {
     assert!(same == Some(Ok(entry)), "what decodes is encoded and decoded to the same");
 }
 
-/// Decodes the header of a file: of a segment, an identity, or a whole snapshot file, as the first
-/// byte says; from 128 on the checksum of a segment's header is put right first.
+/// Decodes a segment header, an identity file or a snapshot file, as selected by the first byte.
+/// From 128 upwards, a segment header's checksum is corrected first.
 ///
 /// # Panics
 /// If what decodes does not survive being encoded and decoded again.
@@ -102,12 +102,12 @@ pub fn fuzz_header(data: &[u8]) {
     }
 }
 
-/// Looks at a log of arbitrary bytes with every tool that only looks; the input is that of
+/// Runs every read-only tool on a log built from arbitrary bytes. The input format is that of
 /// [`crate::fuzz_recover`].
 ///
 /// # Panics
-/// If a tool changes a byte, reports more records than there is room for, or calls a log healthy
-/// that a start refuses.
+/// If a tool modifies the log, reports more records than can fit, or reports as healthy a log that
+/// startup rejects.
 pub fn fuzz_dump(data: &[u8]) {
     let Some(files) = battered(data) else { return };
     let room = files.values().map(Vec::len).sum::<usize>() / RECORD_HEADER + files.len();
@@ -130,7 +130,8 @@ pub fn fuzz_dump(data: &[u8]) {
     }
 }
 
-/// Real records, headers and files to start from, by name: for the targets `record` and `header`.
+/// Returns named valid records, headers and files, as seeds for the `record` and `header` fuzz
+/// targets.
 #[must_use]
 pub fn sample_parts() -> [Vec<(String, Vec<u8>)>; 2] {
     let disk = MemDisk::from_files(sample_files());

@@ -1,13 +1,11 @@
-//! Two logs side by side, without opening either: nothing is locked or written, and a live node may
-//! go on beside it.
+//! Compares two logs without locking or writing, so it works while nodes are running.
 //!
-//! Compared is what both can prove: the entries of the range that both hold, by term, kind, log time
-//! and content, and the term that stands at the base of a compacted one. A damaged entry whose
-//! identity the log has kept is compared by that identity; where not even that is known, the index
-//! is named as one that could not be compared.
+//! Entries in the range that both logs cover are compared by term, kind, log time and content. The
+//! base of a compacted log is compared by term. A corrupt entry is compared by its recorded
+//! identity. If that is unknown too, the index is reported as not compared.
 //!
-//! Two members of one cluster may differ at their ends: entries that were never committed are
-//! replaced by a leader. What they must never do is in [`Violation`], each with its proof.
+//! Two members of a cluster may differ at the end of their logs, because a leader can replace
+//! uncommitted entries. [`Violation`] lists the differences that Raft forbids.
 
 use crate::disk::Disk;
 use crate::inspect::files::steady;
@@ -24,7 +22,7 @@ pub struct Evidence<D: Disk> {
     side: Side,
 }
 
-/// What one log says of itself.
+/// A summary of one log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Side {
     /// The configured node name; `None` without an identity file.
@@ -33,26 +31,25 @@ pub struct Side {
     pub cluster: ClusterId,
     /// Recovery epoch, from the same place.
     pub epoch: u64,
-    /// What a verification finds: its segments, damaged places, holes and snapshots, and why the
-    /// log cannot be opened for writing, if it cannot.
+    /// The verification report: segments, corruption, snapshots and any reason the log cannot be
+    /// opened for writing.
     pub report: Report,
-    /// Where the log begins and ends; `None` if nothing of it can be read.
+    /// Where the log starts and ends; `None` if nothing of it can be read.
     pub extent: Option<Extent>,
 }
 
-/// Where a log begins and ends, and what it knows committed.
+/// The first and last entries of a log, and its known commit index.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Extent {
-    /// Term and vote; a log whose report has a fault does not prove them.
+    /// The term and vote. They are unverified if the report has a fault.
     pub hard: HardState,
-    /// Starts so far.
+    /// The boot counter.
     pub boot: u64,
-    /// The entry before the first one that is held.
+    /// The entry before the first stored one.
     pub base: LogId,
-    /// Last entry; equals `base` if none is held.
+    /// The last entry. It equals `base` if the log is empty.
     pub last: LogId,
-    /// The highest index that this log knows committed: of a watermark, of its base, or of its
-    /// newest snapshot that verifies. A floor.
+    /// A lower bound on the commit index, from a watermark, the base or the newest valid snapshot.
     pub known: Index,
 }
 
@@ -61,7 +58,7 @@ pub struct Extent {
 pub enum Seen {
     /// It is the base of the log: only its term is known.
     Base(Term),
-    /// It verifies.
+    /// It is intact.
     Entry {
         /// The entry.
         entry: Box<Entry>,
@@ -70,14 +67,14 @@ pub enum Seen {
         /// File and offset of its record, relative to the data directory, in bytes.
         place: (String, u64),
     },
-    /// It is damaged; what it was is known.
+    /// It is corrupt, but its identity is known.
     Lost {
         /// Its term.
         term: Term,
         /// Its CRC.
         crc: u32,
     },
-    /// It is damaged, and what it was is not known.
+    /// It is corrupt and its identity is unknown.
     Unknown,
 }
 
@@ -116,7 +113,7 @@ impl Seen {
     }
 }
 
-/// By what two entries at one index differ: the first of these that does.
+/// The first property in which two entries at the same index differ.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum By {
     /// Their terms.
@@ -150,7 +147,7 @@ impl By {
 pub struct Difference {
     /// The index.
     pub index: Index,
-    /// By what.
+    /// The property that differs.
     pub by: By,
     /// What the first log has there.
     pub a: Seen,
@@ -158,22 +155,22 @@ pub struct Difference {
     pub b: Seen,
 }
 
-/// Something that two logs of one cluster and recovery epoch can never show while Raft holds.
+/// A difference that Raft forbids between two logs of the same cluster and recovery epoch.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Violation {
     /// Both know the index committed, and hold different entries there (state machine safety).
     Committed,
     /// One term has two entries at one index (log matching; a term has one leader).
     SameTerm,
-    /// They agree again behind the difference, at this index (log matching).
+    /// They match again at this index, after the difference (log matching).
     Rejoined(Index),
-    /// One knows the index committed by a term that came before the other's entry: the leader of
-    /// that later term did not hold what was committed (leader completeness).
+    /// One log knows that the index was committed in a term before that of the other log's entry.
+    /// The later leader therefore lacked a committed entry (leader completeness).
     Incomplete,
 }
 
 impl Violation {
-    /// What it says, for people.
+    /// Describes the violation for display.
     #[must_use]
     pub fn text(self, index: Index) -> String {
         match self {
@@ -195,17 +192,16 @@ impl Violation {
     }
 }
 
-/// What a comparison says.
+/// The overall result of a comparison.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Everything that both hold is the same.
     Same,
     /// They differ.
     Differ,
-    /// Nothing differs, but not all of what both hold could be compared, or they hold nothing in
-    /// common.
+    /// No difference was found, but some entries could not be compared or the logs do not overlap.
     Unknown,
-    /// They differ as two logs of one cluster never may.
+    /// They differ in a way that Raft forbids.
     Violation,
 }
 
@@ -225,29 +221,29 @@ impl Verdict {
 /// Two logs, compared.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Diff {
-    /// First and last index that both hold (a base counts as held, by its term).
+    /// The first and last index of the overlap. A base is included and compared by term.
     pub common: Option<(Index, Index)>,
-    /// Indexes of it that are the same.
+    /// The number of matching indexes in the overlap.
     pub same: u64,
-    /// Indexes of it that differ.
+    /// The number of differing indexes in the overlap.
     pub differ: u64,
     /// The first of those.
     pub first: Option<Difference>,
     /// Indexes of it that could not be compared, ascending.
     pub uncompared: Vec<Index>,
-    /// True if both belong to one cluster and recovery epoch: only then do the rules of Raft bind
-    /// them.
+    /// True if both logs have the same cluster and recovery epoch. Raft's guarantees apply only
+    /// then.
     pub one_cluster: bool,
-    /// What must never be, if it is.
+    /// The Raft violation, if any.
     pub violation: Option<Violation>,
     /// The result.
     pub verdict: Verdict,
 }
 
-/// Reads what a log proves, and changes nothing.
+/// Reads a log for comparison without modifying it.
 ///
 /// # Errors
-/// [`LogFault::Refused`] if a newer build wrote it, or what the disk says. Damage is no error.
+/// [`LogFault::Refused`] if a newer build wrote it, or an I/O error. Corruption is not an error.
 pub fn evidence<D: Disk>(disk: &D) -> Result<Evidence<D>, LogFault> {
     let (found, (report, state)) = steady(disk, |found| judged(disk, found))?;
     let identity = identity(disk)?;
@@ -271,7 +267,7 @@ pub fn evidence<D: Disk>(disk: &D) -> Result<Evidence<D>, LogFault> {
 }
 
 impl<D: Disk> Evidence<D> {
-    /// What the log says of itself.
+    /// Returns a summary of the log.
     #[must_use]
     pub fn side(&self) -> &Side {
         &self.side
@@ -280,7 +276,7 @@ impl<D: Disk> Evidence<D> {
     /// What it has at an index; `None` if it holds none.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error.
     pub fn seen(&self, index: Index) -> Result<Option<Seen>, LogFault> {
         let Some(state) = &self.state else { return Ok(None) };
         if index == state.base.index {
@@ -307,10 +303,10 @@ impl<D: Disk> Evidence<D> {
     }
 }
 
-/// Compares two logs index by index, over all that both hold.
+/// Compares two logs index by index over their overlap.
 ///
 /// # Errors
-/// What the disks say.
+/// Any I/O error.
 pub fn compare<A: Disk, B: Disk>(a: &Evidence<A>, b: &Evidence<B>) -> Result<Diff, LogFault> {
     let common = common(a.side.extent.as_ref(), b.side.extent.as_ref());
     let one_cluster = a.side.cluster == b.side.cluster

@@ -15,7 +15,7 @@ use std::io;
 /// Records that are read together, so that the file is read once and not once for each of them.
 const TOGETHER: usize = 512;
 
-/// One record, or one place where none verifies.
+/// A record, or a position without a valid record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RecordInfo {
     /// Unique id of the segment.
@@ -35,14 +35,14 @@ pub struct RecordInfo {
     pub len: u64,
     /// True if checksum and chain verify.
     pub ok: bool,
-    /// What the record says, or why it does not verify.
+    /// The record's content, or why it is invalid.
     pub detail: String,
 }
 
 /// The records of a log, segment by segment.
 ///
 /// # Errors
-/// [`LogFault::Refused`] if a newer build wrote it, or what the disk says.
+/// [`LogFault::Refused`] if a newer build wrote it, or another I/O error.
 pub fn records<D: Disk>(disk: &D) -> Result<Records<D>, LogFault> {
     let found = look(disk)?;
     let files =
@@ -66,11 +66,11 @@ pub struct Records<D: Disk> {
 }
 
 impl<D: Disk> Records<D> {
-    /// The entry that a record holds, of the segment whose record came last. `None` if it holds none,
-    /// or if a live node has given the segment up since and its file holds something else.
+    /// Returns the entry in a record of the most recently listed segment. Returns `None` if the
+    /// record has no entry, or if a running node has since reused the segment's file.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error.
     pub fn entry(&self, record: &RecordInfo) -> Result<Option<Entry>, LogFault> {
         let Some(((unique, _, file, ..), _)) = &self.current else { return Ok(None) };
         if *unique != record.segment || !record.ok || !matches!(record.kind, "entry" | "repair") {

@@ -1,5 +1,5 @@
-//! Looking at a log without opening it: nothing is locked, nothing is written, a live node may go
-//! on beside it. What it appends meanwhile may show as torn.
+//! Read-only inspection of a log. It takes no lock, so it works while a node is running. Concurrent
+//! appends may appear as torn writes.
 
 pub mod diff;
 mod files;

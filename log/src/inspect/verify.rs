@@ -35,26 +35,25 @@ pub struct SegmentInfo {
     pub entries: u64,
     /// Where its content ends, in bytes.
     pub end: u64,
-    /// `ok`, `torn` (something behind the end does not verify, and need not), `superseded` (to
-    /// be removed by the next start), `damaged`, `missing`, or `unknown` if damage elsewhere hides
-    /// it.
+    /// `ok`, `torn` (harmless invalid bytes after the end), `superseded` (the next start removes
+    /// it), `damaged`, `missing`, or `unknown` if corruption elsewhere hides it.
     pub state: &'static str,
-    /// The row of the table of segments by which it is read, in the book's chapter on the log.
+    /// The matching row of the segment table in the book's chapter on log recovery.
     pub row: &'static str,
 }
 
-/// One damaged place below the proved position.
+/// A corrupt range before the durable position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct DamageInfo {
     /// The file, relative to the data directory.
     pub file: String,
-    /// Where the damage begins, in bytes.
+    /// Where the corruption starts, in bytes.
     pub offset: u64,
     /// Where it ends, in bytes.
     pub end: u64,
-    /// The row of the table of places that judged it.
+    /// The matching row of the position table in the book's chapter on log recovery.
     pub row: &'static str,
-    /// The entry that stood there, where its identity is known.
+    /// The entry that was stored there, if its identity is known.
     pub entry: Option<LogId>,
     /// Its CRC, eight hexadecimal digits; empty where it is not known.
     pub crc: String,
@@ -93,12 +92,12 @@ pub struct Report {
     pub format: u32,
     /// Member that the log belongs to.
     pub member: MemberId,
-    /// Its cluster as the newest segment knows it; if that is from before the cluster was formed, as
-    /// the identity file says. Zero if neither tells.
+    /// The cluster id from the newest segment, or from the identity file if that segment predates
+    /// bootstrap. Zero if neither has one.
     pub cluster: ClusterId,
     /// Segments by unique id.
     pub segments: Vec<SegmentInfo>,
-    /// Everything before this place is proved durable: segment and offset.
+    /// The durable position, as segment and offset. Everything before it is known to be synced.
     pub durable: (u64, u64),
     /// Last entry that counts.
     pub last: LogId,
@@ -108,16 +107,16 @@ pub struct Report {
     pub voted_for: Option<MemberId>,
     /// Snapshot files.
     pub snapshots: Vec<SnapshotInfo>,
-    /// Damaged places, each with the row that judged it.
+    /// The corrupt ranges, each with its recovery rule.
     pub damage: Vec<DamageInfo>,
-    /// Entries that cannot be read until a peer gives them back.
+    /// Entries that are unreadable until they are repaired from a peer.
     pub holes: Vec<HoleInfo>,
     /// Why the log cannot be opened, if it cannot.
     pub fault: Option<String>,
 }
 
 impl Report {
-    /// True if the log can be opened, nothing in it is damaged, and every snapshot file verifies.
+    /// True if the log can be opened, nothing in it is corrupt, and every snapshot file verifies.
     #[must_use]
     pub fn healthy(&self) -> bool {
         let whole = self.damage.is_empty() && self.holes.is_empty();
@@ -125,21 +124,20 @@ impl Report {
     }
 }
 
-/// What a start would prove of a log, without starting: nothing is locked or written. Snapshot
-/// files are not looked at, so `snapshot` is empty, and a published one that the log does not reach
-/// has not become its base.
+/// Returns what recovery would report for a log, without locking or writing. Snapshot files are not
+/// read, so `snapshot` is empty and the log is not reset to a newer published snapshot.
 ///
 /// # Errors
-/// What the start would refuse the log for, or what the disk says.
+/// The reason startup would reject the log, or an I/O error.
 pub fn proved<D: Disk>(disk: &D) -> Result<Recovered, LogFault> {
     let (_, (state, held)) = steady(disk, recovery::look)?;
     Ok(Recovered { held, ..state.recovered() })
 }
 
-/// Who a directory says that it belongs to; `None` if it does not say.
+/// Reads a directory's identity. Returns `None` if it has none.
 ///
 /// # Errors
-/// [`LogFault::Refused`] if the identity file cannot be used, or what the disk says.
+/// [`LogFault::Refused`] if the identity file cannot be used, or another I/O error.
 pub fn identity<D: Disk>(disk: &D) -> Result<Option<Identity>, LogFault> {
     Identity::read(disk).map_err(|bad| match bad {
         BadIdentity::Disk(e) => unread("read the identity file", &e),
@@ -159,11 +157,11 @@ fn cluster_of<D: Disk>(disk: &D, told: ClusterId) -> ClusterId {
     }
 }
 
-/// Verifies a log and its snapshot files as a start would, without changing anything.
+/// Verifies a log and its snapshot files as startup would, without modifying anything.
 ///
 /// # Errors
-/// [`LogFault::Refused`] if a newer build wrote it, or what the disk says. Damage is no error: it
-/// is what the report is about.
+/// [`LogFault::Refused`] if a newer build wrote it, or an I/O error. Corruption is described in the
+/// report and is not an error.
 pub fn verify<D: Disk>(disk: &D) -> Result<Report, LogFault> {
     Ok(steady(disk, |found| judged(disk, found))?.1.0)
 }

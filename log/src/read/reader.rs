@@ -129,8 +129,8 @@ impl<F> Table<F> {
     }
 }
 
-/// Reads durable entries; payloads share the map of their segment and stay valid while they are
-/// held, whatever the log gives up meanwhile.
+/// Reads durable entries. Payloads point into the segment's memory map and stay valid while they
+/// are referenced, even if the log is compacted.
 #[derive(Debug)]
 pub struct Reader<D: Disk> {
     pub(crate) table: Arc<RwLock<Table<D::File>>>,

@@ -31,7 +31,7 @@ use std::sync::{Arc, PoisonError};
 /// Entries of the table that are looked at under one lock.
 const PIECE: usize = 4096;
 
-/// Re-verifies the sealed segments of a log, over and over, a bounded piece at a time.
+/// A background pass that repeatedly verifies a log's sealed segments in bounded steps.
 #[derive(Debug)]
 pub struct Scrub<D: Disk> {
     reader: Reader<D>,
@@ -74,13 +74,14 @@ struct Lost {
 pub struct Scrubbed {
     /// Bytes that were verified, or found not to verify.
     pub bytes: u64,
-    /// Places that do not verify.
+    /// The corrupt positions found.
     pub found: Vec<Finding>,
-    /// A pass over all sealed segments, of at least one, has ended; the next step begins another.
+    /// True if this step finished a pass over all sealed segments (at least one). The next step
+    /// starts a new pass.
     pub passed: bool,
 }
 
-/// A place that does not verify.
+/// A corrupt position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// The file, relative to the data directory.
@@ -89,16 +90,16 @@ pub struct Finding {
     pub offset: u64,
     /// What was found.
     pub why: String,
-    /// First and last of the live entries that cannot be read any more; `None` if no entry is
-    /// lost by it: then nothing can be given back, and the next start judges the place.
+    /// The first and last live entry that became unreadable. `None` if no entry is affected. There
+    /// is then nothing to repair, and the next startup classifies the position.
     pub entries: Option<(Index, Index)>,
-    /// False if this scrub has told of it in an earlier pass.
+    /// False if this scrub reported it in an earlier pass.
     pub news: bool,
 }
 
 impl Finding {
-    /// The fault that a read of the entries gives, if any is lost: it goes the way of damage that a
-    /// read meets.
+    /// Returns the fault that reading the affected entries would give, if there are any. Handle it
+    /// like corruption found by a read.
     #[must_use]
     pub fn fault(&self) -> Option<LogFault> {
         let (first, last) = self.entries?;
@@ -117,8 +118,8 @@ impl<D: Disk> Reader<D> {
 }
 
 impl<D: Disk> Scrub<D> {
-    /// Verifies about `max_bytes` more, at least one record, of one segment. The step ends behind
-    /// the record under way. It never fails: what cannot be read is a finding.
+    /// Verifies about `max_bytes` more of one segment: at least one record, and always whole
+    /// records. It never fails, because unreadable data is reported as a finding.
     pub fn step(&mut self, max_bytes: u64) -> Scrubbed {
         let mut done = Scrubbed::default();
         let Some(segment) = self.sealed() else {

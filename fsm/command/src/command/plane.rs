@@ -4,7 +4,7 @@ use crate::rules::{self, Rule};
 use holdfast_partitions::stamp::Owner;
 use serde::{Deserialize, Serialize};
 
-/// Names a partition of one incarnation of a topic.
+/// Identifies a partition of one incarnation of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionRef {
     /// Name of the topic.
@@ -18,7 +18,7 @@ pub struct PartitionRef {
 /// Payload of [`Command::AssignPartition`](super::Command::AssignPartition).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignPartition {
-    /// What is assigned; refused if it has an owner already, dead or alive.
+    /// The partition. The command is rejected if it already has an owner, even a dead one.
     pub to: PartitionRef,
     /// The owner.
     pub owner: Owner,
@@ -29,9 +29,9 @@ pub struct AssignPartition {
 pub struct SetTarget {
     /// What is moved.
     pub of: PartitionRef,
-    /// The placement that the proposer saw; refused if another is in force.
+    /// The placement that the proposer saw; rejected if another is in effect.
     pub placed: u64,
-    /// Who it moves to.
+    /// The destination.
     pub target: Owner,
 }
 
@@ -44,7 +44,8 @@ pub struct CompleteMove {
     pub incarnation: u64,
     /// Length of the new owner's durable copy, in records.
     pub length: u64,
-    /// True if the old owner's copy could not be covered: it is lost or cut off.
+    /// True if the new owner could not catch up with the old owner's copy, which is lost or
+    /// unreachable.
     pub forced: bool,
 }
 
@@ -80,7 +81,7 @@ pub struct AttachChild {
 pub struct DetachChild {
     /// Name of the child.
     pub child: String,
-    /// Detach only this attachment; `None` detaches whichever is in force.
+    /// Detach only this attachment; `None` detaches whichever is in effect.
     pub incarnation: Option<u64>,
 }
 

@@ -7,7 +7,7 @@ use thiserror::Error;
 
 /// Largest limit of records, in bytes.
 pub const RECORD_BYTES_MAX: u64 = 1 << 30;
-/// Most labels of a topic.
+/// The maximum number of labels of a topic.
 pub const LABELS_MAX: usize = 64;
 /// Longest key of a label, in bytes.
 pub const LABEL_KEY_MAX: usize = 63;
@@ -17,16 +17,16 @@ pub const LABEL_VALUE_MAX: usize = 255;
 pub const USER_MAX: usize = 64;
 /// Largest schema, in bytes: a row must fit into a frame of a snapshot.
 pub const SCHEMA_MAX: usize = 128 << 10;
-/// Most versions of a topic's schemas.
+/// The maximum number of versions of a topic's schemas.
 pub const SCHEMA_VERSIONS_MAX: u32 = 1000;
-/// What the schemas of a topic have together at most, in bytes.
+/// The maximum total size of one topic's schemas, in bytes.
 pub const SCHEMAS_BYTES_MAX: u64 = 4 << 20;
-/// What the schemas of all topics have together at most, in bytes: every node holds them, and a snapshot
-/// carries them all.
+/// The maximum total size of all schemas, in bytes. Every node and every snapshot contains all of
+/// them.
 pub const SCHEMAS_TOTAL_MAX: u64 = 256 << 20;
 
-/// A rule that a command of a topic broke. Stored with answers: the order is frozen, and new rules come last.
-/// The sentences are not stored and may be improved.
+/// A rule that a command of a topic violated. Stored with answers: the order is frozen, and new
+/// rules come last. The messages are not stored and may be improved.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Hash, Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum TopicRule {

@@ -4,22 +4,22 @@ use crate::stamp::{CopyStamp, Stamp};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Why something may be destroyed. The bytes travel in inquiries; the order is frozen.
+/// A reason for destroying data. It is sent in inquiries, so the order of variants is frozen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Claim {
     /// This incarnation was deleted: for accepted records of a topic, and for the cursor of an
     /// attachment.
     Gone(Stamp),
-    /// The topic of this copy was deleted, or the move that it was made for was given up.
+    /// This copy's topic was deleted, or the move that created the copy was aborted.
     CopyGone(CopyStamp),
-    /// The partition moved away from this copy for good, and its new owner has all records.
+    /// The partition has permanently moved away from this copy, and its new owner has all records.
     MovedAway {
         /// The copy.
         copy: CopyStamp,
         /// Its length, in records.
         length: u64,
     },
-    /// This attachment is in force, so that its cursor may replace the file of an older one.
+    /// This attachment is in effect, so that its cursor may replace the file of an older one.
     Current {
         /// The attachment.
         attachment: Stamp,
@@ -29,13 +29,13 @@ pub enum Claim {
 }
 
 impl Claim {
-    /// True if the claim, once it holds, holds for ever: a permit for it cannot go stale.
+    /// True if the claim stays true once it is true, so that a permit for it cannot become stale.
     #[must_use]
     pub const fn is_monotone(&self) -> bool {
         matches!(self, Self::Gone(_) | Self::CopyGone(_))
     }
 
-    /// The stamp of what it is about.
+    /// Returns the stamp of the claim's subject.
     #[must_use]
     pub const fn subject(&self) -> &Stamp {
         match self {
@@ -54,7 +54,7 @@ impl Claim {
         }
     }
 
-    /// Every stamp of which it must be known whether it lives or was deleted.
+    /// Returns every stamp whose status (live or deleted) the claim depends on.
     #[must_use]
     pub fn stamps(&self) -> Vec<&Stamp> {
         match self.copy() {
@@ -74,7 +74,8 @@ impl Claim {
     }
 }
 
-/// What a state says to a claim. Sent in replies; the order is frozen.
+/// The result of evaluating a claim against a state. It is sent in replies, so the order of
+/// variants is frozen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
     /// It was deleted.
@@ -82,14 +83,14 @@ pub enum Verdict {
         /// Index of the deleting entry.
         deleted_at: u64,
     },
-    /// It lives, or something else lives under its name.
+    /// It still exists, or another incarnation has its name.
     Live {
-        /// What lives.
+        /// The live incarnation.
         incarnation: u64,
     },
     /// The partition moved on.
     Moved {
-        /// The placement in force.
+        /// The current placement.
         incarnation: u64,
         /// Length of the owner's copy as it reported it.
         length: u64,

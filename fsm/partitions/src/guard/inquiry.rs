@@ -1,4 +1,4 @@
-//! The second line: a question to the leader, its answer, and what must still hold then.
+//! Leader confirmation: the question, the reply, and the checks that follow it.
 
 use super::local::{believed, judge, trusted};
 use super::permit::same_generation;
@@ -14,19 +14,19 @@ use serde::{Deserialize, Serialize};
 /// A question to the leader. Frozen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question {
-    /// The asker's cluster.
+    /// The sender's cluster.
     pub cluster: ClusterId,
-    /// The asker's state epoch.
+    /// The sender's state epoch.
     pub epoch: u64,
-    /// The asker.
+    /// The sender.
     pub asker: MemberId,
-    /// Tells the question from every other of this asker.
+    /// Distinguishes the question from all others of this sender.
     pub nonce: u64,
     /// What is asked about.
     pub claim: Claim,
 }
 
-/// A reply: the question it answers, whole, and the verdict. Frozen.
+/// A reply, containing the full question and the verdict. The encoding is frozen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reply {
     /// The question.
@@ -48,11 +48,11 @@ impl Question {
         Ok(bytes.into())
     }
 
-    /// The verdict in a leader's confirmation, if that answers this very question.
+    /// Extracts the verdict from a leader's confirmation, if it answers exactly this question.
     ///
     /// # Errors
-    /// [`Keep::StrangeReply`]. A late reply to an earlier question may describe what has changed
-    /// since: it is no reply.
+    /// [`Keep::StrangeReply`]. A late reply to an earlier question is rejected, because it may be
+    /// stale.
     pub fn verdict(&self, confirmation: &Confirmation) -> Result<Verdict, Keep> {
         let reply = Reply::decode(&confirmation.answer)?;
         if reply.to == *self { Ok(reply.verdict) } else { Err(Keep::StrangeReply) }
@@ -69,9 +69,9 @@ impl Reply {
     }
 }
 
-/// Answers a question from a view, for a leader that has proved itself (the driver sees to that).
-/// `None` is "unknown": a question of another cluster, one that cannot be read, or a state that
-/// cannot. A state that does not trust itself, or proves nothing, answers [`Verdict::Unknown`].
+/// Answers a question on a leader whose leadership the driver has confirmed. Returns `None`
+/// ("unknown") if the question is from another cluster or malformed, or if the state is unreadable.
+/// A state that is untrusted or has no proof answers [`Verdict::Unknown`].
 #[must_use]
 pub fn answer(view: &dyn Metadata, question: &[u8]) -> Option<(Index, Bytes)> {
     if question.len() > CONFIRM_QUESTION_MAX {
@@ -91,7 +91,7 @@ pub fn answer(view: &dyn Metadata, question: &[u8]) -> Option<(Index, Bytes)> {
     Some((evidence.applied, reply.into()))
 }
 
-/// What the leader told.
+/// The leader's response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Told {
     leader: MemberId,
@@ -112,7 +112,7 @@ impl Told {
     }
 }
 
-/// An inquiry under way. Good for one outcome.
+/// An inquiry in progress. It accepts one outcome.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use = "its question must be asked, and its outcome concluded"]
 pub struct Inquiry {
@@ -228,9 +228,11 @@ fn same_leader(told: &Told, caught_up: &AppliedCaughtUp) -> Result<(), Keep> {
     Err(Keep::LeaderChanged)
 }
 
-/// Whether the own state says the same of a claim as the leader did. If not, one of the two is wrong.
+/// Checks that the local state gives the same verdict as the leader. If not, one of them is wrong.
 ///
 /// # Errors
+/// [`Keep`], also if the local state has no proof or is not trusted.
+///
 /// [`Keep`]: also if the own state proves nothing, or is not trusted.
 pub fn agrees(claim: &Claim, told: &Verdict, evidence: &Evidence) -> Result<(), Keep> {
     trusted(evidence)?;

@@ -21,10 +21,10 @@ macro_rules! reasons {
         }
 
         impl Keep {
-            /// Every word of [`Keep::code`], so that each can be counted from zero on.
+            /// Every value of [`Keep::code`], so that metrics can start each counter at zero.
             pub const CODES: [&'static str; 41] = [$($word),*];
 
-            /// A stable lower-case word, for metrics and the book's table.
+            /// A stable lower-case name, for metrics and the book's table.
             #[must_use]
             pub const fn code(&self) -> &'static str {
                 match self {
@@ -80,7 +80,7 @@ reasons! {
     BadStamp(String) = "bad-stamp":
         "its stamp cannot be used ({0}): quarantined; look at the directory by hand";
     Live {
-        /// What lives.
+        /// The live incarnation.
         incarnation: u64,
     } = "live":
         "it is live (incarnation {incarnation})";
@@ -157,7 +157,7 @@ reasons! {
     LeaderUnknown = "leader-unknown":
         "the leader cannot prove it either";
     LeaderLive {
-        /// What lives.
+        /// The live incarnation.
         incarnation: u64,
     } = "leader-live":
         "the leader says that it is live (incarnation {incarnation})";
@@ -171,7 +171,7 @@ reasons! {
     } = "behind-answer":
         "the answer is from {index}, and this replica has applied {applied}";
     StoreReplaced {
-        /// When it began.
+        /// When it started.
         was: u64,
         /// Now.
         is: u64,
@@ -201,13 +201,13 @@ reasons! {
 }
 
 impl Keep {
-    /// True if the second line may help.
+    /// True if leader confirmation may help.
     #[must_use]
     pub const fn needs_leader(&self) -> bool {
         matches!(self, Self::AskLeader | Self::Unknown { .. })
     }
 
-    /// True if no answer of this cluster will ever let it go: a person must look.
+    /// True if this cluster can never permit the deletion, so an operator must inspect the data.
     #[must_use]
     pub const fn is_quarantine(&self) -> bool {
         matches!(

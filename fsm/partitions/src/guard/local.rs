@@ -1,5 +1,5 @@
-//! The first line, step by step. Each step is a function that can be removed by one line, and has
-//! a test that fails without it.
+//! The steps of the local proof. Each is a separate function with a test that fails if it is
+//! removed.
 
 use super::standing::{AppliedCaughtUp, Standing, awake, identified};
 use super::{Claim, Keep, Verdict};
@@ -102,10 +102,11 @@ pub(super) fn granted(claim: &Claim, verdict: &Verdict) -> Result<(), Keep> {
     }
 }
 
-/// What a state says to a claim: pure, the same for the own state and the leader's.
+/// Evaluates a claim against a state. This pure function is used for both the local state and the
+/// leader's.
 ///
 /// # Errors
-/// [`Keep`] if it says neither that the claim holds nor what lives instead.
+/// [`Keep`] if the state shows neither that the claim holds nor what exists instead.
 pub fn judge(claim: &Claim, evidence: &Evidence) -> Result<Verdict, Keep> {
     match claim {
         Claim::Gone(stamp) => gone(stamp, evidence),

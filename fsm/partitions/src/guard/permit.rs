@@ -6,19 +6,19 @@ use super::{AppliedCaughtUp, Claim, Keep, Verdict};
 use crate::metadata::{Evidence, Metadata};
 use holdfast_consensus::{ClusterId, Index, MemberId, Term};
 
-/// What a permit rests on: written beside what is destroyed.
+/// The evidence for a permit. It is recorded next to the destroyed data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Proof {
-    /// Proved by the own state.
+    /// Proved by the local state.
     Local {
-        /// What it says.
+        /// The verdict.
         verdict: Verdict,
         /// As of this index.
         applied: Index,
     },
-    /// Said by a leader that had proved itself, and found again here.
+    /// Reported by a confirmed leader and verified again locally.
     Confirmed {
-        /// What was said.
+        /// The verdict.
         verdict: Verdict,
         /// The leader.
         leader: MemberId,
@@ -42,12 +42,10 @@ impl std::fmt::Display for Proof {
     }
 }
 
-/// Leave to destroy exactly one thing. Cannot be copied or made elsewhere.
+/// Permission to destroy exactly one thing. It cannot be cloned, and only the guard can create it.
 ///
 /// ```compile_fail
-/// fn twice(permit: holdfast_partitions::guard::Permit) {
-///     let _again = permit.clone();
-/// }
+/// fn twice(permit: holdfast_partitions::guard::Permit) { let _again = permit.clone(); }
 /// ```
 #[derive(Debug, PartialEq, Eq)]
 #[must_use = "a permit that is not used destroys nothing"]
@@ -80,14 +78,14 @@ impl Permit {
         &self.claim
     }
 
-    /// What it rests on.
+    /// Returns the evidence.
     #[must_use]
     pub const fn proof(&self) -> &Proof {
         &self.proof
     }
 
-    /// Checks again, under the lock of the name, that the state is still the one that proved it. A
-    /// claim that cannot change back survives a reopened store, any other does not.
+    /// Checks again, under the name's lock, that the state is still the one that proved the claim.
+    /// Only an irreversible claim stays valid after the store is reopened.
     ///
     /// # Errors
     /// [`Keep`].

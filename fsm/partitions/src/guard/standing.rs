@@ -1,24 +1,24 @@
-//! What the runtime says of the replica, and whether that lets it destroy anything.
+//! The replica's runtime status, and whether it allows destroying data.
 
 use super::Keep;
 use crate::stamp::VolumeId;
 use holdfast_consensus::traits::Contact;
 use holdfast_consensus::{ClusterId, Index, MemberId, Micros, Term};
 
-/// Oldest contact with the leader that counts, in microseconds.
+/// The maximum age of a leader contact, in microseconds.
 pub const CONTACT_MAX_AGE: Micros = 5_000_000;
 
-/// The replica as its runtime sees it, at the moment of asking. Plain values: the guard trusts the
-/// runtime for these alone; the state of the store it reads itself.
+/// The replica's current status, as reported by its runtime. The guard trusts the runtime only for
+/// these values and reads the store itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Standing {
     /// The member; zero if it has no identity yet.
     pub member: MemberId,
-    /// The cluster that the data plane's directory belongs to.
+    /// The cluster that the partition storage's directory belongs to.
     pub cluster: ClusterId,
-    /// The data plane's disk.
+    /// The volume that stores the partitions.
     pub volume: VolumeId,
-    /// The state epoch in which the data plane was last looked through as a whole.
+    /// The state epoch in which the partition storage was last fully checked.
     pub state_epoch: u64,
     /// Now, on the clock that counts suspend.
     pub now: Micros,
@@ -29,15 +29,15 @@ pub struct Standing {
     pub stopped: bool,
     /// The process is shutting down.
     pub shutting_down: bool,
-    /// The member is held: it may have lost writes that it acknowledged, and neither votes nor
-    /// campaigns until it is replaced or released.
+    /// The member is fenced. It may have lost acknowledged writes, and does not vote or campaign
+    /// until it is replaced or released.
     pub held: bool,
     /// A digest dispute is open: replicas report different digests for one index.
     pub dispute: bool,
 }
 
-/// Proof that the replica is current: it has applied everything that the leader of the current
-/// term, which has committed an entry of its own, said was committed at most five seconds ago.
+/// Proof that the replica is caught up. It has applied the commit index that the current leader
+/// reported at most five seconds ago, and that leader has committed an entry in its term.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct AppliedCaughtUp {
     leader: MemberId,
@@ -47,10 +47,10 @@ pub struct AppliedCaughtUp {
 }
 
 impl AppliedCaughtUp {
-    /// Checks it.
+    /// Checks that the replica is caught up.
     ///
     /// # Errors
-    /// [`Keep`] that says what is missing.
+    /// A [`Keep`] that names the unmet condition.
     pub fn check(standing: &Standing, applied: Index) -> Result<Self, Keep> {
         let contact = leader_known(standing)?;
         own_term(&contact)?;

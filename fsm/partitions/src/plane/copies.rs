@@ -17,13 +17,13 @@ impl Checksummed for CopyStamp {
 /// A directory among the copies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// Where it lies.
+    /// Its location.
     pub place: Place,
-    /// What it is; else why it is quarantined.
+    /// Its stamp, or the reason it is quarantined.
     pub stamp: Result<CopyStamp, Keep>,
 }
 
-/// What a pass over the copies came to.
+/// The result of a pass over the copies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sweep {
     /// Copies that went to the trash.
@@ -33,9 +33,8 @@ pub struct Sweep {
 }
 
 impl<D: Disk> Plane<D> {
-    /// Makes the directory of a copy, with its stamp, durable before its first record: so that no
-    /// record ever lies in a directory that cannot say what it is. One that is there already is
-    /// fine.
+    /// Durably creates a copy's directory with its stamp, so that records are never written to an
+    /// unidentified directory. Succeeds if the copy already exists.
     ///
     /// # Errors
     /// [`PlaneError`].
@@ -78,8 +77,8 @@ impl<D: Disk> Plane<D> {
         Ok(())
     }
 
-    /// Every directory among the copies. The list is a hint, old by the time that it is used: what
-    /// is destroyed is checked again.
+    /// Lists the copies' directories. The list may be stale by the time it is used, so destructive
+    /// operations check again.
     ///
     /// # Errors
     /// [`PlaneError::Disk`].
@@ -94,7 +93,7 @@ impl<D: Disk> Plane<D> {
             .collect())
     }
 
-    /// Leave to write into a copy.
+    /// Returns a lease for writing to a copy.
     ///
     /// # Errors
     /// [`PlaneError`].
@@ -130,7 +129,7 @@ impl<D: Disk> Plane<D> {
         if found == *copy { Ok(()) } else { Err(Keep::StampChanged) }
     }
 
-    /// Lets a copy go whose topic was deleted, or whose move was given up.
+    /// Moves a copy to the trash because its topic was deleted or its move was aborted.
     ///
     /// # Errors
     /// [`Keep`]: the copy stays as it is.
@@ -139,8 +138,9 @@ impl<D: Disk> Plane<D> {
         self.let_go(permit, &copy, view, || Ok(()))
     }
 
-    /// Lets a copy go that the partition moved away from. `length` measures the copy, in records,
-    /// once its writers are closed: it must not have grown since the permit was asked for.
+    /// Moves a copy to the trash because its partition moved away. `length` counts the copy's
+    /// records after its writers are closed. The copy must not have grown since the permit was
+    /// requested.
     ///
     /// # Errors
     /// [`Keep`]: the copy stays as it is.
@@ -194,9 +194,9 @@ impl<D: Disk> Plane<D> {
         self.disk.sync_dir(TRASH_DIR).map_err(disk)
     }
 
-    /// One pass over all copies: each that `permit` gives a permit for goes to the trash, and
-    /// `trashed` hears of it. Each copy is judged for itself, since the state may change during a
-    /// long pass.
+    /// Runs one pass over all copies. Each copy for which `permit` returns a permit is moved to the
+    /// trash and reported to `trashed`. Copies are evaluated individually, because the state may
+    /// change during a long pass.
     ///
     /// # Errors
     /// [`PlaneError::Disk`] if the copies cannot be listed.
@@ -222,8 +222,8 @@ impl<D: Disk> Plane<D> {
         Ok(sweep)
     }
 
-    /// One pass over all copies by the first line alone: only what the own state proves gone goes
-    /// to the trash.
+    /// Runs one pass over all copies using only local proof. Only copies that the local state
+    /// proves deleted are moved to the trash.
     ///
     /// # Errors
     /// As [`Plane::sweep_with`].

@@ -12,7 +12,7 @@ use crate::stamp::{CopyStamp, ResourceKind, Stamp};
 use holdfast_disk::Disk;
 use serde::{Deserialize, Serialize};
 
-/// How far a child has come in one partition of its parent.
+/// A child topic's read position in one partition of its parent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
     /// The attachment; its incarnation is the cursor's epoch.
@@ -31,16 +31,16 @@ impl Checksummed for Cursor {
 /// A cursor as it was read, to be compared before it is replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeenCursor {
-    /// What it says.
+    /// The cursor.
     pub cursor: Cursor,
     bytes: Vec<u8>,
 }
 
 impl<D: Disk> Plane<D> {
-    /// Reads the cursor of a child in a copy of its parent; `None` only if there is no file.
+    /// Reads a child's cursor in a copy of its parent. Returns `None` only if there is no file.
     ///
     /// # Errors
-    /// [`Keep`] if it cannot be read, or is not a cursor: neither means that there is none.
+    /// [`Keep`] if the file is unreadable or invalid. Neither means that there is no cursor.
     pub fn cursor(&self, copy: &CopyStamp, child: &Stamp) -> Result<Option<SeenCursor>, Keep> {
         let path = cursor_file(&Place::of(copy).dir(), child);
         let Some(bytes) = files::read(&self.disk, &path).map_err(disk)? else { return Ok(None) };
@@ -66,8 +66,8 @@ impl<D: Disk> Plane<D> {
         Ok(all)
     }
 
-    /// Drops every cursor for whose attachment `permit` proves that it is gone: a broker that was down at the end of
-    /// a link knows nothing of it. What stays is looked at again next time.
+    /// Drops every cursor whose attachment `permit` proves deleted. This covers links that ended
+    /// while the broker was down. The remaining cursors are checked again next time.
     ///
     /// # Errors
     /// [`PlaneError::Disk`] if the copies cannot be listed.
@@ -98,7 +98,7 @@ impl<D: Disk> Plane<D> {
         Ok(dropped)
     }
 
-    /// Moves a cursor on. Only the attachment that the file names may, and only forwards.
+    /// Advances a cursor. Only the attachment named in the file may do so, and only forwards.
     ///
     /// # Errors
     /// [`Keep`]: the file is as it was.
@@ -113,8 +113,8 @@ impl<D: Disk> Plane<D> {
         })
     }
 
-    /// Anchors a cursor: where there is none, or over one of an older attachment, whose content
-    /// goes to the trash.
+    /// Creates a cursor, or replaces that of an older attachment and moves the old content to the
+    /// trash.
     ///
     /// # Errors
     /// [`Keep`]: the file is as it was.
@@ -149,7 +149,7 @@ impl<D: Disk> Plane<D> {
         Ok(())
     }
 
-    /// Drops the cursor of an attachment that is gone. Only the file that names it.
+    /// Drops the cursor of a deleted attachment, if the file names that attachment.
     ///
     /// # Errors
     /// [`Keep`]: the file is as it was.

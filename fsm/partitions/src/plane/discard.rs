@@ -9,10 +9,11 @@ use crate::metadata::Metadata;
 use crate::stamp::{ResourceKind, Stamp};
 use holdfast_disk::Disk;
 
-/// Most bytes of records in one verdict.
+/// The maximum number of bytes of records in one verdict.
 pub const DISCARD_MAX: usize = 16 << 20;
 
-/// Leave to advance the checkpoint over these records: only a durable verdict gives it.
+/// Permission to advance the checkpoint past these records. It is issued only after their discard
+/// is durably recorded.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use = "the records stay until the checkpoint is advanced over them"]
 pub struct Discarded {
@@ -35,9 +36,9 @@ impl Discarded {
 }
 
 impl<D: Disk> Plane<D> {
-    /// Writes down, durably, that `count` records accepted for the permitted incarnation are
-    /// discarded, with their bytes. The records must be of that incarnation: of another one, under
-    /// the same name, the permit says nothing.
+    /// Durably records that `count` records accepted for the permitted incarnation are discarded,
+    /// along with their bytes. The records must belong to that incarnation. The permit does not
+    /// cover another incarnation with the same name.
     ///
     /// # Errors
     /// [`Keep`]: nothing may be discarded.

@@ -3,13 +3,13 @@
 use crate::stamp::{CopyStamp, Stamp};
 use std::fmt;
 
-/// The data plane, below the root of the disk.
+/// The partition storage directory, relative to the root of the disk.
 pub const DATA_DIR: &str = "data";
 pub(super) const VOLUME_FILE: &str = "data/volume";
 pub(super) const TOPICS_DIR: &str = "data/topics";
 pub(super) const TRASH_DIR: &str = "data/trash";
 pub(super) const TMP_DIR: &str = "data/tmp";
-/// Its directories, each behind the one that it is in.
+/// Its directories, parents first.
 pub const DATA_DIRS: [&str; 4] = [DATA_DIR, TOPICS_DIR, TRASH_DIR, TMP_DIR];
 const STAMP_FILE: &str = "stamp";
 const REASON: &str = ".reason";
@@ -22,9 +22,9 @@ const HINT_MAX: usize = 48;
 pub struct Place(String);
 
 impl Place {
-    /// Where a copy lies. Topic incarnation, epoch and group, partition, and the incarnation and
-    /// epoch of the placement: no two copies of one cluster have all of them in common. The name
-    /// behind them is for people.
+    /// Returns a copy's directory name. It consists of the topic's incarnation, epoch and group,
+    /// the partition, and the placement's incarnation and epoch, which together are unique within a
+    /// cluster. The topic name at the end is only for readability.
     #[must_use]
     pub fn of(copy: &CopyStamp) -> Self {
         let CopyStamp { topic, placed, partition, volume: _ } = copy;

@@ -11,17 +11,18 @@ use holdfast_disk::Disk;
 use serde::{Deserialize, Serialize};
 use std::sync::PoisonError;
 
-/// Why something lies in the trash: the content of its reason file.
+/// The content of a reason file, which explains why something is in the trash.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reason {
     /// The claim that was granted; for the content of a replaced cursor, that its attachment is
     /// gone.
     pub claim: Claim,
-    /// What granted it, in words.
+    /// A description of the proof.
     pub proof: String,
     /// How many things: copies, cursors or records.
     pub count: u64,
-    /// The content of what was replaced or discarded; empty for a copy, which lies beside.
+    /// The replaced or discarded content. It is empty for a copy, which is stored next to the
+    /// reason file.
     pub content: Vec<u8>,
 }
 
@@ -47,7 +48,7 @@ pub struct Trashed {
     pub name: String,
     /// The copy, if it is one.
     pub copy: Option<Result<CopyStamp, Keep>>,
-    /// Why it is there; else why that cannot be read.
+    /// The reason it is there, or the error from reading that.
     pub reason: Result<Reason, Keep>,
 }
 
@@ -80,7 +81,7 @@ impl<D: Disk> Plane<D> {
         }
     }
 
-    /// Puts a copy back whose stamp is live again. Destroys nothing, and needs no permit.
+    /// Restores a copy whose stamp is live again. This destroys nothing and needs no permit.
     ///
     /// # Errors
     /// [`Keep`]: it stays in the trash.
@@ -102,8 +103,8 @@ impl<D: Disk> Plane<D> {
         Ok(place)
     }
 
-    /// Removes a copy from the trash for good: proved once more, and only when this process has
-    /// seen it there for `delay`.
+    /// Permanently removes a copy from the trash. Its deletion must be proved again, and this
+    /// process must have seen it there for `delay`.
     ///
     /// # Errors
     /// [`Keep`]: it stays in the trash.

@@ -67,7 +67,7 @@ impl WriterGates {
     }
 }
 
-/// Leave to write into a copy, until it is let go.
+/// Permission to write to a copy until it is removed.
 #[derive(Clone, Debug)]
 pub struct Lease {
     gate: Arc<WriterGate>,
@@ -81,11 +81,11 @@ impl Lease {
         &self.place
     }
 
-    /// Begins a write: the copy stays where it is until the value drops. Hold it for one write and
-    /// its acknowledgement, never longer.
+    /// Starts a write. The copy is not removed until the returned value is dropped. Hold it only
+    /// for one write and its acknowledgement.
     ///
     /// # Errors
-    /// [`PlaneError::Closed`] if the copy is being, or was, let go.
+    /// [`PlaneError::Closed`] if the copy is being removed or was removed.
     pub fn enter(&self) -> Result<Entered, PlaneError> {
         let mut state = self.gate.state();
         if state.closed {
@@ -96,7 +96,7 @@ impl Lease {
     }
 }
 
-/// A write under way.
+/// A write in progress.
 #[derive(Debug)]
 #[must_use = "the copy may be let go once this drops"]
 pub struct Entered {

@@ -1,9 +1,47 @@
-//! The log of Holdfast as openraft's `RaftLogStorage`.
+//! Holdfast's log as openraft's `RaftLogStorage`.
 //!
-//! What is acknowledged is durable: `append`, `save_vote`, `truncate` and `purge` return after the
-//! sync of what they wrote. Entries of openraft are numbered from zero, those of the log from one, so
-//! every index here is one more than openraft's. After a failure the log takes nothing until it is
-//! opened again, which is what openraft does with a storage error too: it stops.
+//! `append`, `save_vote`, `truncate` and `purge` return only after their writes are synced.
+//! openraft numbers entries from zero and the log numbers them from one, so every stored index is
+//! one more than openraft's. After a failure the log rejects writes until it is reopened. That
+//! matches openraft, which stops on a storage error.
+//!
+//! # Example
+//!
+//! A saved vote survives a power failure. Use `RealDisk` in place of `MemDisk` for real files.
+//!
+//! ```
+//! use holdfast_consensus::MemberId;
+//! use holdfast_log::mem_disk::LoseAll;
+//! use holdfast_log::{LogOptions, MemDisk, Owner};
+//! use holdfast_openraft::HoldfastLog;
+//! use openraft::Vote;
+//! use openraft::storage::RaftLogStorage;
+//! use std::io::Cursor;
+//!
+//! openraft::declare_raft_types!(
+//!     pub Types:
+//!         D = u64,
+//!         R = (),
+//!         NodeId = u64,
+//!         Node = (),
+//!         Entry = openraft::Entry<Types>,
+//!         SnapshotData = Cursor<Vec<u8>>,
+//!         AsyncRuntime = openraft::TokioRuntime,
+//! );
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let disk = MemDisk::new();
+//!     let owner = Owner { member: MemberId(1), ..Owner::default() };
+//!     let options = LogOptions { segment_bytes: 64 << 10 };
+//!     let mut log = HoldfastLog::<Types, _>::open(disk.clone(), owner, options.clone())?;
+//!     log.save_vote(&Vote::new(2, 1)).await?;
+//!
+//!     let mut log = HoldfastLog::<Types, _>::open(disk.crash(&mut LoseAll), owner, options)?;
+//!     assert_eq!(log.read_vote().await?, Some(Vote::new(2, 1)));
+//!     Ok(())
+//! }
+//! ```
 #![expect(clippy::result_large_err, reason = "the error is openraft's own type")]
 
 mod saved;
@@ -36,10 +74,10 @@ type Failure<C> = StorageError<<C as RaftTypeConfig>::NodeId>;
 /// Why a log cannot be opened. Nothing of it was changed.
 #[derive(Debug, Error)]
 pub enum OpenError {
-    /// The log itself: damaged, held, of another owner, or the disk failed.
+    /// The log is corrupt or fenced, belongs to another owner, or the disk failed.
     #[error(transparent)]
     Log(#[from] LogFault),
-    /// A file beside the log, its lock among them.
+    /// An I/O error on a file next to the log, such as its lock.
     #[error("{0}")]
     Disk(#[from] io::Error),
     /// Something is missing or does not fit; the text says what to do.
@@ -121,11 +159,12 @@ where
     C::Entry: Serialize + DeserializeOwned,
     D: Disk,
 {
-    /// Opens the log on this disk, or creates it. `owner` names the node and its group; a log that
-    /// belongs to another one is refused.
+    /// Opens or creates the log on this disk. `owner` identifies the node and its group, and
+    /// another owner's log is rejected.
     ///
     /// # Errors
-    /// [`OpenError`]. Damage is an error here: openraft has no way to fetch single entries again.
+    /// [`OpenError`]. Corruption is an error, because openraft cannot fetch individual entries
+    /// again.
     pub fn open(disk: D, owner: Owner, options: LogOptions) -> Result<Self, OpenError> {
         let guard = disk.lock("lock")?;
         let mut log = Log::open(disk.clone(), owner, options)?;

@@ -1,9 +1,37 @@
-//! The log of Holdfast as raft-rs's `Storage`.
+//! Holdfast's log as raft-rs's `Storage`.
 //!
-//! Reading is `Storage`; writing follows the order of a `Ready`: [`HoldfastStorage::apply_snapshot`],
-//! then [`HoldfastStorage::append`] with entries and hard state in one sync. Both are durable when
-//! they return, so messages may be sent after them. A clone is another handle to the same storage.
-//! After a failure the log takes nothing until it is opened again.
+//! raft-rs reads through `Storage`. To handle a `Ready`, call [`HoldfastStorage::apply_snapshot`],
+//! then [`HoldfastStorage::append`], which writes the entries and hard state with one sync. Both
+//! are durable when they return, so messages may be sent afterwards. A clone is another handle to
+//! the same storage. After a failure the log rejects writes until it is reopened.
+//!
+//! # Example
+//!
+//! An appended entry survives a power failure. Use `RealDisk` in place of `MemDisk` for real files.
+//!
+//! ```
+//! use holdfast_consensus::MemberId;
+//! use holdfast_log::mem_disk::LoseAll;
+//! use holdfast_log::{LogOptions, MemDisk, Owner};
+//! use holdfast_raft_rs::HoldfastStorage;
+//! use raft::Storage;
+//! use raft::prelude::{Entry, HardState};
+//!
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let disk = MemDisk::new();
+//! let owner = Owner { member: MemberId(1), ..Owner::default() };
+//! let options = LogOptions { segment_bytes: 64 << 10 };
+//! let storage = HoldfastStorage::open(disk.clone(), owner, options.clone())?;
+//!
+//! let (mut entry, mut hard) = (Entry::new(), HardState::new());
+//! (entry.term, entry.index, hard.term) = (1, 1, 1);
+//! storage.append(&[entry], Some(&hard))?;
+//!
+//! let storage = HoldfastStorage::open(disk.crash(&mut LoseAll), owner, options)?;
+//! assert_eq!((storage.last_index()?, storage.term(1)?), (1, 1));
+//! # Ok(())
+//! # }
+//! ```
 
 mod kept;
 
@@ -29,10 +57,10 @@ const READ: usize = 1 << 20;
 /// Why a storage cannot be opened or written.
 #[derive(Debug, ThisError)]
 pub enum Fault {
-    /// The log: damaged, held, of another owner, full, or the disk failed.
+    /// The log is corrupt, fenced or full, belongs to another owner, or the disk failed.
     #[error(transparent)]
     Log(#[from] LogFault),
-    /// A file beside the log, its lock among them.
+    /// An I/O error on a file next to the log, such as its lock.
     #[error("{0}")]
     Disk(#[from] io::Error),
     /// Something is missing or does not fit; the text says what.
@@ -109,12 +137,12 @@ fn snapshot_id(snapshot: &Snapshot) -> LogId {
 }
 
 impl<D: Disk> HoldfastStorage<D> {
-    /// Opens the storage on this disk, or creates it empty. `owner` names the node and its group; a
-    /// log that belongs to another one is refused.
+    /// Opens the storage on this disk, or creates an empty one. `owner` identifies the node and its
+    /// group, and another owner's log is rejected.
     ///
     /// # Errors
-    /// [`Fault`], with nothing changed. Damage is an error here: raft-rs has no way to fetch single
-    /// entries again.
+    /// [`Fault`], with nothing changed. Corruption is an error, because raft-rs cannot fetch
+    /// individual entries again.
     pub fn open(disk: D, owner: Owner, options: LogOptions) -> Result<Self, Fault> {
         let guard = disk.lock("lock")?;
         let mut log = Log::open(disk.clone(), owner, options)?;
@@ -171,11 +199,12 @@ impl<D: Disk> HoldfastStorage<D> {
         change(&mut self.shared.seen.write().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Appends entries, in place of any that are there from the first of them on, and the hard state,
-    /// with one sync. The commit index goes along with the next sync.
+    /// Appends entries and the hard state with one sync, replacing any existing entries from the
+    /// first new index onwards. The commit index becomes durable with the next sync.
     ///
     /// # Errors
-    /// [`Fault`]; entries that leave a gap or reach into a snapshot are refused, nothing is written.
+    /// [`Fault`]; entries that leave a gap or reach into a snapshot are rejected, nothing is
+    /// written.
     pub fn append(&self, entries: &[Entry], hard: Option<&HardState>) -> Result<(), Fault> {
         let mut writer = lock(&self.shared.writer);
         let made = lock(&writer.made).take();
@@ -217,7 +246,7 @@ impl<D: Disk> HoldfastStorage<D> {
         Ok(())
     }
 
-    /// Keeps the configuration in force; durable when this returns.
+    /// Durably stores the current configuration.
     ///
     /// # Errors
     /// [`Fault::Disk`].
@@ -225,8 +254,8 @@ impl<D: Disk> HoldfastStorage<D> {
         self.keep(|kept| kept.conf = conf)
     }
 
-    /// Keeps a snapshot that the application took of its own state, for [`Storage::snapshot`];
-    /// durable when this returns. Entries are given up by [`HoldfastStorage::compact`].
+    /// Durably stores a snapshot of the application's state, for [`Storage::snapshot`]. Use
+    /// [`HoldfastStorage::compact`] to remove entries.
     ///
     /// # Errors
     /// [`Fault::Disk`].
@@ -243,10 +272,10 @@ impl<D: Disk> HoldfastStorage<D> {
         Ok(())
     }
 
-    /// Takes a snapshot of the leader in place of the log; durable when this returns.
+    /// Durably replaces the log with a snapshot from the leader.
     ///
     /// # Errors
-    /// [`Fault::Refused`] if the storage is further already, or what the disk says.
+    /// [`Fault::Refused`] if the storage is already ahead of it, or an I/O error.
     pub fn apply_snapshot(&self, snapshot: Snapshot) -> Result<(), Fault> {
         let last = snapshot_id(&snapshot);
         if last.index <= self.seen().base.index {
@@ -268,12 +297,12 @@ impl<D: Disk> HoldfastStorage<D> {
         Ok(())
     }
 
-    /// Gives up entries before `index`, as far as whole segments can go; none of them may be asked
-    /// for again. Returns the first index that is left.
+    /// Removes the whole segments before `index` and returns the first remaining index. Entries
+    /// before `index` must not be requested again.
     ///
     /// # Errors
-    /// [`Fault::Refused`] beyond the newest snapshot that was kept, since nothing could bring a
-    /// follower over the gap; [`Fault::Log`].
+    /// [`Fault::Refused`] if `index` is beyond the newest stored snapshot, because a follower could
+    /// then not catch up. Otherwise [`Fault::Log`].
     pub fn compact(&self, index: u64) -> Result<u64, Fault> {
         let mut writer = lock(&self.shared.writer);
         let covered = snapshot_id(&self.seen().kept.snapshot).index.0;

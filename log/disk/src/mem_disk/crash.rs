@@ -18,18 +18,19 @@ pub enum SectorFate {
     Middle,
     /// This many bytes (at most 512) as last written, the rest as at the last sync.
     Torn(usize),
-    /// Bytes made from this number. Only for sectors that held zeros; else as
-    /// [`SectorFate::Torn`] in the middle.
+    /// Garbage generated from this seed. It applies only to sectors that contained zeros. Others
+    /// get [`SectorFate::Torn`] at the midpoint.
     Garbage(u64),
 }
 
-/// Decides what survives. Called in a fixed order: names in the order of their operations, then
-/// files by path, and in each its length first and then its sectors, ascending.
+/// Decides what survives a power loss. The calls come in a fixed order: directory operations as
+/// they were issued, then files by path. For each file, the length comes first, then the sectors in
+/// ascending order.
 pub trait PowerLoss {
     /// Whether a pending creation, removal or rename reached the medium. `what` is for traces.
     fn name(&mut self, what: &str) -> bool;
-    /// A file with something unsynced follows; whether its newest length reached the medium
-    /// (asked only if it `differs` from the synced one).
+    /// Starts a file that has unsynced changes. Returns whether its newest length reached the
+    /// device, which matters only if it `differs` from the synced length.
     fn file(&mut self, path: &str, dirty: usize, differs: bool) -> bool;
     /// The fate of one sector of the last file. `blank`: it held only zeros at the last sync.
     fn sector(&mut self, sector: usize, blank: bool) -> SectorFate;
@@ -67,8 +68,8 @@ impl PowerLoss for KeepAll {
     }
 }
 
-/// Draws every fate from a seed: of each file, all its unsynced sectors are lost, or all kept, or
-/// each has a fate of its own.
+/// Chooses outcomes from a seed. For each file, the unsynced sectors are all lost, all kept, or
+/// decided individually.
 #[derive(Clone, Debug)]
 pub struct RandomLoss {
     rng: SplitMix64,

@@ -1,32 +1,37 @@
-//! A disk in memory that loses, at a power cut, what a real one may lose.
+//! An in-memory disk that simulates crashes and I/O faults.
 //!
-//! # What is injected
-//! - **Power loss** ([`MemDisk::crash`]): every 512-byte sector written since the last successful
-//!   sync of its file comes back old, new, in a version between the two, or torn (head new, tail
-//!   old), each sector for itself and in no order. A sector that held nothing but zeros when it was
-//!   last synced may come back as garbage too. The length of a file is the synced one or the
-//!   newest. Each creation, removal and rename since the last sync of its directory is kept or
-//!   undone for itself; one that builds on an undone operation on the same name is undone with it,
-//!   and a rename is never half done: that of a directory moves everything beneath it or nothing.
-//!   What was synced inside a directory stays with the directory, wherever it is found.
-//! - **Process kill** ([`MemDisk::kill`]): all written bytes stay (the page cache survives), what
-//!   was unsynced is still unsynced.
-//! - **Fuse** ([`MemDisk::set_fuse`]): after n more mutating operations everything fails with an
-//!   I/O error and the image freezes: a crash inside a job, whatever the code does afterwards.
-//! - **Failing operations** ([`MemDisk::fail_next`]): the operation reports an I/O error. After a
-//!   failed sync the bytes still read back, a later sync reports success without writing them, and
-//!   a power loss may lose them; only writing them again helps.
-//! - **Full disk** ([`MemDisk::set_budget`]): what would take the sum of file lengths over the
-//!   budget reports `StorageFull`; with less than a sector left so does whatever needs room for a
-//!   name: a creation, a directory, a rename. Space comes back with the budget. A quota is the same
-//!   with another error ([`MemDisk::set_full_kind`]).
+//! # Injected faults
 //!
-//! # What is never injected
-//! Damage to bytes that a successful sync covered (it can be asked for by name, see `rot`), garbage in a sector that held durable bytes
-//! (drives promise that an interrupted write changes no byte outside its range), a directory that
-//! loses an entry nobody touched. A cluster must survive everything above without losing an
-//! acknowledged write, because POSIX promises no more than this: content after `fdatasync`, names
-//! after `fsync` of the directory.
+//! - **Power loss** ([`MemDisk::crash`]). Every 512-byte sector written since its file's last
+//!   successful sync independently comes back old, new, in an intermediate version, or torn (new
+//!   head, old tail). A sector that was all zeros at the last sync may also come back as garbage. A
+//!   file has either its synced or its newest length. Each creation, removal and rename since the
+//!   directory's last sync is independently kept or undone, except that undoing an operation also
+//!   undoes later ones on that name that depend on it. Renames are atomic, including those of
+//!   directories. Data synced inside a directory stays with that directory under either name.
+//! - **Process kill** ([`MemDisk::kill`]). All written bytes remain, because the page cache
+//!   survives. Unsynced data stays unsynced.
+//! - **Fuse** ([`MemDisk::set_fuse`]). After n more mutating operations, every operation fails with
+//!   an I/O error and the image is frozen. This simulates a crash in the middle of a job, whatever
+//!   the code does afterwards.
+//! - **Failed operations** ([`MemDisk::fail_next`]). The operation returns an I/O error. After a
+//!   failed sync the bytes are still readable and a later sync succeeds without writing them, so a
+//!   power loss may lose them. They must be written again.
+//! - **Full disk** ([`MemDisk::set_budget`]). An operation that would take the total file length
+//!   over the budget returns `StorageFull`. With less than a sector left, so does creating or
+//!   renaming a file or directory. Raising the budget restores space. A quota behaves the same with
+//!   a different error ([`MemDisk::set_full_kind`]).
+//!
+//! # Faults that are not injected
+//!
+//! The disk does not corrupt successfully synced bytes unless you request it explicitly (see
+//! `rot`). It never puts garbage in a sector that contained durable bytes, because drives guarantee
+//! that an interrupted write changes nothing outside its range. It never loses an untouched
+//! directory entry.
+//!
+//! A cluster must survive all injected faults without losing an acknowledged write. POSIX
+//! guarantees only that content is durable after `fdatasync`, and names after `fsync` of the
+//! directory.
 
 mod crash;
 #[cfg(test)]

@@ -16,21 +16,21 @@ use crate::rng::SplitMix64;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How far to go at one moment.
+/// Limits on the outcomes explored at one crash point.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Reach {
-    /// Most outcomes that are all visited; a moment that has more is sampled.
+    /// The maximum number of outcomes to visit exhaustively. A crash point with more is sampled.
     pub bound: usize,
-    /// Outcomes that are drawn where there are more, beside the extremes.
+    /// The number of outcomes to sample in that case, in addition to the extremes.
     pub samples: usize,
-    /// Further outcomes drawn by [`RandomLoss`], whatever their number: they alone tear a sector
-    /// at any byte, and leave garbage where zeros were overwritten with zeros.
+    /// The number of extra outcomes always drawn with [`RandomLoss`]. Only these tear a sector at
+    /// an arbitrary byte, or leave garbage where zeros were overwritten with zeros.
     pub draws: usize,
-    /// What the draws come from.
+    /// The seed for random outcomes.
     pub seed: u64,
 }
 
-/// How much of a moment was visited.
+/// How completely a crash point was explored.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Coverage {
     /// Every outcome, with each sector old, new, as between its writes, torn in the middle, or
@@ -53,10 +53,10 @@ pub struct CrashPoint {
 /// Takes an outcome; an error ends the visit.
 pub type Visit<'v> = &'v mut dyn FnMut(&Outcome<'_>) -> Result<(), String>;
 
-/// One outcome, not made yet.
+/// One crash outcome, whose disk has not been built yet.
 #[derive(Debug)]
 pub struct Outcome<'a> {
-    /// Equal for outcomes with equal names and bytes, and for others with the chance of 64 bits.
+    /// A 64-bit hash of the outcome's names and bytes.
     pub hash: u64,
     names: &'a BTreeMap<String, Node>,
     files: Vec<Choice<'a>>,
@@ -94,19 +94,19 @@ impl Shape {
 }
 
 impl MemDisk {
-    /// From now on every moment before a mutating operation is remembered, until
-    /// [`MemDisk::take_points`].
+    /// Starts recording a crash point before every mutating operation. [`MemDisk::take_points`]
+    /// returns them.
     pub fn watch(&self) {
         self.image().watched = Some(Vec::new());
     }
 
-    /// The moments since [`MemDisk::watch`] or the last call, oldest first.
+    /// Returns the crash points since [`MemDisk::watch`] or the last call, oldest first.
     #[must_use]
     pub fn take_points(&self) -> Vec<CrashPoint> {
         self.image().watched.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// This moment.
+    /// Returns a crash point for the current state.
     #[must_use]
     pub fn point(&self) -> CrashPoint {
         CrashPoint { image: self.image().unwatched(), next: "the end".into() }
@@ -138,7 +138,7 @@ impl Image {
 }
 
 impl CrashPoint {
-    /// The operation that would have come next, for people.
+    /// The operation that would have come next, for display.
     #[must_use]
     pub fn next(&self) -> &str {
         &self.next

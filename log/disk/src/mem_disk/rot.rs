@@ -33,7 +33,7 @@ impl MemDisk {
     /// Flips one bit (0 to 7) of one byte of a file, durably and unseen by any process.
     ///
     /// # Errors
-    /// `NotFound`, `IsADirectory`, or `UnexpectedEof` behind the end of the file.
+    /// `NotFound`, `IsADirectory`, or `UnexpectedEof` after the end of the file.
     pub fn flip_bit(&self, path: &str, offset: u64, bit: u8) -> io::Result<()> {
         let mut image = self.image();
         let ino = image.file_at(path)?;
@@ -48,14 +48,14 @@ impl MemDisk {
         Ok(())
     }
 
-    /// The next write on a path that contains `path_part` never reaches the medium, and neither
-    /// does anything else that its sectors held unsynced.
+    /// Silently loses the next write to a path that contains `path_part`, along with any other
+    /// unsynced data in its sectors.
     pub fn lose_next(&self, path_part: &str) {
         self.image().lies.push((Lie::Lost, path_part.to_owned()));
     }
 
-    /// The next write on a path that contains `path_part` lands at `offset` of its file instead;
-    /// what would lie behind the file's end is dropped.
+    /// Redirects the next write to a path that contains `path_part` to `offset` in the same file.
+    /// Bytes beyond the end of the file are dropped.
     pub fn misdirect_next(&self, path_part: &str, offset: u64) {
         self.image().lies.push((Lie::At(offset), path_part.to_owned()));
     }
