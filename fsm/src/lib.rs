@@ -1,22 +1,51 @@
-//! The replicated metadata store of Holdfast: a deterministic state machine on redb.
+//! Holdfast's replicated metadata store: a deterministic state machine on redb.
 //!
-//! Guarantees: an entry's effects, its index, the session table and the state digest become
-//! visible and durable together or not at all; entries already held are skipped when the log hands
-//! them again; the same entries give the same records, answers, digest and snapshot bytes on every
-//! replica. Assumes: one owner calls [`Metastore`]; the log hands entries in order; the disk keeps
-//! what a successful sync covered.
+//! An entry's effects, its index, the session table and the state digest become visible and durable
+//! atomically. Entries that were already applied are skipped when the log is replayed. The same
+//! entries produce the same records, responses, digest and snapshot bytes on every replica.
 //!
-//! | module | what it does |
+//! The crate assumes that [`Metastore`] has a single owner, that entries arrive in order, and that
+//! the disk retains synced data.
+//!
+//! | module | purpose |
 //! |---|---|
-//! | [`command`], [`answer`], [`rules`] | what clients ask, what they are told, what the limits are |
-//! | [`records`], [`header`], [`digest`] | what is stored, and how it is summed up |
-//! | [`metastore`] | applies entries, checkpoints, pins images, adopts restored states |
+//! | [`command`], [`answer`], [`rules`] | commands, responses and limits |
+//! | [`records`], [`header`], [`digest`] | the stored records and their digest |
+//! | [`metastore`] | applying entries, checkpoints, and creating and restoring snapshots |
 //! | [`view`] | local reads |
-//! | [`guard`] | permits: the only leave to destroy anything because of metadata |
-//! | [`plane`] | the data plane's directory: copies, cursors and discards, all through permits |
-//! | [`snapshot`] | the stream that carries a whole state |
-//! | [`backup`] | a state as a file: checked, taken from a stopped node, made the beginning of a cluster |
-//! | [`startup`] | the one way to start on a data directory, and to say beforehand what a start would do |
+//! | [`guard`] | the deletion guard, which issues the permits needed to destroy data |
+//! | [`plane`] | partition storage: copies, cursors and discarded records |
+//! | [`snapshot`] | the snapshot stream format |
+//! | [`backup`] | verifying a backup, exporting one from a stopped node, and bootstrapping from one |
+//! | [`startup`] | starting a member on a data directory, and a dry run of that |
+//!
+//! # Example
+//!
+//! Apply one entry and read its effect. In a cluster, the replica driver calls `apply` with
+//! committed entries.
+//!
+//! ```
+//! use holdfast_consensus::traits::StateMachine;
+//! use holdfast_consensus::{Body, ClusterId, Entries, Entry, Index, LogId};
+//! use holdfast_fsm::{Answer, Command, Metastore, StoreOptions};
+//! use holdfast_log::MemDisk;
+//!
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let mut store = Metastore::open(MemDisk::new(), StoreOptions::small(ClusterId(7), 1))?;
+//!
+//! let put = Command::KvPut { key: "color".into(), value: "green".into() };
+//! let entry = Entry { id: LogId::new(1, 1), time: 0, body: Body::Command(put.encode(None)?) };
+//! let mut replies = Vec::new();
+//! store.apply(&Entries::new(vec![entry]).ok_or("entries out of order")?, &mut replies)?;
+//! assert_eq!(Answer::decode(&replies[0].1)?, Answer::KvStored);
+//!
+//! // Every read reports the index of the state that it came from.
+//! let read = store.view().kv_get(b"color")?;
+//! assert_eq!(read.applied, Index(1));
+//! assert_eq!(read.value.ok_or("key not found")?.value, "green");
+//! # Ok(())
+//! # }
+//! ```
 #![forbid(unsafe_code)]
 
 mod altered;
@@ -51,7 +80,7 @@ mod tombstones;
 mod versions;
 pub mod view;
 
-/// What a start does with what a directory holds.
+/// The startup decision for a data directory.
 pub mod start {
     pub use crate::startup::decision::{Plan, Refused, StoreFacts, decide};
     pub use crate::startup::open::{StartError, Started, facts, start};
