@@ -196,7 +196,8 @@ impl Forming {
         }
         if peer.name == self.name || peer.member == self.member {
             return Step::Refuse(format!(
-                "another node presents the name {} or member id {}; every node needs its own name and data directory",
+                "another node is using the name {} or member id {}; every node needs its own \
+                 name and data directory",
                 peer.name, peer.member,
             ));
         }
@@ -227,9 +228,9 @@ fn left_out(name: &str, peer: &Hello) -> String {
     let mut members: Vec<&str> = peer.membership.names.values().map(String::as_str).collect();
     members.sort_unstable();
     format!(
-        "there is a cluster already ({}), whose members are {}, without {name}: this node waits to be taken in by \
-         `holdfast cluster join {name}`. If it is to form a cluster of its own, name only empty nodes in \
-         initial_members",
+        "there is a cluster already ({}), whose members are {}, without {name}: this node \
+         waits to be added with `holdfast cluster join {name}`. To bootstrap a cluster of its \
+         own instead, list only empty nodes in initial_members",
         peer.cluster,
         members.join(", "),
     )
@@ -251,9 +252,10 @@ fn differ(name: &str, ours: &[String], peer: &str, theirs: &[String]) -> String 
 /// one that has said it waits for its directory, not for them.
 fn lost(name: &str, member: MemberId, cluster: ClusterId, known: MemberId) -> String {
     format!(
-        "{name} is in the configuration of cluster {cluster} under another member id, {known}, and the data directory \
-         here is empty (member {member}): its own was lost or emptied, or data_dir names another one. It stays out, \
-         having forgotten what it voted and acknowledged. Stop it and put its directory back as it was last, \
+        "{name} is in the configuration of cluster {cluster} under another member id, \
+         {known}, but this data directory is empty (member {member}): the original was lost \
+         or emptied, or data_dir is wrong. The node cannot rejoin without its votes and \
+         acknowledged entries. Stop it and put its directory back in its latest state, \
          {NEVER_OLDER}, or correct data_dir. {REPLACEMENT}"
     )
 }

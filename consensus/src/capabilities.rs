@@ -228,8 +228,8 @@ pub const fn hello_refusal_number(refusal: &HelloRefusal) -> u16 {
 /// The error for an entry type that some member cannot apply.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
-    "{member} could not apply an entry of type {kind}, since it runs an older build or has not been heard of since \
-     this node started: upgrade {member}, or start it, and try again"
+    "{member} may not support an entry of type {kind}: it runs an older build or has not \
+     connected since this node started; upgrade {member}, or start it, and try again"
 )]
 pub struct OlderMember {
     /// Name of the member.

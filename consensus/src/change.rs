@@ -42,23 +42,26 @@ pub enum ChangeRefusal {
     #[error("the leader was just elected and has committed nothing yet: try again")]
     JustElected,
     /// Another change is in progress.
-    #[error("the configuration of entry {at} is not settled yet: try again when it is")]
+    #[error(
+        "the membership change at entry {at} is still in progress: try again when it has finished"
+    )]
     UnderWay {
         /// The entry that started the change, or the one that will end it.
         at: Index,
     },
     /// The target is not a valid configuration.
-    #[error("this is no configuration: {0}")]
+    #[error("invalid configuration: {0}")]
     Malformed(&'static str),
     /// There is nothing to change.
-    #[error("this is the configuration already, since entry {at}")]
+    #[error("this configuration is already in effect, since entry {at}")]
     InForce {
         /// The index of the current configuration's entry.
         at: Index,
     },
     /// A member runs a build that would enter the joint configuration and never leave it.
     #[error(
-        "{member} runs a build that cannot follow a change of members, or was not heard of: upgrade or start it first"
+        "{member} runs a build that does not support membership changes, or has not connected \
+         yet: upgrade or start it first"
     )]
     OlderMember {
         /// Name of the member.
@@ -71,7 +74,8 @@ pub enum ChangeRefusal {
         next: Box<Membership>,
     },
     /// The change could not be committed now.
-    #[error("no majority of the voters before and after the change answers; silent: {}", silent.join(", "))]
+    #[error("the change needs a majority of the voters before and after it, but no majority responds; \
+        unresponsive: {}", silent.join(", "))]
     NoMajority {
         /// The names of the unresponsive voters.
         silent: Vec<String>,
@@ -178,17 +182,17 @@ fn with_names_of<const N: usize>(mut new: Membership, known: [&Membership; N]) -
 pub(crate) fn fault(wanted: &Membership) -> Option<&'static str> {
     let members = wanted.members();
     if !wanted.is_well_formed() {
-        Some("a list of it is not in order, or names a member twice")
+        Some("a member list is not sorted or contains duplicates")
     } else if wanted.voters.is_empty() {
         Some("nobody votes")
     } else if !wanted.outgoing.is_empty() {
-        Some("which voters go follows from the configuration in force")
+        Some("outgoing voters must not be given; they are derived from the current configuration")
     } else if wanted.learners.iter().any(|m| wanted.voters.contains(m)) {
         Some("a member is both a voter and a learner")
     } else if members.contains(&MemberId(0)) {
         Some("a member has no id")
     } else if !wanted.names.keys().eq(&members) {
-        Some("its names are not those of its members")
+        Some("its names do not match its members")
     } else {
         None
     }

@@ -27,7 +27,7 @@ pub enum CodecError {
         why: String,
     },
     /// The value ended before the bytes did.
-    #[error("{extra} bytes behind the end of {what}")]
+    #[error("{extra} trailing bytes after the end of {what}")]
     Trailing {
         /// The type that was wanted.
         what: &'static str,

@@ -153,15 +153,15 @@ impl Difference {
         };
         let theirs: Vec<_> = self.theirs.iter().map(of).collect();
         let Self { at, mine, .. } = self;
-        format!("behind entry {at} its state has the digest {mine:032x}, and {}", theirs.join(", "))
+        format!("at entry {at} its state digest is {mine:032x}, and {}", theirs.join(", "))
     }
 
     /// Formats the stop reason for a replica that disagrees with the majority.
     #[must_use]
     pub fn evidence(&self, membership: &Membership) -> String {
         format!(
-            "a majority of the voters holds another state than this replica: {}. Something changed its store behind the \
-             back of its log, or an entry was applied otherwise here than there",
+            "a majority of the voters holds another state than this replica: {}. Its store \
+             was modified outside of its log, or it applied an entry differently",
             self.told(membership)
         )
     }

@@ -54,12 +54,12 @@ impl StepDown {
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::HigherTerm => "a higher term was seen",
-            Self::LostQuorum => "it reached no quorum in time",
+            Self::LostQuorum => "a quorum did not respond in time",
             Self::WriteFailed => "its own write failed",
             Self::NoSpace => "its own write found no space",
             Self::WriteStalled => "its oldest write took too long",
-            Self::Damaged => "an entry of its own log does not verify",
-            Self::Removed => "it is no voter any more",
+            Self::Damaged => "an entry in its log is corrupt",
+            Self::Removed => "it is no longer a voter",
         }
     }
 }

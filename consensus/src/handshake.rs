@@ -101,7 +101,8 @@ pub enum HelloRefusal {
     },
     /// The peer's name belongs to a different member id.
     #[error(
-        "peer {name} presents member id {member}, but {name} is member {known} now: it was replaced, or its directory is not that of the member; stop it"
+        "peer {name} presents member id {member}, but {name} is now member {known}: the peer \
+         was replaced or its directory is the wrong one; stop it"
     )]
     Stranger {
         /// The peer.

@@ -39,7 +39,10 @@ pub enum Next {
 pub enum Mismatch {
     /// The log lost its end.
     #[error(
-        "the store has applied {state}, but the log ends at {log}: the log was lost or replaced by an older one, and this member may have voted or acknowledged what it no longer knows; it must not come back under its old identity. The store was not changed. Put back the log that fed this store, {NEVER_OLDER}. {REPLACEMENT}"
+        "the store has applied {state}, but the log ends at {log}: the log was lost or \
+         replaced by an older one. This member may have forgotten votes or acknowledged \
+         entries, so it must not rejoin under its old id. The store was not changed. Put back \
+         the log that belongs to this store, {NEVER_OLDER}. {REPLACEMENT}"
     )]
     StateAhead {
         /// Last entry applied.
@@ -59,7 +62,10 @@ pub enum Mismatch {
     },
     /// State and snapshot come from different histories.
     #[error(
-        "the store has applied {state}, and the log agrees, but the published snapshot says {snapshot}: one of them is from another history. The store was not changed. Remove the file that does not belong to this node, or put the directory back as it was, {NEVER_OLDER}. {REPLACEMENT}"
+        "the store has applied {state}, and the log agrees, but the published snapshot ends \
+         at {snapshot}: they come from different histories. The store was not changed. Remove \
+         the file that does not belong to this node, or restore the directory to its latest \
+         state, {NEVER_OLDER}. {REPLACEMENT}"
     )]
     SnapshotDiverged {
         /// Last entry applied.
@@ -69,7 +75,9 @@ pub enum Mismatch {
     },
     /// Entries between the state and the start of the log are missing.
     #[error(
-        "the store has applied up to {state}, the log begins at {first}, and no verified snapshot covers what lies between. The store was not changed. Put the newest snapshot file back. {REPLACEMENT}"
+        "the store has applied up to {state}, the log starts at {first}, and no verified \
+         snapshot covers the gap. The store was not changed. Put the newest snapshot file \
+         back. {REPLACEMENT}"
     )]
     Gap {
         /// Last entry applied; zero if none.

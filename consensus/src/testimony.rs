@@ -48,7 +48,7 @@ impl Testimony {
             return None;
         }
         let came_to = |what: String| {
-            Some(format!("it had {what}, and its directory knows only {} and {last}", hard.term))
+            Some(format!("it had {what}, but its directory has only {} and {last}", hard.term))
         };
         if hard.term < term {
             return came_to(format!("reached {term}"));
@@ -125,7 +125,7 @@ impl Past {
             let mut since = told.iter().filter(|told| told.term >= self.hard.term);
             let Testimony { term, acked, .. } = since.find(|told| told.acked > had)?;
             Some(format!(
-                "{FORGOTTEN}: it had acknowledged entry {acked} in {term}, and its directory knows only {}",
+                "{FORGOTTEN}: it had acknowledged entry {acked} in {term}, but its directory has only {}",
                 now.1
             ))
         })

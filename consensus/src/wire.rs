@@ -527,7 +527,7 @@ pub fn decode_message(body: &Bytes) -> Result<Message, FrameError> {
     let head: Head = codec::decode("message head", &body[4..head_end])?;
     let mut rest = body.slice(head_end..);
     let message = from_head(head, &mut rest)?;
-    if rest.is_empty() { Ok(message) } else { Err(FrameError::Malformed("bytes behind the end")) }
+    if rest.is_empty() { Ok(message) } else { Err(FrameError::Malformed("trailing bytes")) }
 }
 
 fn from_head(head: Head, rest: &mut Bytes) -> Result<Message, FrameError> {
@@ -620,7 +620,7 @@ fn decode_entries(
         entries.push(Entry { id: LogId { term: head.term, index }, time: head.time, body });
     }
     if entries.first().is_some_and(|e| e.id.term < prev.term) {
-        return Err(FrameError::Malformed("terms go back"));
+        return Err(FrameError::Malformed("terms decrease"));
     }
-    Entries::new(entries).ok_or(FrameError::Malformed("terms or times go back"))
+    Entries::new(entries).ok_or(FrameError::Malformed("terms or times decrease"))
 }

@@ -75,7 +75,7 @@ fn a_damaged_minority_is_repaired_beside_the_running_cluster() {
         world.start(damaged);
         let status = world.status(damaged);
         assert_eq!(status.damaged.as_ref().map(|d| d.count), Some(2));
-        assert!(status.not_ready.is_some_and(|why| why.contains("damaged")));
+        assert!(status.not_ready.is_some_and(|why| why.contains("corrupt")));
         assert!(status.durable.index < Index(9) && status.proved.index > Index(12));
         pass(&mut world, 3 * SECOND);
         assert_eq!(world.status(damaged).damaged, None, "known {known}");

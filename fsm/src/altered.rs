@@ -28,12 +28,12 @@ impl Contradicted {
     pub const fn remedy(self) -> &'static str {
         match self {
             Self::Rebuilt => {
-                "Start the node again: it sets this store aside and builds another one from its snapshot and log"
+                "Start the node again: it sets this store aside and rebuilds it from its snapshot and log"
             }
             Self::Kept => {
-                "A store of this node was set aside before (store/stale-*.redb), so this one is left as it is: its \
-                 snapshot or log may be wrong themselves. To have it built anew once more, look at that one, remove it \
-                 and start the node"
+                "A store of this node was set aside before (store/stale-*.redb), so this one \
+                 is left unchanged: the snapshot or log may also be wrong. To rebuild once \
+                 more, inspect and remove the stale store, then start the node"
             }
         }
     }

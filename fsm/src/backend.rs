@@ -70,7 +70,7 @@ impl Gate {
             Err(text) => {
                 self.seal();
                 let damage =
-                    || StoreFault::Untrusted(format!("{what}: the file is damaged: {text}"));
+                    || StoreFault::Untrusted(format!("{what}: the file is corrupt: {text}"));
                 Err(self.first_fault(what).unwrap_or_else(damage))
             }
         }
@@ -82,7 +82,7 @@ impl Gate {
         let error = error.into();
         self.first_fault(what).unwrap_or_else(|| match error {
             error if is_damaged(&error) => {
-                StoreFault::Untrusted(format!("{what}: the file is damaged: {error}"))
+                StoreFault::Untrusted(format!("{what}: the file is corrupt: {error}"))
             }
             other => StoreFault::Poisoned { detail: format!("{what}: {other}") },
         })
@@ -92,7 +92,7 @@ impl Gate {
     fn first_fault(&self, what: &str) -> Option<StoreFault> {
         let first = self.first.lock().unwrap_or_else(PoisonError::into_inner);
         first.as_ref().map(|error| match is_damage(error.kind()) {
-            true => StoreFault::Untrusted(format!("{what}: the file is damaged: {error}")),
+            true => StoreFault::Untrusted(format!("{what}: the file is corrupt: {error}")),
             false => disk_fault(what, error),
         })
     }

@@ -44,7 +44,7 @@ pub(crate) fn distrusted<D: Disk>(disk: &D) -> Result<Option<String>, StoreFault
     let mut text = vec![0; len];
     file.read_at(0, &mut text).map_err(read)?;
     Ok(Some(match text.is_empty() {
-        true => "it was found damaged in an earlier run".to_owned(),
+        true => "it was found to be corrupt in an earlier run".to_owned(),
         false => format!("in an earlier run: {}", String::from_utf8_lossy(&text)),
     }))
 }

@@ -114,7 +114,7 @@ impl Header {
         let (magic, rest) =
             bytes.split_first_chunk::<4>().ok_or_else(|| damaged("the header is cut short"))?;
         if *magic != STORE_MAGIC {
-            return Err(damaged("the header has another magic"));
+            return Err(damaged("the header has the wrong magic number"));
         }
         let (version, rest) =
             rest.split_first_chunk::<2>().ok_or_else(|| damaged("the header is cut short"))?;

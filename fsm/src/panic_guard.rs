@@ -30,7 +30,7 @@ pub(crate) fn contained<T>(act: impl FnOnce() -> T) -> Result<T, String> {
     result.map_err(|payload| {
         let text = payload.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
-        text.unwrap_or("a page makes no sense").to_owned()
+        text.unwrap_or("a page is corrupt").to_owned()
     })
 }
 

@@ -150,7 +150,7 @@ impl Parser {
     /// A description of the corruption, or of a newer entry type or version.
     pub fn next_part(&mut self) -> Result<Option<Part>, String> {
         if self.stage == Stage::End && !self.buffer.is_empty() {
-            return Err(format!("{} bytes behind the footer", self.buffer.len()));
+            return Err(format!("{} trailing bytes after the footer", self.buffer.len()));
         }
         let Some(head) = self.buffer.first_chunk::<FRAME_HEAD>() else { return Ok(None) };
         let length = frame_length(head)?;
@@ -198,7 +198,7 @@ impl Parser {
 
 fn header_of(payload: &[u8]) -> Result<Header, String> {
     let Some(rest) = payload.strip_prefix(&SNAPSHOT_MAGIC) else {
-        return Err("it has another magic".to_owned());
+        return Err("it has the wrong magic number".to_owned());
     };
     let (version, rest) = rest.split_first_chunk::<2>().ok_or("the header is cut short")?;
     let found = u16::from_le_bytes(*version);

@@ -226,7 +226,7 @@ impl Store {
         if store.gate.len() <= PAGES_AT_OPEN_BYTES {
             let sound = store.gate.run("check the pages", || store.db.check_integrity())?;
             if !sound {
-                let why = "the checksums of its pages do not hold".to_owned();
+                let why = "its page checksums do not match".to_owned();
                 return Err(OpenError::Untrusted(why));
             }
         }
@@ -500,7 +500,7 @@ impl Reader {
             }
             let table = key.first().copied().and_then(TableId::from_number);
             let table = table.ok_or_else(|| {
-                StoreFault::Untrusted(format!("it holds a record under the strange key {key:?}"))
+                StoreFault::Untrusted(format!("it has a record with the unknown key {key:?}"))
             })?;
             digest = digest.wrapping_add(record_hash(table as u8, &key[1..], value));
             counts.0[table.position()] += 1;

@@ -27,9 +27,7 @@ pub(crate) fn unread(operation: &str, error: &io::Error) -> LogFault {
 pub(crate) fn at_start(fault: LogFault) -> LogFault {
     match fault {
         LogFault::Poisoned { detail } => LogFault::Unopened {
-            detail: format!(
-                "{detail}; look after that file and the disk that it is on, then start again"
-            ),
+            detail: format!("{detail}; check that file and its disk, then start again"),
         },
         fault => fault,
     }
@@ -53,9 +51,10 @@ pub(crate) fn create_fault(operation: &str, error: &io::Error) -> LogFault {
 }
 
 /// The remedy that every refusal over damage names.
-pub(crate) const REMEDY: &str = "nothing was changed; look at it with `holdfast log verify`, then restore the disk or put \
-     the data directory back as it was last, never an older copy. If that is not possible, and a majority of the \
-     others runs, give its place to an empty node (`holdfast cluster replace`)";
+pub(crate) const REMEDY: &str = "nothing was changed; look at it with `holdfast log verify`, then repair the disk or put the \
+    data directory back in its latest state, never an older copy. If that is not possible and a \
+    majority of the other members is running, replace this member with an empty node (`holdfast \
+    cluster replace`)";
 
 /// Why the member is held: the place, the row, and the remedy.
 pub(crate) fn held(path: &str, offset: u64, row: &str, why: &str) -> String {

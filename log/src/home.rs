@@ -45,7 +45,8 @@ pub struct HomeOptions {
 pub enum HomeError {
     /// Another process holds the directory.
     #[error(
-        "another process uses the data directory (its file `{path}` is locked): stop that process, or give this node a directory of its own"
+        "another process uses the data directory (its file `{path}` is locked): stop that \
+         process, or give this node its own directory"
     )]
     Locked {
         /// The lock file, relative to the directory.
@@ -92,7 +93,9 @@ pub trait Admit<D: Disk> {
 /// [`HomeError::Disk`] if that cannot be persisted.
 pub fn hold<D: Disk>(disk: &D, why: &str) -> Result<(), HomeError> {
     let written = crate::recovery::hold(disk, why);
-    written.map_err(|e| HomeError::Disk(format!("write down why this member is held: {e}")))
+    written.map_err(|e| {
+        HomeError::Disk(format!("failed to record why this member is held (fenced): {e}"))
+    })
 }
 
 /// Returns a group's path within the data directory. Group 0 is at the root, `""`.
@@ -384,9 +387,10 @@ fn member_in_log<D: Disk>(
             // Before anything else: member ids of two groups are different ones, and no sign of a lost log.
             if header.owner.group != group {
                 return Err(HomeError::Refused(format!(
-                    "the log here is that of member {member} in group {}, and this is the directory of group {group}: \
-                     nothing was changed; put each directory back where it was, group 0 at the root of the data \
-                     directory and every other one in groups/NUMBER",
+                    "this log belongs to member {member} in group {}, but this is the \
+                     directory of group {group}: nothing was changed; move each directory \
+                     back, with group 0 at the root of the data directory and every other \
+                     group in groups/NUMBER",
                     header.owner.group
                 )));
             }
@@ -404,8 +408,8 @@ fn member_in_log<D: Disk>(
 }
 
 /// What to do about a further group of which no member can be made any more.
-const GROUP_REPLACEMENT: &str = "The directory of this group alone is meant: move it away, and the group comes back there \
-                                 under a new member id";
+const GROUP_REPLACEMENT: &str = "This applies to the directory of this group alone: move it away, and the group is recreated \
+    there under a new member id";
 
 /// The member id lives in the log and dies with it; no other file brings it back.
 fn check_same_member(
@@ -440,8 +444,9 @@ fn check_nothing_logged(
     }
     if state.last != LogId::default() || state.hard != HardState::default() {
         return Err(HomeError::Refused(format!(
-            "the log of member {member} holds entries up to {} but the identity file is gone: nothing was changed; put the file \
-             back from a copy of this very directory. {REPLACEMENT}",
+            "the log of member {member} has entries up to {} but the identity file is gone: \
+             nothing was changed; put the file back from a copy of this same directory. \
+             {REPLACEMENT}",
             state.last
         )));
     }

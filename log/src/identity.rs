@@ -91,8 +91,9 @@ impl Identity {
     pub(crate) fn read<D: Disk>(disk: &D) -> Result<Option<Self>, BadIdentity> {
         let refused = |why: String| {
             BadIdentity::Refused(format!(
-                "the file `{IDENTITY}` of the data directory cannot be used: {why}; nothing was changed. If the file \
-                 is damaged, put it back from a copy of this very directory. {REPLACEMENT}"
+                "the file `{IDENTITY}` of the data directory cannot be used: {why}; nothing \
+                 was changed. If the file is corrupt, put it back from a copy of this same \
+                 directory. {REPLACEMENT}"
             ))
         };
         match whole::read(disk, IDENTITY, BYTES_MAX) {

@@ -250,7 +250,7 @@ impl<D: Disk> SnapshotStore for SnapshotFiles<D> {
         };
         let mut content = Content::open(&self.disk, &published_path(&known), Mode::Read)?;
         if content.meta != label(&known) {
-            return Err(snapshot(format!("{} carries another label", content.path)));
+            return Err(snapshot(format!("{} has different snapshot metadata", content.path)));
         }
         while content.offset < offset {
             if content.skip()?.is_none() {

@@ -229,7 +229,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 self.comparing.found.contradiction = Some(difference);
                 self.mark("unexpected-state");
                 self.stop(StopReason::NeedsOperator(format!(
-                    "{why}. Keep its directory, and let its state be built anew from snapshot and log. {REPLACEMENT}"
+                    "{why}. Keep its directory and rebuild its state from the snapshot and \
+                     log. {REPLACEMENT}"
                 )));
             }
         }

@@ -345,7 +345,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                     return self.stop(StopReason::Diverged {
                         at: last.index,
                         detail: format!(
-                            "behind the snapshot at {} the log ends at {last}, the core at {expected}",
+                            "after the snapshot at {} the log ends at {last}, but the core \
+                             expects {expected}",
                             meta.last
                         ),
                     });
@@ -500,8 +501,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             return Some("there is no space for another segment of the log".to_owned());
         }
         self.low.then(|| {
-            let said = self.apply.lacks.as_deref().unwrap_or("its state machine is low");
-            format!("there is no space in reserve for the store: {said}")
+            let said =
+                self.apply.lacks.as_deref().unwrap_or("its state machine is low on disk space");
+            format!("cannot reserve disk space for the store: {said}")
         })
     }
 

@@ -139,17 +139,18 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         if let Some(damage) = self.damage_status() {
             return Some(match damage {
                 repair::DamageStatus { first, count: 1, .. } => {
-                    format!("the damaged entry {first} of the log is fetched from other members")
+                    format!("repairing corrupt log entry {first} from other members")
                 }
                 repair::DamageStatus { first, last, count } => format!(
-                    "{count} damaged entries of the log, {first} to {last}, are fetched from other members"
+                    "repairing {count} corrupt log entries, {first} to {last}, from other members"
                 ),
             });
         }
         if let Some(fault) = self.apply.troubled() {
             return Some(match self.apply.is_full() {
                 true => format!(
-                    "the store waits for space: {fault}; free some space, this member goes on by itself"
+                    "the store waits for space: {fault}; free some space, and this member \
+                     resumes automatically"
                 ),
                 false => format!("the store failed and is being reopened: {fault}"),
             });
@@ -160,7 +161,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let applied = self.apply.applied.last.index;
         if !self.apply.covers(Index(0)) {
             let floor = self.apply.floor;
-            return Some(format!("entries are applied again: {applied} of {floor}"));
+            return Some(format!("replaying the log: applied {applied} of {floor}"));
         }
         if applied.next() < self.core.first() {
             return Some(format!("a snapshot is being installed; applied is {applied}"));
@@ -173,7 +174,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                     format!("behind leader {leader}: applied is {applied}, and must reach {goal}")
                 }
                 false => format!(
-                    "waiting for leader {leader} to say how far it is, and to confirm entries up to {boot_end}"
+                    "waiting for leader {leader} to report its commit index and confirm \
+                     entries up to {boot_end}"
                 ),
             });
         }
@@ -201,7 +203,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             if self.core.committed_own_term() && fresh {
                 return None;
             }
-            return Some("this leader waits for a quorum to answer it".into());
+            return Some("this leader waits for a quorum to respond".into());
         }
         if self.core.leader().is_some() {
             return None;

@@ -63,14 +63,14 @@ pub fn refuse_alone(recovered: &Recovered, member: MemberId) -> Result<(), StopR
         // A learner does not vote, and has the entries.
         _ if !is(Membership::is_only_member) => return Ok(()),
         (None, [first, .., last]) => {
-            format!("entries {} to {} of the log do not verify", first.index, last.index)
+            format!("log entries {} to {} are corrupt", first.index, last.index)
         }
-        (None, [one]) => format!("entry {} of the log does not verify", one.index),
+        (None, [one]) => format!("log entry {} is corrupt", one.index),
     };
     Err(StopReason::NeedsOperator(format!(
-        "{why}, and no other member of this cluster could give back what is damaged. The log was \
-         not repaired and nothing was cut. Put the data directory back from a copy that was made \
-         before the damage; entries behind that copy are lost",
+        "{why}, and the cluster has no other member to repair the log from. The log was not \
+         changed. Put the data directory back from a copy that was made before the \
+         corruption; entries written after that copy are lost",
     )))
 }
 

@@ -84,12 +84,12 @@ fn check_order(ids: impl ExactSizeIterator<Item = LogId>) -> Result<(), FrameErr
     let mut before = LogId::default();
     for id in ids {
         if id.index <= before.index || id.term < before.term {
-            return Err(FrameError::Malformed("entries that are given back out of order"));
+            return Err(FrameError::Malformed("repaired entries are out of order"));
         }
         before = id;
     }
     if count > REPAIR_WANTS_MAX {
-        return Err(FrameError::Malformed("too many entries given back"));
+        return Err(FrameError::Malformed("too many repaired entries"));
     }
     Ok(())
 }

@@ -466,7 +466,7 @@ pub fn decode(bytes: &[u8]) -> Result<(Option<SessionRef>, Command), CodecError>
         why: match fault {
             EnvelopeFault::Unknown { kind } => format!("type {kind} is unknown"),
             EnvelopeFault::Malformed => {
-                "the envelope is cut short or has a strange flag".to_owned()
+                "the envelope is truncated or has an unknown flag".to_owned()
             }
         },
     })?;

@@ -163,11 +163,11 @@ pub enum StreamRule {
     #[error("an event has at most {EVENT_MAX} bytes, and an append {APPENDED_BYTES_MAX}")]
     Bytes,
     /// The number of consumers.
-    #[error("a stream has at most {CONSUMERS_MAX} consumers; remove one that reads no more")]
+    #[error("a stream has at most {CONSUMERS_MAX} consumers; remove one that is no longer used")]
     Consumers,
     /// The level of an append.
     #[error(
-        "this stream takes only appends that wait for a quorum; leave ack out, or lower its min_ack"
+        "this stream accepts only appends that wait for a quorum; omit ack, or lower the stream's min_ack"
     )]
     Ack,
 }

@@ -187,7 +187,7 @@ impl TopicCommand {
                 (ticket, Self::Create(command))
             }
             other => {
-                let why = format!("type {other} is none of a topic");
+                let why = format!("type {other} is not a topic command");
                 return Err(CodecError::Malformed { what: WHAT, why });
             }
         })

@@ -124,11 +124,12 @@ pub enum TransactionRule {
     Reads,
     /// A time to live.
     #[error(
-        "a time to live is at least 1 millisecond and at most 100 years; leave it out to keep the key for good"
+        "a time to live is at least 1 millisecond and at most 100 years; leave it out for a \
+         key that never expires"
     )]
     Ttl,
     /// A key in which the cluster keeps times to live.
-    #[error("keys that begin with _holdfast/ttl/ are the cluster's own")]
+    #[error("keys that start with _holdfast/ttl/ are reserved for the cluster")]
     Reserved,
 }
 

@@ -75,7 +75,7 @@ pub enum PlaneError {
     #[error("{0}")]
     Foreign(String),
     /// Something else occupies the copy's path.
-    #[error("{path} is not the copy that belongs there ({why}); look at it by hand")]
+    #[error("{path} is not the expected partition copy ({why}); inspect it manually")]
     Occupied {
         /// The path.
         path: String,
@@ -83,13 +83,13 @@ pub enum PlaneError {
         why: String,
     },
     /// The copy is in the trash. Restore it with [`Plane::put_back`].
-    #[error("{0} lies in the trash; put it back")]
+    #[error("{0} is in the trash; put it back")]
     InTrash(Place),
     /// There is no such copy.
     #[error("there is no copy {0}")]
     Missing(Place),
     /// The copy was removed and its writers are closed.
-    #[error("the copy {0} is closed for writing: it is being let go")]
+    #[error("the copy {0} is closed for writing because it is being removed")]
     Closed(Place),
     /// A file operation failed.
     #[error("{0}")]
@@ -214,16 +214,16 @@ impl<D: Disk> Plane<D> {
 }
 
 /// What the last resort costs: a volume id is never made up again for the copies of another.
-const NEW_VOLUME: &str = "the node then gets a new volume id: what was moved is not used again, the partitions that \
-     were placed on the old volume stay assigned to that one and have no copy here, and only topics that are created \
-     later are placed on the new one";
+const NEW_VOLUME: &str = "the node then gets a new volume id and no longer uses the moved data. Partitions on the old \
+    volume stay assigned to it and have no copy here, and only topics created later are placed \
+    on the new volume";
 
 /// The volume, if it is this node's.
 fn own_volume(bytes: &[u8], cluster: ClusterId, node: &str) -> Result<Volume, PlaneError> {
     let volume = Volume::decode(bytes).map_err(|why| {
         PlaneError::Foreign(format!(
-            "{VOLUME_FILE} cannot be read ({why}): nothing was changed; put it back from a backup. As the last \
-             resort move the directory {DATA_DIR} aside: {NEW_VOLUME}"
+            "{VOLUME_FILE} cannot be read ({why}): nothing was changed; put it back from a \
+             backup. As a last resort, move the directory {DATA_DIR} aside: {NEW_VOLUME}"
         ))
     })?;
     if volume.cluster == cluster && volume.node == node {
@@ -241,8 +241,9 @@ fn empty<D: Disk>(disk: &D) -> Result<(), PlaneError> {
     for dir in [TOPICS_DIR, TRASH_DIR] {
         if !files::names(disk, dir)?.is_empty() {
             return Err(PlaneError::Foreign(format!(
-                "{dir} holds something, and {VOLUME_FILE} is missing: nothing was changed; put the file back from a \
-                 backup. As the last resort move the directory {DATA_DIR} aside: {NEW_VOLUME}"
+                "{dir} is not empty, but {VOLUME_FILE} is missing: nothing was changed; put \
+                 the file back from a backup. As a last resort, move the directory {DATA_DIR} \
+                 aside: {NEW_VOLUME}"
             )));
         }
     }

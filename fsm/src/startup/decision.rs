@@ -104,7 +104,9 @@ pub enum Refused {
     },
     /// The store is corrupt, and nothing is here to rebuild it from.
     #[error(
-        "{why}; the log begins at {first} and no snapshot covers what lies before, so that the store cannot be rebuilt here. The store was not changed. Put the newest snapshot file back. {}",
+        "{why}; the log starts at {first} and no snapshot covers the earlier entries, so the \
+         store cannot be rebuilt locally. The store was not changed. Put the newest snapshot \
+         file back. {}",
         REPLACEMENT
     )]
     Unrepairable {

@@ -101,7 +101,7 @@ pub fn explain<D: Disk>(disk: &D, configured: &Configured) -> io::Result<Explain
     let changes = scratch.changes()?;
     if let Some(what) = scratch.denied() {
         let why = format!(
-            "{what}: it cannot be read by this user; ask as the user that the node runs as"
+            "{what}: it cannot be read by this user; run this as the user that the node runs as"
         );
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
     }

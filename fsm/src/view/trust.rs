@@ -72,7 +72,7 @@ impl DigestWalk {
             left -= 1;
             let table = key.first().copied().and_then(TableId::from_number);
             let table = table.ok_or_else(|| {
-                StoreFault::Untrusted(format!("it holds a record under the strange key {key:?}"))
+                StoreFault::Untrusted(format!("it has a record with the unknown key {key:?}"))
             })?;
             *digest = digest.wrapping_add(record_hash(table as u8, &key[1..], value));
             counts.0[table.position()] += 1;

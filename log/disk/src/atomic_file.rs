@@ -16,7 +16,7 @@ pub fn read<D: Disk>(disk: &D, path: &str, most: u64) -> io::Result<Option<Vec<u
     let too_long = |len: u64| {
         io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("it has {len} bytes, {most} at most fit"),
+            format!("it has {len} bytes, but the limit is {most}"),
         )
     };
     let len = file.len()?;

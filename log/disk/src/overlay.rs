@@ -291,7 +291,7 @@ impl<F: DiskFile> Content<F> {
     fn read(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
         let end = offset.checked_add(into.len() as u64).filter(|end| *end <= self.len);
         let Some(end) = end else {
-            let why = format!("{} bytes at {offset} reach behind the end", into.len());
+            let why = format!("{} bytes at {offset} extend past the end of the file", into.len());
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
         };
         let below = self.shown.saturating_sub(offset);

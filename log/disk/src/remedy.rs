@@ -7,16 +7,16 @@ use std::io;
 pub const fn remedy(kind: io::ErrorKind) -> &'static str {
     match kind {
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
-            "run as the user that the node runs as, or give that one the data directory \
-             and all that is in it back (owner, and mode u+rwX, on a file system mounted for writing)"
+            "run as the user that the node runs as, or give that user the data directory and \
+             its contents (ownership and mode u+rwX, on a file system mounted read-write)"
         }
         io::ErrorKind::IsADirectory | io::ErrorKind::NotADirectory => {
-            "what stands there is not the node's: move it out of the data directory"
+            "the node did not create this file or directory: move it out of the data directory"
         }
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge => {
-            "free some space (`df` and `df -i` say what is left), or raise the quota or the limit on the \
-             length of files, then start again"
+            "free some space (check `df` and `df -i`), or raise the quota or the file size \
+             limit, then start again"
         }
-        _ => "look after the disk (the system's log may say more), then start again",
+        _ => "check the disk (the system log may have details), then start again",
     }
 }

@@ -175,18 +175,22 @@ impl Violation {
     pub fn text(self, index: Index) -> String {
         match self {
             Self::Committed => {
-                format!("both know index {index} committed, and hold different entries there")
+                format!(
+                    "both logs have index {index} committed, and their entries there are different"
+                )
             }
             Self::SameTerm => {
                 format!(
-                    "two different entries of one term stand at index {index}; a term has one leader"
+                    "index {index} has two different entries of the same term, but a term has \
+                     only one leader"
                 )
             }
             Self::Rejoined(again) => format!(
-                "they differ at index {index} and agree again at {again}; what comes before an entry is the same wherever that entry is"
+                "the logs differ at index {index} but agree again at {again}, which violates log matching"
             ),
             Self::Incomplete => format!(
-                "one knows index {index} committed, and a leader of a later term wrote another entry there"
+                "one log has index {index} committed, and a leader of a later term wrote \
+                 another entry there"
             ),
         }
     }
@@ -291,7 +295,7 @@ impl<D: Disk> Evidence<D> {
                 let same = entry.identity().is_ok_and(|identity| identity.crc == at.crc);
                 if entry.id != (LogId { term: at.term, index }) || !same {
                     // A live node has given the segment up, and uses its file again.
-                    let why = "the file holds another segment by now; try again";
+                    let why = "the file has been reused for another segment; try again";
                     let detail = format!("read an entry: {why}");
                     return Err(LogFault::Unopened { detail });
                 }

@@ -244,7 +244,7 @@ fn hole(entries: &EntryTable, skip: usize, from: Index) -> LogFault {
     LogFault::Damaged {
         first: from,
         last: Index(from.0 + run.saturating_sub(1)),
-        detail: "damaged on disk, waiting for a peer that has them".into(),
+        detail: "corrupt on disk; waiting for repair from a peer".into(),
     }
 }
 
@@ -294,7 +294,7 @@ fn record_in(view: &Bytes, offset: u64, size: u64) -> Result<(usize, &[u8]), Str
 }
 
 fn misplaced(id: LogId) -> String {
-    format!("entry {id} where another one belongs")
+    format!("found entry {id} in place of the expected entry")
 }
 
 fn damaged<F>(segment: &Segment<F>, offset: u64, index: Index, why: &str) -> LogFault {

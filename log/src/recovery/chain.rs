@@ -198,7 +198,8 @@ fn repeated(after: &Link, unique: u64, end: u64, row: &str) -> Result<SegmentHea
     let Previous { first, prev, join } = after.header.previous;
     if first.0 == 0 {
         let why = format!(
-            "segment {unique} before it cannot be read, and its own header does not say where that one began"
+            "the previous segment, {unique}, cannot be read, and this header does not record \
+             where it started"
         );
         return Err(held(&after.path, 0, row, &why));
     }

@@ -105,7 +105,7 @@ impl<'f, F: DiskFile> Classifier<'f, F> {
             };
             let crc = link.records.last().map_or(link.header.join.chain, |r| r.header.crc);
             if next.join.chain != crc {
-                let why = "its successor continues another history".to_owned();
+                let why = "the next segment belongs to a different history".to_owned();
                 let (at, bytes) = (link.end, Bytes::Unchained);
                 self.unread(link, Unread { from: at, to: at, bytes, why }, resume)?;
                 self.before = if self.cut.is_some() { Before::Cut } else { Before::Verified };

@@ -126,7 +126,7 @@ fn load<D: Disk>(
         let remedy = if theirs > FORMAT {
             "install the newer build"
         } else {
-            "it comes from before the first release; use the build that wrote it"
+            "it predates the first release; use the build that wrote it"
         };
         return Err(LogFault::Refused(format!(
             "{path} has log format {theirs}, this build reads {FORMAT}: nothing was changed; {remedy}"

@@ -66,9 +66,10 @@ pub(crate) fn open<D: Disk>(
         && !found.segments.contains_key(&segment)
     {
         return Err(LogFault::Refused(format!(
-            "segment {segment} is not in the directory {LOG_DIR} any more: the data directory, or a part of it, was \
-             removed, moved, replaced or unmounted while the node ran. Nothing was made anew; put it back as it was, \
-             never an older copy, then start again"
+            "segment {segment} is no longer in the directory {LOG_DIR}: all or part of the \
+             data directory was removed, moved, replaced or unmounted while the node was \
+             running. Nothing was recreated; put it back as it was, never an older copy, then \
+             start again"
         )));
     }
     let owner = check_owner(&found, owner)?;

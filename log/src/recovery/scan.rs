@@ -110,7 +110,7 @@ fn read<F: DiskFile>(found: &Inventory<F>, link: &Link, end: Option<u64>) -> io:
         let (bytes, why) = match bytes {
             // What the file held before. A torn batch looks the same, and is cut like it.
             Bytes::Bad if !more && link.header.reused && offset % BLOCK == 0 => {
-                (Bytes::Blank, "nothing was written here since the file was used again".to_owned())
+                (Bytes::Blank, "nothing was written here since the file was reused".to_owned())
             }
             _ => (bytes, why),
         };

@@ -48,7 +48,7 @@ impl State {
         }
         sure = sure.min(self.last.index);
         if resume.index < sure || resume.term < self.id_at(sure).unwrap_or(self.base).term {
-            return Err(format!("the log cannot have ended at {resume} behind a damaged place"));
+            return Err(format!("the log cannot have ended at {resume} after a corrupt range"));
         }
         if resume.index.0 - sure.0 > GAP_MAX {
             return Err(format!("more than {GAP_MAX} entries are missing before {resume}"));
@@ -88,15 +88,16 @@ impl State {
     pub(crate) fn misfit(&self, id: LogId, crc: u32) -> Option<String> {
         let held = self.entry(id.index)?;
         match self.holes.get(&id.index) {
-            None => Some(format!("there is no hole at {}", id.index)),
+            None => Some(format!("there is no corrupt entry at {}", id.index)),
             Some(true) if held.term != id.term || held.crc != crc => {
                 let (term, known) = (held.term, held.crc);
                 Some(format!(
-                    "entry {id} with CRC {crc:08x} is another one than the damaged one of term {term} with CRC {known:08x}"
+                    "entry {id} with CRC {crc:08x} does not match the corrupt entry of term \
+                     {term} with CRC {known:08x}"
                 ))
             }
             Some(false) if !self.may_be(id) => {
-                Some(format!("entry {id} does not fit between the terms around the hole"))
+                Some(format!("entry {id} does not fit between the terms around the corrupt entry"))
             }
             Some(_) => None,
         }
@@ -177,7 +178,7 @@ impl State {
     pub(crate) fn unproved(&self) -> Option<String> {
         let last = self.last;
         (self.holes.get(&last.index) == Some(&false))
-            .then(|| format!("the last entry ({last}) is damaged and its identity is not known"))
+            .then(|| format!("the last entry ({last}) is corrupt and its identity is not known"))
     }
 
     /// The term of an entry becomes known: the runs are cut around it.

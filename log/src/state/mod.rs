@@ -129,7 +129,11 @@ impl State {
     pub(crate) fn truncate(&mut self, from: Index) -> Result<(), String> {
         let last = self.id_at(from.prev()).filter(|_| from > self.base.index);
         let Some(last) = last else {
-            return Err(format!("a cut from {from} does not fit {}..={}", self.first(), self.last));
+            return Err(format!(
+                "truncation from {from} is outside {}..={}",
+                self.first(),
+                self.last
+            ));
         };
         let keep = usize::try_from(last.index.0 - self.base.index.0).unwrap_or(usize::MAX);
         self.entries.truncate(keep);
@@ -159,7 +163,10 @@ impl State {
         }
         if kept {
             if self.id_at(meta.last.index).is_none() {
-                return Err(format!("a base at {} is behind the end {}", meta.last, self.last));
+                return Err(format!(
+                    "a base at {} is past the end of the log, {}",
+                    meta.last, self.last
+                ));
             }
             self.drop_through(meta.last);
             // The entry at its end may have been a hole, of which no time was known.

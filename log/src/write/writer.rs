@@ -100,11 +100,11 @@ impl<D: Disk> Log<D> {
             };
             if let Some(from) = batch.truncate_from {
                 if from > next || from <= self.state.base.index {
-                    return Err(refuse(format!("a cut from {from} is outside the log")));
+                    return Err(refuse(format!("truncation from {from} is outside the log")));
                 }
                 if self.state.holes.get(&from.prev()) == Some(&false) {
                     let why = "it would leave an entry of unknown identity at the end";
-                    return Err(refuse(format!("a cut from {from}: {why}")));
+                    return Err(refuse(format!("truncation from {from}: {why}")));
                 }
                 let needs = u32::try_from(batch.append.len()).unwrap_or(u32::MAX);
                 planned.push(Item::Truncate { from, needs });
@@ -153,7 +153,7 @@ impl<D: Disk> Log<D> {
                 return Err(LogFault::Refused(why));
             }
             if entry.id.term < below {
-                return Err(LogFault::Refused("the terms of the entries fall".into()));
+                return Err(LogFault::Refused("the terms of the entries decrease".into()));
             }
             below = entry.id.term;
             items.push(Item::Repair(Box::new(item)));

@@ -49,20 +49,23 @@ pub enum TopicRule {
     #[error("the owner of a topic is a user")]
     Owner,
     /// Partitions or retention in two places.
-    #[error("partitions and retention of a new topic are said once")]
+    #[error("partitions and retention of a new topic must be given only once")]
     SaidTwice,
     /// The size of a schema.
     #[error("a schema has 1 to 131072 bytes")]
     Schema,
     /// The versions of a topic's schemas.
-    #[error("a topic has at most 1000 versions of its schema; a new topic begins anew")]
+    #[error("a topic has at most 1000 versions of its schema; create a new topic to add more")]
     SchemaVersions,
     /// The bytes of a topic's schemas.
-    #[error("the schemas of a topic have at most 4194304 bytes together; a new topic begins anew")]
+    #[error(
+        "the schemas of a topic have at most 4194304 bytes in total; create a new topic to add more"
+    )]
     SchemaBytes,
     /// The bytes of all schemas.
     #[error(
-        "the schemas of all topics have at most 268435456 bytes together; those of a topic go with it"
+        "the schemas of all topics have at most 268435456 bytes in total; delete a topic to \
+         free the space of its schemas"
     )]
     SchemasTotal,
 }

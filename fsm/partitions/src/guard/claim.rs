@@ -103,7 +103,7 @@ impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Gone { deleted_at } => write!(f, "was deleted by entry i{deleted_at}"),
-            Self::Live { incarnation } => write!(f, "lives (incarnation {incarnation})"),
+            Self::Live { incarnation } => write!(f, "still exists (incarnation {incarnation})"),
             Self::Moved { incarnation, length } => {
                 write!(f, "moved on (placement {incarnation}, {length} bytes)")
             }

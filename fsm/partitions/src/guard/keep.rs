@@ -37,48 +37,47 @@ macro_rules! reasons {
 
 reasons! {
     Stopped = "stopped":
-        "this replica has stopped applying; fix what stopped it (status says why)";
+        "this replica has stopped applying entries; check `holdfast status` for the cause and fix it";
     ShuttingDown = "shutting-down":
-        "this node is shutting down; it goes on after the next start";
+        "this node is shutting down; it retries after the next start";
     Held = "held":
-        "this member is held; it must be replaced or released first (status says why)";
+        "this member is held (fenced); replace or release it first (`holdfast status` shows the cause)";
     Dispute = "dispute":
-        "replicas disagree about the digest of the state; find out which one is wrong first";
+        "replicas disagree about the state digest; find out which one is wrong first";
     NoIdentity = "no-identity":
         "this node has no member or volume id; let it join a cluster first";
     Unwalked = "unwalked":
-        "the store has not been walked whole since it was opened; it goes on when the walk has \
-         passed";
+        "the store has not been fully verified since it was opened; retrying after the scan passes";
     Rebuilt = "rebuilt":
         "the store was set aside and rebuilt in this start; restart the node once it is caught up";
     Unreadable(String) = "unreadable":
-        "the state cannot be read ({0}); it goes on when the store is open again";
+        "the state cannot be read ({0}); retrying when the store is open again";
     OtherCluster {
         /// In the stamp.
         found: ClusterId,
         /// Here.
         mine: ClusterId,
     } = "other-cluster":
-        "it was made by cluster {found}, and this is {mine}: quarantined; move it to its own \
-         cluster or remove it by hand";
+        "it was created by cluster {found}, but this is cluster {mine}: quarantined; move it \
+         to its own cluster or remove it manually";
     OtherEpoch {
         /// In the stamp or tombstone.
         found: u64,
         /// Here.
         mine: u64,
     } = "other-epoch":
-        "it was made or deleted in state epoch {found}, and this is {mine}: what the cluster was \
-         restored from may not know it; quarantined; check it by hand";
+        "it was created or deleted in state epoch {found}, but the cluster is in {mine} and \
+         may have been restored from a backup that lacks it: quarantined; check it manually";
     OtherVolume {
         /// In the stamp.
         found: VolumeId,
         /// Here.
         mine: VolumeId,
     } = "other-volume":
-        "it was made on volume {found}, and this is {mine}: quarantined; mount the volume where \
-         it belongs";
+        "it was created on volume {found}, but this is volume {mine}: quarantined; mount the \
+         volume where it belongs";
     BadStamp(String) = "bad-stamp":
-        "its stamp cannot be used ({0}): quarantined; look at the directory by hand";
+        "its stamp cannot be used ({0}): quarantined; inspect the directory manually";
     Live {
         /// The live incarnation.
         incarnation: u64,
@@ -90,19 +89,19 @@ reasons! {
         /// Applied here.
         applied: Index,
     } = "unknown":
-        "nothing here proves that incarnation {incarnation} was deleted (applied up to \
-         {applied}); ask the leader";
+        "this replica has no proof that incarnation {incarnation} was deleted (applied up to \
+         {applied}); the leader must confirm it";
     AskLeader = "ask-leader":
-        "this needs the leader's word";
+        "the leader must confirm this";
     NoOwner = "no-owner":
-        "the partition has no owner here; somebody must be assigned first";
+        "the partition has no owner on this replica; it must be assigned first";
     NotNewer {
         /// In force.
         placed: u64,
         /// The copy's.
         mine: u64,
     } = "not-newer":
-        "the placement in force ({placed}) is not newer than this copy's ({mine})";
+        "the current placement ({placed}) is not newer than this copy's ({mine})";
     OwnPartition = "own-partition":
         "this node owns the partition";
     Shorter {
@@ -111,14 +110,14 @@ reasons! {
         /// This copy's.
         mine: u64,
     } = "shorter":
-        "the owner reported {reported} records, this copy has {mine}: it may hold the only ones; \
-         compare them by hand";
+        "the owner reported {reported} records, but this copy has {mine} and may have records \
+         that exist nowhere else; compare them manually";
     Forced {
         /// The forced move.
         at: u64,
     } = "forced":
-        "ownership was forced away at entry {at}: this copy may hold records that the owner never \
-         saw; quarantined; compare them by hand";
+        "ownership was forcibly moved at entry {at}, so this copy may have records that the \
+         new owner lacks: quarantined; compare them manually";
     Behind {
         /// In the file.
         file: u64,
@@ -130,19 +129,19 @@ reasons! {
         /// Claimed.
         incarnation: u64,
     } = "not-attached":
-        "attachment {incarnation} is not in force here";
+        "attachment {incarnation} is not the current one on this replica";
     NoLeader = "no-leader":
-        "no leader is known; it goes on when there is one";
+        "no leader is known; retrying when there is one";
     FreshLeader {
         /// Its term.
         term: Term,
     } = "fresh-leader":
-        "the leader of {term} has not yet committed an entry of its own";
+        "the leader of {term} has not yet committed an entry in its term";
     OldContact {
         /// How long ago.
         age: Micros,
     } = "old-contact":
-        "the leader was last heard {age} microseconds ago, more than 5 seconds";
+        "the last contact with the leader was {age} microseconds ago, more than 5 seconds";
     NotCaughtUp {
         /// Here.
         applied: Index,
@@ -151,9 +150,9 @@ reasons! {
     } = "not-caught-up":
         "this replica has applied {applied}, and the leader has committed {commit}";
     NoAnswer(String) = "no-answer":
-        "the leader gave no answer ({0}); asked again at the next pass";
+        "the leader did not respond ({0}); retrying on the next pass";
     StrangeReply = "strange-reply":
-        "the reply is not one to this question; asked again at the next pass";
+        "the reply does not match the question; retrying on the next pass";
     LeaderUnknown = "leader-unknown":
         "the leader cannot prove it either";
     LeaderLive {
@@ -162,7 +161,7 @@ reasons! {
     } = "leader-live":
         "the leader says that it is live (incarnation {incarnation})";
     LeaderChanged = "leader-changed":
-        "the leader changed since it answered; asked again at the next pass";
+        "the leader changed after it responded; retrying on the next pass";
     BehindAnswer {
         /// Here.
         applied: Index,
@@ -178,13 +177,13 @@ reasons! {
     } = "store-replaced":
         "the store was replaced or reopened meanwhile (generation {was}, now {is})";
     Disagreement = "disagreement":
-        "the leader's answer and the own state differ; compare the digests of the replicas";
+        "the leader's response and the local state differ; compare the replicas' digests";
     WrongPermit = "wrong-permit":
         "the permit is for something else";
     StampChanged = "stamp-changed":
-        "the stamp on the disk is not the permitted one any more";
+        "the stamp on disk no longer matches the permit";
     InUse = "in-use":
-        "somebody may still write into it; it goes at a pass after that has ended";
+        "a writer may still be using it; it is removed on a pass after the write has ended";
     Changed = "changed":
         "the file changed since it was read; read it again";
     TooYoung {
@@ -195,9 +194,9 @@ reasons! {
     } = "too-young":
         "it has been in the trash for {age} microseconds, and stays for {delay}";
     Occupied = "occupied":
-        "something else stands where it would go";
+        "something else occupies its destination";
     Disk(String) = "disk":
-        "a file operation failed ({0}); tried again at the next pass";
+        "a file operation failed ({0}); retrying on the next pass";
 }
 
 impl Keep {

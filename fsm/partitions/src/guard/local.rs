@@ -214,7 +214,7 @@ fn current(attachment: &Stamp, file: Option<&Stamp>, evidence: &Evidence) -> Res
 fn older_file(attachment: &Stamp, file: &Stamp) -> Result<(), Keep> {
     let comparable = (file.cluster, file.group) == (attachment.cluster, attachment.group);
     if !comparable || file.kind != attachment.kind || file.name != attachment.name {
-        return Err(Keep::BadStamp("the file is of another attachment".to_owned()));
+        return Err(Keep::BadStamp("the file belongs to another attachment".to_owned()));
     }
     same_epoch(file.epoch, attachment.epoch)?;
     let (file, mine) = (file.incarnation, attachment.incarnation);

@@ -41,7 +41,7 @@ impl<D: Disk> Plane<D> {
     pub fn create(&self, copy: &CopyStamp) -> Result<Place, PlaneError> {
         if copy.volume != self.volume.volume || copy.cluster() != self.volume.cluster {
             return Err(PlaneError::Foreign(format!(
-                "a copy of cluster {} on volume {} is not made on volume {} of cluster {}",
+                "cannot create a copy for cluster {} and volume {} on volume {} of cluster {}",
                 copy.cluster(),
                 copy.volume,
                 self.volume.volume,

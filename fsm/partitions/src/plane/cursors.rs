@@ -201,5 +201,5 @@ fn of_this_parent(copy: &CopyStamp, to: &Cursor) -> Result<(), Keep> {
     if to.parent == copy.topic {
         return Ok(());
     }
-    Err(Keep::BadStamp("the cursor counts in another incarnation of its parent".to_owned()))
+    Err(Keep::BadStamp("the cursor belongs to another incarnation of its parent".to_owned()))
 }

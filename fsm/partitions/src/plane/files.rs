@@ -40,7 +40,7 @@ pub(super) trait Checksummed: Serialize + DeserializeOwned {
         let (rest, crc) = bytes.split_last_chunk::<4>().ok_or("it is cut short")?;
         let (head, body) = rest.split_first_chunk::<HEAD>().ok_or("it is cut short")?;
         if head[..8] != Self::MAGIC {
-            return Err("it has another magic".to_owned());
+            return Err("it has the wrong magic number".to_owned());
         }
         if crc32c::crc32c(rest) != u32::from_le_bytes(*crc) {
             return Err("its checksum does not match".to_owned());

@@ -173,7 +173,7 @@ where
             return Err(OpenError::Log(LogFault::Held { why }));
         }
         if let (Some(first), Some(last)) = (found.holes.first(), found.holes.last()) {
-            let detail = "entries are damaged; set the directory aside and add the node anew";
+            let detail = "entries are damaged; move the directory aside and add the node again";
             let (first, last) = (first.index, last.index);
             return Err(OpenError::Log(LogFault::Damaged { first, last, detail: detail.into() }));
         }
@@ -185,8 +185,8 @@ where
                 none
             }
             None => {
-                let why = "the log holds entries but the file `openraft` beside it is gone, and with it the vote: \
-                           put it back, or set the directory aside and add the node anew";
+                let why = "the log has entries, but the file `openraft` beside it is gone and the vote \
+                    is lost: put it back, or move the directory aside and add the node again";
                 return Err(OpenError::Refused(why.into()));
             }
         };
@@ -255,7 +255,7 @@ where
     C::Entry: DeserializeOwned,
 {
     let Body::Command(bytes) = &entry.body else {
-        return Err(read_failed::<C>(format!("entry {} is none of openraft", entry.id)));
+        return Err(read_failed::<C>(format!("entry {} is not an openraft entry", entry.id)));
     };
     let decoded = bincode::serde::decode_from_slice(bytes, bincode::config::standard());
     decoded.map(|(entry, _)| entry).map_err(read_failed::<C>)
@@ -306,7 +306,7 @@ where
         entries: Vec<Entry>,
     ) -> Result<(), Failure<C>> {
         let append = Entries::new(entries);
-        let append = append.ok_or_else(|| write_failed::<C>("entries that leave a gap"))?;
+        let append = append.ok_or_else(|| write_failed::<C>("the entries would leave a gap"))?;
         writer.seq += 1;
         let batch = Persist { seq: Seq(writer.seq), truncate_from, append, hard: None };
         writer.log.persist(&[batch]).map(drop).map_err(write_failed::<C>)

@@ -151,7 +151,7 @@ impl<D: Disk> HoldfastStorage<D> {
             return Err(Fault::Log(LogFault::Held { why }));
         }
         if let (Some(first), Some(last)) = (found.holes.first(), found.holes.last()) {
-            let detail = "entries are damaged; set the directory aside and add the node anew";
+            let detail = "entries are damaged; move the directory aside and add the node again";
             let (first, last) = (first.index, last.index);
             return Err(Fault::Log(LogFault::Damaged { first, last, detail: detail.into() }));
         }
@@ -164,8 +164,8 @@ impl<D: Disk> HoldfastStorage<D> {
                 none
             }
             None => {
-                let why = "the log is in use but the file `raft-rs` beside it is gone, and with it the snapshot: \
-                           put it back, or set the directory aside and add the node anew";
+                let why = "the log is in use, but the file `raft-rs` beside it is gone and the snapshot \
+                    is lost: put it back, or move the directory aside and add the node again";
                 return Err(Fault::Refused(why.into()));
             }
         };
@@ -308,7 +308,7 @@ impl<D: Disk> HoldfastStorage<D> {
         let covered = snapshot_id(&self.seen().kept.snapshot).index.0;
         if index > covered + 1 {
             return Err(Fault::Refused(format!(
-                "entries before {index} cannot go: the newest snapshot ends at {covered}"
+                "cannot remove entries before {index}: the newest snapshot ends at {covered}"
             )));
         }
         writer.log.compact(Index(index.saturating_sub(1)))?;
@@ -360,7 +360,7 @@ fn encode(entry: &Entry) -> Result<OurEntry, Fault> {
 fn decode(entry: &OurEntry) -> raft::Result<Entry> {
     match &entry.body {
         Body::Command(bytes) => Entry::parse_from_bytes(bytes).map_err(other),
-        _ => Err(other(Fault::Refused(format!("entry {} is none of raft-rs", entry.id)))),
+        _ => Err(other(Fault::Refused(format!("entry {} is not a raft-rs entry", entry.id)))),
     }
 }
 
