@@ -81,7 +81,7 @@ fn a_node_over_a_damaged_log_says_so_until_the_others_have_given_everything_back
     assert_eq!(status["damaged"]["count"], count, "{status}");
     assert_eq!(status["healthy"], false, "{status}");
     let said = status["reason"].as_str().expect("a reason");
-    assert!(said.contains("are fetched from other members"), "{said}");
+    assert!(said.contains("corrupt log entries"), "{said}");
     assert_eq!(metric(dev.http + 1, "holdfast_damaged_entries"), count as u64);
     let (first, last) = (&status["damaged"]["first"], &status["damaged"]["last"]);
     let range = format!("{count} entries of the log, i{first} to i{last}, do not verify");

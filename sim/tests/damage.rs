@@ -79,7 +79,7 @@ fn a_member_with_a_damaged_log_starts_is_repaired_and_converges() {
     let status = script.status(node).expect("it runs");
     let damaged = status.damaged.expect("it says so");
     assert_eq!((damaged.first.0, damaged.last.0, damaged.count), (4, 7, 2));
-    assert!(status.not_ready.expect("and is not ready").contains("2 damaged entries"));
+    assert!(status.not_ready.expect("and is not ready").contains("2 corrupt log entries"));
     assert!(status.durable.index.0 < 4 && status.proved.index.0 > 7, "{:?}", status.durable);
     let repaired = script.run_until_true(
         |world| world.status(node).is_some_and(|s| s.damaged.is_none() && s.not_ready.is_none()),
