@@ -94,7 +94,7 @@ pub enum Event {
     },
     /// A vote was granted. It is persisted before it is sent.
     VoteGranted {
-        /// To whom.
+        /// The candidate.
         to: MemberId,
         /// For which term.
         term: Term,

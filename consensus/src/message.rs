@@ -33,7 +33,7 @@ pub enum Message {
         /// The verdict.
         granted: bool,
     },
-    /// The leader asks a voter to campaign at once (dissertation 3.10).
+    /// The leader tells a voter to campaign immediately (dissertation 3.10).
     TimeoutNow {
         /// The leader's term.
         term: Term,

@@ -102,8 +102,6 @@ impl Recovered {
     ///
     /// # Errors
     /// [`Mismatch`] if the parts are inconsistent.
-    ///
-    /// [`Mismatch`]: the parts must not run together.
     pub fn reconcile(&self, state: LogId) -> Result<Next, Mismatch> {
         // First, and whatever a snapshot holds: a snapshot does not bring back votes.
         if state.index > self.last.index {

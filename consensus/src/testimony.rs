@@ -32,7 +32,7 @@ pub struct Testimony {
     pub boot: u64,
     /// The highest term that was durable there.
     pub term: Term,
-    /// For whom it voted in that term; zero if that is not known.
+    /// Its vote in that term, or zero if unknown.
     pub voted_for: MemberId,
     /// The last entry that it acknowledged in that term.
     pub acked: LogId,

@@ -162,10 +162,10 @@ pub trait SnapshotSource: Send + 'static {
 pub trait SnapshotSink: Send + 'static {
     /// The offset that the next chunk must have.
     fn offset(&self) -> u64;
-    /// Takes the chunk at `offset`.
+    /// Writes the chunk at `offset`.
     ///
     /// # Errors
-    /// [`StoreFault::Snapshot`] if the offset is not the wanted one; else as the disk says.
+    /// [`StoreFault::Snapshot`] if the offset is not the expected one. Otherwise any disk fault.
     fn put_chunk(&mut self, offset: u64, chunk: &[u8]) -> Result<(), StoreFault>;
 }
 

@@ -295,7 +295,7 @@ pub struct SnapshotMeta {
 /// The state of a log as verified by recovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
-    /// Proved hard state.
+    /// The verified hard state.
     pub hard: HardState,
     /// First index that the log still holds (`base.index + 1`); `last.index + 1` if it holds none.
     pub first: Index,

@@ -173,7 +173,7 @@ fn le_u64(bytes: &[u8; FRAME_HEADER], at: usize) -> u64 {
     u64::from_le_bytes(word)
 }
 
-/// A whole frame around a body.
+/// Encodes a body as a complete frame.
 ///
 /// # Errors
 /// [`FrameError::TooLong`].
@@ -219,7 +219,7 @@ pub fn seal_frame(frame: &Frame, buffer: &mut [u8]) -> Result<(), FrameError> {
     Ok(())
 }
 
-/// Checks a header and its body, whose length must be what [`body_len`] said.
+/// Verifies a header and its body, which must have the length returned by [`body_len`].
 ///
 /// # Errors
 /// [`FrameError`].

@@ -131,7 +131,7 @@ pub enum SideDone<L: LogStore, M: StateMachine> {
     },
     /// The spare: `true` if complete.
     Spare(L::Spare, bool),
-    /// The job goes on with another step.
+    /// The job has another step to run.
     More(SideJob<L, M>),
     /// A snapshot was published.
     Published(SnapshotMeta),

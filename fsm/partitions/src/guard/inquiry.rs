@@ -232,8 +232,6 @@ fn same_leader(told: &Told, caught_up: &AppliedCaughtUp) -> Result<(), Keep> {
 ///
 /// # Errors
 /// [`Keep`], also if the local state has no proof or is not trusted.
-///
-/// [`Keep`]: also if the own state proves nothing, or is not trusted.
 pub fn agrees(claim: &Claim, told: &Verdict, evidence: &Evidence) -> Result<(), Keep> {
     trusted(evidence)?;
     if judge(claim, evidence)? == *told { Ok(()) } else { Err(Keep::Disagreement) }

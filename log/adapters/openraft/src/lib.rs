@@ -80,7 +80,7 @@ pub enum OpenError {
     /// An I/O error on a file next to the log, such as its lock.
     #[error("{0}")]
     Disk(#[from] io::Error),
-    /// Something is missing or does not fit; the text says what to do.
+    /// A file is missing or inconsistent. The text gives the remedy.
     #[error("{0}")]
     Refused(String),
 }

@@ -63,7 +63,7 @@ pub enum Fault {
     /// An I/O error on a file next to the log, such as its lock.
     #[error("{0}")]
     Disk(#[from] io::Error),
-    /// Something is missing or does not fit; the text says what.
+    /// Data is missing or inconsistent. The text gives the details.
     #[error("{0}")]
     Refused(String),
 }
