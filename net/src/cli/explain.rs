@@ -45,7 +45,7 @@ pub(super) fn run(args: &ExplainArgs) -> Result<(), Failure> {
     let dir = &args.dir;
     let above = dir.canonicalize().ok().and_then(|dir| Some(dir.parent()?.to_owned()));
     if above.is_some_and(|it| it.ends_with("groups") && it.with_file_name("identity").exists()) {
-        let why = "is the folder of a further group, whose start is not explained";
+        let why = "belongs to an additional Raft group, which this command does not support";
         return Err(Failure::usage(format!("{} {why}: use `holdfast log verify`", dir.display())));
     }
     let settings = args.config.as_deref().map(Settings::read).transpose();
@@ -237,15 +237,15 @@ fn purpose(changed: &Changed) -> &'static str {
     let (path, to) = (changed.path.as_str(), changed.to.as_deref());
     let here = to.unwrap_or(path);
     match here.split_once('/') {
-        None if here == "identity" => "who the directory belongs to",
+        None if here == "identity" => "the directory's identity",
         None if here == "formed" => "marks that the member belongs to a cluster",
         None if here == LOCK => "the lock of the process",
-        Some(("log", "newest")) => "the note of the newest segment",
+        Some(("log", "newest")) => "the pointer to the newest segment",
         Some(("log", name)) if name.starts_with("spare-") => "a prepared segment",
         Some(("log", _)) if changed.change == Some(Change::Removed) => {
-            "a segment; what counts of it is copied into the fresh one"
+            "a segment; its valid records are copied to the new one"
         }
-        Some(("log", _)) if to.is_some() => "a spare becomes the fresh segment of this start",
+        Some(("log", _)) if to.is_some() => "a spare becomes this start's new segment",
         Some(("log", _)) => "a segment",
         Some(("snap", _)) => "a snapshot",
         Some(("store", name)) if name.starts_with("stale-") => "the store, set aside",
@@ -261,20 +261,19 @@ fn as_text(dir: &Path, live: bool, told: &Explained) -> String {
         told.identity.is_none() && told.log.as_ref().is_ok_and(|log| log.segments.is_empty());
     if nobodys && std::fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
         lines.push(
-            "it is not empty, and holds none of a node's files: perhaps another one was meant"
-                .to_owned(),
+            "the directory is not empty but contains no node files: check the path".to_owned(),
         );
     }
     if live {
         lines.push(
-            "a process holds the lock of this directory and goes on undisturbed; this is what a start would \
-             find if it ended now"
+            "a running process has locked this directory and is not affected; this is what a start \
+             would find if that process were killed now"
                 .to_owned(),
         );
     }
     match &told.log {
         Ok(report) => lines.extend(log_text(report)),
-        Err(fault) => lines.push(format!("\nthe log cannot be judged: {fault}")),
+        Err(fault) => lines.push(format!("\nthe log cannot be verified: {fault}")),
     }
     lines.extend(told.store.as_ref().map(store_text));
     lines.push(String::new());
@@ -304,7 +303,7 @@ fn who(told: &Explained) -> String {
             "node {}, member {}, cluster {}, epoch {:016x}",
             identity.name, identity.member, identity.cluster, identity.epoch
         ),
-        None => "the directory does not say whom it belongs to".to_owned(),
+        None => "the directory has no readable identity".to_owned(),
     }
 }
 
@@ -324,9 +323,9 @@ fn log_text(report: &Report) -> Vec<String> {
     lines.push(table(&rows));
     lines.extend(damage_table(report));
     match &report.fault {
-        Some(why) => lines.push(format!("the log proves too little: {why}")),
+        Some(why) => lines.push(format!("the log's vote or end cannot be verified: {why}")),
         None => lines.push(format!(
-            "proved: term {}, {}, last entry {}, durable up to segment {} offset {}",
+            "verified: term {}, {}, last entry {}, durable up to segment {} offset {}",
             report.term.0,
             report.voted_for.map_or("no vote".to_owned(), |member| format!("vote for {member}")),
             report.last,
@@ -336,14 +335,14 @@ fn log_text(report: &Report) -> Vec<String> {
     }
     for segment in report.segments.iter().filter(|s| s.state == "torn") {
         lines.push(format!(
-            "torn: what stands behind {} of {} was never acknowledged, and does not count",
+            "torn write: the data after offset {} of {} was never acknowledged and is ignored",
             segment.end, segment.file
         ));
     }
     for snapshot in &report.snapshots {
         lines.push(match &snapshot.fault {
             None => format!("snapshot {}, {} bytes", snapshot.last, snapshot.bytes),
-            Some(why) => format!("{} is passed over: {why}", snapshot.file),
+            Some(why) => format!("{} is ignored: {why}", snapshot.file),
         });
     }
     lines
@@ -365,36 +364,36 @@ fn member_text(plan: &Plan, status: &ReplicaStatus) -> Vec<String> {
     }
     let name = |member| status.membership.name_of(member);
     let vote = match status.hard.voted_for {
-        Some(member) => format!("in term {} its vote is {}'s", status.hard.term.0, name(member)),
+        Some(member) => format!("in term {} it voted for {}", status.hard.term.0, name(member)),
         None => format!("in term {} it has not voted", status.hard.term.0),
     };
-    lines.push(format!("it votes by its last entry, {}; {vote}", status.proved));
+    lines.push(format!("it compares candidates with its last entry, {}; {vote}", status.proved));
     let voter = status.membership.is_voter(status.member);
     match &status.damaged {
         Some(damaged) => {
             let what = match damaged.count {
-                1 => format!("damaged entry {} is", damaged.first),
-                n => format!("{n} damaged entries, {} to {}, are", damaged.first, damaged.last),
+                1 => format!("corrupt entry {} is", damaged.first),
+                n => format!("{n} corrupt entries, {} to {}, are", damaged.first, damaged.last),
             };
             lines.push(format!(
-                "{what} fetched from other members; until then it does not stand, and \
-                 acknowledges nothing behind {}",
+                "{what} fetched from other members; until then it does not campaign and \
+                 acknowledges nothing after {}",
                 status.durable.index
             ));
         }
         None => lines.push(format!(
-            "it acknowledges what it holds, up to {}, and {}",
+            "it acknowledges entries up to {} and {}",
             status.durable.index,
             if voter {
-                "may stand for leader"
+                "may campaign"
             } else {
-                "never stands: its configuration does not list it as a voter"
+                "never campaigns: its configuration does not list it as a voter"
             }
         )),
     }
     lines.push(format!(
-        "{} is known committed; it serves local reads once a leader has confirmed everything up to {} and it is \
-         applied",
+        "{} is known to be committed; it serves local reads once a leader has confirmed everything \
+         up to {} and those entries are applied",
         status.commit, status.proved.index
     ));
     lines
@@ -409,8 +408,8 @@ fn changes_text(changes: &[Changed]) -> Vec<String> {
         let Changed { path, to, change } = changed;
         let what = match change {
             None => "renamed".to_owned(),
-            Some(Change::Made(None)) => "made, a directory".to_owned(),
-            Some(Change::Made(Some(bytes))) => format!("made, {bytes} bytes"),
+            Some(Change::Made(None)) => "created, a directory".to_owned(),
+            Some(Change::Made(Some(bytes))) => format!("created, {bytes} bytes"),
             Some(Change::Removed) => "removed".to_owned(),
             Some(Change::Replaced(bytes)) => format!("replaced, {bytes} bytes"),
             Some(Change::Rewritten { from, before, now }) if before == now => {
