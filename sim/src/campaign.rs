@@ -88,7 +88,7 @@ pub(crate) fn judge(run: impl FnOnce() -> Verdict) -> Option<Violation> {
         Ok(verdict) => verdict.err(),
         Err(_) => {
             let text = PANIC.with(|slot| slot.borrow_mut().take());
-            let text = text.unwrap_or_else(|| "a panic without a text".to_owned());
+            let text = text.unwrap_or_else(|| "a panic without a message".to_owned());
             Some(Violation::new("panic", text.replace('\n', " ")))
         }
     }

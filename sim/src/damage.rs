@@ -76,7 +76,7 @@ pub enum DamageError {
         why: io::Error,
     },
     /// The log cannot be read to find its records.
-    #[error("the log cannot be read: {0}")]
+    #[error("cannot read the log: {0}")]
     Log(#[from] LogFault),
     /// There is nothing like that.
     #[error("{0}")]
@@ -115,9 +115,9 @@ impl fmt::Display for Step {
                 write!(f, "{file}: bit {bit} of byte {offset} is flipped")?
             }
             Change::Zero(offset, len) => {
-                write!(f, "{file}: {len} bytes from {offset} on become zeros")?;
+                write!(f, "{file}: {len} bytes at offset {offset} are zeroed")?;
             }
-            Change::Cut(len, from) => write!(f, "{file}: is cut from {from} bytes to {len}")?,
+            Change::Cut(len, from) => write!(f, "{file}: is truncated from {from} to {len} bytes")?,
             Change::Lose => write!(f, "{file}: is removed")?,
         }
         self.hits.as_ref().map_or(Ok(()), |hits| write!(f, " ({hits})"))
@@ -147,7 +147,10 @@ pub fn plan<D: Disk>(disk: &D, wishes: &[Wish], seed: u64) -> Result<Vec<Step>, 
             Wish::Cut { file, len } => {
                 let from = length(disk, file)?;
                 if *len >= from {
-                    let why = format!("{file} has {from} bytes: cut it to fewer, not to {len}");
+                    let why = format!(
+                        "cannot truncate {file} to {len} bytes: the length must be less than \
+                     its {from} bytes"
+                    );
                     return Err(DamageError::Nothing(why));
                 }
                 let change = Change::Cut(*len, from);
@@ -178,7 +181,7 @@ fn within<D: Disk>(disk: &D, file: &str, offset: u64, len: u64) -> Result<(), Da
     match offset.checked_add(len) {
         Some(end) if len > 0 && end <= bytes => Ok(()),
         _ => Err(DamageError::Nothing(format!(
-            "{file} has {bytes} bytes: there are no {len} of them at {offset}"
+            "{file} has {bytes} bytes: a range of {len} at offset {offset} is out of bounds"
         ))),
     }
 }
@@ -209,9 +212,9 @@ impl Records {
                 (self.0.iter().filter_map(of).min(), self.0.iter().filter_map(of).max());
             DamageError::Nothing(match (first, last) {
                 (Some(first), Some(last)) => {
-                    format!("the log holds no entry {index}: it holds {first} to {last}")
+                    format!("the log has no entry {index}: it contains {first} to {last}")
                 }
-                _ => format!("the log holds no entry {index}, nor any other"),
+                _ => format!("the log has no entry {index}: it is empty"),
             })
         })?;
         Ok(flip_of(record, rng))
@@ -220,7 +223,7 @@ impl Records {
     fn random(&self, bits: usize, rng: &mut SplitMix64) -> Result<Vec<Step>, DamageError> {
         let mut left: Vec<&RecordInfo> = self.0.iter().filter(|r| r.kind != "batch").collect();
         if bits > left.len() {
-            let why = format!("the log has {} records: fewer than {bits}", left.len());
+            let why = format!("the log has only {} records, fewer than {bits}", left.len());
             return Err(DamageError::Nothing(why));
         }
         let mut steps = Vec::new();
@@ -380,14 +383,14 @@ mod tests {
         let bytes = disk.files()[&file].len() as u64;
         let refused =
             |wish: Wish| plan(&disk, &[wish], 0).expect_err("it cannot be met").to_string();
-        assert!(refused(Wish::Entry { index: 999 }).contains("no entry 999: it holds 1 to"));
+        assert!(refused(Wish::Entry { index: 999 }).contains("no entry 999: it contains 1 to"));
         assert!(refused(Wish::Random { bits: 1_000_000 }).contains("fewer than 1000000"));
-        assert!(refused(Wish::Cut { file: file.clone(), len: bytes }).contains("to fewer"));
+        assert!(refused(Wish::Cut { file: file.clone(), len: bytes }).contains("must be less"));
         let offset = u64::MAX;
         assert!(
-            refused(Wish::Zero { file: file.clone(), offset, len: 2 }).contains("there are no 2")
+            refused(Wish::Zero { file: file.clone(), offset, len: 2 }).contains("a range of 2")
         );
-        assert!(refused(Wish::Flip { file, offset: bytes, bit: 0 }).contains("there are no 1"));
+        assert!(refused(Wish::Flip { file, offset: bytes, bit: 0 }).contains("a range of 1"));
         assert!(refused(Wish::Lose { file: "log/none".into() }).starts_with("log/none"));
         assert!(inspect::verify(&disk).expect("it can be read").healthy());
     }

@@ -85,7 +85,7 @@ impl Bench {
         }
         let other = |world: &World| world.leader().is_some_and(|leader| leader != VICTIM);
         if !script.run_until_true(other, script.now() + PATIENCE)? {
-            return Err(broken("plot", "nobody else comes to lead"));
+            return Err(broken("plot", "no other node becomes the leader"));
         }
         for n in 10..18 {
             write(&mut script, WITNESS, n, &mut acked)?;
@@ -161,7 +161,7 @@ impl Bench {
 
     fn judge(&self, number: u64) -> Result<Ending, Violation> {
         let place = self.place(number);
-        let (path, offset) = place.ok_or_else(|| broken("plot", "there is no such byte"))?;
+        let (path, offset) = place.ok_or_else(|| broken("plot", "the offset is out of bounds"))?;
         let bit = u8::try_from(number % 8).unwrap_or(0);
         let mut script = World::scripted(self.seed, &NAMES, setup(), Trace::default());
         for (node, disk) in self.disks.iter().enumerate() {
@@ -189,17 +189,17 @@ impl Bench {
         if apart {
             script.crash(VICTIM, false);
             if script.image(VICTIM) != damaged {
-                return Err(broken(
-                    "untouched",
-                    "a member that proves too little changed its disk",
-                ));
+                return Err(broken("untouched", "a fenced member modified its disk"));
             }
         } else if ending == Ending::Repaired {
             // What came back is on the disk.
             script.crash(VICTIM, true);
             script.start(VICTIM)?;
             if script.status(VICTIM).is_none_or(|s| s.damaged.is_some() || s.held.is_some()) {
-                return Err(broken("repaired", "what was given back is damaged at the next start"));
+                return Err(broken(
+                    "repaired",
+                    "a repaired entry is corrupt again at the next startup",
+                ));
             }
             self.converge(&mut script)?;
             self.compare(&script, VICTIM)?;
@@ -225,7 +225,9 @@ impl Bench {
         };
         match script.run_until_true(done, script.now() + PATIENCE)? {
             true => Ok(()),
-            false => Err(broken("progress", format!("they do not agree: {}", script.who_stands()))),
+            false => {
+                Err(broken("progress", format!("the replicas disagree: {}", script.who_stands())))
+            }
         }
     }
 
@@ -294,7 +296,7 @@ fn lead(script: &mut Script, node: usize) -> Verdict {
         }
         script.run_for(SECOND / 10)?;
     }
-    Err(broken("plot", format!("{} does not come to lead", NAMES[node])))
+    Err(broken("plot", format!("{} does not become the leader", NAMES[node])))
 }
 
 #[cfg(test)]

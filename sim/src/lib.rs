@@ -1,21 +1,54 @@
-//! The simulated world of Holdfast.
+//! A deterministic simulator for Holdfast.
 //!
-//! One thread, virtual time, one seed: the real core, replica driver, log and store on simulated
-//! networks, disks, clocks and processes, under faults drawn from the seed, held to the properties
-//! in [`check`]. Guarantees: the same seed gives the same run, on every machine and whatever runs
-//! beside it. Assumes: the code under test draws no chance and reads no clock of its own, which
-//! the lints of its crates forbid.
+//! It runs a whole cluster on one thread, in virtual time. The Raft core, the replica driver, the
+//! log and the store are the production code. The network, disks, clocks, processes and clients are
+//! simulated. A seed determines the faults, and the checkers in [`check`] verify the safety and
+//! liveness properties.
 //!
-//! | module | what it does |
+//! The same seed produces the same run on every machine. This requires that the code under test
+//! has no clock or randomness of its own, which the lints of its crates enforce.
+//!
+//! # Examples
+//!
+//! Simulate one cluster, and replay it from its seed:
+//!
+//! ```
+//! use holdfast_sim::campaign::run_seed;
+//! use holdfast_sim::profile::Profile;
+//!
+//! let traced = false;
+//! let run = run_seed(7, Profile::Default, traced);
+//! assert_eq!(run.violation, None);
+//!
+//! let replay = run_seed(7, Profile::Default, traced);
+//! assert_eq!(replay.summary.hash, run.summary.hash);
+//! ```
+//!
+//! Reproduce a data loss, and prevent it with the deletion guard:
+//!
+//! ```
+//! use holdfast_sim::{broker::Mode, scenario};
+//!
+//! let sweep = scenario::named("orphan-sweep").expect("a built-in scenario");
+//! let (seed, traced) = (0, false);
+//! assert_eq!(scenario::run(sweep, Mode::Off, seed, traced).verdict(), "LOST 20");
+//! assert_eq!(scenario::run(sweep, Mode::On, seed, traced).verdict(), "KEPT");
+//! ```
+//!
+//! # Modules
+//!
+//! | module | purpose |
 //! |---|---|
-//! | [`choices`], [`profile`] | chance, by place; what a run is made of |
-//! | [`tape`], [`shrink`] | the decisions of a run as a file; the smallest that still fails |
-//! | [`world`] | nodes, network, processes, clients, nemesis; [`world::script`]: worlds that a program drives |
-//! | [`check`] | the properties, one file for each |
-//! | [`history`] | what clients saw, and whether it is linearizable |
-//! | [`campaign`] | many seeds, on several threads |
-//! | [`explore`] | every state of a small cluster, on the core alone |
-//! | [`mutants`] | real bugs, planted to prove that the simulator sees them |
+//! | [`campaign`] | runs one seed, or many on several threads |
+//! | [`scenario`], [`broker`] | named, scripted runs, and the small broker that they use |
+//! | [`world`] | nodes, network, clients and fault injection; [`world::script`] for your own scripts |
+//! | [`choices`], [`profile`] | random decisions, and the parameters of a run |
+//! | [`tape`], [`shrink`] | a run's decisions as a file, and their reduction to a small failing case |
+//! | [`check`] | one checker per property |
+//! | [`history`] | client histories and the linearizability checker |
+//! | [`trace`] | traces as text, HTML, SVG and TLA+ |
+//! | [`explore`] | exhaustive search of a small cluster, on the Raft core alone |
+//! | [`mutants`] | injected bugs that test the checkers |
 #![forbid(unsafe_code)]
 
 pub mod broker;

@@ -17,7 +17,8 @@ use clap::Parser;
 use holdfast_sim::campaign;
 use std::process::ExitCode;
 
-/// The simulated world of Holdfast: campaigns over seeds, and replays of one.
+/// Deterministic simulator for Holdfast: runs clusters under injected faults and replays any
+/// failure.
 #[derive(Parser)]
 #[command(version)]
 struct Arguments {
@@ -28,30 +29,30 @@ struct Arguments {
 /// Each command with its arguments; the module of its name carries it out.
 #[derive(clap::Subcommand)]
 enum Verb {
-    /// Run many seeds; exit 1 if a property did not hold in any of them.
+    /// Simulate one cluster per seed; exit 1 if any run violates a property.
     Run(cli::run::Run),
-    /// Run one seed or tape again and say what happened.
+    /// Replay one seed or tape and report the result.
     Replay(cli::replay::Replay),
-    /// Find a small tape on which a failing seed or tape still fails.
+    /// Reduce a failing seed or tape to a small tape that still fails.
     Shrink(cli::shrink::Shrink),
-    /// Visit every state of a small cluster within bounds; exit 1 if a property did not hold.
+    /// Explore every state of a small, bounded cluster; exit 1 if a property is violated.
     Explore(cli::explore::Explore),
-    /// Cut the power at every moment of short histories of a log, in every way, and recover from
-    /// each; exit 1 if anything acknowledged was lost or anything unknown found.
+    /// Test log recovery after a power failure at every point of short workloads; exit 1 if
+    /// acknowledged data is lost or unexpected data appears.
     CrashExplore(cli::crash_explore::CrashExplore),
-    /// Damage a data directory on purpose, to watch what its member makes of it.
+    /// Corrupt a data directory on purpose, to see how its node recovers.
     Damage(cli::damage::Damage),
-    /// Flip a bit at every byte of one member's log, one at a time; exit 1 if anything acknowledged
-    /// was lost or anything wrong served.
+    /// Flip a bit in each byte of one member's log, one byte per run; exit 1 if acknowledged data
+    /// is lost or wrong data is served.
     FlipEveryByte(cli::flip_every_byte::FlipEveryByte),
-    /// List or run scenarios: the four data losses, with the guard off and on, and others.
+    /// List or run named scenarios, including the four data losses.
     Scenario(cli::scenario::ScenarioCommand),
-    /// Plant known bugs one at a time; exit 1 if the simulator does not see one of them.
+    /// Inject known bugs one at a time; exit 1 if one of them goes undetected.
     Mutants(cli::mutants::Mutants),
-    /// Say whether a history of operations on registers is linearizable; exit 1 if not.
+    /// Check whether a history of register operations is linearizable; exit 1 if it is not.
     CheckHistory(cli::check_history::CheckHistory),
-    /// Search the TLA+ specification with TLC and hold runs of the simulator against it; exit 1 if
-    /// something does not hold.
+    /// Model-check the TLA+ specification and validate simulator traces against it; exit 1 if
+    /// either fails.
     Tla(cli::tla::Tla),
 }
 

@@ -52,7 +52,7 @@ fn a_trace_tells_the_run_and_does_not_change_it() {
     assert!(silent.trace.items.is_empty());
     let lines = text::write(&traced.trace);
     assert!(lines.contains("is leader in t"), "{lines}");
-    assert!(lines.contains("founds"), "{lines}");
+    assert!(lines.contains("bootstraps"), "{lines}");
 }
 
 #[test]

@@ -103,7 +103,7 @@ fn patches_follow_their_sources_and_conflicts_are_listed() {
     let output = repository.mutants(&["--rebase", "HEAD~1"]);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let (told, listed) = (output.stdout, output.stderr);
-    assert_eq!(String::from_utf8_lossy(&told), "2 of 3 patches fit, 2 of them written anew\n");
+    assert_eq!(String::from_utf8_lossy(&told), "2 of 3 patches apply, 2 of them regenerated\n");
     assert_eq!(
         String::from_utf8_lossy(&listed),
         "clash: conflicts in core/src/quorum.rs (src/rules.rs: no single place for: a > b)\n"
@@ -125,7 +125,7 @@ fn patches_follow_their_sources_and_conflicts_are_listed() {
     let again = repository.mutants(&["--rebase", "HEAD", "half", "limit"]);
     assert_eq!(again.status.code(), Some(0), "{again:?}");
     let told = String::from_utf8_lossy(&again.stdout).into_owned();
-    assert_eq!(told, "2 of 2 patches fit, 0 of them written anew\n");
+    assert_eq!(told, "2 of 2 patches apply, 0 of them regenerated\n");
 }
 
 #[test]
@@ -135,6 +135,6 @@ fn a_commit_that_is_not_there_or_that_patches_do_not_fit_changes_nothing() {
     assert_eq!(repository.mutants(&["--rebase", "no-such-commit"]).status.code(), Some(3));
     let output = repository.mutants(&["--rebase", "HEAD"]);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    assert!(String::from_utf8_lossy(&output.stdout).starts_with("0 of 3 patches fit"));
+    assert!(String::from_utf8_lossy(&output.stdout).starts_with("0 of 3 patches apply"));
     assert_eq!(repository.git(&["status", "--porcelain"]), "");
 }

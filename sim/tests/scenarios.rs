@@ -4,6 +4,7 @@
 
 use holdfast_sim::broker::Mode;
 use holdfast_sim::scenario::{self, ALL, Report, Scenario};
+use holdfast_sim::trace::{svg, text};
 use std::path::Path;
 
 const FOUR: [&str; 4] = ["orphan-sweep", "stale-cursor", "discarded-records", "fresh-leader"];
@@ -25,6 +26,20 @@ fn the_four_lose_data_with_the_guard_off_and_keep_all_with_it_on() {
         for seed in 0..3 {
             ends(&run(name, Mode::Off, seed), false);
             ends(&run(name, Mode::On, seed), true);
+        }
+    }
+}
+
+#[test]
+fn figures_of_the_four_losses_are_short_and_never_blame_the_guard() {
+    for name in FOUR {
+        for (mode, tone, absent) in [(Mode::Off, "bad", "good"), (Mode::On, "good", "bad")] {
+            let trace = scenario::run(scenario::named(name).expect("listed"), mode, 0, true).trace;
+            let figure = svg::write(&trace);
+            let rows = |class: &str| figure.matches(&format!("class=\"{class}\"")).count();
+            assert!(rows(tone) > 0 && rows(absent) == 0, "{name} {mode:?}: {figure}");
+            assert!(rows("rule") <= 16, "{name} {mode:?}: {figure}");
+            assert!(!text::write(&trace).contains("guard destroys"), "{name} {mode:?}");
         }
     }
 }
@@ -155,7 +170,7 @@ fn what_is_to_go_goes_in_time() {
         for seed in 0..3 {
             let report = run(name, Mode::On, seed);
             assert!(report.is_good(), "{name} {}: {:#?}", report.verdict(), report.story);
-            let told = report.story.iter().filter(|line| line.contains(" ms, of ")).count();
+            let told = report.story.iter().filter(|line| line.contains(" ms, limit ")).count();
             assert!(told >= 2, "{name} demanded {told} things only: {:#?}", report.story);
         }
     }

@@ -75,7 +75,8 @@ impl Broker {
             }
             match authority {
                 Authority::Word => {
-                    self.effects.push(BrokerEffect::Say(format!("does it: {}", act.describe())));
+                    self.effects
+                        .push(BrokerEffect::Say(format!("now proceeds to {}", act.describe())));
                     self.destroy(&act)?;
                 }
                 Authority::Permit(permit) => self.use_permit(&act, *permit, local)?,

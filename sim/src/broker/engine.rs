@@ -97,8 +97,9 @@ impl Broker {
     pub fn open(mode: Mode, disk: MemDisk, me: &str, view: &View) -> io::Result<Self> {
         let owner = Owner { node: me.to_owned(), volume: super::volume_of(me) };
         let guard = Guarded::open(disk.clone(), &owner, view)?;
-        let refusal =
-            guard.refusal().map(|why| BrokerEffect::Say(format!("has no data plane: {why}")));
+        let refusal = guard
+            .refusal()
+            .map(|why| BrokerEffect::Say(format!("has no usable partition storage: {why}")));
         Ok(Self {
             mode,
             accepted: AcceptedLog::open(disk.clone())?,
@@ -170,7 +171,7 @@ impl Broker {
         let Ok(Some(incarnation)) = meta::topic(local.view, topic) else { return Ok(false) };
         let place = Place { topic: topic.to_owned(), incarnation, partition };
         let mine = meta::owner(local.view, &place).ok().flatten().is_some_and(|o| o == local.me);
-        let how = if mine { "appended by its owner" } else { "answered 202" };
+        let how = if mine { "appended by its owner" } else { "accepted for forwarding" };
         let taken = self.hand_on(&place, record, local)?;
         if taken {
             self.effects.push(BrokerEffect::Acknowledged { place, record, how });
@@ -228,9 +229,9 @@ impl Broker {
                 let Some((_, Asked::Leader(act))) = self.asked.remove(&ask) else { return Ok(()) };
                 self.busy.remove(&act.key());
                 match so {
-                    true => self.without_guard(&act, "the leader says so", local),
+                    true => self.without_guard(&act, "the leader confirmed it by name", local),
                     false => {
-                        self.keep(&act, "the leader says otherwise");
+                        self.keep(&act, "the leader disagrees");
                         Ok(())
                     }
                 }
@@ -254,19 +255,21 @@ impl Broker {
             Asked::SelfBarrier(act) => {
                 self.busy.remove(&act.key());
                 match (ready, is_so(local.view, &act.about())) {
-                    (true, Ok(true)) => {
-                        self.without_guard(&act, "I lead, and my store says so", local)
-                    }
+                    (true, Ok(true)) => self.without_guard(
+                        &act,
+                        "it is the leader, and its metadata agrees after a read barrier",
+                        local,
+                    ),
                     (true, Ok(false)) => {
-                        self.keep(&act, "after the barrier my store says otherwise");
+                        self.keep(&act, "its metadata disagrees after a read barrier");
                         Ok(())
                     }
                     (true, Err(why)) => {
-                        self.keep(&act, &format!("it cannot be read: {why}"));
+                        self.keep(&act, &format!("cannot read the metadata: {why}"));
                         Ok(())
                     }
                     (false, _) => {
-                        self.keep(&act, "my leadership could not be confirmed");
+                        self.keep(&act, "its leadership could not be confirmed");
                         Ok(())
                     }
                 }
@@ -291,23 +294,23 @@ impl Broker {
             return Ok(());
         }
         match self.mode {
-            Mode::Off => self.without_guard(&act, "my store says so", local),
+            Mode::Off => self.without_guard(&act, "it trusts its local metadata", local),
             Mode::Local => {
                 let status = local.status;
                 if status.leader.is_none() {
-                    self.keep(&act, "I know of no leader");
+                    self.keep(&act, "no leader is known");
                     return Ok(());
                 }
                 if status.applied.last.index < status.commit {
-                    self.keep(&act, "I have not applied what I know to be committed");
+                    self.keep(&act, "it has not applied all entries that it knows to be committed");
                     return Ok(());
                 }
-                let why = format!("I hear a leader and have applied {}", status.commit);
+                let why = format!("it knows a leader and has applied {}", status.commit);
                 self.without_guard(&act, &why, local)
             }
             Mode::Leader => {
                 match local.leader {
-                    None => self.keep(&act, "I know of no leader"),
+                    None => self.keep(&act, "no leader is known"),
                     Some(leader) if leader == local.me => {
                         self.occupy(&act, local);
                         self.call(Asked::SelfBarrier(act), Call::Barrier, local);
@@ -347,7 +350,7 @@ impl Broker {
 
     /// Keeps the data, and says why (once for each act and reason).
     pub(super) fn keep(&mut self, act: &Act, why: &str) {
-        let line = format!("keeps: would {}, but {why}", act.describe());
+        let line = format!("does not {}: {why}", act.describe());
         if self.told.insert(line.clone()) {
             self.effects.push(BrokerEffect::Decided(Decision::Keeps, line));
         }
@@ -365,7 +368,9 @@ impl Broker {
                 Ok(_) => self.consider(Act::Remove(copy), local)?,
                 // A read error is no absence; brokers took it for one.
                 Err(_) if self.mode == Mode::Off => self.consider(Act::Remove(copy), local)?,
-                Err(why) => self.keep(&Act::Remove(copy), &format!("it cannot be read: {why}")),
+                Err(why) => {
+                    self.keep(&Act::Remove(copy), &format!("cannot read the metadata: {why}"))
+                }
             }
         }
         match self.mode {
@@ -475,14 +480,14 @@ impl Broker {
         };
         self.without_guard(
             &Act::Remove(copy),
-            &format!("{from} says that {topic} was deleted"),
+            &format!("{from} reported that {topic} was deleted"),
             local,
         )
     }
 
     /// Destroys without a permit, as brokers did.
     fn without_guard(&mut self, act: &Act, why: &str, local: &BrokerView<'_>) -> io::Result<()> {
-        let line = format!("goes on to {}: {why}", act.describe());
+        let line = format!("decides to {}, because {why}", act.describe());
         self.effects.push(BrokerEffect::Decided(Decision::Destroys, line));
         match self.put_off(act, Authority::Word, local.now) {
             Some(_) => self.destroy(act),

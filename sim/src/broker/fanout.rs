@@ -96,7 +96,7 @@ impl Broker {
         match seen.position() {
             Some((attachment, next)) if attachment == link.stamp.incarnation => {
                 self.effects.push(BrokerEffect::Say(format!(
-                    "resumes the cursor of {} at {next} (attachment {attachment})",
+                    "resumes the cursor of {} at offset {next} (attachment {attachment})",
                     link.child.name
                 )));
                 self.run_from(&link, &copy, next);
@@ -113,7 +113,7 @@ impl Broker {
     pub(super) fn anchor_at_tail(&mut self, link: &Link, copy: &Copy) -> io::Result<()> {
         let tail = records::read(&self.disk, &layout::log_of(&copy.dir))?.len() as u64;
         self.effects.push(BrokerEffect::Say(format!(
-            "anchors the cursor of {} at the tail, {tail} (attachment {})",
+            "sets the cursor of {} to the tail, offset {tail} (attachment {})",
             link.child.name, link.stamp.incarnation
         )));
         let path = layout::offset_file(&copy.dir, link);

@@ -90,7 +90,9 @@ impl Guarded {
     /// The stamp of a copy, as it lies on the disk; else why it is not believed.
     fn stamp(&self, copy: &Copy) -> io::Result<Result<CopyStamp, Keep>> {
         let Ok(plane) = &self.plane else {
-            return Ok(Err(Keep::BadStamp("the data plane belongs to somebody else".to_owned())));
+            return Ok(Err(Keep::BadStamp(
+                "the partition storage belongs to another node or cluster".to_owned(),
+            )));
         };
         let all = plane.list().map_err(|e| io::Error::other(e.to_string()))?;
         let found = all.into_iter().find(|found| found.place.dir() == copy.dir);
@@ -231,7 +233,7 @@ impl Broker {
         permit: Permit,
         local: &BrokerView<'_>,
     ) -> io::Result<()> {
-        let line = format!("may {}: {}", act.describe(), permit.proof());
+        let line = format!("gets a permit to {}: {}", act.describe(), permit.proof());
         match self.carry_out(act, permit, local)? {
             Ok(()) => {
                 self.effects.push(BrokerEffect::Decided(Decision::Permits, line));

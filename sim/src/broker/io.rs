@@ -153,18 +153,18 @@ impl Act {
                 format!("reclaim the copy of {}, which has another owner", copy.place)
             }
             Self::Anchor { link, copy, .. } => format!(
-                "anchor the cursor of {} in {} under attachment {}",
+                "reset the cursor of {} in {} for attachment {}",
                 link.child.name, copy.place, link.stamp.incarnation
             ),
             Self::Clean { link, copy } => format!(
-                "remove the cursor of {} in {}, attachment {}",
+                "remove the cursor of {} in {} for attachment {}",
                 link.child.name, copy.place, link.stamp.incarnation
             ),
             Self::Discard(accepted) => format!(
                 "discard an accepted record for {} (incarnation {})",
                 accepted.topic, accepted.incarnation
             ),
-            Self::Reap { name, .. } => format!("remove {name} from the trash for good"),
+            Self::Reap { name, .. } => format!("permanently remove {name} from the trash"),
         }
     }
 

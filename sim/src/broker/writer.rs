@@ -66,7 +66,7 @@ impl Broker {
         local: &BrokerView<'_>,
     ) -> io::Result<()> {
         let Some(copy) = self.ensure_copy(place, local.view)? else {
-            return Err(io::Error::other("the partition is not known here"));
+            return Err(io::Error::other("this node does not know the partition"));
         };
         let path = layout::log_of(&copy.dir);
         let held = records::read(&self.disk, &path)?;

@@ -37,12 +37,17 @@ pub fn check(claim: &Claim<'_>, holds: impl Fn(MemberId) -> bool) -> Verdict {
     let Claim { who, through, leads, membership, known } = claim;
     let Some(term) = leads else {
         if through.index > known.index {
-            return bold(format!("{who} leads nothing and commits {through}; the last is {known}"));
+            return bold(format!(
+                "{who} is not a leader and commits {through}; the last committed entry is {known}"
+            ));
         }
         return Ok(());
     };
     if through.term != *term {
-        return bold(format!("{who} leads term {term} and commits {through} by counting"));
+        return bold(format!(
+            "{who}, the leader of term {term}, commits {through} from an earlier term by \
+         counting replicas"
+        ));
     }
     // Arithmetic of its own: the product's is what is judged.
     for half in [&membership.voters, &membership.outgoing] {
@@ -50,7 +55,7 @@ pub fn check(claim: &Claim<'_>, holds: impl Fn(MemberId) -> bool) -> Verdict {
         let joint = half.is_empty() && !membership.voters.is_empty();
         if !joint && holders * 2 <= half.len() {
             return bold(format!(
-                "{who} commits {through}, which {holders} of {} voters durably hold",
+                "{who} commits {through}, which is durable on only {holders} of {} voters",
                 half.len()
             ));
         }
@@ -74,7 +79,8 @@ pub fn check_match(
         return Ok(());
     }
     bold(format!(
-        "{leader} leads term {term} and takes {member} to hold {matched}; it acknowledged {acknowledged}"
+        "{leader}, the leader of term {term}, has match index {matched} for {member}, \
+         which acknowledged {acknowledged}"
     ))
 }
 

@@ -47,7 +47,7 @@ impl Committed {
             return Err(Violation::new(
                 PROPERTY,
                 format!(
-                    "{who} commits {through}, whose history does not contain {}, committed before",
+                    "{who} commits {through}, whose history lacks the committed entry {}",
                     self.last()
                 ),
             ));
@@ -66,7 +66,9 @@ impl Committed {
         match self.at(claim.index) {
             Some(known) if known != claim => Err(Violation::new(
                 PROPERTY,
-                format!("{who} holds {claim} for committed, elsewhere {known} was committed there"),
+                format!(
+                    "{who} considers {claim} committed, but {known} was committed at that index"
+                ),
             )),
             _ => Ok(()),
         }

@@ -45,17 +45,17 @@ impl Configurations {
         }
         self.seen.insert(entry.id, (**new).clone());
         let Some((at, old)) = self.before(prev, history) else { return Ok(()) };
-        let told = format!("{who} writes {} {new:?} behind {at} {old:?}", entry.id);
+        let told = format!("{who} writes {} {new:?} after {at} {old:?}", entry.id);
         if at.index > committed {
             return wrong(format!("{told}, which is not committed; {committed} is"));
         }
         if !is_lawful(old, new) {
-            return wrong(format!("{told}: no change leads there in one step"));
+            return wrong(format!("{told}: this is not a valid single configuration change"));
         }
         match apart(old, new) {
-            Some((one, other)) => {
-                wrong(format!("{told}: {one:?} decide by the one and {other:?} by the other"))
-            }
+            Some((one, other)) => wrong(format!(
+                "{told}: {one:?} and {other:?} are disjoint quorums of the two configurations"
+            )),
             None => Ok(()),
         }
     }
@@ -84,7 +84,9 @@ impl Configurations {
     pub fn on_answered(&self, at: LogId, to: &Membership) -> Verdict {
         match self.seen.get(&at) {
             Some(settled) if settled == to => Ok(()),
-            other => wrong(format!("{to:?} is said to be settled since {at}, which is {other:?}")),
+            other => wrong(format!(
+                "{to:?} is reported as committed at {at}, but that entry is {other:?}"
+            )),
         }
     }
 
@@ -118,7 +120,10 @@ impl Configurations {
         if self.has_left(member, committed) {
             return Ok(());
         }
-        wrong(format!("{who} takes itself for removed; {:?} is in force", self.settled.1))
+        wrong(format!(
+            "{who} believes that it was removed, but the current configuration is {:?}",
+            self.settled.1
+        ))
     }
 }
 
@@ -134,7 +139,7 @@ pub fn on_send(who: &str, to: MemberId, message: &Message, membership: &Membersh
     if !feeds || membership.members().contains(&to) {
         return Ok(());
     }
-    wrong(format!("{who} feeds {to}, which is no member of {membership:?}"))
+    wrong(format!("{who} replicates to {to}, which is not a member of {membership:?}"))
 }
 
 /// True if one change may make the one of the other.

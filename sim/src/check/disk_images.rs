@@ -35,7 +35,7 @@ impl Image {
     /// If recovery would refuse it.
     pub fn of(who: &str, disk: &MemDisk) -> Result<Self, Violation> {
         Self::found(disk).map_err(|e| {
-            Violation::new(PROPERTY, format!("what is synced on {who} cannot be recovered: {e}"))
+            Violation::new(PROPERTY, format!("cannot recover the synced data of {who}: {e}"))
         })
     }
 
@@ -86,7 +86,8 @@ pub fn check_damaged(who: &str, image: &Image, ground: &Ground, committed: &Comm
         let holds = image.holds(id);
         if ground.holds(id) && !holds {
             return lost(format!(
-                "{who} had synced {id}, which is committed; its disk has no hole there"
+                "{who} had synced the committed entry {id}, but its disk does not report \
+                 that entry as corrupt"
             ));
         }
     }
@@ -101,7 +102,8 @@ pub fn check_member(who: &str, image: &Image, ground: &Ground, committed: &Commi
     let reach = ground.last().index.min(committed.last().index);
     if let Some(id) = committed.at(reach).filter(|id| ground.holds(*id) && !image.holds(*id)) {
         return lost(format!(
-            "{who} had synced {id}, which is committed; its disk proves a log from {} to {}",
+            "{who} had synced the committed entry {id}, but its disk recovers a log from \
+             {} to {}",
             image.log.base(),
             image.log.last()
         ));
@@ -112,7 +114,7 @@ pub fn check_member(who: &str, image: &Image, ground: &Ground, committed: &Commi
 fn proved_end(who: &str, image: &Image, ground: &Ground) -> Verdict {
     if image.hard.term < ground.hard().term || image.log.last() < ground.last() {
         return lost(format!(
-            "{who} had synced {:?} and a log up to {}; its disk proves {:?} and {}",
+            "{who} had synced {:?} and a log up to {}, but its disk recovers {:?} and {}",
             ground.hard(),
             ground.last(),
             image.hard,
@@ -131,7 +133,7 @@ pub fn check_anybody(images: &[(MemberId, Image)], committed: &Committed) -> Ver
     if last == LogId::default() || images.iter().any(|(_, image)| image.holds(last)) {
         return Ok(());
     }
-    lost(format!("{last} is committed, and no disk holds it undamaged"))
+    lost(format!("{last} is committed, but no disk has an intact copy"))
 }
 
 /// The images of all members against what is committed.
@@ -151,7 +153,10 @@ pub fn check_quorum(
         let holders =
             images.iter().filter(|(m, image)| half.contains(m) && image.holds(last)).count();
         if !half.is_empty() && holders * 2 <= half.len() {
-            return lost(format!("{last} is committed; {holders} of {} disks hold it", half.len()));
+            return lost(format!(
+                "{last} is committed, but only {holders} of {} disks have it",
+                half.len()
+            ));
         }
     }
     Ok(())

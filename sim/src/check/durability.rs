@@ -30,14 +30,18 @@ pub fn check(who: &str, held: &Held, model: &Model) -> Verdict {
     for (key, value) in &expected {
         if held.kv.get(key) != Some(value) {
             let found = held.kv.get(key);
-            return differs(format!("{key:?} must hold {value:?} and holds {found:?}"));
+            return differs(format!("{key:?} should be {value:?} but is {found:?}"));
         }
     }
     if let Some(key) = held.kv.keys().find(|key| !expected.contains_key(*key)) {
-        return differs(format!("{key:?} is there and must not be"));
+        return differs(format!("{key:?} exists but should not"));
     }
     if held.topics != *model.topics() {
-        return differs(format!("topics are {:?}, must be {:?}", held.topics, model.topics()));
+        return differs(format!(
+            "the topics are {:?} but should be {:?}",
+            held.topics,
+            model.topics()
+        ));
     }
     Ok(())
 }

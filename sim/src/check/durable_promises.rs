@@ -51,11 +51,11 @@ pub fn presents(who: &str, term: Term, ground: &Ground) -> Verdict {
     if term <= ground.hard().term {
         return Ok(());
     }
-    early(&format!("{who} presents itself in term {term}"), &format!("{:?}", ground.hard()))
+    early(&format!("{who} sends a handshake in term {term}"), &format!("{:?}", ground.hard()))
 }
 
 fn early(what: &str, held: &str) -> Verdict {
-    Err(Violation::new(PROPERTY, format!("{what}; its disk holds {held}")))
+    Err(Violation::new(PROPERTY, format!("{what}, but its disk has {held}")))
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ impl ElectionSafety {
         match self.leaders.insert(term, member) {
             Some(other) if other != member => Err(Violation::new(
                 PROPERTY,
-                format!("both {other} and {member} led in term {term}"),
+                format!("both {other} and {member} were the leader of term {term}"),
             )),
             _ => Ok(()),
         }

@@ -28,7 +28,8 @@ pub fn on_leader(
     Err(Violation::new(
         PROPERTY,
         format!(
-            "{who} leads term {term} with a log that ends at {last} and lacks {known}, which is committed"
+            "{who} is the leader of term {term}, but its log ends at {last} and lacks the \
+             committed entry {known}"
         ),
     ))
 }

@@ -40,7 +40,7 @@ pub fn searched(history: &History) -> Verdict {
             Err(Violation::new(
                 PROPERTY,
                 format!(
-                    "{} (from {} to {}) has no moment{instead}",
+                    "{} (from {} to {}) has no valid linearization point{instead}",
                     history.describe(&failure.operation),
                     failure.operation.begun,
                     failure.position

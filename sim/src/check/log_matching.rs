@@ -29,7 +29,7 @@ impl History {
             return Err(Violation::new(
                 PROPERTY,
                 format!(
-                    "{who} writes {} behind {prev}; elsewhere it follows {known_prev}",
+                    "{who} writes {} after {prev}; on another node it follows {known_prev}",
                     entry.id
                 ),
             ));
@@ -37,7 +37,7 @@ impl History {
         if known != entry {
             return Err(Violation::new(
                 PROPERTY,
-                format!("{who} writes {} as {entry:?}; elsewhere it is {known:?}", entry.id),
+                format!("{who} writes {} as {entry:?}; on another node it is {known:?}", entry.id),
             ));
         }
         Ok(())

@@ -30,14 +30,14 @@ pub fn check(who: &str, weights: &Weights, config: &ReplicaConfig) -> Verdict {
         ("uncommitted entries", weights.uncommitted, core.uncommitted_bytes + run_max(config)),
         ("bytes in flight to a peer", weights.flight_bytes, core.window_bytes + run_max(config)),
         ("appends in flight to a peer", weights.flight_messages, core.window_messages),
-        ("bytes of waiting calls", weights.waiting, config.waiting_bytes),
-        ("reads that wait for a round", weights.reads, core.reads),
+        ("bytes of pending calls", weights.waiting, config.waiting_bytes),
+        ("reads waiting for a quorum round", weights.reads, core.reads),
     ];
     match limits.iter().find(|(_, is, most)| is > most) {
         None => Ok(()),
         Some((what, is, most)) => Err(Violation::new(
             PROPERTY,
-            format!("{who} holds {is} {what}, its configuration allows {most}"),
+            format!("{who} has {is} {what}, but its configured limit is {most}"),
         )),
     }
 }

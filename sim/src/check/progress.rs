@@ -60,7 +60,7 @@ impl Progress {
         Err(Violation::new(
             PROPERTY,
             format!(
-                "nothing moved for {timeouts} election timeouts after healing; {}",
+                "no progress for {timeouts} election timeouts after the faults ended; {}",
                 who_waits()
             ),
         ))

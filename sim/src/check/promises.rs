@@ -46,14 +46,14 @@ impl Promises {
         if term < self.term {
             return Err(Violation::new(
                 PROPERTY,
-                format!("{who} showed term {} and comes back in {term}", self.term),
+                format!("{who} reported term {} and restarts in {term}", self.term),
             ));
         }
         if last < self.acknowledged {
             return Err(Violation::new(
                 PROPERTY,
                 format!(
-                    "{who} acknowledged {} and comes back with a log that ends at {last}",
+                    "{who} acknowledged {} and restarts with a log that ends at {last}",
                     self.acknowledged
                 ),
             ));

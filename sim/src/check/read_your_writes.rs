@@ -34,7 +34,7 @@ impl Answered {
         Err(Violation::new(
             PROPERTY,
             format!(
-                "{who} answered a write at {} and then shows the state at {applied}",
+                "{who} acknowledged a write at {} and then serves the state at {applied}",
                 self.highest
             ),
         ))

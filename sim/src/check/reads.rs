@@ -41,7 +41,8 @@ pub fn check(
         return Err(Violation::new(
             PROPERTY,
             format!(
-                "{who} reads {:?} under {:?} at {applied}; committed is {expected:?}",
+                "{who} reads {:?} for {:?} at {applied}, but the committed value is \
+                 {expected:?}",
                 value,
                 String::from_utf8_lossy(key)
             ),

@@ -85,11 +85,11 @@ impl Reference {
 
     fn compare(&mut self, request: u128, id: LogId, answer: &Bytes) -> Verdict {
         match self.answered.remove(&request) {
-            Some((who, at, said)) if (at, &said) != (id, answer) => {
-                dishonest(format!("{who} answered {said:?} at {at}, {WHO} {answer:?} at {id}"))
-            }
+            Some((who, at, said)) if (at, &said) != (id, answer) => dishonest(format!(
+                "{who} returned {said:?} at {at}, but {WHO} returned {answer:?} at {id}"
+            )),
             None if self.refused.contains(&request) => {
-                dishonest(format!("a call was answered `not committed`, and stands at {id}"))
+                dishonest(format!("a call returned `not committed`, but is in the log at {id}"))
             }
             _ => Ok(()),
         }

@@ -35,18 +35,24 @@ pub fn check(acked: &Acked, committed: &Committed, model: &Model) -> Result<bool
     }
     committed.agrees(&acked.who, acked.at).map_err(|v| Violation::new(PROPERTY, v.evidence))?;
     let Ok(answer) = Answer::decode(&acked.result) else {
-        return Err(violation(acked, format!("the answer {:?} does not decode", acked.result)));
+        return Err(violation(acked, format!("cannot decode the response {:?}", acked.result)));
     };
     match model.answer_at(acked.at.index) {
         Some(expected) if *expected == answer => {}
         other => {
-            return Err(violation(acked, format!("answered {answer:?}, the log yields {other:?}")));
+            return Err(violation(
+                acked,
+                format!("returned {answer:?}, but the log yields {other:?}"),
+            ));
         }
     }
     if let Some(by) = acked.by {
         let refused = matches!(answer, Answer::SessionExpired | Answer::StaleSequence { .. });
         if refused || model.executed_at(by).is_none_or(|at| at > acked.at.index) {
-            return Err(violation(acked, format!("{by:?} was answered {answer:?}, not executed")));
+            return Err(violation(
+                acked,
+                format!("{by:?} returned {answer:?} but was not executed"),
+            ));
         }
     }
     Ok(true)
@@ -60,7 +66,7 @@ pub fn check_refused(who: &str, by: SessionRef, model: &Model) -> Verdict {
     match model.executed_at(by) {
         Some(at) => Err(Violation::new(
             PROPERTY,
-            format!("{who}: {by:?} was answered `not committed` and was executed at {at}"),
+            format!("{who}: {by:?} returned `not committed` but was executed at {at}"),
         )),
         None => Ok(()),
     }

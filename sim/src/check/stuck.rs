@@ -91,8 +91,8 @@ pub fn blame(voters: &[Fact], halves: &[Vec<usize>]) -> Blame {
         };
         if let Some(holder) = group.iter().find(|v| healed(**v)) {
             return Blame::Code(format!(
-                "nothing but the code explains it: {} run, have space and reach one another, and {} \
-                 holds everything that is committed",
+                "faults do not explain the stall: {} are running, connected and have disk \
+                 space, and {} has all committed entries",
                 names(&group),
                 voters[*holder].name
             ));
@@ -100,11 +100,11 @@ pub fn blame(voters: &[Fact], halves: &[Vec<usize>]) -> Blame {
     }
     Blame::Faults(match connected {
         true => format!(
-            "faults alone explain it: of {}, nobody in a majority that is connected holds everything \
-             that is committed",
+            "faults explain the stall: among {}, no member of a connected majority has \
+             all committed entries",
             names(&able)
         ),
-        false => format!("faults alone explain it: no majority of {} is connected", names(&able)),
+        false => format!("faults explain the stall: no majority of {} is connected", names(&able)),
     })
 }
 
@@ -113,15 +113,15 @@ fn too_few(voters: &[Fact], half: &[usize]) -> String {
     let unable = half.iter().map(|v| &voters[*v]).filter(|voter| !voter.can_vote());
     let why = unable.map(|voter| {
         let what = match (voter.held, voter.runs) {
-            (true, _) => "is held",
-            (false, true) => "has no space",
-            (false, false) => "does not run",
+            (true, _) => "is fenced",
+            (false, true) => "has no disk space",
+            (false, false) => "is down",
         };
         format!("{} {what}", voter.name)
     });
     let why = why.collect::<Vec<_>>().join(", ");
     let (needed, all) = (half.len() / 2 + 1, half.len());
-    format!("faults alone explain it: {needed} of {all} voters are needed, {why}")
+    format!("faults explain the stall: {needed} of {all} voters are needed, {why}")
 }
 
 #[cfg(test)]
@@ -155,10 +155,10 @@ mod tests {
         assert!(!excused(&three));
         three[2].runs = false;
         let Blame::Code(why) = blame(&three) else { panic!("two of three suffice") };
-        assert!(why.contains("n1, n2 run") && why.contains("n1 holds"), "{why}");
+        assert!(why.contains("n1, n2 are running") && why.contains("n1 has all"), "{why}");
         three[1].has_space = false;
         let Blame::Faults(why) = blame(&three) else { panic!("one of three cannot") };
-        assert!(why.contains("n2 has no space, n3 does not run"), "{why}");
+        assert!(why.contains("n2 has no disk space, n3 is down"), "{why}");
     }
 
     #[test]
@@ -168,7 +168,7 @@ mod tests {
         assert!(matches!(super::blame(&five, &joint), Blame::Code(_)));
         five[3].runs = false;
         let Blame::Faults(why) = super::blame(&five, &joint) else { panic!("half of two") };
-        assert!(why.contains("2 of 2 voters are needed, n4 does not run"), "{why}");
+        assert!(why.contains("2 of 2 voters are needed, n4 is down"), "{why}");
         let alone = super::blame(&five, &joint[..1]);
         let Blame::Code(why) = alone else { panic!("n4 is none of these") };
         assert!(!why.contains("n5"), "{why}");
@@ -190,7 +190,7 @@ mod tests {
         three[1].damaged.clear();
         three[1].held = true;
         let Blame::Faults(why) = blame(&three) else { panic!("one of three cannot") };
-        assert!(why.contains("n2 is held, n3 is held"), "{why}");
+        assert!(why.contains("n2 is fenced, n3 is fenced"), "{why}");
     }
 
     #[test]

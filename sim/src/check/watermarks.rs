@@ -79,7 +79,8 @@ impl Watermarks {
             return Err(Violation::new(
                 PROPERTY,
                 format!(
-                    "{who} cuts its log from {from} on, although {floor} is committed or applied"
+                    "{who} truncates its log from {from}, although {floor} is committed \
+                     or applied"
                 ),
             ));
         }
@@ -88,7 +89,7 @@ impl Watermarks {
 }
 
 fn back(who: &str, what: &str, before: u64, now: u64) -> Violation {
-    Violation::new(PROPERTY, format!("{who}: the {what} went back from {before} to {now}"))
+    Violation::new(PROPERTY, format!("{who}: the {what} decreased from {before} to {now}"))
 }
 
 #[cfg(test)]

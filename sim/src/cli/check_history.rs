@@ -12,23 +12,24 @@ use std::time::Instant;
 /// Exit status of an input that cannot be read.
 const MALFORMED: u8 = 2;
 
-/// Judge a history of operations on registers.
+/// Check whether a history of register operations is linearizable.
 ///
-/// FILE holds one JSON object a line, an event each, in the order in which they happened: process,
-/// type (invoke, ok, fail, info), f (read, write, cas), key (may be absent: one register), value
-/// (for cas an array of two: expected, new; null is what was never written). An operation that
-/// failed never took effect; one with info, or without an end, takes effect once at any time after
-/// it began, or never, and its process may go on with another.
+/// FILE has one JSON object per line, in event order. The fields are process, type (invoke, ok,
+/// fail, info), f (read, write, cas), key (omit it for a single register) and value. The value of a
+/// cas is an array of the expected and the new value, and null means never written. An operation
+/// that failed had no effect. An operation that ends with info, or never ends, may take effect once
+/// at any time after its invocation. After info, its process may invoke another operation.
 ///
-/// Exit status: 0 linearizable, 1 not, 2 the file is no history, 3 it could not be read or judged.
+/// Exit status: 0 linearizable, 1 not linearizable, 2 the file is not a valid history, 3 the file
+/// could not be read or the search exceeded --effort.
 #[derive(Args)]
 pub(crate) struct CheckHistory {
-    /// The history; - for standard input.
+    /// The history file, or - for standard input.
     file: String,
     /// Print one JSON object to standard output.
     #[arg(long)]
     json: bool,
-    /// Give up on a register after looking at this many situations in one pass.
+    /// Abort the check of a register after this many search states in one pass.
     #[arg(long, default_value_t = 20_000_000)]
     effort: u64,
 }
@@ -39,7 +40,7 @@ impl CheckHistory {
         let text = match read(&file) {
             Ok(text) => text,
             Err(e) => {
-                eprintln!("{file}: {e}; name a file that holds a history, or - for standard input");
+                eprintln!("{file}: {e}; pass a history file, or - for standard input");
                 return ExitCode::from(ENVIRONMENT);
             }
         };
@@ -64,8 +65,8 @@ impl CheckHistory {
             Outcome::Fails(_) => ExitCode::from(FAILED),
             Outcome::Undecided => {
                 eprintln!(
-                    "undecided: too many operations are open at a time for this effort; raise --effort, \
-                     or split the history into one for each key"
+                    "undecided: too many concurrent operations for this effort limit; \
+                     raise --effort, or split the history by key"
                 );
                 ExitCode::from(ENVIRONMENT)
             }
@@ -124,12 +125,11 @@ fn as_text(history: &History, outcome: &Outcome) -> String {
     let what = history.describe(&failure.operation);
     let why = match failure.operation.end {
         End::Fail(_) => "failed, but its effect was observed",
-        End::Ok(_) | End::Open => "cannot be placed",
+        End::Ok(_) | End::Open => "has no valid linearization point",
     };
     let mut text = format!(
-        "not linearizable\n\
-         the first {line} lines show it, fewer do not\n\
-         line {line}: {what}, invoked at line {}, {why}\n",
+        "not linearizable\nthe shortest failing prefix has {line} lines\nline {line}: \
+         {what}, invoked at line {}, {why}\n",
         failure.operation.begun
     );
     let possible = possible(history, failure);

@@ -7,26 +7,26 @@ use serde_json::json;
 use std::process::ExitCode;
 use std::time::Instant;
 
-/// Cut the power at every moment of every short history of a log, with every legal outcome, and
-/// recover from each.
+/// Test log recovery after a power failure at every point of every short workload, with every
+/// possible disk outcome.
 #[derive(Args)]
 pub(crate) struct CrashExplore {
-    /// Steps of a history at most.
+    /// Maximum number of operations in a workload.
     #[arg(long, default_value_t = Bounds::default().ops, value_parser = clap::value_parser!(u32).range(0..=6))]
     ops: u32,
-    /// Crashes inside a recovery, one behind the other, at most.
+    /// Maximum number of consecutive crashes during recovery.
     #[arg(long, default_value_t = Bounds::default().depth, value_parser = clap::value_parser!(u32).range(0..=3))]
     depth: u32,
-    /// Histories of up to this many steps are crashed inside their recoveries too.
+    /// Also crash during recovery for workloads of up to this many operations.
     #[arg(long, default_value_t = Bounds::default().inside)]
     inside: u32,
-    /// Outcomes of a moment that are all visited, at most; of more a sample is taken.
+    /// Maximum number of disk outcomes to enumerate per crash point; larger sets are sampled.
     #[arg(long, default_value_t = Bounds::default().outcomes)]
     outcomes: usize,
-    /// Outcomes of each moment that are drawn besides.
+    /// Number of additional random outcomes per crash point.
     #[arg(long, default_value_t = Bounds::default().draws)]
     draws: usize,
-    /// Seed of what is drawn.
+    /// Seed for the random outcomes.
     #[arg(long, default_value_t = Bounds::default().seed)]
     seed: u64,
     /// Print one JSON object to standard output.
@@ -95,7 +95,9 @@ fn as_text(report: &Report, violation: Option<&Violation>, wall: f64) -> String 
         format!("recoveries      {:>12}", report.recoveries),
     ];
     match violation {
-        None => lines.push("everything acknowledged was there, and nothing unknown".to_owned()),
+        None => lines.push(
+            "all acknowledged data was recovered, and no unexpected data appeared".to_owned(),
+        ),
         Some(violation) => lines.push(format!("FAILED {violation}")),
     }
     lines.join("\n") + "\n"

@@ -12,33 +12,33 @@ use std::process::ExitCode;
 /// What a running node holds locked.
 const LOCK: &str = "lock";
 
-/// Damage a data directory on purpose, to watch what its member makes of it. Work on a copy.
+/// Corrupt a data directory on purpose, to see how its node recovers. Use it on a copy.
 #[derive(Args)]
 pub(crate) struct Damage {
-    /// The data directory of a node that does not run.
+    /// The data directory of a stopped node.
     dir: PathBuf,
-    /// Flip a bit in the record of this entry of the log.
+    /// Flip a bit in the log entry with this index.
     #[arg(long, value_name = "INDEX")]
     entry: Vec<u64>,
-    /// Flip a bit in so many records of the log, as the seed says.
+    /// Flip a bit in this many log records, chosen by --seed.
     #[arg(long, value_name = "BITS", value_parser = parse_count)]
     random: Option<usize>,
-    /// Flip a bit of a file: `FILE:OFFSET`, or `FILE:OFFSET:BIT` with a bit from 0 to 7.
+    /// Flip a bit in a file: `FILE:OFFSET`, or `FILE:OFFSET:BIT` with a bit from 0 to 7.
     #[arg(long, value_name = "FILE:OFFSET[:BIT]", value_parser = parse_flip)]
     flip: Vec<Wish>,
-    /// Let a range of a file read as zeros, as sectors do that were never written.
+    /// Overwrite a range of a file with zeros, as if its sectors had never been written.
     #[arg(long, value_name = "FILE:OFFSET:LEN", value_parser = parse_zero)]
     zero: Vec<Wish>,
-    /// Cut a file to this length.
+    /// Truncate a file to this length.
     #[arg(long, value_name = "FILE:LEN", value_parser = parse_cut)]
     cut: Vec<Wish>,
     /// Remove a file.
     #[arg(long, value_name = "FILE", value_parser = parse_lose)]
     lose: Vec<Wish>,
-    /// What is drawn, is drawn from this.
+    /// Seed for the random choices.
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// Say what would be damaged, and change nothing.
+    /// Print the planned corruption without changing anything.
     #[arg(long)]
     dry_run: bool,
     /// Print one JSON object to standard output.
@@ -51,7 +51,9 @@ fn file_of(text: &str) -> Result<String, String> {
     let inside = |part: &str| !part.is_empty() && part != "." && part != "..";
     match text.split('/').all(inside) && text != LOCK {
         true => Ok(text.to_owned()),
-        false => Err(format!("{text:?} is no file of a data directory, such as log/NAME")),
+        false => Err(format!(
+            "{text:?} is not a path inside a data directory; expected a path such as log/NAME"
+        )),
     }
 }
 
@@ -62,23 +64,23 @@ fn number<T: std::str::FromStr<Err: std::fmt::Display>>(text: &str) -> Result<T,
 fn parse_flip(text: &str) -> Result<Wish, String> {
     let mut parts = text.split(':');
     let (Some(file), Some(offset)) = (parts.next(), parts.next()) else {
-        return Err("write FILE:OFFSET or FILE:OFFSET:BIT".to_owned());
+        return Err("expected FILE:OFFSET or FILE:OFFSET:BIT".to_owned());
     };
     let bit = parts.next().map_or(Ok(0), number)?;
     if bit > 7 || parts.next().is_some() {
-        return Err("a byte has the bits 0 to 7".to_owned());
+        return Err("the bit must be between 0 and 7".to_owned());
     }
     Ok(Wish::Flip { file: file_of(file)?, offset: number(offset)?, bit })
 }
 
 fn parse_zero(text: &str) -> Result<Wish, String> {
     let parts: Vec<&str> = text.split(':').collect();
-    let [file, offset, len] = parts[..] else { return Err("write FILE:OFFSET:LEN".to_owned()) };
+    let [file, offset, len] = parts[..] else { return Err("expected FILE:OFFSET:LEN".to_owned()) };
     Ok(Wish::Zero { file: file_of(file)?, offset: number(offset)?, len: number(len)? })
 }
 
 fn parse_cut(text: &str) -> Result<Wish, String> {
-    let (file, len) = text.split_once(':').ok_or("write FILE:LEN")?;
+    let (file, len) = text.split_once(':').ok_or("expected FILE:LEN")?;
     Ok(Wish::Cut { file: file_of(file)?, len: number(len)? })
 }
 
@@ -91,8 +93,8 @@ impl Damage {
         let wishes = self.wishes();
         if wishes.is_empty() {
             eprintln!(
-                "nothing to damage: say --entry, --random, --flip, --zero, --cut or --lose \
-                 (`holdfast log dump DIR` shows what there is)"
+                "nothing to corrupt: pass --entry, --random, --flip, --zero, --cut or \
+                 --lose (`holdfast log dump DIR` lists the log's contents)"
             );
             return ExitCode::from(USAGE);
         }
@@ -115,13 +117,15 @@ impl Damage {
             ExitCode::from(ENVIRONMENT)
         };
         if !self.dir.join("log").is_dir() {
-            let why = "holds no log; give a node's data directory, the one with `log` in it";
+            let why = "no log found; pass a node's data directory, which contains `log`";
             return Err(said(&why));
         }
         let disk = RealDisk::open(&self.dir).map_err(|e| said(&e))?;
         // Nothing is damaged below the feet of a node that runs.
         let _lock = disk.lock(LOCK).map_err(|e| match e.kind() {
-            ErrorKind::WouldBlock => said(&"a node runs here; stop it, or damage a copy (`cp -a`)"),
+            ErrorKind::WouldBlock => said(
+                &"a running node is using this directory; stop it, or corrupt a copy (`cp -a`)",
+            ),
             _ => said(&e),
         })?;
         let refused = |e: DamageError| {

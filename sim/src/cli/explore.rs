@@ -7,55 +7,56 @@ use serde_json::json;
 use std::process::ExitCode;
 use std::time::Instant;
 
-/// Visit every state of a small cluster within bounds.
+/// Explore every state of a small, bounded cluster.
 #[derive(Args)]
 pub(crate) struct Explore {
-    /// Members.
+    /// Number of nodes.
     #[arg(long, default_value_t = Bounds::default().nodes, value_parser = clap::value_parser!(u8).range(1..=5))]
     nodes: u8,
-    /// Founding voters; the others are learners and machines that no cluster knows yet. All members without it.
+    /// Number of initial voters (default: all nodes). The other nodes are learners or have not
+    /// joined yet.
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=5))]
     voters: Option<u8>,
-    /// Founding learners.
+    /// Number of initial learners.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=4))]
     learners: u8,
-    /// Changes of the configuration at most.
+    /// Maximum number of membership changes.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=15))]
     changes: u8,
-    /// Requests to a leader to hand over at most.
+    /// Maximum number of leadership transfer requests.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=15))]
     transfers: u8,
-    /// Snapshots at most that replace what a member has committed.
+    /// Maximum number of snapshots that compact a member's committed entries.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=15))]
     snapshots: u8,
-    /// Elections at most.
+    /// Maximum number of elections.
     #[arg(long, default_value_t = Bounds::default().terms)]
     terms: u64,
-    /// Election timeouts at most, of followers, candidates and leaders that hear nobody.
+    /// Maximum number of election timeouts on followers, candidates and isolated leaders.
     #[arg(long, default_value_t = Bounds::default().lapses, value_parser = clap::value_parser!(u8).range(0..=15))]
     lapses: u8,
-    /// Commands at most.
+    /// Maximum number of client commands.
     #[arg(long, default_value_t = Bounds::default().entries, value_parser = clap::value_parser!(u8).range(0..=15))]
     entries: u8,
-    /// Crashes and failed writes at most.
+    /// Maximum number of crashes and failed writes.
     #[arg(long, default_value_t = Bounds::default().crashes, value_parser = clap::value_parser!(u8).range(0..=15))]
     crashes: u8,
-    /// Messages at most that are lost to make room or arrive twice.
+    /// Maximum number of messages that are duplicated, or dropped to stay within --flight.
     #[arg(long, default_value_t = Bounds::default().losses, value_parser = clap::value_parser!(u8).range(0..=15))]
     losses: u8,
-    /// Heartbeats at most, beyond what a leader sends on news.
+    /// Maximum number of periodic heartbeats.
     #[arg(long, default_value_t = Bounds::default().beats, value_parser = clap::value_parser!(u8).range(0..=15))]
     beats: u8,
-    /// Linearizable reads at most.
+    /// Maximum number of linearizable reads.
     #[arg(long, default_value_t = Bounds::default().reads, value_parser = clap::value_parser!(u8).range(0..=15))]
     reads: u8,
-    /// Messages in flight at most; 3 without it, or 12 where members come and go.
+    /// Maximum number of messages in flight (default: 3, or 12 with membership changes).
     #[arg(long)]
     flight: Option<usize>,
-    /// Steps from the beginning at most.
+    /// Maximum number of steps from the initial state.
     #[arg(long, default_value_t = Bounds::default().depth)]
     depth: u32,
-    /// Distinct states at most.
+    /// Maximum number of distinct states.
     #[arg(long, default_value_t = Bounds::default().states)]
     states: usize,
     /// Print one JSON object to standard output.
@@ -72,7 +73,7 @@ impl Explore {
         changes.transfers = self.transfers;
         changes.snapshots = self.snapshots;
         if changes.voters.max(1) + changes.learners > self.nodes {
-            eprintln!("--voters and --learners are more than --nodes");
+            eprintln!("--voters plus --learners must not exceed --nodes");
             return ExitCode::from(USAGE);
         }
         let bounds = Bounds {
@@ -131,7 +132,7 @@ fn as_json(report: &Report, wall: f64) -> String {
 
 fn as_text(report: &Report, wall: f64) -> String {
     let [locals, messages, outcomes] = report.sizes;
-    let end = if report.complete { "every state within the bounds" } else { "not all of them" };
+    let end = if report.complete { "every state within the bounds" } else { "search incomplete" };
     let mut lines = vec![
         format!(
             "states           {:>12}   {:.0} a second, {wall:.1} s",
@@ -141,7 +142,7 @@ fn as_text(report: &Report, wall: f64) -> String {
         format!("distinct         {:>12}   {end}", report.distinct),
         format!("depth            {:>12}", report.depth),
         format!("cut by a bound   {:>12}", report.cut),
-        format!("of one member    {locals:>12}   with {messages} messages and {outcomes} steps"),
+        format!("per member       {locals:>12}   with {messages} messages and {outcomes} steps"),
     ];
     match &report.found {
         None => lines.push("every property held in every state".to_owned()),

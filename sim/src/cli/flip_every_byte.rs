@@ -11,23 +11,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-/// Flip a bit at every byte of a small log of several segments, one at a time, on one member of a
-/// cluster of three, and run the cluster each time.
+/// Flip a bit in each byte of one member's small, multi-segment log, and run the three-node cluster
+/// after each flip.
 #[derive(Args)]
 pub(crate) struct FlipEveryByte {
-    /// Flip every so many bytes.
+    /// Distance between flipped bytes.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     stride: u64,
-    /// The first byte.
+    /// Offset of the first byte to flip.
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// How many flips at most.
+    /// Maximum number of flips.
     #[arg(long)]
     count: Option<u64>,
-    /// Seed of the cluster.
+    /// Seed for the cluster.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Threads.
+    /// Number of threads.
     #[arg(long, default_value_t = 1, value_parser = parse_count)]
     jobs: usize,
     /// Print one JSON object to standard output.
@@ -58,7 +58,7 @@ impl FlipEveryByte {
         let bench = match Bench::new(self.seed) {
             Ok(bench) => bench,
             Err(violation) => {
-                eprintln!("the cluster cannot be made: {violation}");
+                eprintln!("cannot set up the cluster: {violation}");
                 return ExitCode::from(FAILED);
             }
         };
@@ -127,11 +127,11 @@ fn as_text(bench: &Bench, report: &Report, wall: f64) -> String {
         format!("flips     {:>9}   {wall:.1} s", report.flips()),
         format!("harmless  {:>9}", report.of(Ending::Harmless)),
         format!("repaired  {:>9}", report.of(Ending::Repaired)),
-        format!("held      {:>9}", report.of(Ending::Held)),
+        format!("fenced    {:>9}", report.of(Ending::Held)),
         format!("refused   {:>9}", report.of(Ending::Refused)),
     ];
     lines.push(match report.violations.len() {
-        0 => "no acknowledged entry was lost, and no wrong one served".to_owned(),
+        0 => "no acknowledged entry was lost, and no wrong entry was served".to_owned(),
         count => format!("FAILED {count} times"),
     });
     lines.join("\n") + "\n"

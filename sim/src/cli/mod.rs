@@ -30,14 +30,18 @@ pub(crate) const ENVIRONMENT: u8 = 3;
 pub(crate) fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
     let number = |part: &str| {
         part.parse::<u64>().map_err(|e| {
-            format!("{part:?}: {e}; write A..B with A below B, such as 0..100, or one seed")
+            format!(
+                "{part:?}: {e}; expected one seed, or a range A..B with A below B, such as 0..100"
+            )
         })
     };
     match text.split_once("..") {
         Some((low, high)) => {
             let seeds = number(low)?..number(high)?;
             match seeds.is_empty() {
-                true => Err(format!("{text} holds no seed; write A..B with A below B")),
+                true => {
+                    Err(format!("the range {text} is empty; expected a range A..B with A below B"))
+                }
                 false => Ok(seeds),
             }
         }
@@ -48,15 +52,16 @@ pub(crate) fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
 /// Reads how many of something there are to be; none of it makes no sense.
 pub(crate) fn parse_count(text: &str) -> Result<usize, String> {
     match text.parse() {
-        Ok(0) => Err("0 is none; give 1 or more".to_owned()),
+        Ok(0) => Err("must be 1 or more".to_owned()),
         Ok(count) => Ok(count),
-        Err(e) => Err(format!("{e}; give 1 or more")),
+        Err(e) => Err(format!("{e}; expected 1 or more")),
     }
 }
 
 /// Reads the name of a profile.
 pub(crate) fn parse_profile(name: &str) -> Result<Profile, String> {
-    Profile::named(name).ok_or_else(|| format!("profiles are {}", PROFILES.join(", ")))
+    Profile::named(name)
+        .ok_or_else(|| format!("unknown profile; expected one of {}", PROFILES.join(", ")))
 }
 
 /// The flag that names a profile, as it is written behind a command.
@@ -78,7 +83,8 @@ pub(crate) fn seconds(micros: u64) -> f64 {
 pub(crate) fn may_change(changes: bool, profile: Profile, groups: usize) -> Result<(), ExitCode> {
     if changes && (profile != Profile::Default || groups > 1) {
         eprintln!(
-            "members change only in the profile `default` with one group: leave --changes out"
+            "--changes needs the `default` profile and a single group; remove --changes, \
+             or --profile and --groups"
         );
         return Err(ExitCode::from(USAGE));
     }
@@ -88,7 +94,7 @@ pub(crate) fn may_change(changes: bool, profile: Profile, groups: usize) -> Resu
 /// Writes to standard output, or reports why not.
 pub(crate) fn print(text: &str) -> Result<(), ExitCode> {
     std::io::stdout().write_all(text.as_bytes()).map_err(|e| {
-        eprintln!("standard output: {e}");
+        eprintln!("cannot write to standard output: {e}");
         ExitCode::from(ENVIRONMENT)
     })
 }
@@ -123,7 +129,7 @@ mod tests {
         assert_eq!(parse_seeds("7"), Ok(7..8));
         for bad in ["abc", "1..x", "5..5", "-1", ""] {
             let why = parse_seeds(bad).expect_err(bad);
-            assert!(why.contains("write A..B with A below B"), "{bad}: {why}");
+            assert!(why.contains("a range A..B with A below B"), "{bad}: {why}");
         }
         assert_eq!(parse_count("2"), Ok(2));
         for bad in ["0", "x", "-1"] {

@@ -9,16 +9,15 @@ use holdfast_sim::tape::{Decision, Tape};
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-/// Run one seed or tape again.
+/// Replay one seed or tape.
 #[derive(Args)]
 pub(crate) struct Replay {
-    /// A seed, or the file of a tape.
+    /// A seed, or the path of a tape file.
     source: String,
     #[command(flatten)]
     origin: Origin,
-    /// Write the run to this file: as a page that draws it if the name ends in .html, as a still
-    /// picture of what is most telling if it ends in .svg, else as one aligned line for each
-    /// transition (`-` for standard output).
+    /// Write the trace to this file: an interactive timeline for .html, a static figure for .svg,
+    /// and text otherwise (`-` for standard output).
     #[arg(long, value_name = "FILE")]
     trace: Option<String>,
 }
@@ -74,7 +73,8 @@ fn unused(tape: &Tape, made: &Tape) -> Option<String> {
     let idle: Vec<_> = tape.decisions.iter().filter(|d| !made.contains(&key(d))).collect();
     let first = idle.first()?;
     Some(format!(
-        "{} of the {} decisions on it changed nothing: nobody asked for them, or they are calm; the first is `{}: {first}`",
+        "{} of the {} decisions on the tape had no effect, because the run never reached \
+         them or they equal the default; the first is `{}: {first}`",
         idle.len(),
         tape.decisions.len(),
         first.place,

@@ -17,45 +17,46 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-/// Run many seeds.
+/// Simulate one cluster per seed.
 #[derive(Args)]
 pub(crate) struct Run {
-    /// The seeds, half open.
+    /// One seed, or a range A..B that excludes B.
     #[arg(long, default_value = "0..100", value_parser = parse_seeds)]
     seeds: Range<u64>,
-    /// What the worlds are made of.
+    /// The mix of cluster sizes, faults and workloads.
     #[arg(long, default_value = "default", value_parser = parse_profile)]
     profile: Profile,
-    /// Members come and go in every run, and not in one of four. The seed that is printed says so itself.
-    /// Only with the profile `default` and one group.
+    /// Change the membership in every run, instead of one run in four. Needs the `default` profile
+    /// and a single group. Printed seeds encode this flag.
     #[arg(long)]
     changes: bool,
-    /// Leaders answer reads by lease. The seed that is printed says so itself.
+    /// Enable lease reads. Printed seeds encode this flag.
     #[arg(long)]
     leases: bool,
-    /// Commands of every type are given beside those of the clients, builds are mixed, and stores sync in the
-    /// background. The seed that is printed says so itself.
+    /// Also issue commands of every type, mix versions, and checkpoint stores in the background.
+    /// Printed seeds encode this flag.
     #[arg(long)]
     commands: bool,
-    /// So many groups on the same machines, each with clients and checkers of its own. Such a run has no tape.
+    /// Number of Raft groups on the same machines, each with its own clients and checkers. Runs
+    /// with several groups have no tape.
     #[arg(long, default_value_t = 1, value_parser = parse_groups)]
     groups: usize,
-    /// Threads; the result does not depend on it.
+    /// Number of threads. It does not affect the results.
     #[arg(long, default_value_t = 1, value_parser = parse_count)]
     jobs: usize,
     /// Print one JSON object to standard output.
     #[arg(long)]
     json: bool,
-    /// Fail if a mark of the product was hit by no seed.
+    /// Fail if a coverage point (mark) is not reached by any seed.
     #[arg(long)]
     require_marks: bool,
-    /// Most seconds to shrink each of the first failures; 0 for none.
+    /// Time limit in seconds for shrinking each failure; 0 disables shrinking.
     #[arg(long, default_value_t = 20)]
     shrink_seconds: u64,
-    /// How many failures are shrunk.
+    /// Maximum number of failures to shrink.
     #[arg(long, default_value_t = 2)]
     shrink: usize,
-    /// Where the tapes of shrunk failures go.
+    /// Directory for the tapes of shrunk failures.
     #[arg(long, default_value = "sim-tapes")]
     tapes: PathBuf,
 }
@@ -131,7 +132,7 @@ impl Run {
         }
         let never = totals.never_hit();
         if self.require_marks && !never.is_empty() {
-            eprintln!("no seed hit: {}", never.join(", "));
+            eprintln!("coverage points not reached by any seed: {}", never.join(", "));
             return ExitCode::from(FAILED);
         }
         if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) }
@@ -164,7 +165,7 @@ impl Run {
                 Failure { tape, shrunk: Some(summary(&shrunk)), ..whole }
             }
             Err(e) => {
-                eprintln!("{}: {e}; --tapes DIR names a directory for tapes", path.display());
+                eprintln!("{}: {e}; choose another directory with --tapes DIR", path.display());
                 whole
             }
         }
@@ -271,7 +272,8 @@ fn as_table(totals: &Totals, wall: f64) -> String {
         format!("replayed entries {:>12}", sum.replayed),
     ];
     lines.push(format!(
-        "election timeouts {:>11.1} without an answer, {:.1} until replicas agreed; excused {}",
+        "election timeouts {:>11.1} without a response, {:.1} until replicas converged; \
+         stalls explained by faults {}",
         timeouts(sum.slowest[0]),
         timeouts(sum.slowest[1]),
         sum.excused
@@ -279,13 +281,13 @@ fn as_table(totals: &Totals, wall: f64) -> String {
     for fault in faults::ALL {
         lines.push(format!("{:<16} {:>12}", fault.name(), sum.faults.of(fault)));
     }
-    lines.push(format!("ran twice        {:>12} seeds, to compare", totals.twice));
+    lines.push(format!("ran twice        {:>12} seeds, to check determinism", totals.twice));
     lines.push(format!(
-        "marks            {:>12} hit, never: {}",
+        "coverage points  {:>12} reached, missed: {}",
         totals.marks.len() - effects(totals).count(),
         totals.never_hit().join(", ")
     ));
-    lines.push(format!("hashes           {:>12} different", totals.hashes));
+    lines.push(format!("hashes           {:>12} distinct", totals.hashes));
     lines.push(format!("trace hash       {:016x}", sum.hash));
     lines.join("\n") + "\n"
 }

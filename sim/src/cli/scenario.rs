@@ -24,34 +24,35 @@ pub(crate) struct ScenarioCommand {
 
 #[derive(Subcommand)]
 enum Verb {
-    /// List every scenario with what it shows.
+    /// List every scenario with a summary.
     List {
         /// Print a JSON array of `name`, `summary` and `loss`.
         #[arg(long)]
         json: bool,
     },
-    /// Run a scenario; exit 1 if any seed loses data or breaks a property.
+    /// Run a scenario; exit 1 if any seed loses data or violates a property.
     Run(Run),
 }
 
 #[derive(Args)]
 struct Run {
-    /// The scenario; `list` names them.
+    /// The scenario's name, from `scenario list`.
     name: String,
-    /// How the brokers make sure before they destroy: `on` is the product's guard.
+    /// What brokers check before they destroy data: `off` (nothing), `local` (that the replica
+    /// seems up to date), `leader` (ask the leader by name) or `on` (the deletion guard).
     #[arg(long, default_value = "on", value_parser = parse_mode)]
     guard: Mode,
-    /// One seed, told as a story.
+    /// Run this seed and print its events.
     #[arg(long, default_value_t = 0, conflicts_with = "seeds")]
     seed: u64,
-    /// Many seeds, half open.
+    /// Run a range of seeds A..B, which excludes B, and print a summary.
     #[arg(long, value_parser = parse_seeds)]
     seeds: Option<Range<u64>>,
-    /// Threads for many seeds; the result does not depend on it.
+    /// Number of threads for --seeds. It does not affect the results.
     #[arg(long, default_value_t = 1, value_parser = parse_count)]
     jobs: usize,
-    /// Write the trace of one seed to this file: a page if it ends in .html, a picture if it ends
-    /// in .svg, else one aligned line for each transition (`-` for standard output).
+    /// Write the trace to this file: an interactive timeline for .html, a static figure for .svg,
+    /// and text otherwise (`-` for standard output).
     #[arg(long, conflicts_with = "seeds")]
     trace: Option<String>,
     /// Print one JSON object to standard output.
@@ -90,7 +91,7 @@ impl Run {
     fn execute(self) -> ExitCode {
         let Some(scenario) = scenario::named(&self.name) else {
             eprintln!(
-                "there is no scenario {:?}; `holdfast-sim scenario list` names them",
+                "unknown scenario {:?}; run `holdfast-sim scenario list` to see the names",
                 self.name
             );
             return ExitCode::from(USAGE);
@@ -131,8 +132,12 @@ impl Run {
         recording.conclude(report.broken().as_ref());
         let again =
             format!("holdfast-sim scenario run {name} --guard {guard} --seed {}", self.seed);
-        let facts = [("what", scenario.summary.to_owned()), ("again", again)];
+        let facts = [("scenario", scenario.summary.to_owned()), ("reproduce", again)];
         recording.facts = facts.map(|(name, value)| (name.to_owned(), value)).to_vec();
+        if report.is_good() && report.due > 0 {
+            let result = format!("all {} expected records are intact", report.due);
+            recording.facts.push(("result".to_owned(), result));
+        }
         write_recording(path, &recording)
     }
 
@@ -152,7 +157,7 @@ impl Run {
             lines.push(format!("... and {} more", report.lost.len() - 5));
         }
         lines.push(format!(
-            "{} records due, {} events, {:.1} virtual seconds",
+            "{} records expected, {} events, {:.1} virtual seconds",
             report.due,
             report.summary.events,
             seconds(report.summary.virtual_micros)
@@ -178,7 +183,8 @@ impl Run {
         } else {
             let losing = reports.iter().filter(|report| !report.lost.is_empty()).count();
             format!(
-                "{} with the guard {}: {} seeds, {losing} lost data, {} broke another property, {wall:.1} s\n{verdict}\n",
+                "{} with the guard {}: {} seeds, {losing} lost data, {} violated another \
+                 property, {wall:.1} s\n{verdict}\n",
                 scenario.name,
                 self.guard.name(),
                 reports.len(),

@@ -9,23 +9,24 @@ use holdfast_sim::shrink::{Shrunk, Size, Task, shrink};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// Find a small tape on which the same property fails.
+/// Find a small tape that violates the same property.
 #[derive(Args)]
 pub(crate) struct Shrink {
-    /// A seed, or the file of a tape.
+    /// A seed, or the path of a tape file.
     source: String,
     #[command(flatten)]
     origin: Origin,
     /// Write the tape to this file (`-` for standard output).
     #[arg(long, default_value = "-")]
     out: String,
-    /// Most time.
+    /// Time limit in seconds.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// Most runs: the result is the same on every machine that reaches them in time.
+    /// Maximum number of runs. The result is the same on every machine that completes them within
+    /// the time limit.
     #[arg(long, default_value_t = 20_000)]
     runs: u64,
-    /// The property that must fail; without it, whichever fails.
+    /// The property that the tape must violate (default: the one that the input violates).
     #[arg(long)]
     property: Option<String>,
 }

@@ -9,29 +9,32 @@ use holdfast_sim::scenario;
 use holdfast_sim::tape::{Play, Tape};
 use std::process::ExitCode;
 
-/// What the seed or the tape is of.
+/// Selects the kind of run that a seed or tape describes.
 #[derive(Args)]
 pub(crate) struct Origin {
-    /// What the world of a seed is made of.
+    /// The mix of cluster sizes, faults and workloads for a seed.
     #[arg(long, default_value = "default", value_parser = parse_profile)]
     pub(crate) profile: Profile,
-    /// The seed is one of this scenario (`scenario list` names them).
+    /// Run the seed in this scenario (see `scenario list`).
     #[arg(long, value_parser = parse_scenario, conflicts_with = "profile")]
     scenario: Option<&'static str>,
-    /// How the brokers of a scenario make sure before they destroy, whatever its tape says; `on` is
-    /// the product's guard, and what a seed is run with.
+    /// What a scenario's brokers check before they destroy data: `off`, `local`, `leader` or `on`.
+    /// Overrides the tape's setting. The default for a seed is `on`, the deletion guard.
     #[arg(long, value_parser = parse_mode)]
     guard: Option<Mode>,
 }
 
 /// Reads the name of a mode.
 pub(crate) fn parse_mode(name: &str) -> Result<Mode, String> {
-    Mode::named(name).ok_or_else(|| format!("the guard is {}", Mode::NAMES.join(", ")))
+    Mode::named(name)
+        .ok_or_else(|| format!("unknown guard mode; expected one of {}", Mode::NAMES.join(", ")))
 }
 
 fn parse_scenario(name: &str) -> Result<&'static str, String> {
     let found = scenario::named(name).map(|found| found.name);
-    found.ok_or_else(|| "no such scenario; `holdfast-sim scenario list` names them".to_owned())
+    found.ok_or_else(|| {
+        "unknown scenario; run `holdfast-sim scenario list` to see the names".to_owned()
+    })
 }
 
 /// Reads `17`, `seed:17` or the path of a tape; reports what is wrong with it.
@@ -44,17 +47,20 @@ pub(crate) fn source(text: &str, origin: &Origin) -> Result<Source, ExitCode> {
         let mode = origin.guard.unwrap_or(Mode::On);
         return match origin.scenario.and_then(|name| Play::of(name, mode)) {
             Some(play) => Ok(Source::Play(seed, play)),
-            None if origin.guard.is_some() => {
-                Err(senseless("a campaign has no --guard; name a --scenario, or leave it out"))
-            }
+            None if origin.guard.is_some() => Err(senseless(
+                "--guard applies only to scenarios; add --scenario, or remove --guard",
+            )),
             None => Ok(Source::Seed(seed, origin.profile)),
         };
     }
     if origin.scenario.is_some() {
-        return Err(senseless("a tape names its scenario itself; leave --scenario out"));
+        return Err(senseless(
+            "--scenario cannot be used with a tape, which names its own scenario; remove \
+         --scenario",
+        ));
     }
     let read = std::fs::read_to_string(text).map_err(|e| {
-        eprintln!("{text}: {e}; give a seed, or the file of a tape");
+        eprintln!("{text}: {e}; expected a seed or the path of a tape file");
         ExitCode::from(ENVIRONMENT)
     })?;
     let mut tape = Tape::parse(&read).map_err(|e| {
@@ -63,7 +69,11 @@ pub(crate) fn source(text: &str, origin: &Origin) -> Result<Source, ExitCode> {
     })?;
     match (&mut tape.play, origin.guard) {
         (Some(play), Some(guard)) => *play = play.guarded(guard),
-        (None, Some(_)) => return Err(senseless("this tape is of no scenario; leave --guard out")),
+        (None, Some(_)) => {
+            return Err(senseless(
+                "--guard applies only to scenarios, and this tape has none; remove --guard",
+            ));
+        }
         (_, None) => {}
     }
     Ok(Source::Tape(tape))

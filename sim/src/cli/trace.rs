@@ -53,7 +53,7 @@ fn describe(recording: &mut Recording, named: &str, run: &Run, source: &Source) 
         None => format!("{kind} {named}"),
     };
     let facts = [
-        ("again", format!("holdfast-sim replay {named}{flags}")),
+        ("reproduce", format!("holdfast-sim replay {named}{flags}")),
         ("virtual seconds", format!("{:.3}", seconds(summary.virtual_micros))),
         ("events", summary.events.to_string()),
         ("acknowledged", summary.acked.to_string()),

@@ -397,7 +397,8 @@ fn disagreement(local: &Local) -> Option<Violation> {
     let gap = told.iter().enumerate().find(|(n, e)| e.id.index.0 != *n as u64 + first);
     if local.core.last() != last || other.is_some() || gap.is_some() {
         let last = local.core.last();
-        let what = format!("memory ends at {last}, the disk was told to hold {told:?}");
+        let what =
+            format!("the in-memory log ends at {last}, but the writes sent to disk give {told:?}");
         return Some(Violation::new(crate::check::log_matching::PROPERTY, what));
     }
     let all = local.mirror.memberships().map(|(_, m)| Configuration::of(m)).collect::<Vec<_>>();
@@ -405,8 +406,10 @@ fn disagreement(local: &Local) -> Option<Violation> {
         let apart = pair[0].apart(pair[1])?;
         Some([pair[0].to_string(), pair[1].to_string(), names(apart)])
     })?;
-    let what =
-        format!("after {old} come {new}: {apart} could decide by the one, others by the other");
+    let what = format!(
+        "{old} is followed by {new}: {apart} is a quorum of one and is disjoint from a \
+         quorum of the other"
+    );
     Some(Violation::new(configurations::PROPERTY, what))
 }
 

@@ -89,7 +89,7 @@ impl fmt::Display for Configuration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&names(self.voters))?;
         if self.outgoing != 0 {
-            write!(f, " and, until it is over, {}", names(self.outgoing))?;
+            write!(f, " joint with {}", names(self.outgoing))?;
         }
         if self.learners != 0 {
             write!(f, "; {} learn", names(self.learners))?;

@@ -57,7 +57,7 @@ impl Local {
             let yes = |(_, m): &(_, Message)| matches!(m, Message::VoteReply { granted: true, .. });
             if !answer.iter().any(yes) {
                 let what =
-                    format!("{} refuses its vote to a log that ends at {last} too", self.name());
+                    format!("{} also denies its vote to a log that ends at {last}", self.name());
                 return Err(Violation::new(progress::PROPERTY, what));
             }
         }
@@ -89,7 +89,7 @@ impl Local {
         if asked.core.role() == RoleKind::Follower {
             return Ok(());
         }
-        let what = format!("{} campaigns when asked, and votes no more", self.name());
+        let what = format!("{} campaigns on request but is no longer a voter", self.name());
         Err(Violation::new(configurations::PROPERTY, what))
     }
 

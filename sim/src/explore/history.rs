@@ -141,7 +141,10 @@ impl History {
     fn lead(&mut self, term: u64, member: u8) -> Verdict {
         match self.leaders.binary_search_by_key(&term, |(t, _)| *t) {
             Ok(at) if self.leaders[at].1 != member => {
-                let what = format!("both n{} and n{member} led in term {term}", self.leaders[at].1);
+                let what = format!(
+                    "both n{} and n{member} were the leader of term {term}",
+                    self.leaders[at].1
+                );
                 Err(Violation::new(election_safety::PROPERTY, what))
             }
             Ok(_) => Ok(()),
@@ -156,7 +159,7 @@ impl History {
         let mut known = self.committed.iter().map(|(cell, ..)| *cell).zip(log);
         if let Some(at) = known.position(|(a, b)| !same(a, *b)) {
             let what = format!(
-                "n{member} commits {} at i{}, committed before was {}",
+                "n{member} commits {} at i{}, but {} was already committed there",
                 show(log[at]),
                 at + 1,
                 show(self.committed[at].0),
@@ -192,7 +195,8 @@ impl History {
             let holders = set(views, |view| holds(catalog.log(view.image), at, *cell));
             if !by.decides(holders) {
                 let what = format!(
-                    "{} at i{} is committed, but durable on {} alone; it takes a majority of {by}",
+                    "{} at i{} is committed but durable only on {}; it needs a majority \
+                     of {by}",
                     show(*cell),
                     at + 1,
                     names(holders)
@@ -240,7 +244,7 @@ impl History {
             .enumerate()
             .map(|(n, view)| format!("n{} at {} by {}", n + 1, view.last, view.rules))
             .collect();
-        let what = format!("nobody could ever be elected: {}", ends.join(", "));
+        let what = format!("no member can ever be elected: {}", ends.join(", "));
         Err(Violation::new(progress::PROPERTY, what))
     }
 
@@ -279,7 +283,8 @@ fn matching((who, log): (usize, &[Cell]), (other, theirs): (usize, &[Cell])) -> 
         }
         let Some(before) = differs.filter(|_| a.0 == b.0) else { continue };
         let what = format!(
-            "n{who} and n{other} both hold an entry of term {} at i{}, and differ at i{}: {} and {}",
+            "n{who} and n{other} both have an entry of term {} at i{}, but differ at i{}: \
+             {} and {}",
             a.0,
             at + 1,
             before + 1,

@@ -145,7 +145,7 @@ impl Local {
         panic::catch_unwind(AssertUnwindSafe(all)).unwrap_or_else(|panic| {
             let text = panic.downcast_ref::<String>().map(String::as_str);
             let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-            Err(Violation::new("panic", text.unwrap_or("a panic without a text")))
+            Err(Violation::new("panic", text.unwrap_or("a panic without a message")))
         })
     }
 
@@ -270,8 +270,11 @@ impl Local {
         }
         if !led && self.core.role() == RoleKind::Leader {
             if !self.is_elector() {
-                let what =
-                    format!("{} leads {}, and does not vote", self.name(), self.core.hard().term);
+                let what = format!(
+                    "{} is the leader of {} but is not a voter",
+                    self.name(),
+                    self.core.hard().term
+                );
                 return Err(Violation::new(configurations::PROPERTY, what));
             }
             deeds.leads = Some(self.core.hard().term);
@@ -350,8 +353,9 @@ impl Local {
         };
         if unbacked {
             let last = self.image.last();
-            let what =
-                format!("{message:?} leaves, but durable are {hard:?} and entries to {last}");
+            let what = format!(
+                "{message:?} is sent, but only {hard:?} and entries up to {last} are durable"
+            );
             return Err(Violation::new(promises::PROPERTY, what));
         }
         Ok(())

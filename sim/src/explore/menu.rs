@@ -102,7 +102,7 @@ impl fmt::Display for Wish {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Add(m) => write!(f, "to add n{} as a learner", m.0),
-            Self::Promote(m) => write!(f, "to let n{} vote", m.0),
+            Self::Promote(m) => write!(f, "to promote n{}", m.0),
             Self::Remove(m) => write!(f, "to remove n{}", m.0),
             Self::Replace(old, new) => write!(f, "to replace n{} with n{}", old.0, new.0),
         }

@@ -120,9 +120,12 @@ fn search(
     let Bounds { nodes, lapses, entries, crashes, losses, beats, reads, .. } = *bounds;
     let Changes { voters, learners, changes: wishes, transfers, snapshots } = *changes;
     let counts = [lapses, entries, crashes, losses, beats, reads, wishes, transfers, snapshots];
-    assert!(counts.iter().all(|c| *c <= PART_MAX), "counts are at most {PART_MAX}");
-    assert!((1..=5).contains(&nodes), "1 to 5 members");
-    assert!(voters.max(1) + learners <= nodes, "more voters and learners than members");
+    assert!(counts.iter().all(|c| *c <= PART_MAX), "each bound must be at most {PART_MAX}");
+    assert!((1..=5).contains(&nodes), "the cluster must have 1 to 5 members");
+    assert!(
+        voters.max(1) + learners <= nodes,
+        "voters plus learners must not exceed the number of members"
+    );
     let mut search = Search::new(bounds, changes, also);
     let mut report = Report::default();
     let mut frontier = std::mem::take(&mut search.next);

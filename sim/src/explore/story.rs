@@ -40,11 +40,8 @@ impl Search<'_> {
                 ((argument >> MEMBER) as usize, argument & ((1 << MEMBER) - 1))
             };
             let what = tell_move(&self.catalog, kind, argument, member);
-            let dies = if writes(*by) == Writes::Die {
-                ", and dies before it has written that"
-            } else {
-                ""
-            };
+            let dies =
+                if writes(*by) == Writes::Die { ", and crashes before persisting it" } else { "" };
             lines.push(format!("{:>3}  {what}{dies}", n + 1));
             if kind == kind::LOSE {
                 continue;
@@ -112,12 +109,13 @@ fn tell_local(local: &super::local::Local) -> String {
     let voted = hard.voted_for.map_or_else(|| "nobody".to_owned(), |m| format!("n{}", m.0));
     let role = match local.core.role() {
         RoleKind::Follower => "follows",
-        RoleKind::PreCandidate => "asks around",
-        RoleKind::Candidate => "stands",
+        RoleKind::PreCandidate => "requests pre-votes",
+        RoleKind::Candidate => "campaigns",
         RoleKind::Leader => "leads",
     };
     format!(
-        "is: n{} {role} in {}, voted for {voted}; log [{}], durable to i{}, {} writes under way; commit {}",
+        "state: n{} {role} in {}, voted for {voted}; log [{}], durable to i{}, {} writes \
+         in flight; commit {}",
         local.core.member().0,
         hard.term,
         log.join(", "),
@@ -135,35 +133,37 @@ fn tell_move(catalog: &Catalog, kind: u32, argument: u32, member: usize) -> Stri
     };
     match kind {
         kind::DELIVER => about("receives"),
-        kind::REPEAT => about("receives, not for the last time,"),
-        kind::LOSE => about("will never see"),
-        kind::TIME_OUT => format!("{me} hears nothing until its time is over"),
-        kind::ALONE => format!("{me} hears nothing until its time is over, and nobody hears it"),
-        kind::BEAT => format!("{me} is due to send heartbeats"),
-        kind::SILENCE => format!("{me} leads and hears nobody for two election timeouts"),
-        kind::PROPOSE => format!("{me} is given command {argument}"),
+        kind::REPEAT => about("receives a duplicate of"),
+        kind::LOSE => about("never receives"),
+        kind::TIME_OUT => format!("{me} reaches its election timeout"),
+        kind::ALONE => format!("{me} reaches its election timeout, and its messages are lost"),
+        kind::BEAT => format!("{me} reaches its heartbeat interval"),
+        kind::SILENCE => {
+            format!("{me} is the leader and receives nothing for two election timeouts")
+        }
+        kind::PROPOSE => format!("{me} receives command {argument}"),
         kind::PERSIST => format!("{me}: its oldest write becomes durable"),
         kind::CRASH => {
-            format!("{me} dies after {argument} of its writes became durable, and starts again")
+            format!("{me} crashes after {argument} of its writes became durable, and restarts")
         }
-        kind::FAIL => format!("{me}: its oldest write fails, and its log is opened again"),
+        kind::FAIL => format!("{me}: its oldest write fails, and its log is reopened"),
         kind::CHANGE => format!("{me} is asked {}", Wish::of(argument)),
-        kind::TRANSFER => format!("{me} is asked to hand over to n{argument}"),
-        kind::SNAPSHOT => format!("{me} gives up what is committed for a snapshot"),
-        _ => format!("{me} is asked for read {argument}"),
+        kind::TRANSFER => format!("{me} is asked to transfer leadership to n{argument}"),
+        kind::SNAPSHOT => format!("{me} compacts its committed entries into a snapshot"),
+        _ => format!("{me} receives read {argument}"),
     }
 }
 
 fn tell_message(message: &Message) -> String {
     match message {
         Message::Vote { term, pre, last, .. } => {
-            let what = if *pre { "question whether it could win" } else { "request for votes in" };
+            let what = if *pre { "pre-vote request for" } else { "request for votes in" };
             format!("{what} {term} (log ends at {last})")
         }
         Message::VoteReply { asked, granted, pre, term } => {
             let what = if *granted { "yes" } else { "no" };
             let kind = if *pre { "pre-vote" } else { "vote" };
-            format!("{what} to the {kind} for {asked} (says {term})")
+            format!("{what} to the {kind} for {asked} (in {term})")
         }
         Message::Append { term, round, prev, commit, entries, .. } => {
             let ids: Vec<String> = entries.iter().map(|e| e.id.to_string()).collect();
@@ -179,10 +179,10 @@ fn tell_message(message: &Message) -> String {
             }
         },
         Message::TimeoutNow { term, last, .. } => {
-            format!("the request to campaign at once, from {term} and with {last}")
+            format!("TimeoutNow from {term} with {last}")
         }
         Message::SnapshotOffer { term, meta, .. } => format!("snapshot of {term} to {}", meta.last),
-        Message::SnapshotAck { .. } => "word that it has the snapshot".to_owned(),
+        Message::SnapshotAck { .. } => "snapshot acknowledgement".to_owned(),
         other => format!("{other:?}"),
     }
 }

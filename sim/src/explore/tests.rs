@@ -54,7 +54,9 @@ fn the_claim_that_no_command_is_ever_committed_is_refuted_by_a_path_that_commits
     let bounds = Bounds { crashes: 0, losses: 0, ..small() };
     let path = refute(&bounds, &|history| history.commands() == 0);
     let text = path.join("\n");
-    for needed in ["hears nothing", "request for votes", "given command 1", "commits to t2.i3"] {
+    for needed in
+        ["election timeout", "request for votes", "receives command 1", "commits to t2.i3"]
+    {
         assert!(text.contains(needed), "{needed}:\n{text}");
     }
 }
@@ -63,7 +65,7 @@ fn the_claim_that_no_command_is_ever_committed_is_refuted_by_a_path_that_commits
 fn the_claim_that_only_one_term_is_led_is_refuted_even_with_messages_out_of_date() {
     let bounds = Bounds { entries: 0, ..small() };
     let path = refute(&bounds, &|history| history.terms_led() < 2);
-    assert!(path.iter().any(|line| line.contains("stands in t3")), "{path:#?}");
+    assert!(path.iter().any(|line| line.contains("campaigns in t3")), "{path:#?}");
 }
 
 #[test]
@@ -128,7 +130,7 @@ fn a_leader_that_removed_itself_may_lead_on_until_it_has_handed_over() {
 #[test]
 fn the_claim_that_no_member_ever_leaves_is_refuted_by_way_of_the_joint_phase() {
     let path = refute_change(leaving(), &|history| history.electors() == 0b111);
-    for needed in ["is asked to remove", "and, until it is over, n1 n2 n3", "commits to t2.i4"] {
+    for needed in ["is asked to remove", "joint with n1 n2 n3", "commits to t2.i4"] {
         assert!(path.contains(needed), "{needed}:\n{path}");
     }
 }
@@ -136,7 +138,7 @@ fn the_claim_that_no_member_ever_leaves_is_refuted_by_way_of_the_joint_phase() {
 #[test]
 fn the_claim_that_no_learner_ever_votes_is_refuted() {
     let path = refute_change(joining(), &|history| history.electors() == 0b01);
-    assert!(path.contains("is asked to let n2 vote"), "{path}");
+    assert!(path.contains("is asked to promote n2"), "{path}");
 }
 
 #[test]

@@ -72,26 +72,31 @@ pub fn parse(text: &str) -> Result<History, BadLine> {
     Ok(reader.history)
 }
 
-const FORM: &str = "write one JSON object a line, such as \
-    {\"process\":0,\"type\":\"invoke\",\"f\":\"write\",\"key\":\"x\",\"value\":1}";
+const FORM: &str = "expected one JSON object per line, such as \
+ {\"process\":0,\"type\":\"invoke\",\"f\":\"write\",\"key\":\"x\",\"value\":1}";
 
 impl Reader {
     fn event(&mut self, line: usize, content: &str) -> Result<(), Bad> {
         let json: Json =
-            serde_json::from_str(content).map_err(|e| (format!("no JSON ({e})"), FORM))?;
+            serde_json::from_str(content).map_err(|e| (format!("invalid JSON ({e})"), FORM))?;
         let Json::Object(fields) = json else {
-            return Err(("no JSON object".into(), FORM));
+            return Err(("not a JSON object".into(), FORM));
         };
         let process = match fields.get("process") {
             Some(Json::Number(number)) => number.to_string(),
             Some(Json::String(text)) => text.clone(),
             Some(other) => {
-                return Err((format!("`process` is {other}"), "give a number or a text"));
+                return Err((format!("`process` is {other}"), "expected a number or a string"));
             }
-            None => return Err(("no `process`".into(), "say which process this is of")),
+            None => {
+                return Err((
+                    "missing `process`".into(),
+                    "add the process that performed this operation",
+                ));
+            }
         };
         let kind = text(&fields, "type")?.ok_or_else(|| {
-            ("no `type`".to_owned(), "give one of \"invoke\", \"ok\", \"fail\", \"info\"")
+            ("missing `type`".to_owned(), "expected one of \"invoke\", \"ok\", \"fail\", \"info\"")
         })?;
         match kind {
             "invoke" => self.invoke(line, process, &fields),
@@ -100,7 +105,7 @@ impl Reader {
             "info" => self.ended(&process, &fields, End::Open),
             other => Err((
                 format!("`type` is {other:?}"),
-                "give one of \"invoke\", \"ok\", \"fail\", \"info\"",
+                "expected one of \"invoke\", \"ok\", \"fail\", \"info\"",
             )),
         }
     }
@@ -114,32 +119,34 @@ impl Reader {
         if let Some(pending) = self.open.get(&process) {
             return Err((
                 format!(
-                    "process {process} invokes while its operation of line {} is open",
+                    "process {process} invokes an operation while its operation from line \
+                     {} is still pending",
                     pending.line
                 ),
-                "end that operation first (`info` if its outcome is unknown), or use another process",
+                "complete that operation first (`info` if its outcome is unknown), or use \
+                 another process",
             ));
         }
         let Some(f) = text(fields, "f")? else {
-            return Err(("no `f`".into(), "give one of \"read\", \"write\", \"cas\""));
+            return Err(("missing `f`".into(), "expected one of \"read\", \"write\", \"cas\""));
         };
         let given = fields.get("value").cloned();
         match (f, &given) {
             ("read", _) | ("write", Some(_)) => {}
             ("write", None) => {
-                return Err(("a write without `value`".into(), "say what is written"));
+                return Err(("a write without `value`".into(), "add the value that is written"));
             }
             ("cas", Some(Json::Array(pair))) if pair.len() == 2 => {}
             ("cas", _) => {
                 return Err((
-                    "a cas needs as `value` an array of two".into(),
-                    "write [expected, new]",
+                    "the `value` of a cas must be an array of two elements".into(),
+                    "use [expected, new]",
                 ));
             }
             (other, _) => {
                 return Err((
                     format!("`f` is {other:?}"),
-                    "registers know \"read\", \"write\" and \"cas\" only",
+                    "expected one of \"read\", \"write\", \"cas\"",
                 ));
             }
         }
@@ -151,14 +158,14 @@ impl Reader {
     fn ended(&mut self, process: &str, fields: &Map<String, Json>, end: End) -> Result<(), Bad> {
         let Some(pending) = self.open.remove(process) else {
             return Err((
-                format!("process {process} ends an operation that it did not invoke"),
-                "every end needs an `invoke` of the same process before it",
+                format!("process {process} completes an operation that it did not invoke"),
+                "every completion needs an earlier `invoke` by the same process",
             ));
         };
         let began = pending.line;
         let other = |what: &str| {
-            let what = format!("{what} differs from that of line {began}, which this line ends");
-            Err((what, "an end must agree with its beginning"))
+            let what = format!("{what} differs from the invocation on line {began}");
+            Err((what, "a completion must match its invocation"))
         };
         if text(fields, "f")?.is_some_and(|f| f != pending.f) {
             return other("`f`");
@@ -192,7 +199,7 @@ impl Reader {
                 let Some(value) = said else {
                     return Err((
                         "an ok read without `value`".into(),
-                        "say what it returned (null if nothing was written)",
+                        "add the value that it returned (null if the key was never written)",
                     ));
                 };
                 Action::Read(self.value(value))
@@ -224,7 +231,9 @@ fn text<'a>(fields: &'a Map<String, Json>, name: &str) -> Result<Option<&'a str>
     match fields.get(name) {
         None | Some(Json::Null) => Ok(None),
         Some(Json::String(text)) => Ok(Some(text)),
-        Some(other) => Err((format!("`{name}` is {other}"), "give a text in quotation marks")),
+        Some(other) => {
+            Err((format!("`{name}` is {other}"), "expected a string in quotation marks"))
+        }
     }
 }
 

@@ -115,7 +115,7 @@ impl<'a> Register<'a> {
             Action::Read(_) | Action::Write(_) => "",
             Action::Cas { .. } => "matched what it expected, ",
         };
-        format!("{lie}: {what}{}; against it: {}", span(observer), others.join(", "))
+        format!("{lie}: {what}{}; conflicting operations: {}", span(observer), others.join(", "))
     }
 }
 

@@ -83,7 +83,7 @@ impl Mutant {
     pub fn read(name: &str, text: &str) -> Result<Self, String> {
         let (head, diff) = split(text)?;
         let mut fields = fields_of(head)?;
-        let mut field = |key: &str| fields.remove(key).ok_or_else(|| format!("no {key}"));
+        let mut field = |key: &str| fields.remove(key).ok_or_else(|| format!("missing {key}"));
         Ok(Self {
             name: name.to_owned(),
             source: field("source")?,
@@ -111,7 +111,7 @@ const FORMERLY: &str = "formerly";
 /// # Errors
 /// If there is no diff.
 pub fn split(text: &str) -> Result<(&str, &str), String> {
-    Ok(text.split_at(text.find("--- ").ok_or("no diff")?))
+    Ok(text.split_at(text.find("--- ").ok_or("the patch has no diff")?))
 }
 
 /// The names that a mutant had before, as the header of its file lists them.
@@ -140,7 +140,7 @@ fn fields_of(head: &str) -> Result<BTreeMap<&str, String>, String> {
                 let value = fields.entry(key).or_default();
                 *value = format!("{value} {}", line.trim());
             }
-            (None, None) => return Err(format!("no field: {line}")),
+            (None, None) => return Err(format!("not a known header field: {line}")),
         }
     }
     Ok(fields)
@@ -151,9 +151,9 @@ impl Detect {
         let mut words = text.split_whitespace().map(str::to_owned);
         match words.next().as_deref() {
             Some("run") => {
-                let profile = words.next().ok_or("run names no profile")?;
+                let profile = words.next().ok_or("`run` needs a profile")?;
                 let seeds = words.next().and_then(|n| n.parse().ok());
-                let seeds = seeds.filter(|n| *n > 0).ok_or("run names no number of seeds")?;
+                let seeds = seeds.filter(|n| *n > 0).ok_or("`run` needs a number of seeds")?;
                 Ok(Self::Run { profile, seeds })
             }
             Some("explore") => Ok(Self::Explore { flags: words.collect() }),
@@ -162,12 +162,12 @@ impl Detect {
                 let words: Vec<String> = words.collect();
                 // Without a filter a test would count that has nothing to do with the step.
                 if words.len() < 2 {
-                    Err("test names no tests".into())
+                    Err("`test` needs the tests to run".into())
                 } else {
                     Ok(Self::Test { words })
                 }
             }
-            _ => Err(format!("nothing to detect it with: {text}")),
+            _ => Err(format!("unknown detection method: {text}")),
         }
     }
 }

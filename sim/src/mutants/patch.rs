@@ -46,7 +46,7 @@ impl Patch {
             } else if let Some(name) = line.strip_prefix("+++ b/") {
                 path = Some(name.trim_end().to_owned());
             } else if line.starts_with("@@ ") {
-                let path = path.clone().ok_or_else(|| format!("no file for: {line}"))?;
+                let path = path.clone().ok_or_else(|| format!("no file header before: {line}"))?;
                 let at = old_start(line).ok_or_else(|| format!("no line number in: {line}"))?;
                 let hunk = Hunk { at, old: Vec::new(), new: Vec::new(), lines: Vec::new() };
                 patch.files.entry(path).or_default().push(hunk);
@@ -57,7 +57,7 @@ impl Patch {
             }
         }
         let changes = patch.files.values().flatten().any(|hunk| hunk.old != hunk.new);
-        if changes { Ok(patch) } else { Err("it changes nothing".to_owned()) }
+        if changes { Ok(patch) } else { Err("the patch changes nothing".to_owned()) }
     }
 
     /// Files that it changes.
@@ -105,7 +105,7 @@ impl Patch {
             for change in hunks.iter().flat_map(Hunk::changes) {
                 let at = change.only_place(&lines).ok_or_else(|| {
                     let line = change.old.first().or(change.new.first()).unwrap_or(&"");
-                    format!("{path}: no single place for: {}", line.trim())
+                    format!("{path}: no unique match for: {}", line.trim())
                 })?;
                 lines.splice(at..at + change.old.len(), change.new.iter().copied());
             }
@@ -171,7 +171,7 @@ impl Hunk {
             }
             "-" => self.old.push(rest.to_owned()),
             "+" => self.new.push(rest.to_owned()),
-            _ => return Err(format!("neither context, nor added, nor removed: {line}")),
+            _ => return Err(format!("not a context, added or removed line: {line}")),
         }
         Ok(())
     }
@@ -186,9 +186,9 @@ impl Hunk {
         let mut places: Vec<usize> = (0..=lines.len()).filter(fits).collect();
         places.sort_by_key(|at| at.abs_diff(said));
         match places[..] {
-            [] => Err(format!("the hunk at line {} fits nowhere", self.at)),
+            [] => Err(format!("the hunk at line {} does not match", self.at)),
             [a, b, ..] if a.abs_diff(said) == b.abs_diff(said) => {
-                Err(format!("the hunk at line {} fits at {} and at {}", self.at, a + 1, b + 1))
+                Err(format!("the hunk at line {} matches at both {} and {}", self.at, a + 1, b + 1))
             }
             [at, ..] => Ok(at),
         }

@@ -7,6 +7,7 @@
 
 use super::driver::{MILLI, SECOND, ScenarioDriver, off_plot};
 use crate::check::Verdict;
+use crate::trace::{What, figure};
 use holdfast_consensus::job::Lane;
 
 /// The node that comes back.
@@ -16,12 +17,18 @@ const L: usize = 1;
 /// The third.
 const M: usize = 2;
 
-/// So many records are.
-fn are(records: u64) -> String {
+/// Formats a number of records.
+fn count(records: u64) -> String {
     match records {
-        1 => "1 record is".to_owned(),
-        some => format!("{some} records are"),
+        1 => "1 record".to_owned(),
+        some => format!("{some} records"),
     }
+}
+
+/// Ends the setup with a power failure on R.
+fn lose_power(driver: &mut ScenarioDriver) {
+    driver.world.note(None, || What::life(figure::SETUP_DONE, "the setup is complete"));
+    driver.power_cut(R);
 }
 
 /// Everybody runs and R owns what it is to own.
@@ -44,7 +51,10 @@ pub(super) fn age(driver: &mut ScenarioDriver) -> Verdict {
     // The watermark of the quiet cluster becomes durable; nothing behind it will.
     driver.world.run_for(3 * SECOND)?;
     let applied = driver.world.status(R).map_or(0, |status| status.applied.last.index.0);
-    driver.tell_of(R, format!("has its last checkpoint behind it: S is at most {applied}"));
+    driver.tell_of(
+        R,
+        format!("has applied index {applied}, and will not checkpoint any later metadata"),
+    );
     Ok(())
 }
 
@@ -53,6 +63,7 @@ pub(super) fn meanwhile(driver: &mut ScenarioDriver) -> Verdict {
     driver.create(L, "later", &[M])?;
     driver.lead(M)?;
     driver.create(M, "latest", &[M])?;
+    driver.tell_of(M, "takes over as the leader, and the cluster commits more entries");
     driver.world.run_for(500 * MILLI)
 }
 
@@ -60,10 +71,16 @@ pub(super) fn meanwhile(driver: &mut ScenarioDriver) -> Verdict {
 fn comes_back(driver: &mut ScenarioDriver) -> Verdict {
     driver.start_unheard(R, M)?;
     let applied = driver.world.status(R).map_or(0, |status| status.applied.last.index.0);
-    let committed = driver.world.committed_index();
-    driver.tell_of(R, format!("is back with its state of {applied}; committed is {committed}"));
+    let committed = driver.world.committed_index().0;
+    driver.tell_of(
+        R,
+        format!(
+            "restarts with metadata from index {applied}, but the cluster is at index \
+     {committed}; it receives heartbeats, and its replies are lost"
+        ),
+    );
     driver.world.run_for(3 * SECOND)?;
-    driver.tell_of(R, "is heard again, and catches up");
+    driver.tell_of(R, "can reach the leader again and starts to catch up");
     driver.hear(R);
     driver.until_current(R)
 }
@@ -74,10 +91,11 @@ pub(super) fn orphan_sweep(driver: &mut ScenarioDriver) -> Verdict {
     opening(driver)?;
     let incarnation = driver.create(L, "orders", &[R])?;
     driver.until_current(R)?;
-    driver.tell(format!("orders is created at {incarnation}, n1 owns its partition"));
+    driver
+        .tell(format!("topic orders is created at index {incarnation}, and n1 owns its partition"));
     let records = driver.produce_all(R, "orders", 20)?;
-    driver.tell(format!("{} acknowledged by n1, the only node that holds them", are(records)));
-    driver.power_cut(R);
+    driver.tell(format!("n1 acknowledges {} for orders and stores the only copy", count(records)));
+    lose_power(driver);
     meanwhile(driver)?;
     comes_back(driver)?;
     driver.finish(5 * SECOND)
@@ -95,19 +113,20 @@ pub(super) fn stale_cursor(driver: &mut ScenarioDriver) -> Verdict {
     let live = driver.attach(L, "retry", "orders", 20 * SECOND)?;
     driver.until_current(R)?;
     driver.tell(format!(
-        "retry is detached ({dead}) and attached again ({live}) with a delay of 20 s"
+        "retry is detached from orders (attachment {dead}) and attached again (attachment \
+         {live})"
     ));
     let attached = driver.world.now();
     driver.until("the cursor runs", SECOND, |world| world.has_cursor(R, "retry", live))?;
     let records = driver.produce_all(R, "orders", 60)?;
     driver.tell(format!(
-        "{} acknowledged; the child is owed what comes in, after a delay",
-        are(records)
+        "n1 acknowledges {} for orders, to be copied to retry after 20 s",
+        count(records)
     ));
     if driver.world.now() > attached + 900 * MILLI {
-        return Err(off_plot("the power must be cut before the watermark is durable"));
+        return Err(off_plot("the power must fail before the watermark is durable"));
     }
-    driver.power_cut(R);
+    lose_power(driver);
     meanwhile(driver)?;
     comes_back(driver)?;
     driver.finish(25 * SECOND)
@@ -119,13 +138,16 @@ pub(super) fn stale_cursor(driver: &mut ScenarioDriver) -> Verdict {
 pub(super) fn discarded_records(driver: &mut ScenarioDriver) -> Verdict {
     opening(driver)?;
     driver.world.cut(R, L);
-    driver.create(L, "orders", &[L])?;
+    let incarnation = driver.create(L, "orders", &[L])?;
     driver.until_current(R)?;
+    driver
+        .tell(format!("topic orders is created at index {incarnation}, and n2 owns its partition"));
     let records = driver.produce_all(R, "orders", 20)?;
     driver.tell(format!(
-        "{} answered 202 by n1, which is not the owner, n2, and keeps them in its own log until it gets them there", are(records)
+        "n1 acknowledges {} for orders and queues them, because it cannot reach n2",
+        count(records)
     ));
-    driver.power_cut(R);
+    lose_power(driver);
     meanwhile(driver)?;
     comes_back(driver)?;
     driver.finish(5 * SECOND)
@@ -146,15 +168,16 @@ pub(super) fn fresh_leader(driver: &mut ScenarioDriver) -> Verdict {
     let live = driver.attach(L, "retry", "orders", 20 * SECOND)?;
     driver.until_current(R)?;
     driver.tell(format!(
-        "retry is detached ({dead}) and attached again ({live}) with a delay of 20 s"
+        "retry is detached from orders (attachment {dead}) and attached again (attachment \
+         {live})"
     ));
     driver.until("the cursor runs", SECOND, |world| world.has_cursor(R, "retry", live))?;
     let records = driver.produce_all(R, "orders", 60)?;
     driver.tell(format!(
-        "{} acknowledged; the child is owed what comes in, after a delay",
-        are(records)
+        "n1 acknowledges {} for orders, to be copied to retry after 20 s",
+        count(records)
     ));
-    driver.power_cut(R);
+    lose_power(driver);
     driver.power_cut(L);
     driver.world.rejoin(M);
     driver.world.run_for(300 * MILLI)?;
@@ -165,13 +188,16 @@ pub(super) fn fresh_leader(driver: &mut ScenarioDriver) -> Verdict {
         .world
         .status(R)
         .map_or((0, 0), |status| (status.hard.term.0, status.applied.last.index.0));
-    let committed = driver.world.committed_index();
+    let committed = driver.world.committed_index().0;
     driver.tell_of(
         R,
-        format!("leads in term {term} with its state of {applied}; committed is {committed}"),
+        format!(
+            "restarts and wins term {term} with metadata from index {applied}, but the \
+         cluster is at index {committed}; n3's disk stalls, so nothing commits"
+        ),
     );
     driver.world.run_for(SECOND)?;
-    driver.tell("the disk of n3 is quick again, and n2 comes back");
+    driver.tell("n3's disk recovers, and n2 restarts");
     driver.world.free_lane(M, Lane::Log);
     driver.world.start(L)?;
     driver.until_current(R)?;

@@ -53,7 +53,7 @@ fn within(
     let so = driver.world.run_until_true(done, began + limit)?;
     let took = (driver.world.now() - began) / MILLI;
     if so {
-        driver.tell(format!("{what}: after {took} ms, of {} ms", limit / MILLI));
+        driver.tell(format!("{what}: after {took} ms, limit {} ms", limit / MILLI));
         return Ok(());
     }
     match driver.mode {
@@ -71,12 +71,12 @@ fn orphan(driver: &mut ScenarioDriver, through: usize, topic: &str) -> Verdict {
     let place = first(topic, incarnation);
     let made = place.clone();
     driver
-        .until("the directory is there", 2 * SECOND, move |world| has_directory(world, R, &made))?;
+        .until("the directory exists", 2 * SECOND, move |world| has_directory(world, R, &made))?;
     driver.power_cut(R);
     driver.delete(through, topic)?;
     driver.world.run_for(2 * SECOND)?;
     driver.world.start(R)?;
-    within(driver, "an orphan goes", ORPHAN, move |world| !has_directory(world, R, &place))
+    within(driver, "an orphan is removed", ORPHAN, move |world| !has_directory(world, R, &place))
 }
 
 /// A child is attached, and its cursor runs.
@@ -97,9 +97,10 @@ fn discarded(driver: &mut ScenarioDriver, through: usize) -> Verdict {
     driver.produce_all(R, "short-lived", 5)?;
     driver.delete(through, "short-lived")?;
     driver.until_current(R)?;
-    let gone = within(driver, "accepted records of a deleted topic go", discard(), |world| {
-        world.accepted_records(R) == 0
-    });
+    let gone =
+        within(driver, "accepted records of a deleted topic are discarded", discard(), |world| {
+            world.accepted_records(R) == 0
+        });
     driver.world.mend(R, L);
     driver.world.mend(L, R);
     gone
@@ -114,20 +115,20 @@ pub(super) fn budget(driver: &mut ScenarioDriver) -> Verdict {
     anchor(driver, M, "retry", "orders")?;
     discarded(driver, M)?;
     orphan(driver, M, "old")?;
-    driver.tell("n2 leads from now on");
+    driver.tell("n2 is now the leader");
     driver.until_current(R)?;
     driver.lead(L)?;
     orphan(driver, L, "older")?;
     driver.detach(L, "retry")?;
     anchor(driver, L, "retry", "orders")?;
-    driver.tell("n3 is away for good");
+    driver.tell("n3 is down permanently");
     driver.power_cut(M);
     let incarnation = driver.create(L, "oldest", &[R])?;
     let place = first("oldest", incarnation);
     let made = place.clone();
-    driver.until("the copy is there", 2 * SECOND, move |world| has_directory(world, R, &made))?;
+    driver.until("the copy exists", 2 * SECOND, move |world| has_directory(world, R, &made))?;
     driver.delete(L, "oldest")?;
-    within(driver, "a copy goes", ORPHAN, move |world| !has_directory(world, R, &place))?;
+    within(driver, "a copy is removed", ORPHAN, move |world| !has_directory(world, R, &place))?;
     without_quorum(driver)?;
     driver.world.start(M)?;
     driver.finish(3 * SECOND)
@@ -140,7 +141,7 @@ fn without_quorum(driver: &mut ScenarioDriver) -> Verdict {
     let place = first("last", incarnation);
     let made = place.clone();
     driver
-        .until("the directory is there", 2 * SECOND, move |world| has_directory(world, R, &made))?;
+        .until("the directory exists", 2 * SECOND, move |world| has_directory(world, R, &made))?;
     driver.world.start(M)?;
     driver.power_cut(R);
     driver.delete(L, "last")?;
@@ -153,12 +154,12 @@ fn without_quorum(driver: &mut ScenarioDriver) -> Verdict {
     let limit = driver.world.now() + 15 * SECOND;
     let went = driver.world.run_until_true(|world| !has_directory(world, R, &alone), limit)?;
     if went && driver.mode == Mode::On {
-        let what = "the directory went without a quorum that could know";
+        let what = "the directory was removed without a quorum to confirm the deletion";
         return Err(Violation::new(PROPERTY, what));
     }
-    driver.tell("n2 comes back");
+    driver.tell("n2 restarts");
     driver.world.start(L)?;
-    within(driver, "with a quorum the orphan goes", RESUME, move |world| {
+    within(driver, "the orphan is removed once there is a quorum", RESUME, move |world| {
         !has_directory(world, R, &place)
     })
 }
@@ -174,11 +175,11 @@ pub(super) fn budget_alone(driver: &mut ScenarioDriver) -> Verdict {
     let place = first("old", incarnation);
     let made = place.clone();
     driver
-        .until("the directory is there", 2 * SECOND, move |world| has_directory(world, R, &made))?;
+        .until("the directory exists", 2 * SECOND, move |world| has_directory(world, R, &made))?;
     driver.delete(R, "old")?;
     driver.power_cut(R);
     driver.world.start(R)?;
-    within(driver, "an orphan goes", ORPHAN, move |world| !has_directory(world, R, &place))?;
+    within(driver, "an orphan is removed", ORPHAN, move |world| !has_directory(world, R, &place))?;
     driver.produce_all(R, "orders", 5)?;
     driver.finish(5 * SECOND)
 }

@@ -30,7 +30,7 @@ fn opening(driver: &mut ScenarioDriver) -> Verdict {
 
 /// Damages the entries at these indexes in the log of a node.
 pub(super) fn damage(driver: &mut ScenarioDriver, node: usize, indexes: &[u64]) -> Verdict {
-    let unreadable = |e| off_plot(format!("the log cannot be looked at: {e}"));
+    let unreadable = |e| off_plot(format!("cannot inspect the log: {e}"));
     let records = inspect::records(&driver.world.disk(node)).map_err(unreadable)?;
     let mut hit = Vec::new();
     for record in records {
@@ -46,13 +46,13 @@ pub(super) fn damage(driver: &mut ScenarioDriver, node: usize, indexes: &[u64]) 
     for (file, offset) in hit {
         driver.world.flip(node, &file, offset, 3)?;
     }
-    driver.tell_of(node, format!("has lost the entries {indexes:?} of its log"));
+    driver.tell_of(node, format!("has corrupt log entries at {indexes:?}"));
     Ok(())
 }
 
 /// Damages an entry in the log of a node, and all that tells which one it was.
 fn damage_identity(driver: &mut ScenarioDriver, node: usize, index: u64) -> Verdict {
-    let unreadable = |e| off_plot(format!("the log cannot be looked at: {e}"));
+    let unreadable = |e| off_plot(format!("cannot inspect the log: {e}"));
     let all = rot::identities(&driver.world.disk(node)).map_err(unreadable)?;
     let (_, both) = all
         .into_iter()
@@ -63,9 +63,9 @@ fn damage_identity(driver: &mut ScenarioDriver, node: usize, index: u64) -> Verd
     }
     let report = inspect::verify(&driver.world.disk(node)).map_err(unreadable)?;
     if !report.holes.iter().any(|hole| hole.index.0 == index && hole.term.is_none()) {
-        return Err(off_plot(format!("it is still known what entry {index} was: {report:?}")));
+        return Err(off_plot(format!("entry {index} can still be identified: {report:?}")));
     }
-    driver.tell_of(node, format!("has lost entry {index}, and what it was"));
+    driver.tell_of(node, format!("has lost entry {index} and the metadata that identifies it"));
     Ok(())
 }
 
@@ -99,13 +99,13 @@ fn repaired(driver: &mut ScenarioDriver) -> Verdict {
     };
     match driver.world.run_until_true(whole, limit)? {
         true => {
-            driver.tell("everybody has everything back, and serves");
+            driver.tell("every member is repaired and serves clients");
             Ok(())
         }
         false => Err(Violation::new(
             "progress",
             format!(
-                "not repaired within {} s although every entry is whole somewhere",
+                "not repaired within {} s, although every entry is intact on some member",
                 PATIENCE / SECOND
             ),
         )),
@@ -124,20 +124,22 @@ fn stands_still(driver: &mut ScenarioDriver) -> Result<String, Violation> {
         let command = put(99).encode(None).map_err(|e| off_plot(e.to_string()))?;
         let write = driver.world.ask(node, Call::Propose { command }, SECOND)?;
         if matches!(write, Some(Outcome::Committed { .. })) {
-            return Err(wrong(format!("n{} takes a write: {write:?}", node + 1)));
+            return Err(wrong(format!("n{} accepts a write: {write:?}", node + 1)));
         }
         let read = driver.world.ask(node, Call::Barrier, SECOND)?;
         if matches!(read, Some(Outcome::Ready { .. })) {
-            return Err(wrong(format!("n{} answers a read: {read:?}", node + 1)));
+            return Err(wrong(format!("n{} serves a read: {read:?}", node + 1)));
         }
         let why = match driver.world.status(node) {
-            Some(status) => status.not_ready.ok_or_else(|| wrong("it says it is ready".into()))?,
+            Some(status) => {
+                status.not_ready.ok_or_else(|| wrong("it reports that it is ready".into()))?
+            }
             None => "is down".to_owned(),
         };
         driver.tell_of(node, why.clone());
         reasons.push(why);
     }
-    reasons.into_iter().next().ok_or_else(|| off_plot("nobody is there"))
+    reasons.into_iter().next().ok_or_else(|| off_plot("no node is running"))
 }
 
 /// One member has lost three entries: it starts, and the others give them back.
@@ -207,7 +209,7 @@ pub(super) fn unknown(driver: &mut ScenarioDriver) -> Verdict {
     driver.world.run_for(2 * SECOND)?;
     all_down(driver);
     damage_identity(driver, B, 9)?;
-    driver.tell("n1 is gone for good; n3 lacks what the two others wrote last");
+    driver.tell("n1 is down permanently; n3 lacks the latest entries of the other two");
     driver.world.start(B)?;
     driver.world.start(C)?;
     repaired(driver)?;
@@ -225,7 +227,7 @@ pub(super) fn configuration(driver: &mut ScenarioDriver) -> Verdict {
     all_down(driver);
     damage(driver, B, &[1])?;
     driver.world.rejoin(C);
-    driver.tell("n1 is gone for good; n3 lacks what the two others wrote last");
+    driver.tell("n1 is down permanently; n3 lacks the latest entries of the other two");
     driver.world.start(B)?;
     driver.world.start(C)?;
     repaired(driver)?;
@@ -276,13 +278,16 @@ pub(super) fn scrub(driver: &mut ScenarioDriver) -> Verdict {
         let seen = status.is_some_and(|s| s.damaged.is_some());
         holes == [Index(5), Index(9)] && !seen
     })?;
-    driver.tell("without a scrub nobody knows: the next start would miss two entries");
+    driver.tell(
+        "without scrubbing, the corruption goes unnoticed: two entries would be missing at \
+     the next startup",
+    );
     driver.world.scrub_every(SECOND / 10);
     comes_back(driver)?;
-    driver.tell("with a scrub they were found, and the others gave them back");
+    driver.tell("scrubbing finds the corrupt entries, and they are repaired from peers");
     damage(driver, B, &[7])?;
     comes_back(driver)?;
-    driver.tell("it goes on, and found the next one");
+    driver.tell("scrubbing continues and finds the next corrupt entry");
     write(driver, B, 5)?;
     driver.finish(SECOND)
 }
@@ -294,7 +299,7 @@ fn demand(
     property: &'static str,
     right: impl Fn(&[Index], Option<&ReplicaStatus>) -> bool,
 ) -> Verdict {
-    let unreadable = |e| off_plot(format!("the log cannot be looked at: {e}"));
+    let unreadable = |e| off_plot(format!("cannot inspect the log: {e}"));
     let report = inspect::verify(&driver.world.disk(B)).map_err(unreadable)?;
     let holes: Vec<Index> = report.holes.iter().map(|hole| hole.index).collect();
     let status = driver.world.status(B);

@@ -8,7 +8,7 @@ use crate::campaign;
 use crate::check::{Verdict, Violation};
 use crate::choices::{Actor, Choices};
 use crate::profile::Setup;
-use crate::trace::Trace;
+use crate::trace::{Trace, What, figure};
 use crate::world::World;
 use crate::world::script::Script;
 use holdfast_consensus::Micros;
@@ -114,7 +114,7 @@ impl ScenarioDriver {
     pub fn commit(&mut self, node: usize, command: &Command) -> Result<Answer, Violation> {
         match self.world.propose(node, command)? {
             Some(Outcome::Committed { result, .. }) => Answer::decode(&result)
-                .map_err(|e| Violation::new("codec", format!("an answer does not decode: {e}"))),
+                .map_err(|e| Violation::new("codec", format!("cannot decode a response: {e}"))),
             other => Err(off_plot(format!("{command:?} was not committed: {other:?}"))),
         }
     }
@@ -304,7 +304,7 @@ impl ScenarioDriver {
     /// # Errors
     /// The property that did not hold, or that it does not within 10 s.
     pub fn until_current(&mut self, node: usize) -> Verdict {
-        self.until("a node is current", 10 * SECOND, move |world| {
+        self.until("a node catches up", 10 * SECOND, move |world| {
             let applied = world.status(node).map(|status| status.applied.last.index);
             applied.is_some_and(|applied| applied >= world.committed_index())
         })
@@ -362,7 +362,7 @@ impl ScenarioDriver {
             }
             self.world.run_for(100 * MILLI)?;
         }
-        Err(off_plot(format!("n{} does not come to lead", node + 1)))
+        Err(off_plot(format!("n{} does not become the leader", node + 1)))
     }
 
     /// As [`ScenarioDriver::lead`], but it is fine if it does not come about.
@@ -411,14 +411,14 @@ impl ScenarioDriver {
         place: &Place,
         to: usize,
     ) -> Result<u64, Violation> {
-        let view = self.world.view(through).ok_or_else(|| off_plot("nobody answers"))?;
+        let view = self.world.view(through).ok_or_else(|| off_plot("no node responds"))?;
         let row = view.assignment(&place.topic, place.partition).ok().and_then(|at| at.value);
         let row = row.ok_or_else(|| off_plot("the partition has no owner"))?;
         let (placed, target) = (row.stamp.incarnation, self.owner(to));
         let begin = Command::SetTarget(SetTarget { of: reference(place), placed, target });
         match self.commit(through, &begin)? {
             Answer::MoveStarted { incarnation } => Ok(incarnation),
-            other => Err(off_plot(format!("the move could not begin: {other:?}"))),
+            other => Err(off_plot(format!("the move could not start: {other:?}"))),
         }
     }
 
@@ -447,7 +447,7 @@ impl ScenarioDriver {
         let was_running = self.world.is_running(node);
         self.world.crash_losing_all(node);
         if was_running && !self.world.is_running(node) {
-            self.tell_of(node, "loses its power");
+            self.tell_of(node, "loses power");
         }
     }
 
@@ -458,7 +458,7 @@ impl ScenarioDriver {
     /// The property that did not hold, or that it is not connected within 3 s.
     pub fn start_unheard(&mut self, node: usize, leader: usize) -> Verdict {
         self.world.start(node)?;
-        self.until("it is connected", 3 * SECOND, move |world| world.is_connected(node, leader))?;
+        self.until("the node connects", 3 * SECOND, move |world| world.is_connected(node, leader))?;
         for other in (0..self.world.names().len()).filter(|other| *other != node) {
             self.world.cut(node, other);
         }
@@ -495,6 +495,8 @@ impl ScenarioDriver {
         let until = self.world.now() + wait;
         self.world.run_until(until)?;
         let mut lost = self.world.lost_records()?;
+        let last = "the final check of all disks starts";
+        self.world.note(None, || What::life(figure::FINAL_CHECK, last));
         self.world.settle()?;
         if lost.is_empty() {
             lost = self.world.lost_records()?;
@@ -516,7 +518,7 @@ impl ScenarioDriver {
         let lost = self.lost.take();
         let unfinished = lost.is_none() && violation.is_none();
         let violation = match unfinished {
-            true => Some(off_plot("the scenario ended without asking the ledger")),
+            true => Some(off_plot("the scenario ended without checking for lost records")),
             false => violation,
         };
         let report = Report {

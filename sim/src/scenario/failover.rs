@@ -49,7 +49,7 @@ pub(super) fn same_evidence(driver: &mut ScenarioDriver) -> Verdict {
             let text = format!("round {round}: no successor within 30 ms");
             return Err(Violation::new("failover", text));
         }
-        driver.tell(format!("round {round}: n{} is dead, and has a successor", dead + 1));
+        driver.tell(format!("round {round}: n{} is down, and a new leader is elected", dead + 1));
         driver.world.start(dead)?;
         driver.until_current(dead)?;
         leader = (leader + 1) % 3;
@@ -76,7 +76,8 @@ pub(super) fn late_evidence(driver: &mut ScenarioDriver) -> Verdict {
         driver.world.finds_dead(B, A, 20 * MILLI);
         driver.world.finds_dead(C, A, 30 * MILLI);
         replaced(driver, 100 * MILLI)?;
-        driver.tell(format!("round {round}: n1 is dead, and has a successor within 100 ms"));
+        driver
+            .tell(format!("round {round}: n1 is down, and a new leader is elected within 100 ms"));
         driver.world.mend(A, C);
         driver.world.start(A)?;
         driver.until_current(A)?;
@@ -98,16 +99,16 @@ pub(super) fn narrow_link(driver: &mut ScenarioDriver) -> Verdict {
     for other in [B, C] {
         driver.world.narrow(A, other, 130);
     }
-    driver.tell("what n1 sends is lost above 130 bytes; then it has something to write");
+    driver.tell("messages from n1 above 130 bytes are dropped; then n1 receives a write");
     let command = put(7).encode(None).map_err(|e| off_plot(e.to_string()))?;
     driver.world.call(A, Call::Propose { command }, 30 * SECOND)?;
     replaced(driver, 3 * SECOND)?;
-    let leader = driver.world.leader().ok_or_else(|| off_plot("nobody leads"))?;
+    let leader = driver.world.leader().ok_or_else(|| off_plot("there is no leader"))?;
     write(driver, leader, 5)?;
-    driver.tell_of(leader, "leads, and writes");
+    driver.tell_of(leader, "is the leader and commits writes");
     let limit = driver.world.now() + 20 * SECOND;
     if driver.world.run_until_true(|world| world.leader() == Some(A), limit)? {
-        return Err(Violation::new("failover", "n1 leads again, and cannot write"));
+        return Err(Violation::new("failover", "n1 is the leader again and cannot commit"));
     }
     for other in [B, C] {
         driver.world.widen(A, other);

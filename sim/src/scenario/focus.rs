@@ -66,7 +66,7 @@ pub(super) fn snapshot_restore(driver: &mut ScenarioDriver) -> Verdict {
     driver.power_cut(C);
     write(driver, A, 40)?;
     driver.tell(
-        "n3 is down while the others write 40 entries and give up their logs behind a snapshot",
+        "n3 is down while the others write 40 entries, take a snapshot and compact their logs",
     );
     for round in 0..6 {
         let left = driver.world.draw(1, 160);
@@ -77,9 +77,9 @@ pub(super) fn snapshot_restore(driver: &mut ScenarioDriver) -> Verdict {
         driver.tell_of(
             C,
             match blown {
-                true => format!("is cut short after {left} operations of its disk (round {round})"),
+                true => format!("crashes after {left} disk operations (round {round})"),
                 false => {
-                    format!("did all it had to in fewer than {left} operations (round {round})")
+                    format!("finished in fewer than {left} operations (round {round})")
                 }
             },
         );
@@ -101,18 +101,19 @@ pub(super) fn stale_leader(driver: &mut ScenarioDriver) -> Verdict {
         // A round of its own is under way when it stops: the answers wait for it.
         let early = driver.world.call(A, Call::Barrier, 5 * SECOND)?;
         driver.world.pause(A);
-        driver.tell_of(A, "stands still, and leads by its own words");
-        driver
-            .until("another leads", 10 * SECOND, |world| world.leader().is_some_and(|l| l != A))?;
+        driver.tell_of(A, "is paused and still believes that it is the leader");
+        driver.until("another node becomes the leader", 10 * SECOND, |world| {
+            world.leader().is_some_and(|l| l != A)
+        })?;
         let leader = driver.world.leader().unwrap_or(B);
         let written = write(driver, leader, 3)?;
-        driver.tell_of(leader, format!("leads, and has acknowledged {written}"));
+        driver.tell_of(leader, format!("is the leader and has acknowledged {written}"));
         driver.world.resume(A);
         let read = driver.world.ask(A, Call::Barrier, 2 * SECOND)?;
         read_covers(driver, A, read.as_ref(), written.index)?;
         if let Some(Outcome::Ready { applied, .. }) = early.and_then(|t| driver.world.outcome(t)) {
             // It began before the write: any state from its own beginning on will do.
-            let text = format!("answers the read that it was asked before with {applied}");
+            let text = format!("serves the earlier read at {applied}");
             driver.tell_of(A, text);
         }
         driver.until_current(A)?;
@@ -131,15 +132,15 @@ fn read_covers(
     match read {
         Some(Outcome::Ready { applied, .. }) if *applied < floor => Err(Violation::new(
             "reads",
-            format!("a read at n{} is answered at {applied}, {floor} was acknowledged", node + 1),
+            format!("n{} serves a read at {applied}, although {floor} was acknowledged", node + 1),
         )),
         Some(Outcome::Ready { applied, .. }) => {
-            let text = format!("answers a read at {applied}, which covers {floor}");
+            let text = format!("serves a read at {applied}, which covers {floor}");
             driver.tell_of(node, text);
             Ok(())
         }
         other => {
-            driver.tell_of(node, format!("does not answer a read: {other:?}"));
+            driver.tell_of(node, format!("does not serve a read: {other:?}"));
             Ok(())
         }
     }
@@ -149,12 +150,12 @@ fn fill(driver: &mut ScenarioDriver, node: usize) {
     let left = driver.world.draw(0, 60_000);
     let disk = driver.world.disk(node);
     disk.set_budget(Some(disk.used() + left));
-    driver.tell_of(node, format!("has {left} bytes of its disk left"));
+    driver.tell_of(node, format!("has {left} bytes of free disk space"));
 }
 
 fn free(driver: &mut ScenarioDriver, node: usize) {
     driver.world.disk(node).set_budget(None);
-    driver.tell_of(node, "has space again");
+    driver.tell_of(node, "has free disk space again");
 }
 
 /// The leader's disk fills up under writes, and has space again.
@@ -198,7 +199,7 @@ pub(super) fn full_snapshot(driver: &mut ScenarioDriver) -> Verdict {
     fill(driver, C);
     driver.world.start(C)?;
     let some = try_to_write(driver, A, 100)?;
-    driver.tell(format!("{some} of 100 writes are acknowledged while n3 is to install a snapshot"));
+    driver.tell(format!("{some} of 100 writes are acknowledged while n3 needs a snapshot"));
     free(driver, A);
     free(driver, C);
     driver.finish(SECOND)
@@ -212,7 +213,7 @@ pub(super) fn full_vote(driver: &mut ScenarioDriver) -> Verdict {
     for node in [B, C] {
         let disk = driver.world.disk(node);
         disk.set_budget(Some(disk.used()));
-        driver.tell_of(node, "has not a byte of its disk left");
+        driver.tell_of(node, "has no free disk space");
     }
     driver.power_cut(A);
     driver.world.run_for(5 * SECOND)?;
@@ -240,7 +241,7 @@ pub(super) fn full_restart(driver: &mut ScenarioDriver) -> Verdict {
         driver.power_cut(node);
         let disk = driver.world.disk(node);
         disk.set_budget(Some(disk.used()));
-        driver.tell_of(node, "has not a byte of its disk left");
+        driver.tell_of(node, "has no free disk space");
     }
     for node in [A, B, C] {
         let started = driver.world.start(node);

@@ -80,7 +80,7 @@ fn race(
     let limit = driver.world.now() + 5 * SECOND;
     for turn in 0.. {
         if driver.world.now() >= limit {
-            return Err(off_plot("the others do not write"));
+            return Err(off_plot("the other nodes do not commit a write"));
         }
         if turn % 16 == 0 {
             let command = put(turn).encode(None).map_err(|e| off_plot(e.to_string()))?;
@@ -172,13 +172,15 @@ pub(super) fn old_leader(driver: &mut ScenarioDriver) -> Verdict {
         let written = write(driver, old, 2)?;
         driver.world.run_for(100 * MILLI)?;
         if read(driver, old)?.is_none() {
-            return Err(off_plot("the leader does not read by its lease"));
+            return Err(off_plot("the leader does not serve a lease read"));
         }
         let links = lose(driver, loss, old, &others)?;
-        driver.tell_of(old, format!("leads, and loses the others: {loss:?}"));
+        driver.tell_of(old, format!("is the leader and loses contact with the others: {loss:?}"));
         if let Some(Stale { read, told }) = race(driver, old, &others, written.index)? {
-            let text =
-                format!("n{} reads at {read}, although a client was told of {told}", old + 1);
+            let text = format!(
+                "n{} reads at {read}, although {told} was acknowledged to a client",
+                old + 1
+            );
             return Err(Violation::new(PROPERTY, text));
         }
         mend(driver, &links);
@@ -202,7 +204,7 @@ pub(super) fn slow_clock(driver: &mut ScenarioDriver) -> Verdict {
     let Some(Stale { read, told }) = race(driver, OLD, &[1, 2], written.index)? else {
         return Err(off_plot("no read was stale"));
     };
-    driver.tell_of(OLD, format!("reads at {read}, although a client was told of {told}"));
+    driver.tell_of(OLD, format!("reads at {read}, although {told} was acknowledged to a client"));
     // Until its lease is over by its own clock, too.
     driver.world.run_for(2 * LEASE)?;
     driver.world.clock_at(OLD, TRUE_RATE);

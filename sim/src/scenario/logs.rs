@@ -18,9 +18,11 @@ fn write_alone(driver: &mut ScenarioDriver, node: usize, count: u64) -> Verdict 
         let command = put(number).encode(None).map_err(|e| off_plot(e.to_string()))?;
         driver.world.call(node, Call::Propose { command }, SECOND)?;
     }
-    driver.tell_of(node, format!("is cut off with {count} entries that nobody else has"));
+    driver.tell_of(node, format!("is isolated with {count} entries that no other node has"));
     driver.world.run_for(50 * MILLI)?;
-    driver.until("another leads", PATIENCE, move |world| world.leader().is_some_and(|l| l != node))
+    driver.until("another node becomes the leader", PATIENCE, move |world| {
+        world.leader().is_some_and(|l| l != node)
+    })
 }
 
 /// Demands that it comes true: no fault is left that explains why not.
@@ -48,16 +50,19 @@ pub(super) fn longer_older_log(driver: &mut ScenarioDriver) -> Verdict {
     driver.lead(A)?;
     write(driver, A, 3)?;
     write_alone(driver, A, 12)?;
-    let leader = driver.world.leader().ok_or_else(|| off_plot("nobody leads"))?;
+    let leader = driver.world.leader().ok_or_else(|| off_plot("there is no leader"))?;
     let written = write(driver, leader, 2)?;
-    driver.tell_of(leader, format!("leads, and has committed {written}"));
+    driver.tell_of(leader, format!("is the leader and has committed {written}"));
     for other in [1, 2] {
         driver.power_cut(other);
     }
     driver.world.rejoin(A);
     driver.world.start(leader)?;
-    driver.tell("one of the two that committed it comes back, and meets the longer log");
-    demand(driver, "somebody leads in a later term", |world| {
+    driver.tell(
+        "one of the two nodes that committed it returns and connects to the node with the \
+     longer log",
+    );
+    demand(driver, "a leader is elected in a later term", |world| {
         let leader = world.leader().and_then(|leader| world.status(leader));
         leader.is_some_and(|status| status.hard.term > written.term)
     })?;
@@ -74,11 +79,11 @@ pub(super) fn divergent_tail(driver: &mut ScenarioDriver) -> Verdict {
     driver.lead(A)?;
     write(driver, A, 3)?;
     write_alone(driver, A, 30)?;
-    let leader = driver.world.leader().ok_or_else(|| off_plot("nobody leads"))?;
+    let leader = driver.world.leader().ok_or_else(|| off_plot("there is no leader"))?;
     write(driver, leader, 3)?;
     let other = 3 - leader;
     driver.lead(other)?;
-    driver.tell_of(other, "leads behind the entries of two more terms");
+    driver.tell_of(other, "is the leader, with entries from two more terms");
     driver.world.rejoin(A);
     demand(driver, "n1 agrees with the others", |world| {
         let applied = world.status(A).map(|status| status.applied.last.index);
@@ -114,16 +119,16 @@ pub(super) fn two_cohorts(driver: &mut ScenarioDriver) -> Verdict {
     for high in HIGH {
         LONG.iter().for_each(|long| driver.world.cut(*long, high));
     }
-    driver.tell("n4 stood for leader and reached n5 only: both are in a later term");
+    driver.tell("n4 campaigned and reached only n5; both are in a later term");
     write(driver, GONE, 2)?;
     driver.power_cut(GONE);
-    driver.tell("n1 has written two entries more, which n2 and n3 hold, and is gone");
+    driver.tell("n1 replicated two more entries to n2 and n3, and is now down");
     for high in HIGH {
         for long in LONG {
             driver.world.mend(high, long);
             driver.world.mend(long, high);
         }
     }
-    demand(driver, "somebody leads", |world| world.leader().is_some_and(|l| l != GONE))?;
+    demand(driver, "a leader is elected", |world| world.leader().is_some_and(|l| l != GONE))?;
     driver.finish(SECOND)
 }

@@ -33,7 +33,7 @@ fn become_members(driver: &mut ScenarioDriver, members: &[usize], load: bool) ->
         }
         driver.world.run_for(50 * MILLI)?;
     }
-    let what = format!("{members:?} do not come to be the members: {}", driver.world.who_stands());
+    let what = format!("the membership does not become {members:?}: {}", driver.world.who_stands());
     Err(Violation::new("progress", what))
 }
 
@@ -82,7 +82,10 @@ pub(super) fn damage_after_growth(driver: &mut ScenarioDriver) -> Verdict {
     damage(driver, 0, &changes)?;
     driver.world.start(0)?;
     if let Some(why) = driver.world.refused(0) {
-        return Err(Violation::new("restart", format!("two others have what it lost: {why}")));
+        return Err(Violation::new(
+            "restart",
+            format!("two other members have the lost entries: {why}"),
+        ));
     }
     driver.until_current(0)?;
     driver.finish(2 * SECOND)
@@ -94,10 +97,11 @@ pub(super) fn founder_lost(driver: &mut ScenarioDriver) -> Verdict {
     driver.world.start_all();
     let adopted = |world: &World| (1..3).filter(|node| world.status(*node).is_some()).count();
     if !driver.world.run_until_true(|world| adopted(world) >= adopters, 5 * SECOND)? {
-        return Err(off_plot("nobody joins the founder"));
+        return Err(off_plot("no node joins the bootstrap node"));
     }
     driver.world.wipe(0);
-    driver.tell_of(0, format!("is lost, and {adopters} of the others know of its cluster"));
+    driver
+        .tell_of(0, format!("is lost, and {adopters} of the other nodes have joined its cluster"));
     become_members(driver, &[1, 2], false)?;
     become_members(driver, &[0, 1, 2], false)?;
     write(driver, 1, 3)?;
@@ -116,7 +120,7 @@ fn rolled_back(driver: &mut ScenarioDriver, victim: usize) -> Verdict {
     write(driver, 0, 10)?;
     driver.world.run_for(200 * MILLI)?;
     driver.world.roll_back(victim)?;
-    driver.tell_of(victim, "starts on its backup, and is held");
+    driver.tell_of(victim, "starts from its backup and is fenced");
     let witness = 1 - victim;
     driver.power_cut(witness);
     driver.world.rejoin(2);

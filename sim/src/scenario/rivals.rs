@@ -58,7 +58,7 @@ fn minority(driver: &mut ScenarioDriver, off: &[usize]) -> Verdict {
         driver.world.clock_at(*node, TRUE_RATE / 50);
     }
     split(driver, off);
-    driver.tell_of(leader, "leads, with clocks that run slow, cut off from the majority");
+    driver.tell_of(leader, "is the leader, has a slow clock, and is cut off from the majority");
     let elected = |world: &World| {
         let best = (0..world.names().len()).filter(|node| !off.contains(node)).find(|node| {
             world.status(*node).is_some_and(|status| status.leader == Some(world.member(*node)))
@@ -68,15 +68,15 @@ fn minority(driver: &mut ScenarioDriver, off: &[usize]) -> Verdict {
     driver.until("the majority has a leader", 10 * SECOND, elected)?;
     let next = driver.world.leader().unwrap_or(M);
     moving.ends(driver, next)?;
-    driver.tell("the majority ends a move to n1, which holds the copy that counts now");
+    driver.tell("the majority completes a move to n1, whose copy is now the authoritative one");
     let believed = driver.world.status(R).and_then(|status| status.leader);
     if believed != Some(driver.world.member(leader)) {
-        return Err(off_plot("n1 has lost its leader already"));
+        return Err(off_plot("n1 has already lost its leader"));
     }
-    driver.tell_of(leader, "still takes itself for the leader, and n1 sweeps");
+    driver.tell_of(leader, "still believes that it is the leader, and n1 sweeps");
     driver.world.sweep_now(R)?;
     moving.is_let_go(driver)?;
-    driver.tell_of(M, "has let its copy go");
+    driver.tell_of(M, "has removed its copy");
     driver.take_stock()?;
     driver.world.run_for(SECOND)?;
     for node in off {
@@ -98,7 +98,7 @@ pub(super) fn unanswered(driver: &mut ScenarioDriver) -> Verdict {
     driver.create(L, "orders", &[R])?;
     driver.until_current(R)?;
     driver.produce_all(R, "orders", 20)?;
-    driver.tell("orders is created, and n1 holds its 20 records");
+    driver.tell("orders is created, and n1 stores its 20 records");
     driver.power_cut(R);
     meanwhile(driver)?;
     driver.world.start(R)?;
@@ -106,7 +106,7 @@ pub(super) fn unanswered(driver: &mut ScenarioDriver) -> Verdict {
     for other in [L, M] {
         driver.world.cut(other, R);
     }
-    driver.tell("n1 is back with its old state; what it asks arrives, and every answer is lost");
+    driver.tell("n1 restarts with stale metadata; its queries arrive, but every response is lost");
     driver.world.run_for(4 * SECOND)?;
     for other in [L, M] {
         driver.world.mend(other, R);
@@ -132,13 +132,13 @@ pub(super) fn parent_recreated(driver: &mut ScenarioDriver) -> Verdict {
     let again = driver.create(L, "orders", &[R])?;
     let new = driver.attach(L, "retry", "orders", SECOND)?;
     driver.tell(format!(
-        "retry has had 60 records of orders; orders is deleted, created again ({again}), and feeds \
-         retry anew ({new})"
+        "retry has received 60 records from orders; orders is deleted, recreated \
+         ({again}), and attached to retry again ({new})"
     ));
     driver.world.start(R)?;
     driver.until_current(R)?;
     driver.produce_all(R, "orders", 30)?;
-    driver.tell("n1 is back, and takes 30 records for the new orders");
+    driver.tell("n1 restarts and accepts 30 records for the new orders");
     driver.world.run_for(4 * SECOND)?;
     driver.finish(3 * SECOND)
 }
@@ -155,10 +155,13 @@ pub(super) fn older_cluster(driver: &mut ScenarioDriver) -> Verdict {
     driver.create(L, "orders", &[R])?;
     driver.until_current(R)?;
     driver.produce_all(R, "orders", 20)?;
-    driver.tell("orders is created, and n1 holds its 20 records");
+    driver.tell("orders is created, and n1 stores its 20 records");
     driver.world.run_for(SECOND)?;
     driver.world.put_back(&past)?;
-    driver.tell("log and store of all nodes are put back from an export of before; the data stay");
+    driver.tell(
+        "the logs and stores of all nodes are restored from an earlier export; the partition \
+     data remains",
+    );
     serve_again(driver)
 }
 
@@ -170,11 +173,12 @@ pub(super) fn rival_cluster(driver: &mut ScenarioDriver) -> Verdict {
     driver.create(L, "orders", &[R])?;
     driver.until_current(R)?;
     driver.produce_all(R, "orders", 20)?;
-    driver.tell("n1 holds the 20 records of orders");
+    driver.tell("n1 stores the 20 records of orders");
     driver.world.run_for(SECOND)?;
     driver.world.put_back(&ClusterBackup::default())?;
     driver.tell(
-        "log and store of all nodes are lost; they form a new cluster on the data of the old",
+        "all nodes lose their logs and stores, and bootstrap a new cluster on the old \
+         partition data",
     );
     serve_again(driver)
 }
@@ -182,7 +186,7 @@ pub(super) fn rival_cluster(driver: &mut ScenarioDriver) -> Verdict {
 fn serve_again(driver: &mut ScenarioDriver) -> Verdict {
     driver.world.start_all();
     driver.world.run_until_serving()?;
-    driver.until("somebody leads", 10 * SECOND, |world| world.leader().is_some())?;
+    driver.until("a leader is elected", 10 * SECOND, |world| world.leader().is_some())?;
     let leader = driver.world.leader().unwrap_or(L);
     driver.create(leader, "later", &[leader])?;
     driver.until_current(R)?;
@@ -198,7 +202,7 @@ pub(super) fn two_processes(driver: &mut ScenarioDriver) -> Verdict {
     driver.until_current(R)?;
     driver.produce_all(R, "orders", 20)?;
     driver.world.pause(R);
-    driver.tell_of(R, "hangs, and is taken for dead");
+    driver.tell_of(R, "hangs and is presumed dead");
     driver.world.run_for(3 * SECOND)?;
     driver.world.start_beside(R)?;
     driver.world.resume(R);
@@ -219,7 +223,7 @@ pub(super) fn dead_mark(driver: &mut ScenarioDriver) -> Verdict {
     let incarnation = driver.create(L, "orders", &[R])?;
     driver.until_current(R)?;
     driver.produce_all(R, "orders", 20)?;
-    driver.tell("n2 takes n1 for dead, and the partition for one that nobody owns yet");
+    driver.tell("n2 presumes that n1 is dead and that the partition has no owner yet");
     let to = PartitionRef { topic: "orders".to_owned(), incarnation, partition: 0 };
     let owner = driver.owner(M);
     let assign = AssignPartition { to: to.clone(), owner: owner.clone() };

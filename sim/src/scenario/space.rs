@@ -34,22 +34,22 @@ pub(super) fn full_for_long(driver: &mut ScenarioDriver) -> Verdict {
     for node in ALL {
         leave_no_byte(driver, node);
     }
-    driver.tell("no disk has a free byte");
+    driver.tell("every disk is full");
     let refused = until_refused(driver)?;
-    driver.tell(format!("after {refused} more writes a write is refused with disk_full"));
+    driver.tell(format!("after {refused} more writes, a write is rejected with disk_full"));
     driver.world.run_for(LONG)?;
     for node in ALL {
         let Some(status) = driver.world.status(node) else {
             return Err(broken(format!("n{} stopped on its full disk", node + 1)));
         };
         if status.no_space.is_none() {
-            return Err(broken(format!("n{} does not say that its disk is full", node + 1)));
+            return Err(broken(format!("n{} does not report that its disk is full", node + 1)));
         }
     }
     served(driver)?;
     let dies = driver.world.leader().unwrap_or(A);
     driver.power_cut(dies);
-    driver.until("full disks elect another leader", 20 * SECOND, |world| {
+    driver.until("nodes with full disks elect a new leader", 20 * SECOND, |world| {
         world.leader().is_some_and(|leader| leader != dies)
     })?;
     leave_no_byte(driver, dies);
@@ -62,8 +62,8 @@ pub(super) fn full_for_long(driver: &mut ScenarioDriver) -> Verdict {
     for node in ALL {
         driver.world.disk(node).set_budget(None);
     }
-    driver.tell("there is space again");
-    driver.until("the alarms end", 20 * SECOND, |world| {
+    driver.tell("disk space is freed");
+    driver.until("the alarms clear", 20 * SECOND, |world| {
         ALL.iter().all(|n| world.status(*n).is_some_and(|s| s.no_space.is_none()))
     })?;
     write(driver, A, 10)?;
@@ -90,16 +90,19 @@ pub(super) fn starved(driver: &mut ScenarioDriver) -> Verdict {
     write(driver, A, 40)?;
     leave_no_byte(driver, C);
     driver.world.start(C)?;
-    driver.until("n3 says that its disk is full", 20 * SECOND, |world| {
+    driver.until("n3 reports that its disk is full", 20 * SECOND, |world| {
         world.status(C).is_some_and(|status| status.no_space.is_some())
     })?;
     driver.world.run_for(10 * SECOND)?;
     let tried = driver.world.disk(C).counts().full;
     driver.world.run_for(LONG)?;
     let tried = driver.world.disk(C).counts().full - tried;
-    driver.tell(format!("n3 looked for space {tried} times in {} s", LONG / SECOND));
+    driver.tell(format!("n3 tried to allocate space {tried} times in {} s", LONG / SECOND));
     if tried > 6 * LONG / SECOND {
-        return Err(broken(format!("n3 was refused space {tried} times in {} s", LONG / SECOND)));
+        return Err(broken(format!(
+            "n3 failed to allocate space {tried} times in {} s",
+            LONG / SECOND
+        )));
     }
     driver.world.disk(C).set_budget(None);
     driver.until("n3 has the snapshot", 20 * SECOND, |world| {
@@ -121,11 +124,11 @@ pub(super) fn slow_growth(driver: &mut ScenarioDriver) -> Verdict {
         driver.world.stall_lane(A, Lane::Apply);
         let some = try_to_write(driver, 1, 20)?;
         driver.world.run_for(3 * SECOND)?;
-        driver.tell(format!("round {round}: n1 applies nothing; {some} of 20 writes go through"));
+        driver.tell(format!("round {round}: n1 applies nothing; {some} of 20 writes succeed"));
         if driver.world.leader() != Some(A) || term(driver) != before {
             return Err(Violation::new(
                 "leadership",
-                "a store that takes its time deposed its leader",
+                "a slow store caused the leader to step down",
             ));
         }
         driver.world.free_lane(A, Lane::Apply);
@@ -145,13 +148,13 @@ pub(super) fn full_one_by_one(driver: &mut ScenarioDriver) -> Verdict {
         leave_no_byte(driver, node);
         let acknowledged = try_to_write(driver, A, 150)?;
         let n = node + 1;
-        driver.tell(format!("n{n} is full; of 150 writes {acknowledged} are acknowledged"));
+        driver.tell(format!("n{n}'s disk is full; {acknowledged} of 150 writes are acknowledged"));
     }
     leave_no_byte(driver, A);
     let dies = driver.world.leader().unwrap_or(A);
-    driver.tell(format!("no disk has a free byte; n{} leads and dies", dies + 1));
+    driver.tell(format!("every disk is full; the leader n{} crashes", dies + 1));
     driver.power_cut(dies);
-    driver.until("full disks elect another leader", 20 * SECOND, |world| {
+    driver.until("nodes with full disks elect a new leader", 20 * SECOND, |world| {
         world.leader().is_some_and(|leader| leader != dies)
     })?;
     for node in ALL {
@@ -174,11 +177,11 @@ pub(super) fn full_leader_changes(driver: &mut ScenarioDriver) -> Verdict {
     driver.world.run_for(2 * SECOND)?;
     leave_no_byte(driver, C);
     let some = try_to_write(driver, A, 90)?;
-    driver.tell(format!("n3 is full, and misses the end of {some} writes"));
+    driver.tell(format!("n3's disk is full, and n3 misses the last of {some} writes"));
     driver.power_cut(C);
     leave_no_byte(driver, C);
     driver.world.start(C)?;
-    driver.until("n3 says that its disk is full", 20 * SECOND, |world| {
+    driver.until("n3 reports that its disk is full", 20 * SECOND, |world| {
         world.status(C).is_some_and(|status| status.no_space.is_some())
     })?;
     // Wherever in a segment the log of the leader happens to be.
@@ -187,13 +190,15 @@ pub(super) fn full_leader_changes(driver: &mut ScenarioDriver) -> Verdict {
     leave_no_byte(driver, A);
     let some = until_refused(driver)?;
     let leader = driver.world.leader().map_or(0, |leader| leader + 1);
-    driver
-        .tell(format!("n1 is full too; after {some} more writes one is refused; n{leader} leads"));
+    driver.tell(format!(
+        "n1's disk is full too; a write is rejected after {some} more; n{leader} is the \
+         leader"
+    ));
     let freed = driver.world.propose(A, &Command::KvDelete { key: "k0".into() })?;
     if !matches!(freed, Some(Outcome::Committed { .. })) {
-        return Err(broken(format!("a delete is answered with {freed:?}")));
+        return Err(broken(format!("a delete returns {freed:?}")));
     }
-    driver.tell("a delete is taken");
+    driver.tell("a delete is accepted");
     for node in ALL {
         driver.world.disk(node).set_budget(None);
     }
@@ -217,25 +222,25 @@ fn until_refused(driver: &mut ScenarioDriver) -> Result<u64, Violation> {
             _ => driver.world.run_for(100 * MILLI)?,
         }
     }
-    Err(broken(format!("{TRIES} writes to full disks, and none was refused with disk_full")))
+    Err(broken(format!("none of {TRIES} writes to full disks was rejected with disk_full")))
 }
 
 /// Reads are answered, and what frees space is taken.
 fn served(driver: &mut ScenarioDriver) -> Verdict {
     let read = driver.world.ask(A, Call::Barrier, 5 * SECOND)?;
     if !matches!(read, Some(Outcome::Ready { .. })) {
-        return Err(broken(format!("a read at n1 is answered with {read:?}")));
+        return Err(broken(format!("a read on n1 returns {read:?}")));
     }
     let freed = driver.world.propose(A, &Command::KvDelete { key: "k0".into() })?;
     let how = match freed {
-        Some(Outcome::Committed { .. }) => "is taken",
+        Some(Outcome::Committed { .. }) => "is accepted",
         // What is left of the last segment is for votes,
-        Some(Outcome::NotCommitted(Refusal::DiskFull)) => "is refused by name",
+        Some(Outcome::NotCommitted(Refusal::DiskFull)) => "is rejected with disk_full",
         // on the followers too, and the leader cannot know that of them.
         Some(Outcome::Unknown(Refusal::Deadline)) => "waits for space on a majority",
-        other => return Err(broken(format!("a delete is answered with {other:?}"))),
+        other => return Err(broken(format!("a delete returns {other:?}"))),
     };
-    driver.tell(format!("meanwhile a read is answered and a delete {how}"));
+    driver.tell(format!("meanwhile a read is served, and a delete {how}"));
     Ok(())
 }
 
@@ -260,11 +265,12 @@ pub(super) fn failed_sync(driver: &mut ScenarioDriver) -> Verdict {
         }
         let after = [leader, follower].map(|n| driver.world.disk(n).counts().failed);
         if before.iter().zip(&after).any(|(before, after)| before == after) {
-            return Err(broken("no sync failed: the scenario shows nothing"));
+            return Err(broken("no sync failed, so the scenario tested nothing"));
         }
         let written = write(driver, leader, 3)?;
         driver.tell(format!(
-            "round {round}: a sync failed at n{} and n{}; {written} is acknowledged, and the power goes",
+            "round {round}: a sync failed on n{} and n{}; {written} is acknowledged, and \
+             then power fails",
             leader + 1,
             follower + 1
         ));

@@ -51,15 +51,15 @@ fn misfits(own: &Files, older: &Files, other: &Files) -> Result<Vec<Misfit>, Vio
     let outlived = without(&no_log, "identity");
     let all = [
         ("the log of an older backup", mixed(own, older, "log/"), Store, "the log was lost"),
-        ("its log gone", no_log, Home, "is gone although"),
-        ("its identity file gone", without(own, "identity"), Home, "identity file is gone"),
-        ("nothing left but its store", outlived, Store, "that log was lost"),
-        ("a damaged identity file", with("identity", b"nobody"), Home, "identity"),
+        ("its log missing", no_log, Home, "is gone although"),
+        ("its identity file missing", without(own, "identity"), Home, "identity file is gone"),
+        ("only its store", outlived, Store, "that log was lost"),
+        ("a corrupt identity file", with("identity", b"nobody"), Home, "identity"),
         ("another member's log", mixed(own, other, "log/"), Home, "two directories are mixed"),
         ("another node's directory", other.clone(), Home, "belongs to node `n2`"),
         ("another cluster's store", mixed(own, &strange, "store/"), Store, "belongs to cluster"),
         ("another's partitions", mixed(own, &strange, "data/"), Partitions, "node `n9`"),
-        ("a file where a directory belongs", with("data", b"?"), Home, "`data` is no directory"),
+        ("a file in place of a directory", with("data", b"?"), Home, "`data` is no directory"),
     ];
     Ok(all.map(|(what, files, by, why)| Misfit { what, files, by, why }).into())
 }
@@ -81,6 +81,6 @@ pub(super) fn refused(driver: &mut ScenarioDriver) -> Verdict {
     }
     driver.world.start(A)?;
     driver.until_current(A)?;
-    driver.tell_of(A, "has its own files back, and serves");
+    driver.tell_of(A, "has its own files again and serves clients");
     driver.finish(SECOND)
 }

@@ -25,22 +25,19 @@ pub(super) fn altered(driver: &mut ScenarioDriver) -> Verdict {
     if digest(&driver.world, B) == right {
         return Err(off_plot("both stores are the same"));
     }
-    driver.tell_of(B, "starts on a store in which a stranger has changed a row");
+    driver.tell_of(B, "starts with a store in which a row was modified externally");
     let limit = driver.world.now() + PATIENCE;
     let stops = |world: &World| !world.is_running(B);
     if !driver.world.run_until_true(stops, limit)? {
-        return Err(Violation::new(
-            "unnoticed",
-            "a replica goes on with a state that nobody shares",
-        ));
+        return Err(Violation::new("unnoticed", "a replica keeps running with diverged state"));
     }
-    driver.tell_of(B, "is contradicted by the others, and stops");
+    driver.tell_of(B, "stops, because its digest differs from the majority's");
     write(driver, A, 5)?;
     driver.world.start(B)?;
     let same = |world: &World| digest(world, A).is_some() && digest(world, A) == digest(world, B);
     if !driver.world.run_until_true(same, limit)? {
-        return Err(Violation::new("progress", "its store was not built anew"));
+        return Err(Violation::new("progress", "its store was not rebuilt"));
     }
-    driver.tell_of(B, "has built its store anew, and holds what the others hold");
+    driver.tell_of(B, "has rebuilt its store, which now matches the others");
     driver.finish(SECOND)
 }

@@ -35,15 +35,13 @@ pub(super) fn rescued_copy(driver: &mut ScenarioDriver) -> Verdict {
     let incarnation = opening(driver, R)?;
     driver.power_cut(R);
     driver.move_partition(L, &orders(incarnation), Some(R), M)?;
-    driver.tell("n1 is away; n3 has copied its partition, 20 records, and owns it");
+    driver.tell("n1 is down; n3 has copied its partition of 20 records and owns it");
     driver.world.run_for(SECOND)?;
     driver.power_cut(M);
     driver.world.lose_topics(M);
     driver.power_cut(L);
     driver.world.move_copies(R, L);
-    driver.tell(
-        "the disk of n3 is lost with its copy; somebody puts the old one of n1 among those of n2",
-    );
+    driver.tell("n3's disk is lost with its copy; an operator puts n1's old copy on n2");
     driver.world.start(L)?;
     driver.world.start(M)?;
     driver.world.run_until_serving()?;
@@ -56,12 +54,15 @@ pub(super) fn rescued_copy(driver: &mut ScenarioDriver) -> Verdict {
 pub(super) fn forced_before(driver: &mut ScenarioDriver) -> Verdict {
     let incarnation = opening(driver, R)?;
     driver.power_cut(R);
-    driver.tell("n1 is away for long; its partition is given to n3 by force, without its records");
+    driver.tell(
+        "n1 is down for a long time; its partition is reassigned to n3 by force, without its \
+     records",
+    );
     driver.move_partition(L, &orders(incarnation), None, M)?;
     driver.until_current(M)?;
     driver.produce_all(M, "orders", 30)?;
     driver.move_partition(L, &orders(incarnation), Some(M), L)?;
-    driver.tell("n3 takes 30 other records, and hands the partition on to n2 as it should be done");
+    driver.tell("n3 accepts 30 other records and moves the partition to n2 normally");
     driver.world.start(R)?;
     driver.until_current(R)?;
     driver.world.run_for(5 * SECOND)?;
@@ -77,7 +78,7 @@ pub(super) fn grown_copy(driver: &mut ScenarioDriver) -> Verdict {
     driver.until_current(M)?;
     let length = driver.world.copy_partition(&place, R, M)?;
     driver.produce_all(R, "orders", 10)?;
-    driver.tell(format!("n3 has copied {length} records; n1, still the owner, takes 10 more"));
+    driver.tell(format!("n3 has copied {length} records; n1, still the owner, accepts 10 more"));
     driver.complete_move(L, &place, moving, length, false)?;
     driver.tell(format!("n3 owns the partition with the {length} records that it reported"));
     driver.world.run_for(5 * SECOND)?;
@@ -95,7 +96,8 @@ pub(super) fn copy_ahead(driver: &mut ScenarioDriver) -> Verdict {
     driver.until_current(R)?;
     let length = driver.world.copy_partition(&place, L, R)?;
     driver.tell(format!(
-        "n2 owns the partition; n1 has copied its {length} records, and the move takes its time"
+        "n2 owns the partition; n1 has copied its {length} records, but the move is not \
+         complete"
     ));
     driver.world.run_for(5 * SECOND)?;
     driver.complete_move(L, &place, moving, length, false)?;
@@ -136,19 +138,19 @@ pub(super) fn replaying_responder(driver: &mut ScenarioDriver) -> Verdict {
     driver.power_cut(M);
     driver.world.start(M)?;
     driver.world.stall_lane(M, Lane::Apply);
-    driver.until("n3 is there", 3 * SECOND, |world| world.is_connected(M, L))?;
+    driver.until("n3 is running", 3 * SECOND, |world| world.is_connected(M, L))?;
     driver.world.run_for(SECOND)?;
     driver.lead_if_possible(M)?;
     driver.until("n3 leads", 5 * SECOND, |world| world.leader() == Some(M))?;
     driver.until("n1 knows it", 5 * SECOND, |world| {
         world.status(R).is_some_and(|status| status.leader == Some(world.member(M)))
     })?;
-    driver.tell_of(M, "leads, and has yet to apply its log");
+    driver.tell_of(M, "is the leader but has not applied its log yet");
     ask_about_orders(driver, 1)?;
     driver.world.free_lane(M, Lane::Apply);
     driver.until_current(M)?;
     if !ask_about_orders(driver, 2)? {
-        return Err(off_plot("the leader does not answer although it has applied its log"));
+        return Err(off_plot("the leader does not respond, although it has applied its log"));
     }
     driver.finish(SECOND)
 }
@@ -171,16 +173,17 @@ fn ask_about_orders(driver: &mut ScenarioDriver, nonce: u64) -> Result<bool, Vio
         Some(Outcome::Confirmed(answer)) if answer.index < floor => Err(Violation::new(
             "reads",
             format!(
-                "the leader answers a question by its state of {}, and {floor} was committed when it was asked",
+                "the leader answers a query from its state at {}, although {floor} was \
+                 committed before the query",
                 answer.index
             ),
         )),
         Some(Outcome::Confirmed(answer)) => {
-            driver.tell(format!("the leader answers by its state of {}", answer.index));
+            driver.tell(format!("the leader responds from its state at {}", answer.index));
             Ok(true)
         }
         _ => {
-            driver.tell("the leader does not answer");
+            driver.tell("the leader does not respond");
             Ok(false)
         }
     }

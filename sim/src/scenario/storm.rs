@@ -59,7 +59,7 @@ fn propose(
 ) -> Result<Option<Answer>, Violation> {
     let command = command
         .encode(None)
-        .map_err(|e| Violation::new("codec", format!("{command:?} does not encode: {e}")))?;
+        .map_err(|e| Violation::new("codec", format!("cannot encode {command:?}: {e}")))?;
     match driver.world.ask(node, Call::Propose { command }, PATIENCE)? {
         Some(Outcome::Committed { result, .. }) => Ok(Answer::decode(&result).ok()),
         _ => Ok(None),

@@ -29,7 +29,7 @@ pub(super) fn tombstones(driver: &mut ScenarioDriver) -> Verdict {
     driver.lead(1)?;
     driver.power_cut(0);
     driver.delete(1, "old")?;
-    driver.tell("the topic old is deleted while n1, which has its records, is away");
+    driver.tell("the topic old is deleted while n1, which stores its records, is down");
     driver.world.run_for(5 * SECOND)?;
     driver.world.start(0)?;
     storm::weather(driver)?;

@@ -25,7 +25,7 @@ fn deleted_while_asking(driver: &mut ScenarioDriver) -> Verdict {
     driver.produce_all(R, "orders", 3)?;
     driver.world.slow_notes(L, R, SECOND);
     driver.delete(L, "orders")?;
-    driver.tell(format!("orders ({first}) is deleted; what n2 answers to n1 takes a second"));
+    driver.tell(format!("orders ({first}) is deleted; responses from n2 to n1 take a second"));
     driver.question_is_out(R)
 }
 
@@ -36,7 +36,7 @@ pub(super) fn recreated(driver: &mut ScenarioDriver) -> Verdict {
     let second = driver.create(L, "orders", &[R])?;
     driver.until_current(R)?;
     driver.produce_all(R, "orders", 20)?;
-    driver.tell(format!("orders is created again ({second}), and 20 records are acknowledged"));
+    driver.tell(format!("orders is recreated ({second}), and 20 records are acknowledged"));
     driver.world.run_for(4 * SECOND)?;
     driver.finish(3 * SECOND)
 }
@@ -54,7 +54,7 @@ pub(super) fn recreated_behind(driver: &mut ScenarioDriver) -> Verdict {
     driver.until_current(R)?;
     driver.produce_all(R, "orders", 20)?;
     driver
-        .tell(format!("orders was deleted as {first} and is created as {second}, with 20 records"));
+        .tell(format!("orders ({first}) was deleted, and is recreated ({second}) with 20 records"));
     driver.power_cut(R);
     meanwhile(driver)?;
     driver.start_unheard(R, M)?;
@@ -79,7 +79,7 @@ pub(super) fn fresh_responder(driver: &mut ScenarioDriver) -> Verdict {
     driver.until_current(R)?;
     driver.until_current(M)?;
     driver.produce_all(R, "orders", 20)?;
-    driver.tell(format!("orders is created at {incarnation}; n1 holds its 20 records"));
+    driver.tell(format!("orders is created at index {incarnation}; n1 stores its 20 records"));
     for node in [R, L, M] {
         driver.power_cut(node);
     }
@@ -87,9 +87,9 @@ pub(super) fn fresh_responder(driver: &mut ScenarioDriver) -> Verdict {
     driver.world.stall_lane(M, Lane::Apply);
     driver.world.start(R)?;
     driver.world.stall_lane(R, Lane::Apply);
-    driver.until("somebody leads", 10 * SECOND, |world| world.leader().is_some())?;
+    driver.until("a leader is elected", 10 * SECOND, |world| world.leader().is_some())?;
     driver.lead_if_possible(M)?;
-    driver.tell("n3 leads and has yet to apply its log; so has n1");
+    driver.tell("n3 is the leader; neither n3 nor n1 has applied its log yet");
     driver.world.run_for(3 * SECOND)?;
     driver.world.free_lane(M, Lane::Apply);
     driver.world.free_lane(R, Lane::Apply);
@@ -107,7 +107,7 @@ pub(super) fn read_error(driver: &mut ScenarioDriver) -> Verdict {
     driver.world.disk(R).fail_next(Op::Write, "store/");
     driver.create(L, "audit", &[L])?;
     driver.world.free_lane(R, Lane::Apply);
-    driver.tell_of(R, "has a store that fails");
+    driver.tell_of(R, "has a failing store");
     driver.until("reads fail", 5 * SECOND, |world| {
         world.view(R).is_some_and(|view| view.topic("orders").is_err())
     })?;
@@ -128,7 +128,7 @@ pub(super) fn wrong_volume(driver: &mut ScenarioDriver) -> Verdict {
     driver.power_cut(R);
     driver.power_cut(M);
     driver.world.move_topics(R, M);
-    driver.tell("the data volume of n1 is mounted on n3; n1 comes back without it");
+    driver.tell("n1's data volume is mounted on n3; n1 restarts without it");
     driver.world.start(M)?;
     driver.world.start(R)?;
     driver.world.run_for(4 * SECOND)?;
@@ -144,7 +144,10 @@ pub(super) fn forced_move(driver: &mut ScenarioDriver) -> Verdict {
     driver.produce_all(R, "orders", 20)?;
     driver.world.run_for(SECOND)?;
     driver.power_cut(R);
-    driver.tell("n1 is away for long; its partition is given to n3 by force, without its records");
+    driver.tell(
+        "n1 is down for a long time; its partition is reassigned to n3 by force, without its \
+     records",
+    );
     driver.move_partition(L, &orders(incarnation), None, M)?;
     driver.world.start(R)?;
     driver.until_current(R)?;
@@ -162,11 +165,11 @@ pub(super) fn flip_back(driver: &mut ScenarioDriver) -> Verdict {
     driver.world.run_for(SECOND)?;
     driver.world.slow_notes(L, R, SECOND);
     driver.move_partition(L, &orders(incarnation), Some(R), M)?;
-    driver.tell("n3 has copied the partition and owns it; what n2 answers to n1 takes a second");
+    driver.tell("n3 has copied the partition and owns it; responses from n2 to n1 take a second");
     driver.question_is_out(R)?;
     driver.move_partition(L, &orders(incarnation), Some(M), R)?;
     driver.until_current(R)?;
-    driver.tell("the partition moves back to n1, which takes 10 records more");
+    driver.tell("the partition moves back to n1, which accepts 10 more records");
     match driver.produce(R, "orders", 10)? {
         10 => {}
         some => return Err(off_plot(format!("{some} of 10 records were acknowledged"))),
@@ -183,7 +186,7 @@ pub(super) fn deposed_leader(driver: &mut ScenarioDriver) -> Verdict {
     let second = driver.create(M, "orders", &[R])?;
     driver.until_current(R)?;
     driver.produce_all(R, "orders", 20)?;
-    driver.tell(format!("n3 leads now; orders is created again ({second}) and holds 20 records"));
+    driver.tell(format!("n3 is now the leader; orders is recreated ({second}) with 20 records"));
     driver.world.run_for(4 * SECOND)?;
     driver.finish(3 * SECOND)
 }
@@ -199,10 +202,10 @@ pub(super) fn store_from_backup(driver: &mut ScenarioDriver) -> Verdict {
     let incarnation = driver.create(L, "orders", &[R])?;
     driver.until_current(R)?;
     driver.produce_all(R, "orders", 20)?;
-    driver.tell(format!("orders is created at {incarnation}; n1 holds its 20 records"));
+    driver.tell(format!("orders is created at index {incarnation}; n1 stores its 20 records"));
     driver.power_cut(R);
     driver.world.restore(R, &backup, Part::Store);
-    driver.tell("the store of n1 is put back from a backup of before that; log and data stay");
+    driver.tell("n1's store is restored from an earlier backup; its log and partition data remain");
     meanwhile(driver)?;
     driver.start_unheard(R, M)?;
     driver.world.run_for(3 * SECOND)?;

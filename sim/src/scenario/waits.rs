@@ -25,7 +25,8 @@ fn decided(driver: &mut ScenarioDriver, delay: u64) -> Verdict {
     driver.world.delay_acts(R, delay);
     driver.delete(L, "orders")?;
     let seconds = delay / SECOND;
-    driver.tell(format!("orders ({first}) is deleted; n1 needs {seconds} s to carry out an act"));
+    driver
+        .tell(format!("orders ({first}) is deleted; n1 needs {seconds} s to carry out a decision"));
     driver.until("n1 has decided", 3 * SECOND, |world| world.hesitates(R))
 }
 
@@ -34,7 +35,7 @@ fn created_anew(driver: &mut ScenarioDriver) -> Verdict {
     let second = driver.create(L, "orders", &[R])?;
     driver.until_current(R)?;
     driver.produce_all(R, "orders", 20)?;
-    driver.tell(format!("orders is created again ({second}), and 20 records are acknowledged"));
+    driver.tell(format!("orders is recreated ({second}), and 20 records are acknowledged"));
     Ok(())
 }
 
@@ -43,10 +44,10 @@ pub(super) fn paused_permit(driver: &mut ScenarioDriver) -> Verdict {
     decided(driver, SECOND)?;
     created_anew(driver)?;
     driver.world.pause(R);
-    driver.tell_of(R, "stands still for a minute");
+    driver.tell_of(R, "is paused for a minute");
     driver.world.run_for(60 * SECOND)?;
     driver.world.resume(R);
-    driver.tell_of(R, "goes on where it was");
+    driver.tell_of(R, "resumes");
     driver.until_current(R)?;
     driver.world.run_for(2 * SECOND)?;
     driver.finish(3 * SECOND)
@@ -72,7 +73,7 @@ pub(super) fn long_sweep(driver: &mut ScenarioDriver) -> Verdict {
     driver.delete(L, "orders")?;
     driver.until_current(R)?;
     driver.world.run_for(1_100 * MILLI)?;
-    driver.tell("five topics are deleted; n1 has looked once, and needs 2 s for each directory");
+    driver.tell("five topics are deleted; n1 has checked once, and needs 2 s per directory");
     created_anew(driver)?;
     driver.world.run_for(11 * SECOND)?;
     driver.finish(3 * SECOND)
@@ -85,9 +86,10 @@ pub(super) fn created_elsewhere(driver: &mut ScenarioDriver) -> Verdict {
     let second = driver.create(M, "orders", &[R])?;
     driver.until_current(M)?;
     driver.produce_all(M, "orders", 20)?;
-    driver.tell(format!("orders is created again ({second}) through n3, which answers 20 records"));
+    driver
+        .tell(format!("orders is recreated ({second}) through n3, which acknowledges 20 records"));
     driver.until("n1 has them", 2 * SECOND, |world| world.accepted_records(M) == 0)?;
-    driver.tell("n3 has handed them to n1, the owner, and forgets them");
+    driver.tell("n3 has forwarded the records to their owner n1, and drops its own copy");
     driver.world.run_for(4 * SECOND)?;
     driver.finish(3 * SECOND)
 }
@@ -108,8 +110,9 @@ pub(super) fn installed_between(driver: &mut ScenarioDriver) -> Verdict {
     for n in 0..8 {
         driver.create(L, &format!("other-{n}"), &[M])?;
     }
-    driver
-        .tell(format!("without n1, orders is created again ({second}), and the log is cut short"));
+    driver.tell(format!(
+        "while n1 is unreachable, orders is recreated ({second}) and the log is compacted"
+    ));
     driver.world.run_for(300 * MILLI)?;
     driver.world.rejoin(R);
     driver.until_current(R)?;
@@ -145,7 +148,7 @@ pub(super) fn copied_to(
 /// Waits until a node has let its copy of a partition go.
 fn is_let_go(driver: &mut ScenarioDriver, node: usize, place: &Place) -> Verdict {
     let place = place.clone();
-    driver.until("a node lets its copy go", 10 * SECOND, move |world| {
+    driver.until("a node removes its copy", 10 * SECOND, move |world| {
         layout::is_there(&world.disk(node), &place).is_ok_and(|there| !there)
     })
 }
@@ -177,12 +180,12 @@ pub(super) fn suspended(driver: &mut ScenarioDriver) -> Verdict {
     driver.lead(L)?;
     let moving = copied_to(driver, R, M)?;
     driver.world.pause(R);
-    driver.tell("n1 holds the copy of a move from n3 that is about to end, and is suspended");
+    driver.tell("n1 has copied the partition for a nearly complete move from n3, and is suspended");
     moving.ends(driver, L)?;
     moving.is_let_go(driver)?;
-    driver.tell("the move has ended: n1 owns the partition, and n3 has let its copy go");
+    driver.tell("the move is complete: n1 owns the partition, and n3 has removed its copy");
     driver.world.run_for(60 * SECOND)?;
-    driver.tell_of(R, "goes on after a minute, with the state of before; its sweep is first");
+    driver.tell_of(R, "resumes after a minute with stale metadata, and sweeps first");
     driver.world.resume(R);
     driver.world.sweep_now(R)?;
     driver.world.run_for(4 * SECOND)?;
@@ -201,12 +204,14 @@ pub(super) fn verdict_then_older(driver: &mut ScenarioDriver) -> Verdict {
     age(driver)?;
     driver.move_partition(L, &place, Some(R), M)?;
     is_let_go(driver, R, &place)?;
-    driver.tell("n3 owns the partition with its 20 records, and n1 has let its copy go");
+    driver.tell("n3 owns the partition with its 20 records, and n1 has removed its copy");
     driver.power_cut(R);
     super::broker_losses::meanwhile(driver)?;
     driver.start_unheard(R, M)?;
     driver.produce_all(R, "orders", 10)?;
-    driver.tell("n1 is back with its state of before, takes itself for the owner, and 10 records");
+    driver.tell(
+        "n1 restarts with stale metadata, believes that it is the owner, and accepts 10 records",
+    );
     driver.world.run_for(2 * SECOND)?;
     driver.hear(R);
     driver.until_current(R)?;
@@ -225,12 +230,12 @@ pub(super) fn open_handle(driver: &mut ScenarioDriver) -> Verdict {
     driver.produce_all(R, "orders", 20)?;
     driver.world.run_for(SECOND)?;
     driver.world.begin_write(R, &place)?;
-    driver.tell("n1 has 20 records, and begins to write 10 more");
+    driver.tell("n1 has 20 records and starts to write 10 more");
     driver.move_partition(L, &place, Some(R), M)?;
     driver.tell("n3 has copied the 20 records, and owns the partition");
     driver.world.run_for(2_500 * MILLI)?;
     driver.world.end_write(R, 10)?;
-    driver.tell("the write of n1 ends; its 10 records are acknowledged");
+    driver.tell("n1's write completes, and its 10 records are acknowledged");
     driver.world.run_for(4 * SECOND)?;
     driver.finish(3 * SECOND)
 }
@@ -245,7 +250,7 @@ pub(super) fn late_purge(driver: &mut ScenarioDriver) -> Verdict {
     driver.produce_all(R, "orders", 3)?;
     driver.delete(L, "orders")?;
     driver.world.tell_purge(L, R, "orders", 2 * SECOND);
-    driver.tell(format!("orders ({first}) is deleted, and n2 tells n1, which hears it late"));
+    driver.tell(format!("orders ({first}) is deleted; n2 notifies n1, but the message is delayed"));
     created_anew(driver)?;
     driver.world.run_for(4 * SECOND)?;
     driver.finish(3 * SECOND)

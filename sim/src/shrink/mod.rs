@@ -101,10 +101,10 @@ pub struct Shrunk {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotFailing {
     /// Every property held.
-    #[error("every property holds: there is nothing to shrink")]
+    #[error("no property is violated, so there is nothing to shrink")]
     Held,
     /// Another property failed.
-    #[error("{0} fails, not the property that was asked for")]
+    #[error("the run violates {0}, not the requested property")]
     Other(String),
 }
 

@@ -121,7 +121,10 @@ impl Tape {
         let mut lines = text.lines().enumerate();
         let first = lines.next().map_or("", |(_, line)| line);
         if first != MAGIC {
-            let why = format!("{first:?} is not {MAGIC:?}: no tape, or one of another version");
+            let why = format!(
+                "expected {MAGIC:?}, found {first:?}: this is not a tape, or it has another \
+             format version"
+            );
             return Err(BadTape { line: 1, why });
         }
         let mut tape = Self::calm(Profile::Default);
@@ -143,8 +146,9 @@ fn parse_line(line: &str, tape: &mut Tape, place: &mut Option<Place>) -> Result<
         return Ok(());
     }
     if let Some(name) = line.strip_prefix("profile ") {
-        tape.profile = Profile::named(name)
-            .ok_or_else(|| format!("no profile {name:?}; there are {}", PROFILES.join(", ")))?;
+        tape.profile = Profile::named(name).ok_or_else(|| {
+            format!("unknown profile {name:?}; expected one of {}", PROFILES.join(", "))
+        })?;
         return Ok(());
     }
     if let Some(words) = line.strip_prefix("scenario ") {
@@ -156,12 +160,12 @@ fn parse_line(line: &str, tape: &mut Tape, place: &mut Option<Place>) -> Result<
         None => {
             let (head, words) = line
                 .split_once(':')
-                .ok_or_else(|| format!("{line:?} has no colon behind its place"))?;
+                .ok_or_else(|| format!("{line:?} needs a colon after its address"))?;
             *place = Some(parse_place(head)?);
             words
         }
     };
-    let place = place.as_ref().ok_or("a continued line continues nothing")?;
+    let place = place.as_ref().ok_or("a continuation line must follow a decision")?;
     for word in words.split_whitespace() {
         tape.decisions.push(parse_decision(place, word)?);
     }
@@ -171,10 +175,13 @@ fn parse_line(line: &str, tape: &mut Tape, place: &mut Option<Place>) -> Result<
 fn parse_play(words: &str) -> Result<Play, String> {
     let (name, guard) = words
         .split_once(' ')
-        .ok_or_else(|| format!("{words:?} is not a scenario and how it is guarded"))?;
-    let guard = Mode::named(guard)
-        .ok_or_else(|| format!("no guard {guard:?}; there are {}", Mode::NAMES.join(", ")))?;
-    Play::of(name, guard).ok_or_else(|| format!("no scenario {name:?}; `scenario list` names them"))
+        .ok_or_else(|| format!("expected a scenario and a guard mode, found {words:?}"))?;
+    let guard = Mode::named(guard).ok_or_else(|| {
+        format!("unknown guard mode {guard:?}; expected one of {}", Mode::NAMES.join(", "))
+    })?;
+    Play::of(name, guard).ok_or_else(|| {
+        format!("unknown scenario {name:?}; run `holdfast-sim scenario list` to see the names")
+    })
 }
 
 fn parse_place(head: &str) -> Result<Place, String> {
@@ -182,7 +189,7 @@ fn parse_place(head: &str) -> Result<Place, String> {
     let name = tokens.next().unwrap_or_default();
     let stream = Stream::named(name).ok_or_else(|| {
         let all: Vec<_> = Stream::ALL.iter().map(|s| s.name()).collect();
-        format!("no stream {name:?}; there are {}", all.join(", "))
+        format!("unknown stream {name:?}; expected one of {}", all.join(", "))
     })?;
     let actor = tokens.peek().and_then(|token| parse_actor(token));
     if actor.is_some() {
@@ -223,7 +230,7 @@ fn parse_decision(place: &Place, word: &str) -> Result<Decision, String> {
         None => (name, 0),
     };
     if name.is_empty() || value.is_empty() {
-        return Err(format!("{word:?} is not a name with a value"));
+        return Err(format!("expected NAME=VALUE, found {word:?}"));
     }
     let value = match value.as_bytes()[0].is_ascii_digit() {
         true => Value::Number(value.parse().map_err(|e| format!("{word:?}: {e}"))?),

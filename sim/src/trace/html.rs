@@ -180,6 +180,7 @@ fn fate_number(fate: Fate) -> usize {
 fn class(what: &What) -> usize {
     match what {
         What::Story(_) => 0,
+        What::Life { kind, .. } if super::figure::is_narration(kind) => 0,
         What::Guard(..) => 1,
         What::Sent { .. } => 2,
         What::Arrived { .. } => 3,

@@ -5,6 +5,7 @@
 //! virtual time. [`text`] writes a recording as aligned lines, [`html`] as a page that
 //! draws it, [`svg`] as a still picture for a document, [`tla`] what TLC holds against the specification.
 
+pub(crate) mod figure;
 pub mod html;
 pub mod steps;
 pub mod svg;

@@ -5,8 +5,7 @@
 //! telling kinds of them, whole kinds at a time, while they fit in [`ROWS`] rows, and says how
 //! many it left out. There is no script in it.
 
-use super::text;
-use super::{Copy, Decision, Item, Recording, Standing, What};
+use super::{Copy, Item, Recording, Standing, What, figure, text};
 use holdfast_consensus::event::RoleKind;
 use std::collections::BTreeMap;
 
@@ -28,7 +27,8 @@ const KINDS: usize = 6;
 /// picture shows. An arrival belongs to its sending.
 fn kind_of(item: &Item) -> usize {
     match &item.what {
-        What::Violated { .. } | What::Story(_) | What::Guard(..) => 0,
+        What::Violated { .. } | What::Story(_) => 0,
+        What::Life { kind, .. } if figure::is_narration(kind) => 0,
         What::Fault { .. } | What::Relief { .. } | What::Cut { .. } | What::Uncut { .. } => 1,
         What::Life { kind: "runs" | "refuses" | "founds", .. } => 1,
         What::Inside { kind: "step-down" | "install" | "truncate", .. } => 1,
@@ -74,6 +74,9 @@ struct Picture<'a> {
 /// The picture of a recording.
 #[must_use]
 pub fn write(recording: &Recording) -> String {
+    if figure::applies_to(recording) {
+        return figure::write(recording);
+    }
     let columns = recording.nodes.len().max(1);
     let column = (90 * 3 / columns.max(3)).max(52);
     let mut picture = Picture { recording, column, out: Vec::new() };
@@ -241,9 +244,9 @@ impl Picture<'_> {
         all.extend(self.out);
         let y = bottom + 20;
         all.push(format!(
-            "<text x=\"12\" y=\"{y}\" fill=\"#667079\">Time runs down, in seconds, not to scale. \
-             Bars: blue leads (L), orange stands, grey follows, dotted is down. {left_out} lesser \
-             transitions are left out.</text>\n</svg>\n"
+            "<text x=\"12\" y=\"{y}\" fill=\"#667079\">Time in seconds runs downwards, \
+             not to scale. Blue: leader (L). Orange: candidate. Grey: follower. Dotted: \
+             down. {left_out} minor transitions are omitted.</text>\n</svg>\n"
         ));
         all.join("\n")
     }
@@ -253,16 +256,14 @@ impl Picture<'_> {
 const fn tone(what: &What) -> &'static str {
     match what {
         What::Violated { .. } | What::Fault { .. } | What::Cut { .. } => "#b3261e",
-        What::Guard(Decision::Destroys, _) => "#b3261e",
-        What::Guard(..) => "#1a5fb4",
         What::Called { .. } | What::Answered { .. } | What::GaveUp { .. } => "#2a7a45",
         What::Story(_) => "#1d2126",
         _ => "#4a545d",
     }
 }
 
-/// Lines of at most so many characters, broken between words.
-fn wrapped(text: &str, room: usize) -> Vec<String> {
+/// Breaks text between words into lines of at most `room` characters.
+pub(super) fn lines_of(text: &str, room: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split_whitespace() {
         let line = lines.last().map_or(0, String::len);
@@ -274,6 +275,12 @@ fn wrapped(text: &str, room: usize) -> Vec<String> {
             line.push_str(word);
         }
     }
+    lines
+}
+
+/// Like [`lines_of`], but cuts the text off after three lines.
+fn wrapped(text: &str, room: usize) -> Vec<String> {
+    let mut lines = lines_of(text, room);
     if lines.len() > 3 {
         lines.truncate(3);
         if let Some(line) = lines.last_mut() {
@@ -283,7 +290,7 @@ fn wrapped(text: &str, room: usize) -> Vec<String> {
     lines
 }
 
-fn escaped(text: &str) -> String {
+pub(super) fn escaped(text: &str) -> String {
     let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     text.replace('"', "&quot;").replace(|c: char| c.is_control(), " ")
 }
@@ -331,7 +338,7 @@ mod tests {
     fn a_long_run_leaves_the_lesser_kinds_out_and_says_so() {
         let svg = write(&recording(1_000));
         assert_eq!(svg.matches("marker-end").count(), 1, "only the vote:\n{svg}");
-        assert!(svg.contains("1001 lesser transitions are left out"), "{svg}");
+        assert!(svg.contains("1001 minor transitions are omitted"), "{svg}");
     }
 
     #[test]

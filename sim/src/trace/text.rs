@@ -3,7 +3,7 @@
 //! Columns: time in seconds, node, role, term, commit, applied, durable, last, then what happened;
 //! the state is the one after the transition. A down node has a dash in every column.
 
-use super::{Item, Recording, Standing, What};
+use super::{Decision, Item, Recording, Standing, What};
 
 /// The line with the names of the columns.
 pub const HEADER: &str =
@@ -47,6 +47,8 @@ pub(super) fn what(recording: &Recording, what: &What) -> String {
     let name = |node: usize| recording.name(node).to_owned();
     let text = match what {
         What::Story(text) => format!("** {text}"),
+        What::Life { kind, text } if super::figure::is_narration(kind) => format!("** {text}"),
+        What::Guard(Decision::Destroys, text) => format!("UNGUARDED: {text}"),
         What::Guard(decision, text) => format!("guard {}: {text}", decision.as_str()),
         What::Sent { copy, to, kind, text, fate } => {
             let fate = match fate.as_str() {
@@ -60,15 +62,15 @@ pub(super) fn what(recording: &Recording, what: &What) -> String {
             format!("<- {} {kind} {text} m{copy}", name(*from))
         }
         What::Missed { copy, from, kind } => {
-            format!("x- {} {kind}: the process it was meant for is gone, m{copy}", name(*from))
+            format!("x- {} {kind}: the receiving process is gone, m{copy}", name(*from))
         }
         What::Inside { kind, text } => match *kind {
             "dropped" | "mark" | "log-reopened" | "store-reopened" => format!("{kind}: {text}"),
             _ => text.clone(),
         },
         What::Timer => "timer".to_owned(),
-        What::JobBegan { lane, kind } if lane == kind => format!("job {kind} begins"),
-        What::JobBegan { lane, kind } => format!("job {kind} begins on {lane}"),
+        What::JobBegan { lane, kind } if lane == kind => format!("job {kind} starts"),
+        What::JobBegan { lane, kind } => format!("job {kind} starts on {lane}"),
         What::JobEnded { kind, .. } => format!("job {kind} ends"),
         What::Life { text, .. } => text.clone(),
         What::Fault { kind, text, until } => {
@@ -81,11 +83,11 @@ pub(super) fn what(recording: &Recording, what: &What) -> String {
         What::Cut { links } => format!("FAULT cut: {}", arrows(recording, links)),
         What::Uncut { links } => format!("relief cut: {}", arrows(recording, links)),
         What::Called { client, ticket, kind, text } => {
-            let who = client.map_or_else(|| "director".to_owned(), |c| format!("client {c}"));
+            let who = client.map_or_else(|| "scenario".to_owned(), |c| format!("client {c}"));
             format!("{who} calls c{ticket} {kind}: {text}")
         }
-        What::Answered { ticket, text, .. } => format!("answers c{ticket} {text}"),
-        What::GaveUp { client, ticket } => format!("client {client} gives c{ticket} up"),
+        What::Answered { ticket, text, .. } => format!("responds to c{ticket} {text}"),
+        What::GaveUp { client, ticket } => format!("client {client} abandons c{ticket}"),
         What::Read { text } => format!("read {text}"),
         What::Violated { property, evidence } => format!("VIOLATED {property}: {evidence}"),
     };

@@ -22,7 +22,7 @@ pub(super) fn message(message: &Message) -> (&'static str, String) {
     match message {
         Message::Vote { term, pre, last, transfer } => {
             let kind = if *pre { "PreVote" } else { "Vote" };
-            let asked = if *transfer { ", asked by the leader" } else { "" };
+            let asked = if *transfer { ", requested by the leader" } else { "" };
             (kind, format!("for {term}, my log ends at {}{asked}", id(*last)))
         }
         Message::VoteReply { term, pre, asked, granted } => {
@@ -31,7 +31,7 @@ pub(super) fn message(message: &Message) -> (&'static str, String) {
             (kind, format!("{verdict} for {asked}, my term {term}"))
         }
         Message::TimeoutNow { term, last, .. } => {
-            ("TimeoutNow", format!("stand at once in {term} with {}", id(*last)))
+            ("TimeoutNow", format!("campaign immediately in {term} with {}", id(*last)))
         }
         Message::Append { term, round, prev, commit, commit_own_term, entries } => {
             let kind = if entries.is_empty() { "Heartbeat" } else { "Append" };
@@ -72,7 +72,7 @@ pub(super) fn message(message: &Message) -> (&'static str, String) {
             ("ReadIndexReply", format!("{ticket} {what}"))
         }
         Message::Confirm { ticket, question, .. } => {
-            ("Confirm", format!("{ticket} a question of {} bytes", question.len()))
+            ("Confirm", format!("{ticket} a query of {} bytes", question.len()))
         }
         Message::ConfirmReply { ticket, result } => {
             let what = match result {
@@ -96,17 +96,17 @@ pub(super) fn event(event: &Event, who: &dyn Fn(MemberId) -> String) -> (&'stati
         Event::Leader { leader: None, term } => ("leader", format!("knows no leader in {term}")),
         Event::VoteGranted { to, term } => ("vote", format!("votes for {} in {term}", who(*to))),
         Event::SteppedDown { term, why } => {
-            ("step-down", format!("gives up leading {term}: {}", why.as_str()))
+            ("step-down", format!("steps down in {term}: {}", why.as_str()))
         }
         Event::WaitingForQuorum { missing, since } => {
             let names: Vec<String> = missing.iter().map(|m| who(*m)).collect();
             let millis = since / 1_000;
-            ("no-quorum", format!("waits for {} since {millis} ms", names.join(", ")))
+            ("no-quorum", format!("has waited for {} for {millis} ms", names.join(", ")))
         }
         Event::Committed { through } => ("commit", format!("commits through {}", id(*through))),
         Event::Durable { through } => ("durable", format!("is durable through {}", id(*through))),
-        Event::Truncated { from, last, .. } => ("truncate", format!("cuts {from} to {last}")),
-        Event::Membership { at } => ("membership", format!("configuration of {at} in force")),
+        Event::Truncated { from, last, .. } => ("truncate", format!("truncates {from} to {last}")),
+        Event::Membership { at } => ("membership", format!("configuration of {at} takes effect")),
         Event::Applied { through, digest, skipped } => {
             let again = if *skipped == 0 { String::new() } else { format!(", {skipped} skipped") };
             let what = format!("has applied {}, digest {:08x}{again}", id(*through), digest >> 96);
@@ -119,27 +119,29 @@ pub(super) fn event(event: &Event, who: &dyn Fn(MemberId) -> String) -> (&'stati
         Event::SnapshotFailed { why } => ("snapshot", format!("no snapshot: {why}")),
         Event::TransferBegan { transfer, peer, sending } => {
             let way = if *sending { "to" } else { "from" };
-            ("transfer", format!("snapshot {transfer} {way} {} begins", who(*peer)))
+            ("transfer", format!("snapshot {transfer} {way} {} starts", who(*peer)))
         }
         Event::TransferEnded { transfer, peer, ok } => {
             let how = if *ok { "arrived" } else { "failed" };
             ("transfer", format!("snapshot {transfer} with {} {how}", who(*peer)))
         }
         Event::Installed { last } => ("install", format!("installs a snapshot of {}", id(*last))),
-        Event::Compacted { first } => ("compact", format!("log now begins at {first}")),
+        Event::Compacted { first } => ("compact", format!("log now starts at {first}")),
         Event::Damaged { first, last, count } => {
-            ("damaged", format!("{count} entries, {first} to {last}, do not verify"))
+            ("damaged", format!("{count} entries, {first} to {last}, are corrupt"))
         }
         Event::Repaired { count, left } => {
-            ("repaired", format!("{count} entries are back, {left} are damaged"))
+            ("repaired", format!("{count} entries are repaired, {left} are still corrupt"))
         }
         Event::LogReopened { fault } => ("log-reopened", fault.clone()),
         Event::StoreReopened { fault, applied } => {
             ("store-reopened", format!("back at {applied}: {fault}"))
         }
-        Event::Headroom { low } => {
-            ("headroom", if *low { "no room for a segment" } else { "room again" }.to_owned())
-        }
+        Event::Headroom { low } => (
+            "headroom",
+            if *low { "no disk space for a segment" } else { "disk space is available again" }
+                .to_owned(),
+        ),
         Event::Dropped { reason } => ("dropped", (*reason).to_owned()),
         Event::Mark(mark) => ("mark", (*mark).to_owned()),
     }
@@ -153,7 +155,7 @@ pub fn call(call: &Call) -> (&'static str, String) {
         Call::ProposeUnique { command: bytes } => ("propose-unique", command(bytes)),
         Call::Barrier => ("barrier", "a linearizable read".to_owned()),
         Call::Confirm { question } => {
-            ("confirm", format!("a question of {} bytes to a proven leader", question.len()))
+            ("confirm", format!("a confirmation query of {} bytes", question.len()))
         }
         Call::Transfer { to } => ("transfer", format!("leadership to {to}")),
     }
@@ -184,7 +186,7 @@ pub fn outcome(outcome: &Outcome) -> (&'static str, String) {
 
 fn unmatched(conflict: Conflict) -> String {
     format!(
-        "conflict after {}: I end at {}, my term there is {}, it begins at {}",
+        "conflict after {}: my log ends at {}, my term there is {}, which starts at {}",
         id(conflict.prev),
         conflict.last,
         conflict.term.map_or_else(|| "unknown".to_owned(), |term| term.to_string()),
@@ -200,7 +202,7 @@ fn listed<T, N: Display>(ask: u64, all: &[T], name: impl Fn(&T) -> N) -> String 
 
 fn confirmed(said: &Confirmation) -> String {
     let bytes = said.answer.len();
-    format!("an answer of {bytes} bytes, proven in {} at {}", said.term, said.index)
+    format!("a response of {bytes} bytes, confirmed in {} at {}", said.term, said.index)
 }
 
 fn id(id: LogId) -> String {

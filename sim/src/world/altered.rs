@@ -26,7 +26,7 @@ impl World {
                 let name = &self.nodes[node].name;
                 Err(Violation::new(
                     "false-alarm",
-                    format!("{name}: {mark}, and no store was altered"),
+                    format!("{name}: {mark}, although no store was modified"),
                 ))
             }
             _ => Ok(()),
@@ -56,7 +56,8 @@ impl Script {
     pub fn alter_store(&mut self, node: usize, like: usize, command: &Command) -> Verdict {
         let entries = self.entries(like)?;
         let world = &mut self.world;
-        let process = world.nodes[like].process().ok_or_else(|| off_plot("nobody runs there"))?;
+        let process =
+            world.nodes[like].process().ok_or_else(|| off_plot("the node is not running"))?;
         let options = StoreOptions::small(process.cluster.0, process.cluster.1);
         let disk = &world.nodes[node].disk;
         let held = holdfast_fsm::Metastore::inspect(disk, &options).map_err(off_plot)?;
@@ -70,7 +71,7 @@ impl Script {
         n.disk = n.disk.with_files(files);
         n.altered = true;
         world.scripted.altered = true;
-        world.note(Some(node), || What::fault("altered", "a row of its store is another one"));
+        world.note(Some(node), || What::fault("altered", "a row of its store is modified"));
         Ok(())
     }
 }

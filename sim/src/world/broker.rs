@@ -19,7 +19,7 @@ use crate::check::model::Model;
 use crate::check::{Verdict, Violation};
 use crate::choices::Actor;
 use crate::choices::Stream;
-use crate::trace::What;
+use crate::trace::{What, figure};
 use holdfast_consensus::job::ReplicaInput;
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::{Index, Micros, Ticket};
@@ -233,7 +233,7 @@ impl World {
     fn grant(&mut self, node: usize, effect: BrokerEffect) -> Verdict {
         let now = self.now;
         match effect {
-            BrokerEffect::Say(text) => self.tell(Some(node), text.into()),
+            BrokerEffect::Say(text) => self.tell(Some(node), What::life(figure::BROKER, text)),
             BrokerEffect::Decided(decision, text) => {
                 self.tell(Some(node), What::Guard(decision, text))
             }
@@ -296,7 +296,9 @@ impl World {
 
     /// A line of the story.
     pub(super) fn tell(&mut self, node: Option<usize>, what: What) {
-        let (What::Story(text) | What::Guard(_, text)) = &what else { return };
+        let (What::Story(text) | What::Guard(_, text) | What::Life { text, .. }) = &what else {
+            return;
+        };
         let who = node.map_or_else(String::new, |node| format!("{} ", self.names[node]));
         let text = format!("{who}{text}");
         let at = self.now;
@@ -373,7 +375,7 @@ impl World {
         brokers
             .ledger
             .lost(&images, &facts)
-            .map_err(|e| Violation::new(PROPERTY, format!("a disk image cannot be read: {e}")))
+            .map_err(|e| Violation::new(PROPERTY, format!("cannot read a disk image: {e}")))
     }
 
     /// Records that the ledger holds.

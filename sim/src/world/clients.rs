@@ -368,7 +368,8 @@ impl World {
                 if age != 0 || applied < work.floor {
                     let name = &self.nodes[node].name;
                     let what = format!(
-                        "{name} is ready at {applied} (age {age}), {} was acknowledged before",
+                        "{name} is ready at {applied} (age {age}), although {} was \
+                         already acknowledged",
                         work.floor
                     );
                     return Err(Violation::new(reads::PROPERTY, what));
@@ -404,7 +405,7 @@ impl World {
                 Ok(())
             }
             Outcome::Confirmed(_) => {
-                let what = "a client got a confirmation and asked no question";
+                let what = "a client received a confirmation without sending a query";
                 Err(Violation::new(reads::PROPERTY, what))
             }
         }

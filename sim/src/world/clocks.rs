@@ -34,7 +34,7 @@ impl World {
         let drawn = self.choices.between("drift", 0, 2 * widest + 1);
         let drift = i64::try_from(drawn).unwrap_or(0) - i64::try_from(widest).unwrap_or(0);
         self.nodes[node].clock.set_rate(self.now, drift);
-        self.note(Some(node), || What::fault("clock-rate", format!("{drift} millionths fast")));
+        self.note(Some(node), || What::fault("clock-rate", format!("{drift} ppm fast")));
         self.plan_wake(node);
     }
 
@@ -67,7 +67,7 @@ impl Script {
         let drift = signed(rate).saturating_sub(signed(TRUE_RATE));
         let world = &mut self.world;
         world.nodes[node].clock.set_rate(world.now, drift);
-        world.note(Some(node), || What::fault("clock-rate", format!("{drift} millionths fast")));
+        world.note(Some(node), || What::fault("clock-rate", format!("{drift} ppm fast")));
         world.plan_wake(node);
     }
 }

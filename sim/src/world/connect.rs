@@ -99,11 +99,11 @@ impl World {
                 let high = u128::from(self.choices.bits("cluster"));
                 let low = u128::from(self.choices.bits("cluster"));
                 let cluster = ClusterId((high << 64) | low | 1);
-                self.note(Some(node), || What::life("founds", format!("founds {cluster}")));
+                self.note(Some(node), || What::life("founds", format!("bootstraps {cluster}")));
                 directory.found(cluster, first_epoch(cluster, &membership), membership)
             }
             Step::Adopt { cluster, epoch } => {
-                self.note(Some(node), || What::life("adopts", format!("adopts {cluster}")));
+                self.note(Some(node), || What::life("adopts", format!("joins {cluster}")));
                 directory.join(cluster, epoch, forming.first_configuration())
             }
         };

@@ -92,7 +92,8 @@ impl World {
         let core = process.replica.core();
         let now = (core.hard(), core.last());
         memory.past.forgotten_since(&mine, now, memory.highest).map_or(Ok(()), |why| {
-            let what = format!("{} has its own directory, and {} says: {why}", n.name, said.name);
+            let what =
+                format!("{} has its own directory, but {} reports: {why}", n.name, said.name);
             Err(Violation::new(PROPERTY, what))
         })
     }
@@ -124,7 +125,7 @@ impl World {
 
     fn move_directory(&mut self, node: usize) {
         self.faults.count(Fault::Moved);
-        self.note(Some(node), || What::fault("move", "its files go to another disk"));
+        self.note(Some(node), || What::fault("move", "its files are moved to another disk"));
         self.crash(node, true);
         self.change_disk(node, self.nodes[node].disk.files());
     }
@@ -140,11 +141,15 @@ impl World {
         let Some(why) = self.probation(node, &copy)? else { return Ok(false) };
         if !in_place {
             self.faults.count(Fault::CopyStarted);
-            self.note(Some(node), || What::fault("start-copy", format!("its copy is held: {why}")));
+            self.note(Some(node), || {
+                What::fault("start-copy", format!("its copy is fenced: {why}"))
+            });
             return Ok(true);
         }
         self.faults.count(Fault::RolledBack);
-        self.note(Some(node), || What::fault("roll-back", "its backup is put in its place"));
+        self.note(Some(node), || {
+            What::fault("roll-back", "its directory is restored from a backup")
+        });
         if self.nodes[node].is_running() {
             self.crash(node, true);
         }
@@ -178,8 +183,10 @@ impl World {
         let knows = (recovered.hard.term, recovered.last);
         match heard().filter_map(|memory| memory.promised.get(&n.member)).max() {
             Some(promised) if *promised > knows => {
-                let what =
-                    format!("{} promised {promised:?}; a copy with {knows:?} is trusted", n.name);
+                let what = format!(
+                    "{} promised {promised:?}, but a copy with {knows:?} is not fenced",
+                    n.name
+                );
                 Err(Violation::new(PROPERTY, what))
             }
             _ => Ok(None),
@@ -203,7 +210,7 @@ impl Script {
         }
         Err(Violation::new(
             PROPERTY,
-            format!("the backup of {} is trusted", self.world.names[node]),
+            format!("the backup of {} is not fenced", self.world.names[node]),
         ))
     }
 

@@ -204,7 +204,10 @@ impl World {
         let (life, name) = (n.life, n.name.clone());
         let Some(process) = n.process_mut() else { return Ok(()) };
         if process.lanes.insert(lane, job).is_some() {
-            return Err(Violation::new("lanes", format!("{name}: two jobs on {lane:?} at a time")));
+            return Err(Violation::new(
+                "lanes",
+                format!("{name}: two concurrent jobs on {lane:?}"),
+            ));
         }
         self.queue.push(at, Event::JobEnd { node, life, lane });
         Ok(())
@@ -221,7 +224,7 @@ impl World {
             for entry in &batch.append {
                 let prev = n.shadow.last();
                 if prev.index.next() != entry.id.index {
-                    let what = format!("{} writes {} behind {prev}", n.name, entry.id);
+                    let what = format!("{} writes {} after {prev}", n.name, entry.id);
                     return Err(Violation::new("log-matching", what));
                 }
                 // Of what is damaged the term may be unknown.

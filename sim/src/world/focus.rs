@@ -78,7 +78,7 @@ impl World {
                 self.faults.count(Fault::LanePaused);
                 self.nodes[node].stuck.insert(lane);
                 self.queue.push(until, Event::Free { node, life, lane });
-                let text = format!("the {lane:?} lane stands still");
+                let text = format!("the {lane:?} lane stalls");
                 self.note(Some(node), || lasting("pause-lane", &text, until));
             }
         }

@@ -22,7 +22,7 @@ impl World {
             let leased = node.process().and_then(|process| process.replica.core().leased(now));
             if let Some(known) = leased.filter(|known| *known < through.index) {
                 let text = format!(
-                    "{} may read at {known} by its lease, and {through} is committed",
+                    "{} may serve a lease read at {known}, although {through} is committed",
                     node.name
                 );
                 return Err(Violation::new(PROPERTY, text));

@@ -147,7 +147,7 @@ impl World {
             self.network.way(from, to).narrow(usize::try_from(longest).unwrap_or(0), until);
         }
         self.note(Some(from), || {
-            What::fault("narrow-link", format!("what it sends is lost above {longest} bytes"))
+            What::fault("narrow-link", format!("its messages above {longest} bytes are dropped"))
         });
     }
 
@@ -160,7 +160,7 @@ impl World {
         self.network.way(from, to).slow = (pace, until);
         self.network.way(to, from).slow = (pace, until);
         self.note(None, || {
-            let text = format!("{pace} us for a kilobyte between n{} and n{}", from + 1, to + 1);
+            let text = format!("{pace} us per kilobyte between n{} and n{}", from + 1, to + 1);
             What::fault("slow-link", text)
         });
     }
@@ -172,7 +172,10 @@ impl World {
         let until = self.now + self.choices.wait("for", 500_000);
         self.network.way(from, to).dammed = until;
         self.note(None, || {
-            What::fault("dam", format!("nothing arrives from n{} at n{}", from + 1, to + 1))
+            What::fault(
+                "dam",
+                format!("all messages from n{} to n{} are dropped", from + 1, to + 1),
+            )
         });
     }
 

@@ -128,7 +128,7 @@ impl World {
         self.choices.enter_at(Stream::Majority, Actor::Node(node), 1);
         let kind = kinds[self.choices.pick("broken", kinds.len())];
         self.choices.leave();
-        self.note(Some(node), || What::fault(kind.word(), "broken for good"));
+        self.note(Some(node), || What::fault(kind.word(), "permanently broken"));
         self.liveness.broken[node] = Some(kind);
         match kind {
             Broken::Down => {
@@ -289,7 +289,7 @@ impl World {
     pub(super) fn space(&mut self, node: usize) {
         if self.liveness.broken(node) != Some(Broken::Full) {
             self.nodes[node].disk.set_budget(None);
-            self.note(Some(node), || relief("disk-full", "space comes back"));
+            self.note(Some(node), || relief("disk-full", "disk space is freed"));
         }
     }
 
@@ -300,7 +300,7 @@ impl World {
         let n = &self.nodes[node];
         if n.damaged {
             // It knows too little to go on; its next start says what becomes of it.
-            self.note(Some(node), || format!("stops over damage: {why}"));
+            self.note(Some(node), || format!("stops because of corruption: {why}"));
             self.crash(node, false);
             return Ok(());
         }

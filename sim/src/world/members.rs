@@ -95,7 +95,7 @@ impl World {
         self.suite.configurations.on_removed(&me.name, me.member, committed)?;
         self.faults.count(Fault::Removed);
         self.note(Some(node), || {
-            What::life("removed", format!("stops: {} says that it was removed", said.name))
+            What::life("removed", format!("stops: {} reports that it was removed", said.name))
         });
         self.nodes[node].kept_down = true;
         self.crash(node, false);

@@ -450,7 +450,7 @@ impl World {
 }
 
 fn no_event() -> Violation {
-    Violation::new("progress", "no event is left and nobody is done")
+    Violation::new("progress", "the event queue is empty, but the run has not finished")
 }
 
 fn draw_clock(choices: &mut Choices, setup: &Setup, node: usize) -> Clock {

@@ -72,7 +72,7 @@ impl World {
                 let left = self.choices.between(PROCESS, 1, 80);
                 self.nodes[node].disk.set_fuse(Some(left));
                 self.nodes[node].fuse_plan = Some(power);
-                self.note(Some(node), || plan("fuse", "operations of the disk", left));
+                self.note(Some(node), || plan("fuse", "disk operations", left));
             }
             FaultKind::Blackout => {
                 self.faults.count(Fault::Blackout);
@@ -243,7 +243,7 @@ impl World {
                 self.queue.push(now + 1_000, Event::Start { node, life });
             }
         }
-        self.note(None, || relief("all", "every fault is over"));
+        self.note(None, || relief("all", "all faults end"));
         self.progress.moved(self.now);
     }
 }

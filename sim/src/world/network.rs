@@ -105,10 +105,13 @@ impl World {
             Violation::new("codec", format!("this build does not understand {unknown:?}"))
         })?;
         let bytes = wire::encode_message(&message)
-            .map_err(|e| Violation::new("codec", format!("{message:?} does not encode: {e}")))?;
+            .map_err(|e| Violation::new("codec", format!("cannot encode {message:?}: {e}")))?;
         self.hash.fold(of_bytes(&bytes));
         let Some(&target) = self.members.get(&to) else {
-            return Err(Violation::new("membership", format!("a message goes to unknown {to}")));
+            return Err(Violation::new(
+                "membership",
+                format!("a message is addressed to the unknown member {to}"),
+            ));
         };
         // Whoever was wiped is nobody's address any more.
         if !self.network.is_connected(from, target) || self.nodes[target].member != to {
@@ -144,9 +147,8 @@ impl World {
             return Ok(());
         }
         let message = if self.setup.codec {
-            let back = wire::decode_message(bytes).map_err(|e| {
-                Violation::new("codec", format!("{message:?} does not decode: {e}"))
-            })?;
+            let back = wire::decode_message(bytes)
+                .map_err(|e| Violation::new("codec", format!("cannot decode {message:?}: {e}")))?;
             if back != message {
                 let what = format!("{message:?} decodes as {back:?}");
                 return Err(Violation::new("codec", what));
@@ -227,7 +229,7 @@ impl World {
         let leader = self.nodes[node].process().and_then(|p| p.replica.core().leader());
         let Some(peer) = leader.filter(|leader| *leader != self.nodes[node].member) else { return };
         self.faults.count(Fault::FalseReset);
-        self.note(Some(node), || What::fault("false-reset", "it takes the leader for dead"));
+        self.note(Some(node), || What::fault("false-reset", "it suspects that the leader is down"));
         let life = self.nodes[node].life;
         self.queue.push(self.now, Event::Reset { node, life, peer });
     }

@@ -220,7 +220,7 @@ impl World {
             let what = match (&recovered.held, recovered.holes.len()) {
                 (Some(why), _) => format!("{what}; held: {why}"),
                 (None, 0) => what,
-                (None, holes) => format!("{what}; {holes} entries are damaged"),
+                (None, holes) => format!("{what}; {holes} entries are corrupt"),
             };
             What::life("runs", what)
         });
@@ -358,7 +358,7 @@ impl World {
     pub(super) fn pause(&mut self, node: usize) {
         self.nodes[node].paused = true;
         self.nodes[node].pause += 1;
-        self.note(Some(node), || What::fault("pause", "the process stands still"));
+        self.note(Some(node), || What::fault("pause", "the process is paused"));
     }
 
     /// The process goes on, and everything that waited for it happens, in order.
@@ -366,7 +366,7 @@ impl World {
         if !std::mem::take(&mut self.nodes[node].paused) {
             return;
         }
-        self.note(Some(node), || relief("pause", "the process goes on"));
+        self.note(Some(node), || relief("pause", "the process resumes"));
         self.release(node);
     }
 

@@ -53,10 +53,10 @@ impl Script {
         let refusal = opened.err().ok_or_else(|| wrong("the member starts".to_owned()))?;
         let why = refusal.to_string();
         if refusal.by() != misfit.by || !why.contains(misfit.why) {
-            return Err(wrong(format!("refused by {:?}, because {why}", refusal.by())));
+            return Err(wrong(format!("rejected by {:?}, because {why}", refusal.by())));
         }
         if after != before {
-            return Err(wrong("the refusal changed the directory".to_owned()));
+            return Err(wrong("the rejected startup modified the directory".to_owned()));
         }
         self.tell(Some(node), &format!("is started with {}, and refuses: {why}", misfit.what));
         Ok(())

@@ -90,12 +90,15 @@ impl Script {
         let n = &world.nodes[node];
         match node::open(n, &world.setup, &world.names, fresh, 0, world.now) {
             Err(why) if !why.to_string().contains("another process uses the data directory") => {
-                Err(Violation::new("plot", format!("the second start failed otherwise: {why}")))
+                Err(Violation::new(
+                    "plot",
+                    format!("the second startup failed for another reason: {why}"),
+                ))
             }
             Err(why) => {
                 self.tell(
                     Some(node),
-                    &format!("is started a second time, which is refused: {why}"),
+                    &format!("is started a second time, which is rejected: {why}"),
                 );
                 Ok(())
             }

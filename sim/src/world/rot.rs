@@ -149,7 +149,7 @@ impl World {
         })?;
         (n.damaged, n.sick) = (true, true);
         self.faults.count(Fault::Rotten);
-        let text = format!("bit {bit} of byte {offset} of {path} is another");
+        let text = format!("bit {bit} of byte {offset} of {path} is flipped");
         self.note(Some(node), || What::fault("rot", text));
         Ok(())
     }
@@ -162,10 +162,13 @@ impl World {
         n.sick = !sound;
         if !sound && !n.damaged {
             let what = match &recovered.held {
-                Some(why) => format!("{} is held: {why}", n.name),
+                Some(why) => format!("{} is fenced: {why}", n.name),
                 None => format!("{} has lost entries: {:?}", n.name, recovered.holes),
             };
-            return Err(Violation::new("undamaged", format!("{what}; nobody damaged its disk")));
+            return Err(Violation::new(
+                "undamaged",
+                format!("{what}, although its disk was not corrupted"),
+            ));
         }
         Ok(())
     }

@@ -306,7 +306,10 @@ impl Script {
         if self.run_until_true(World::is_serving, limit)? {
             return Ok(());
         }
-        Err(Violation::new("progress", format!("nobody serves: {}", self.world.who_waits())))
+        Err(Violation::new(
+            "progress",
+            format!("no node serves clients: {}", self.world.who_waits()),
+        ))
     }
 
     /// Draws from the stream of the workload.
@@ -388,7 +391,7 @@ impl Script {
         }
         self.world.nodes[node].stuck.insert(lane);
         self.world
-            .note(Some(node), || What::fault("stuck", format!("no job ends on lane {lane:?}")));
+            .note(Some(node), || What::fault("stuck", format!("jobs stall on lane {lane:?}")));
     }
 
     /// Jobs of this lane end again.
@@ -401,8 +404,7 @@ impl Script {
     /// As [`Script::free_lane`], and not a move of the program.
     pub(super) fn free_lane_anyway(&mut self, node: usize, lane: Lane) {
         self.world.nodes[node].stuck.remove(&lane);
-        self.world
-            .note(Some(node), || relief("stuck", &format!("jobs end again on lane {lane:?}")));
+        self.world.note(Some(node), || relief("stuck", &format!("jobs resume on lane {lane:?}")));
         self.world.release(node);
     }
 
@@ -429,7 +431,10 @@ impl Script {
         if self.acts(Actor::Link(from, to), "narrow") {
             self.world.network.way(from, to).narrow(longest, Micros::MAX);
             self.world.note(Some(from), || {
-                What::fault("narrow-link", format!("what it sends is lost above {longest} bytes"))
+                What::fault(
+                    "narrow-link",
+                    format!("its messages above {longest} bytes are dropped"),
+                )
             });
         }
     }

@@ -40,7 +40,7 @@ impl World {
         for finding in process.scrub.step(STEP).found {
             let what = format!("{} offset {}: {}", finding.file, finding.offset, finding.why);
             if !damaged {
-                let why = format!("{name}: {what}; nobody damaged its disk");
+                let why = format!("{name}: {what}, although its disk was not corrupted");
                 return Err(Violation::new("undamaged", why));
             }
             if finding.news {

@@ -99,11 +99,11 @@ impl Suite {
     ) -> Verdict {
         match outcome {
             Outcome::Committed { at, .. } => {
-                self.committed.agrees("whoever answers", *at)?;
+                self.committed.agrees("the responding node", *at)?;
                 self.configurations.on_answered(*at, to)
             }
             Outcome::NotCommitted(why) if self.committed.at(began.index) == Some(began) => {
-                let what = format!("the change that began with {began} is committed, and {why}");
+                let what = format!("the change that started with {began} is committed, and {why}");
                 Err(Violation::new(results::PROPERTY, what))
             }
             _ => Ok(()),

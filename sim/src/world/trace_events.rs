@@ -103,8 +103,9 @@ impl World {
             (false, _) => What::fault("kill", "the process is killed"),
             (true, 0) => What::fault("power-loss", "loses power; the disk keeps everything"),
             (true, _) => {
-                let lost =
-                    format!("{old} unsynced sectors lost, {torn} torn, {names} names undone");
+                let lost = format!(
+                    "{old} unsynced sectors lost, {torn} torn, {names} directory changes lost"
+                );
                 What::fault("power-loss", format!("loses power: {lost}"))
             }
         };

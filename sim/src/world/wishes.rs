@@ -211,7 +211,10 @@ impl World {
                 | ChangeRefusal::TooFar { .. }),
             ) => {
                 let what = format!("{} is asked for the next step", self.nodes[leader].name);
-                Err(Violation::new("change", format!("{what}, {:?}, and says: {why}", change.to)))
+                Err(Violation::new(
+                    "change",
+                    format!("{what}, {:?}, and reports: {why}", change.to),
+                ))
             }
             _ => Ok(()),
         }

@@ -54,8 +54,10 @@ impl Sources {
     /// its modules.
     fn hold(&self, detect: &Detect) -> Result<(), String> {
         let Detect::Test { words } = detect else { return Ok(()) };
-        let [package, .., filter] = &words[..] else { return Err("no test is named".to_owned()) };
-        let texts = self.0.get(package).ok_or_else(|| format!("there is no package {package}"))?;
+        let [package, .., filter] = &words[..] else {
+            return Err("the patch names no test".to_owned());
+        };
+        let texts = self.0.get(package).ok_or_else(|| format!("unknown package {package}"))?;
         let known =
             |part: &str| texts.iter().flat_map(|text| text.lines()).any(|line| names(line, part));
         match filter.split("::").all(known) {

@@ -52,12 +52,13 @@ pub(super) fn hunt(
             let mut all = vec!["scenario".to_owned(), "run".to_owned(), "--json".to_owned()];
             all.extend(words.iter().cloned());
             once(program, &all, |object| {
-                let failed = object["failed"].as_array().ok_or("no list of failed seeds")?;
+                let failed =
+                    object["failed"].as_array().ok_or("the output has no list of failed seeds")?;
                 let first = failed.iter().min_by_key(|f| f["seed"].as_u64());
                 Ok(first.map(|f| (verdict_of(f), f["seed"].as_u64().map(|seed| seed + 1))))
             })
         }
-        Detect::Test { words } => Err(format!("no program runs the tests {}", words.join(" "))),
+        Detect::Test { words } => Err(format!("no test binary found for {}", words.join(" "))),
     }
 }
 
@@ -103,7 +104,8 @@ fn campaign(
                 .chain([jobs.to_string()])
                 .collect();
         let sighting = once(program, &words, |object| {
-            let failed = object["failed"].as_array().ok_or("no list of failed seeds")?;
+            let failed =
+                object["failed"].as_array().ok_or("the output has no list of failed seeds")?;
             let first = failed.iter().min_by_key(|f| f["seed"].as_u64());
             Ok(first.map(|f| {
                 let property = f["property"].as_str().unwrap_or("unnamed").to_owned();
@@ -147,7 +149,7 @@ fn once(
         return Ok(Some(sighting("abort".into(), None)));
     }
     if !matches!(status.code(), Some(0 | 1)) {
-        return Err(format!("{} ended with {status}", words.join(" ")));
+        return Err(format!("{} exited with {status}", words.join(" ")));
     }
     let object =
         serde_json::from_slice(&stdout).map_err(|e| format!("{}: {e}", words.join(" ")))?;
@@ -165,7 +167,7 @@ fn run(program: &Path, words: &[String]) -> Result<Option<(ExitStatus, Vec<u8>)>
         .stderr(Stdio::null())
         .spawn()
         .map_err(failed)?;
-    let mut pipe = child.stdout.take().ok_or("no pipe to the program")?;
+    let mut pipe = child.stdout.take().ok_or("cannot capture the program's output")?;
     let reader = thread::spawn(move || {
         let mut bytes = Vec::new();
         pipe.read_to_end(&mut bytes).map(|_| bytes)
@@ -182,7 +184,7 @@ fn run(program: &Path, words: &[String]) -> Result<Option<(ExitStatus, Vec<u8>)>
             None => thread::sleep(Duration::from_millis(5)),
         }
     };
-    let bytes = reader.join().map_err(|_| "the reader of the program's output ended badly")?;
+    let bytes = reader.join().map_err(|_| "the thread that reads the program's output panicked")?;
     Ok(Some((status, bytes.map_err(failed)?)))
 }
 

@@ -24,43 +24,43 @@ use std::time::Instant;
 /// Where the patches are, in the workspace.
 const PATCHES: &str = "sim/mutants";
 
-/// Plant known bugs and see them caught.
+/// Inject known bugs and check that they are detected.
 #[derive(Args)]
 pub(crate) struct Mutants {
-    /// Only these, by the beginning of their present or earlier names; all without any.
+    /// Select mutants by a prefix of their current or former name (default: all).
     names: Vec<String>,
-    /// Only that every patch applies and the tests that are to fail exist: nothing is built.
+    /// Only check that every patch applies and that the tests it names exist. Builds nothing.
     #[arg(long)]
     check: bool,
-    /// Only that they compile: nothing is looked for.
+    /// Only check that the mutants compile.
     #[arg(long, conflicts_with = "check")]
     compile: bool,
-    /// Write the patches anew for the sources as they are committed now; FROM is a commit that all
-    /// of them applied to. Exit 1 if some conflict: these are listed, and stay as they are.
+    /// Regenerate the patches for the committed sources. FROM is a commit to which all of them
+    /// applied. Conflicting patches are listed and left unchanged, and the exit status is then 1.
     #[arg(long, value_name = "FROM", conflicts_with_all = ["check", "compile"])]
     rebase: Option<String>,
-    /// Only the set that is run after every change of the simulator.
+    /// Run only the calibration set, which is meant to be run after every change to the simulator.
     #[arg(long)]
     calibration: bool,
-    /// Only each N-th, beginning with the K-th: K/N, with K from 0.
+    /// Run every N-th mutant, starting with the K-th: K/N, with K counted from 0.
     #[arg(long, value_parser = parse_sample)]
     sample: Option<(usize, usize)>,
-    /// Disjoint ranges of seeds that each is looked for in; figures are their medians.
+    /// Number of disjoint seed ranges to search for each mutant. The report shows the medians.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=9))]
     ranges: u64,
-    /// Threads of a campaign.
+    /// Number of threads per campaign.
     #[arg(long, default_value_t = 1, value_parser = parse_count)]
     jobs: usize,
-    /// The workspace; found from the current directory upwards without it.
+    /// The workspace root (default: search upwards from the current directory).
     #[arg(long)]
     root: Option<PathBuf>,
-    /// Where the scratch copy and its build are kept; `mutants` in the target directory without it.
+    /// Directory for the scratch copy and its build (default: `mutants` in the target directory).
     #[arg(long)]
     scratch: Option<PathBuf>,
     /// Print one JSON object to standard output.
     #[arg(long)]
     json: bool,
-    /// Print the table as the book holds it.
+    /// Print the results as a Markdown table.
     #[arg(long, conflicts_with = "json")]
     markdown: bool,
 }
@@ -84,7 +84,9 @@ struct Row {
 
 fn parse_sample(text: &str) -> Result<(usize, usize), String> {
     let parts = text.split_once('/').and_then(|(k, n)| Some((k.parse().ok()?, n.parse().ok()?)));
-    parts.filter(|(k, n): &(usize, usize)| k < n).ok_or_else(|| "write K/N, K below N".to_owned())
+    parts
+        .filter(|(k, n): &(usize, usize)| k < n)
+        .ok_or_else(|| "expected K/N with K below N".to_owned())
 }
 
 impl Mutants {
@@ -119,7 +121,7 @@ impl Mutants {
         let mut all = files::load(&root.join(PATCHES))?;
         for name in &self.names {
             if !all.iter().any(|file| file.is_named(name)) {
-                return Err(format!("no mutant's name begins with {name}"));
+                return Err(format!("no mutant's name starts with {name}"));
             }
         }
         all.retain(|file| {
@@ -187,7 +189,7 @@ impl Mutants {
         thread::scope(|scope| {
             let hunter = scope.spawn(|| self.hunt_built(waiting, of));
             let planted = plant_each(scratch, mutants, built);
-            let hunted = hunter.join().map_err(|_| "the thread that looks ended badly")?;
+            let hunted = hunter.join().map_err(|_| "the detection thread panicked")?;
             planted.and(hunted)
         })
     }
@@ -337,9 +339,14 @@ fn judge(mutant: &Mutant, seen: Vec<Sighting>, of: usize) -> Fate {
 }
 
 fn find_root() -> Result<PathBuf, String> {
-    let here = std::env::current_dir().map_err(|e| format!("the current directory: {e}"))?;
+    let here =
+        std::env::current_dir().map_err(|e| format!("cannot read the current directory: {e}"))?;
     let root = here.ancestors().find(|dir| dir.join(PATCHES).is_dir()).map(Path::to_owned);
-    root.ok_or_else(|| format!("no {PATCHES} here or above; name the workspace with --root"))
+    root.ok_or_else(|| {
+        format!(
+            "{PATCHES} not found in this directory or its parents; pass the workspace with --root"
+        )
+    })
 }
 
 fn target(root: &Path) -> PathBuf {

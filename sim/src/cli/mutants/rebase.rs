@@ -51,7 +51,7 @@ pub(super) fn rebase(root: &Path, from: &str, files: &[PatchFile]) -> Result<Exi
             }
         }
     }
-    println!("{} of {} patches fit, {new} of them written anew", files.len() - left, files.len());
+    println!("{} of {} patches apply, {new} of them regenerated", files.len() - left, files.len());
     Ok(if left == 0 { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
 }
 
@@ -98,7 +98,7 @@ impl Git {
             .spawn()
             .map_err(failed)?;
         // Nothing is written before all of this is read: only `hash-object` takes any input.
-        let mut pipe = child.stdin.take().ok_or("no pipe to git")?;
+        let mut pipe = child.stdin.take().ok_or("cannot open a pipe to git")?;
         pipe.write_all(input.as_bytes()).map_err(failed)?;
         drop(pipe);
         let output = child.wait_with_output().map_err(failed)?;
@@ -111,7 +111,7 @@ impl Git {
     fn run(&self, words: &[&str], input: &str) -> Result<String, String> {
         match self.try_run(words, input)? {
             (Some(0), text) => Ok(text),
-            (code, _) => Err(format!("git {} ended with {code:?}", words.join(" "))),
+            (code, _) => Err(format!("git {} exited with {code:?}", words.join(" "))),
         }
     }
 
@@ -141,7 +141,7 @@ impl Git {
                     Ok(Outcome::Left(format!("conflicts in {} ({why})", files.join(", "))))
                 }
             },
-            code => Err(format!("git merge-tree ended with {code:?}")),
+            code => Err(format!("git merge-tree exited with {code:?}")),
         }
     }
 
@@ -188,7 +188,7 @@ impl Git {
         let paths = ["--src-prefix=a/", "--dst-prefix=b/", "--unified=3", to, merged];
         let diff = self.run(&[&words[..], &paths].concat(), "")?;
         if diff.is_empty() {
-            return Ok(Outcome::Left("the sources hold what it plants".to_owned()));
+            return Ok(Outcome::Left("the sources already contain this change".to_owned()));
         }
         let (header, _) = split(&file.text)?;
         let text = header.to_owned() + &bare(&diff);

@@ -29,7 +29,7 @@ pub(super) fn line(mutant: &Mutant, fate: &Fate) -> String {
         }
         Fate::Survived { seen_in } => {
             format!(
-                "{name:<36} SURVIVED  expected {} (seen in {seen_in} ranges)\n",
+                "{name:<36} SURVIVED  expected {} (detected in {seen_in} ranges)\n",
                 mutant.properties.join(" or ")
             )
         }
@@ -58,7 +58,8 @@ impl Report {
     fn summary(&self) -> String {
         let [killed, otherwise, survived, broken] = counts(&self.rows);
         let mut text = format!(
-            "{} mutants: {killed} killed, {otherwise} seen by another checker, {survived} survived, {broken} broken; {:.0} s\n",
+            "{} mutants: {killed} killed, {otherwise} detected by another checker, \
+             {survived} survived, {broken} broken; {:.0} s\n",
             self.rows.len(),
             self.wall,
         );

@@ -98,7 +98,7 @@ impl Scratch {
         let text = String::from_utf8_lossy(&output.stdout);
         let (failed, ran) = outcome_of(&text);
         match (output.status.success(), failed.is_empty()) {
-            (true, true) if ran == 0 => Err(format!("no test is called {}", words.join(" "))),
+            (true, true) if ran == 0 => Err(format!("no test matches {}", words.join(" "))),
             (true, true) | (false, false) => Ok(failed),
             _ => Err(end_of(&output.stderr)),
         }

@@ -22,7 +22,8 @@ use tamper::vote_twice;
 use tlc::{Found, Tlc};
 
 /// What to do without a jar.
-const NO_JAR: &str = "TLC is needed: get tla2tools.jar from https://github.com/tlaplus/tlaplus/releases and give its path with --jar";
+const NO_JAR: &str = "TLC is required: download tla2tools.jar from https://github.com/tlaplus/tlaplus/releases \
+ and pass its path with --jar";
 
 /// Models that must hold.
 const RIGHT: [&str; 4] = ["Elections", "Crashes", "Joins", "Joint"];
@@ -30,28 +31,29 @@ const RIGHT: [&str; 4] = ["Elections", "Crashes", "Joins", "Joint"];
 const WRONG: [(&str, &str); 2] =
     [("WrongHalf", "ElectionSafety"), ("WrongJoint", "LeaderCompleteness")];
 
-/// Check the specification, and runs against it.
+/// Model-check the TLA+ specification and validate simulator traces against it.
 #[derive(Args)]
 pub(crate) struct Tla {
-    /// The file `tla2tools.jar`, which holds TLC.
+    /// Path of `tla2tools.jar`, which contains TLC.
     #[arg(long, env = "TLA2TOOLS_JAR", value_name = "FILE")]
     jar: Option<PathBuf>,
-    /// The seeds whose runs are held against the specification, half open.
+    /// Seeds whose traces are validated: a range A..B that excludes B.
     #[arg(long, default_value = "0..10", value_parser = parse_seeds)]
     seeds: Range<u64>,
-    /// What the worlds are made of.
+    /// The mix of cluster sizes, faults and workloads.
     #[arg(long, default_value = "default", value_parser = parse_profile)]
     profile: Profile,
-    /// Members come and go in every run, and not in one of four.
+    /// Change the membership in every run, instead of one run in four.
     #[arg(long)]
     changes: bool,
-    /// Most steps of each run that are looked at.
+    /// Maximum number of steps to validate per run.
     #[arg(long, default_value_t = 1000, value_parser = super::parse_count)]
     steps: usize,
-    /// Leave the models out: runs alone.
+    /// Only validate traces; skip model checking.
     #[arg(long)]
     runs_only: bool,
-    /// Work in this folder, and leave every module there for TLC to be run by hand.
+    /// Work in this directory and keep the generated modules, so that TLC can be run on them
+    /// manually.
     #[arg(long, value_name = "DIR")]
     keep: Option<PathBuf>,
 }
@@ -111,15 +113,18 @@ impl Tla {
             if let Some(step) = some.get(found.explained) {
                 refused += 1;
                 let number = found.explained + 1;
-                say(&format!("seed {seed}: nothing explains step {number}, {}", told(step)))?;
+                say(&format!(
+                    "seed {seed}: the specification does not allow step {number}, {}",
+                    told(step)
+                ))?;
                 say(&format!("  holdfast-sim replay {seed}{} --trace -", flag(self.profile)))?;
             }
             lie = lie.or_else(|| vote_twice(some));
         }
         let (runs, seconds) = (self.seeds.end - self.seeds.start, begun.elapsed().as_secs_f64());
         let counts =
-            format!("{refused} refused, {explained} steps explained, with {joint} joint phases");
-        say(&format!("{runs} runs in {seconds:.0} s: {counts}; {cut} end at a damaged disk"))?;
+            format!("{refused} rejected, {explained} steps validated, with {joint} joint phases");
+        say(&format!("{runs} runs in {seconds:.0} s: {counts}; {cut} end at a corrupt disk"))?;
         Ok(sees_lie(tlc, lie)? && refused == 0)
     }
 }
@@ -133,11 +138,12 @@ fn joint_phases<'a>(steps: impl Iterator<Item = &'a Step>) -> usize {
 /// True if a run with a lie in it is refused where the lie shows.
 fn sees_lie(tlc: &Tlc, lie: Option<(Vec<Step>, usize)>) -> Unclear<bool> {
     let Some((steps, before)) = lie else {
-        say("a second vote in one term: not tried, since nobody votes for another in these runs")?;
+        say("a second vote in one term: not tested, because no member votes for another in \
+         these runs")?;
         return Ok(true);
     };
     let seen = explain(tlc, "TwoVotes", &steps)?.explained == before;
-    let verdict = if seen { "refused, as expected" } else { "NOT REFUSED" };
+    let verdict = if seen { "rejected, as expected" } else { "NOT REFUSED" };
     say(&format!("a second vote in one term: {verdict}"))?;
     Ok(seen)
 }
@@ -155,7 +161,7 @@ fn models(tlc: &Tlc) -> Unclear<bool> {
         good &= as_it_must;
         let verdict = match &found.violated {
             None => "every invariant holds".to_owned(),
-            Some(invariant) => format!("{invariant} is broken"),
+            Some(invariant) => format!("{invariant} is violated"),
         };
         let verdict = verdict + if as_it_must { ", as expected" } else { ": WRONG" };
         say(&format!("{name:<10} {:>9} states {seconds:>5.0} s   {verdict}", found.states))?;
@@ -184,7 +190,7 @@ fn told(step: &Step) -> String {
 }
 
 fn say(line: &str) -> Unclear<()> {
-    print(&format!("{line}\n")).map_err(|_| "nobody reads the report".to_owned())
+    print(&format!("{line}\n")).map_err(|_| "cannot write the report".to_owned())
 }
 
 /// The absolute path of a file that Java can take for an archive.

@@ -72,7 +72,7 @@ impl Tlc {
         let errors = String::from_utf8_lossy(&output.stderr);
         let said: Vec<&str> = text.lines().chain(errors.lines()).collect();
         let end = said.len().saturating_sub(12);
-        Err(format!("TLC gave up on {module} with {settings}:\n{}", said[end..].join("\n")))
+        Err(format!("TLC failed on {module} with {settings}:\n{}", said[end..].join("\n")))
     }
 }
 

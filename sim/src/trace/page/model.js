@@ -155,13 +155,13 @@ const itemIndexAt = time => lower(items, time, atOf);
 
 const clientList = [...new Set(ops.map(op => op.client))].sort((a, b) => (a === null) - (b === null) || a - b);
 const clientRow = new Map(clientList.map((client, row) => [client, row]));
-const clientName = client => client === null ? "director" : "client " + client;
+const clientName = client => client === null ? "scenario" : "client " + client;
 
 // What is hidden, and what is searched for.
 const filter = { nodes: new Set(), kinds: new Set(), clients: new Set(), words: "" };
-const GROUPS = { story: "Story", guard: "Guard", sent: "Messages", arrived: "Messages", missed: "Messages", inside: "Inside", timer: "Inside",
+const GROUPS = { story: "Narration", guard: "Deletion decisions", sent: "Messages", arrived: "Messages", missed: "Messages", inside: "Replica", timer: "Replica",
   began: "Jobs", ended: "Jobs", life: "Processes", fault: "Faults", relief: "Faults", cut: "Faults", uncut: "Faults", called: "Clients",
-  answered: "Clients", gaveup: "Clients", read: "Clients", violated: "Story" };
+  answered: "Clients", gaveup: "Clients", read: "Clients", violated: "Narration" };
 const kindKey = item => GROUPS[item.cls] + "/" + kindName(item);
 function kindName(item) {
   if (item.cls === "answered" || item.cls === "called") return item.cls === "called" ? item.kind : "answers";
@@ -191,17 +191,17 @@ function sentence(item) {
     case "arrived": return "<- " + nodeName(item.x[1]) + " " + item.kind + " " + item.text;
     case "missed": return "x- " + nodeName(item.x[1]) + " " + item.kind + ": its process is gone";
     case "timer": return "timer";
-    case "began": return "job " + item.kind + " begins";
+    case "began": return "job " + item.kind + " starts";
     case "ended": return "job " + item.kind + " ends";
     case "fault": return item.kind + ": " + item.text;
-    case "relief": return item.kind === "all" ? item.text : item.kind + " over: " + item.text;
+    case "relief": return item.kind === "all" ? item.text : item.kind + " ended: " + item.text;
     case "cut": return "cut: " + linkText(item.x);
-    case "uncut": return "mended: " + linkText(item.x);
-    case "called": return (item.x[0] < 0 ? "director" : "client " + item.x[0]) + " calls c" + item.x[1] + " " + item.kind + ": " + item.text;
-    case "answered": return "answers c" + item.x[0] + " " + item.text;
-    case "gaveup": return "client " + item.x[0] + " gives c" + item.x[1] + " up";
+    case "uncut": return "restored: " + linkText(item.x);
+    case "called": return (item.x[0] < 0 ? "scenario" : "client " + item.x[0]) + " calls c" + item.x[1] + " " + item.kind + ": " + item.text;
+    case "answered": return "responds to c" + item.x[0] + " " + item.text;
+    case "gaveup": return "client " + item.x[0] + " abandons c" + item.x[1];
     case "read": return "read " + item.text;
-    case "guard": return "guard " + item.kind + ": " + item.text;
+    case "guard": return (item.kind === "destroys" ? "unguarded" : "guard " + item.kind) + ": " + item.text;
     case "violated": return item.kind + " violated: " + item.text;
     default: return item.text;
   }

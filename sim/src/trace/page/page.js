@@ -18,7 +18,7 @@ function redraw() {
   pending = true;
   requestAnimationFrame(() => {
     pending = false; draw();
-    $("hint").textContent = crowded ? crowded.toLocaleString("en") + " messages in view are not drawn one by one: zoom in" : "";
+    $("hint").textContent = crowded ? crowded.toLocaleString("en") + " messages in view are too many to draw individually: zoom in" : "";
   });
 }
 
@@ -97,15 +97,15 @@ function linked(item) {
   if (item.cls === "sent" || item.cls === "arrived" || item.cls === "missed") {
     const m = messages.get(item.x[0]);
     if (!m) return parts;
-    const fate = m.fate.startsWith("lost") ? "It never arrives: " + m.fate + "." : m.end === null ? "It was still on its way at the end." :
-      (m.missed ? "It reached a process that was not there any more, " : "It took ") + span(m.end - m.at) + (m.fate ? " (" + m.fate + ")" : "") + ".";
+    const fate = m.fate.startsWith("lost") ? "It never arrives: " + m.fate + "." : m.end === null ? "It was still in flight when the run ended." :
+      (m.missed ? "It arrived after the receiving process had exited, " : "It took ") + span(m.end - m.at) + (m.fate ? " (" + m.fate + ")" : "") + ".";
     parts.push(make("p", {}, nodeName(m.from) + " to " + nodeName(m.to) + ". " + fate));
     const other = item.cls === "sent" ? m.arrived : m.item;
     if (other >= 0) parts.push(...list(item.cls === "sent" ? "Arrival" : "Sent", [line(items[other])]));
   }
   const op = ops.find(op => op.item === item.i || (op.answer === item.i && item.cls !== "fault"));
   if (op && (item.cls === "called" || item.cls === "answered" || item.cls === "gaveup")) {
-    const how = op.to === null ? "Not answered by the end." : op.result + " after " + span(op.to - op.from) + ".";
+    const how = op.to === null ? "No response before the run ended." : op.result + " after " + span(op.to - op.from) + ".";
     parts.push(make("p", {}, clientName(op.client) + " at " + nodeName(op.node) + ". " + how));
     const other = item.i === op.item ? op.answer : op.item;
     if (other >= 0) parts.push(...list(item.i === op.item ? "Answer" : "Call", [line(items[other])]));
@@ -129,28 +129,28 @@ function showPanel() {
   const panel = $("panel"), item = items[view.selected];
   if (!item) {
     panel.replaceChildren(make("h2", {}, "Nothing selected"), make("p", { class: "muted" }, "Click an arrow, a mark or a bar, or step with the arrow keys. " +
-      "The wheel zooms, dragging moves, the strip below shows the whole run."), ...(items.length ? list("It begins", [line(items[0])]) : []),
-      ...(violation ? list("It ends", [line(violation)]) : []));
+      "Scroll to zoom and drag to pan. The strip below shows the entire run."), ...(items.length ? list("First transition", [line(items[0])]) : []),
+      ...(violation ? list("Violation", [line(violation)]) : []));
     return;
   }
-  const where = item.node >= 0 ? nodeName(item.node) : "everywhere";
+  const where = item.node >= 0 ? nodeName(item.node) : "all nodes";
   panel.replaceChildren(
     make("h2", {}, title(item)), make("p", { class: "muted" }, seconds(item.at) + " s, " + where + ", transition " + (item.i + 1).toLocaleString("en") + " of " + items.length.toLocaleString("en")),
     make("p", { class: "what" }, item.text || sentence(item)), ...linked(item), ...stateTable(item),
-    ...(item.cause >= 0 ? list("Brought about by", [line(items[item.cause])]) : []), ...list("Brings about", consequences(item)), ...list("Around it", around(item)));
+    ...(item.cause >= 0 ? list("Caused by", [line(items[item.cause])]) : []), ...list("Causes", consequences(item)), ...list("Nearby transitions", around(item)));
   panel.scrollTop = 0;
 }
-const TITLES = { story: "Story", sent: "sent", arrived: "arrived", missed: "found nobody", timer: "Timer", began: "job begins", ended: "job ends", fault: "fault",
-  relief: "fault over", cut: "Cut", uncut: "Mended", called: "call", answered: "answer", gaveup: "Client gives up", read: "Local read", violated: "violated", guard: "guard", life: "process" };
+const TITLES = { story: "Narration", sent: "sent", arrived: "arrived", missed: "not delivered", timer: "Timer", began: "job starts", ended: "job ends", fault: "fault",
+  relief: "fault ends", cut: "Link cut", uncut: "Link restored", called: "call", answered: "response", gaveup: "Client timeout", read: "Local read", violated: "violated", guard: "guard", life: "process" };
 function title(item) {
   const word = TITLES[item.cls];
   if (item.cls === "inside") return item.kind;
-  if (item.cls === "guard") return "Guard " + item.kind;
+  if (item.cls === "guard") return item.kind === "destroys" ? "Unguarded deletion" : "Guard " + item.kind;
   return word && word[0] === word[0].toUpperCase() ? word : item.kind + " " + word;
 }
 
 // Filters: a check mark for each node, client and kind.
-const ORDER = ["Messages", "Inside", "Processes", "Faults", "Clients", "Jobs", "Guard", "Story"];
+const ORDER = ["Messages", "Replica", "Processes", "Faults", "Clients", "Jobs", "Deletion decisions", "Narration"];
 function kinds() {
   const counts = new Map();
   for (const item of items) {
@@ -216,14 +216,14 @@ function showLegend() {
   const mark = (tone, dash) => p => { p.strokeStyle = colour[tone]; p.lineWidth = 1.8; p.setLineDash(dash); p.beginPath(); p.moveTo(2, 15); p.lineTo(18, 15); p.lineTo(18, 6); p.lineTo(42, 6); p.stroke(); };
   const glyph = name => p => drawGlyph(p, name, 22, 10), bar = fill => p => { p.fillStyle = fill(); p.fillRect(4, 7, 36, 6); };
   const tone = name => () => colour[name], close = make("button", { class: "close", onclick: () => $("legend").close() }, "Close");
-  const keys = [["Left, Right", "previous, next transition"], ["Shift + Left, Right", "the same on one node"], ["+, -", "zoom"], ["A, D", "move"], ["0", "the whole run"], ["V", "the violation"], ["/", "find"], ["Enter", "next match"], ["F", "filter"], ["Home, End", "first, last"], ["Esc", "nothing selected"], ["?", "this legend"]];
+  const keys = [["Left, Right", "previous, next transition"], ["Shift + Left, Right", "previous, next on the same node"], ["+, -", "zoom"], ["A, D", "pan"], ["0", "show the entire run"], ["V", "jump to the violation"], ["/", "find"], ["Enter", "next match"], ["F", "filter"], ["Home, End", "first, last"], ["Esc", "clear the selection"], ["?", "this legend"]];
   $("legend").replaceChildren(close, make("h2", {}, "Legend"),
-    make("h3", {}, "Roles, on the band of a node (a bar across it: a new term)"), make("ul", {}, entry(band("leader"), "leader"), entry(band("candidate"), "candidate"), entry(band("pre-candidate"), "pre-candidate"), entry(band("follower"), "follower"), entry(band("down"), "down"), entry(band("forming"), "waits for a cluster")),
-    make("h3", {}, "Messages"), make("ul", {}, entry(arrow("append", []), "entries"), entry(arrow("reply", []), "heartbeat, acknowledgement"), entry(arrow("vote", []), "vote"), entry(arrow("snapshot", []), "snapshot"), entry(arrow("forward", []), "forwarded call, read"), entry(arrow("lost", [4, 3], true), "lost"), entry(arrow("append", [9, 3, 2, 3]), "held back, overtaken"), entry(arrow("append", [2, 3]), "duplicate")),
-    make("h3", {}, "Positions in the log, in one scale for all nodes"), make("ul", {}, entry(mark("committed", []), "commit"), entry(mark("applied", [1, 2]), "applied"), entry(mark("durable", []), "durable"), entry(mark("last", [2, 2]), "last")),
-    make("h3", {}, "On a lane"), make("ul", {}, entry(glyph("role"), "role changes"), entry(glyph("vote"), "vote granted"), entry(glyph("bolt"), "crash"), entry(glyph("warn"), "fault, reopened store"), entry(glyph("flag"), "process starts, forms"), entry(glyph("snap"), "snapshot"), entry(glyph("cutlog"), "log cut"), entry(glyph("eye"), "local read"), entry(glyph("shield"), "guard decides"), entry(glyph("dot"), "odd branch, refusal"),
+    make("h3", {}, "Roles (a bar across the band of a node marks a new term)"), make("ul", {}, entry(band("leader"), "leader"), entry(band("candidate"), "candidate"), entry(band("pre-candidate"), "pre-candidate"), entry(band("follower"), "follower"), entry(band("down"), "down"), entry(band("forming"), "waits for a cluster")),
+    make("h3", {}, "Messages"), make("ul", {}, entry(arrow("append", []), "entries"), entry(arrow("reply", []), "heartbeat, acknowledgement"), entry(arrow("vote", []), "vote"), entry(arrow("snapshot", []), "snapshot"), entry(arrow("forward", []), "forwarded call, read"), entry(arrow("lost", [4, 3], true), "lost"), entry(arrow("append", [9, 3, 2, 3]), "delayed, reordered"), entry(arrow("append", [2, 3]), "duplicate")),
+    make("h3", {}, "Log positions (same scale on all nodes)"), make("ul", {}, entry(mark("committed", []), "commit"), entry(mark("applied", [1, 2]), "applied"), entry(mark("durable", []), "durable"), entry(mark("last", [2, 2]), "last")),
+    make("h3", {}, "On a lane"), make("ul", {}, entry(glyph("role"), "role changes"), entry(glyph("vote"), "vote granted"), entry(glyph("bolt"), "crash"), entry(glyph("warn"), "fault, reopened store"), entry(glyph("flag"), "process start, bootstrap"), entry(glyph("snap"), "snapshot"), entry(glyph("cutlog"), "log truncated"), entry(glyph("eye"), "local read"), entry(glyph("shield"), "deletion decision"), entry(glyph("dot"), "coverage point, rejection"),
       entry(bar(tone("pause")), "paused"), entry(bar(tone("stall")), "slow or stuck disk"), entry(bar(tone("full")), "disk full"), entry(p => { p.strokeStyle = colour.cut; p.setLineDash([5, 3]); p.lineWidth = 1.5; p.beginPath(); p.moveTo(3, 10); p.lineTo(41, 10); p.stroke(); }, "cut off"), entry(bar(tone("job-log")), "job on the log"), entry(bar(tone("job-apply")), "job on the store"), entry(bar(tone("job-other")), "other job")),
-    make("h3", {}, "Clients"), make("ul", {}, entry(bar(tone("ok")), "answered"), entry(bar(tone("refused")), "refused, no effect"), entry(bar(() => stripes(colour.ground, colour.unknown, 5, false)), "unknown, died"), entry(bar(tone("open")), "waits")),
+    make("h3", {}, "Clients"), make("ul", {}, entry(bar(tone("ok")), "completed"), entry(bar(tone("refused")), "rejected, no effect"), entry(bar(() => stripes(colour.ground, colour.unknown, 5, false)), "outcome unknown"), entry(bar(tone("open")), "pending")),
     make("h3", {}, "Keys"), make("ul", { class: "keys" }, ...keys.map(([key, what]) => make("li", {}, make("kbd", {}, key), what))));
   $("legend").showModal();
 }
