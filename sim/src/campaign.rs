@@ -1,4 +1,4 @@
-//! Campaigns: many seeds, each a world of its own.
+//! Campaigns: many independent runs, one per seed.
 
 use crate::check::{Verdict, Violation};
 use crate::choices::{Choices, Stream};
@@ -19,42 +19,43 @@ use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// The property that a seed gives the same run whenever it runs.
+/// Name of the property that a seed always produces the same run.
 pub const DETERMINISM: &str = "determinism";
 
-/// One run.
+/// The result of one run.
 #[derive(Clone, Debug)]
 pub struct Run {
-    /// Its seed; zero if it came from a tape.
+    /// The seed, or zero if the run came from a tape.
     pub seed: u64,
-    /// What it amounted to.
+    /// Statistics of the run.
     pub summary: Summary,
-    /// The property that did not hold.
+    /// The violated property, if any.
     pub violation: Option<Violation>,
-    /// The trace; empty unless it was wanted.
+    /// The trace. Empty unless it was requested.
     pub trace: Recording,
-    /// The decisions of the run, if they were wanted.
+    /// The run's decisions, if they were requested.
     pub tape: Tape,
-    /// What a scenario told, line by line; empty in a campaign.
+    /// A scenario's narration, line by line. Empty in a campaign.
     pub story: Vec<String>,
 }
 
-/// Many runs.
+/// The combined results of many runs.
 #[derive(Clone, Debug, Default)]
 pub struct Totals {
-    /// Seeds that ran.
+    /// Number of seeds that ran.
     pub seeds: u64,
-    /// Sums over them; `hash` folds their hashes in the order of seeds, `slowest` are the worst.
+    /// Sums over all runs. `hash` combines their hashes in seed order, and `slowest` has the
+    /// maxima.
     pub sum: Summary,
-    /// Seeds without a client that writes.
+    /// Number of seeds in which no client writes.
     pub idle: u64,
-    /// Fewest acknowledged writes of one seed, idle ones left out.
+    /// Fewest acknowledged writes in one seed, excluding idle seeds.
     pub acked_min: u64,
-    /// Different hashes among them.
+    /// Number of distinct hashes.
     pub hashes: u64,
-    /// Seeds that ran twice, for [`DETERMINISM`].
+    /// Number of seeds that ran twice to check [`DETERMINISM`].
     pub twice: u64,
-    /// How many seeds hit each mark of the product; [`MARKS`] without a hit are not in it.
+    /// Number of seeds that reached each coverage point. Unreached [`MARKS`] are absent.
     pub marks: BTreeMap<&'static str, u64>,
     /// Seeds that failed.
     pub failed: Vec<(u64, Violation)>,
@@ -65,7 +66,8 @@ thread_local! {
 }
 
 impl Totals {
-    /// The declared marks that no seed hit, but for those of branches that should be impossible.
+    /// Returns the coverage points that no seed reached, except those on branches that should be
+    /// impossible.
     #[must_use]
     pub fn never_hit(&self) -> Vec<&'static str> {
         let possible = |mark: &&str| !mark.starts_with("unexpected-");
@@ -74,8 +76,8 @@ impl Totals {
     }
 }
 
-/// Keeps the text of a panic for the report instead of printing it. Call it once per process that
-/// runs campaigns.
+/// Captures panic messages for the report instead of printing them. Call it once in each process
+/// that runs campaigns.
 pub fn catch_panics() {
     panic::set_hook(Box::new(|info| {
         PANIC.with(|slot| *slot.borrow_mut() = Some(info.to_string()));
@@ -101,7 +103,7 @@ pub(crate) fn discard<T>(world: T) {
     }
 }
 
-/// What a run is made from.
+/// The input that determines a run.
 #[derive(Clone, Debug)]
 pub enum Source {
     /// A seed of a profile.
@@ -113,7 +115,7 @@ pub enum Source {
 }
 
 impl Source {
-    /// The scenario, if it is of one.
+    /// Returns the scenario, if this is a scenario run.
     #[must_use]
     pub const fn play(&self) -> Option<Play> {
         match self {
@@ -132,23 +134,22 @@ impl Source {
     }
 }
 
-/// How a run is watched.
+/// Options for observing a run.
 #[derive(Copy, Clone, Debug, Default)]
 pub struct Watch {
-    /// Keep a trace.
+    /// Record a trace.
     pub trace: bool,
-    /// Keep a tape.
+    /// Record a tape.
     pub tape: bool,
-    /// Give the run up at this virtual time, as if every property had held. A scenario always runs
-    /// to its end.
+    /// Stop the run at this virtual time, without a violation. A scenario always runs to its end.
     pub until: Option<Micros>,
-    /// A further property, looked at after every event of a campaign's world.
+    /// An additional property, checked after every event of a campaign run.
     pub check: Option<Check>,
-    /// A stream to be disturbed ([`Choices::disturb`]).
+    /// A stream to perturb with [`Choices::disturb`].
     pub disturb: Option<Stream>,
 }
 
-/// A further property of a world.
+/// An additional property check on a world.
 pub type Check = fn(&World) -> Verdict;
 
 /// Runs one seed. A panic is a violation of the property `panic`.
@@ -196,8 +197,8 @@ fn run_play(play: Play, seed: u64, choices: Choices, watch: Watch) -> Run {
     Run { seed, summary: report.summary, violation, trace, tape, story: report.story }
 }
 
-/// Runs a range of seeds on `jobs` threads. `progress` is called after each, with how many are
-/// done and failed, from any thread.
+/// Runs a range of seeds on `jobs` threads. After each seed, `progress` is called from any thread
+/// with the numbers of finished and failed seeds.
 pub fn run(
     seeds: Range<u64>,
     profile: Profile,
@@ -207,7 +208,7 @@ pub fn run(
     run_by(seeds, jobs, progress, &|seed| run_seed(seed, profile, false))
 }
 
-/// As [`run`], with so many groups on the machines of each world.
+/// Like [`run`], with several Raft groups on the machines of each world.
 pub fn run_groups(
     seeds: Range<u64>,
     profile: Profile,
@@ -218,7 +219,7 @@ pub fn run_groups(
     run_by(seeds, jobs, progress, &|seed| run_seed_groups(seed, profile, groups))
 }
 
-/// Runs one seed with so many groups. A panic is a violation of the property `panic`.
+/// Runs one seed with several Raft groups. A panic is a violation of the property `panic`.
 #[must_use]
 pub fn run_seed_groups(seed: u64, profile: Profile, groups: usize) -> Run {
     let mut worlds = Groups::new(seed, profile, groups);

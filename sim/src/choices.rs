@@ -1,13 +1,14 @@
-//! Chance: every decision has a *place*, and its value depends on the seed and that place alone.
+//! Random decisions. Each decision has an address (a *place*), and its value depends only on the
+//! seed and that address.
 //!
-//! A place is a named stream, who it concerns, and a number in it: the 57th append from n1 to n2,
-//! slot 64 of the nemesis, operation 3 of client 1, the second crash of n3. Inside a place each
-//! decision has a name. So code that draws more or fewer values somewhere changes nothing
-//! elsewhere, and a recorded tape keeps its meaning when unrelated code changes.
+//! A place consists of a named stream, an actor and a sequence number. Examples are the 57th append
+//! from n1 to n2, slot 64 of the nemesis, and operation 3 of client 1. Within a place, each
+//! decision has a name. Code that draws more or fewer values in one place therefore changes nothing
+//! elsewhere, and a tape stays valid when unrelated code changes.
 //!
-//! Every decision has a *calm* value: no fault, the shortest delay, the least work. A tape
-//! ([`crate::tape`]) stores only what differs from it. A run from a tape takes the calm value for
-//! whatever the tape does not hold, and the nearest permitted value for what is out of bounds.
+//! Every decision has a default (*calm*) value: no fault, the shortest delay or the least work. A
+//! tape ([`crate::tape`]) stores only the decisions that differ from it. A replay uses the default
+//! for missing decisions, and clamps values that are out of bounds.
 
 use crate::tape::{Decision, Index, Place, Value};
 use holdfast_consensus::Micros;
@@ -18,7 +19,7 @@ use std::collections::BTreeMap;
 /// Declares the streams with their names in one place.
 macro_rules! streams {
     ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {
-        /// Who draws.
+        /// An independent stream of random decisions.
         #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Stream { $($(#[$doc])* $variant,)* }
 
@@ -26,7 +27,7 @@ macro_rules! streams {
             /// Every stream.
             pub const ALL: &[Self] = &[$(Self::$variant),*];
 
-            /// Its name on a tape.
+            /// Returns the stream's name on a tape.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name,)* }
@@ -80,21 +81,22 @@ streams! {
 }
 
 impl Stream {
-    /// The stream of a name.
+    /// Looks up a stream by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|stream| stream.name() == name)
     }
 }
 
-/// Whom a place concerns. Nodes and clients count from zero here, and from one on a tape.
+/// The subject of a decision. Nodes and clients are numbered from zero here, and from one on a
+/// tape.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Actor {
-    /// Nobody in particular.
+    /// No particular node or client.
     World,
     /// A node.
     Node(usize),
-    /// The way from one node to another.
+    /// The link from one node to another.
     Link(usize, usize),
     /// A client.
     Client(usize),
@@ -111,7 +113,7 @@ impl Actor {
     }
 }
 
-/// Name of a decision inside its place. A [`Stream`] serves as one where nobody thought of better.
+/// The name of a decision within its place. A [`Stream`] can serve as a default name.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Name(&'static str);
 
@@ -170,13 +172,13 @@ struct Scope {
     counts: Vec<(&'static str, u32)>,
 }
 
-/// A seed with this bit is the seed without it, and members come and go in its run for certain.
+/// Seed flag that forces membership changes. The other bits select the run as usual.
 pub const CHANGES: u64 = 1 << 63;
 
-/// A seed with this bit is the seed without it, and leaders answer reads by lease in its run.
+/// Seed flag that enables lease reads. The other bits select the run as usual.
 pub const LEASES: u64 = 1 << 62;
 
-/// A seed with this bit is the seed without it, and commands of every type are given in its run.
+/// Seed flag that issues commands of every type. The other bits select the run as usual.
 pub const COMMANDS: u64 = 1 << 61;
 
 /// The source of every random decision of a run.
@@ -216,7 +218,7 @@ impl Choices {
         }
     }
 
-    /// The choices of a seed.
+    /// Creates choices from a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let own = (seed & !CHANGES & !LEASES & !COMMANDS) ^ 0x486f_6c64_6661_7374;
@@ -227,43 +229,42 @@ impl Choices {
         choices
     }
 
-    /// True if members are to come and go for certain.
+    /// Returns true if membership changes are forced.
     #[must_use]
     pub const fn plays_changes(&self) -> bool {
         self.plays_changes
     }
 
-    /// True if leaders are to answer by lease.
+    /// Returns true if lease reads are enabled.
     #[must_use]
     pub const fn plays_leases(&self) -> bool {
         self.plays_leases
     }
 
-    /// True if commands of every type are to be given.
+    /// Returns true if commands of every type are issued.
     #[must_use]
     pub const fn plays_commands(&self) -> bool {
         self.plays_commands
     }
 
-    /// The choices of a tape; calm ones where it holds nothing.
+    /// Creates choices from a tape. Missing decisions take their default values.
     #[must_use]
     pub fn replay(tape: Index) -> Self {
         Self::from(Source::Tape(tape))
     }
 
-    /// Does to one stream what a change of code does that has nothing to do with a failure: each of
-    /// its places draws twice more, and where they are numbered as they come, there was one more
-    /// before them. For tests of how well a tape keeps its meaning.
+    /// Perturbs one stream as an unrelated code change would, to test the robustness of tapes. Each
+    /// place draws two extra values, and sequentially numbered places shift by one.
     pub const fn disturb(&mut self, stream: Stream) {
         self.disturbed = Some(stream);
     }
 
-    /// Keeps every decision that is not calm from now on.
+    /// Starts recording every decision that differs from its default.
     pub fn record(&mut self) {
         self.tape = Some(Vec::new());
     }
 
-    /// The decisions since [`Choices::record`], in the order in which they were made.
+    /// Returns the decisions made since [`Choices::record`], in order.
     #[must_use]
     pub fn take_tape(&mut self) -> Vec<Decision> {
         self.tape.take().unwrap_or_default()
@@ -275,13 +276,13 @@ impl Choices {
         matches!(self.source, Source::Tape(_))
     }
 
-    /// How many draws there were.
+    /// Returns the number of draws so far.
     #[must_use]
     pub const fn draws(&self) -> u64 {
         self.draws
     }
 
-    /// Enters the next place of its kind: draws belong to it until [`Choices::leave`].
+    /// Enters the next place of this kind. Draws belong to it until [`Choices::leave`].
     pub fn enter(&mut self, stream: Stream, actor: Actor, detail: &'static str) {
         let key = place_key(stream, actor, detail);
         let first = u32::from(self.disturbed == Some(stream));
@@ -291,7 +292,8 @@ impl Choices {
         self.push(stream, actor, detail, number, key);
     }
 
-    /// Enters the place with this number; the caller enters none twice, or with other names.
+    /// Enters the place with this number. The caller must not enter it twice, unless it draws other
+    /// names.
     pub fn enter_at(&mut self, stream: Stream, actor: Actor, number: u64) {
         let number = u32::try_from(number).unwrap_or(u32::MAX);
         self.push(stream, actor, "", number, place_key(stream, actor, ""));
@@ -314,13 +316,13 @@ impl Choices {
         }
     }
 
-    /// Goes back to the place before the last one entered.
+    /// Returns to the previous place.
     pub const fn leave(&mut self) {
         self.depth = self.depth.saturating_sub(1);
     }
 
-    /// The first number from `from` on at which there is anything of this stream and actor: `from`
-    /// itself in a run from a seed, nothing behind the end of a tape.
+    /// Returns the first number at or after `from` that has a decision for this stream and actor.
+    /// This is `from` itself for a seed, and `None` after the end of a tape.
     #[must_use]
     pub fn next_number(&self, stream: Stream, actor: Actor, from: u64) -> Option<u64> {
         match &self.source {
@@ -329,7 +331,7 @@ impl Choices {
         }
     }
 
-    /// True in a run from a tape that holds something of this stream at `from` or later.
+    /// Returns true if a replayed tape has a decision for this stream at or after `from`.
     #[must_use]
     pub fn foresees(&self, stream: Stream, actor: Actor, from: u64) -> bool {
         self.is_tape() && self.next_number(stream, actor, from).is_some()
@@ -386,7 +388,7 @@ impl Choices {
         self.draw(name, from, read, write)
     }
 
-    /// Any 64 bits, for names and seeds of others. Calm: a number made from the place.
+    /// Draws 64 bits, for ids and derived seeds. The default is derived from the place.
     pub fn bits(&mut self, name: impl Into<Name>) -> u64 {
         let read = |stored: Stored, key| match stored {
             Some(Value::Number(value)) => *value,
@@ -397,36 +399,38 @@ impl Choices {
         self.draw(name.into(), SplitMix64::next_u64, read, write)
     }
 
-    /// A value in `low..high`; `low` if the range is empty. Calm: `low`.
+    /// Draws a value in `low..high`, or `low` if the range is empty. The default is `low`.
     pub fn between(&mut self, name: impl Into<Name>, low: u64, high: u64) -> u64 {
         let bounds = (low, high.saturating_sub(1).max(low));
         self.number(name.into(), low, bounds, |rng| rng.between(low, high))
     }
 
-    /// A position in a list of `len` things, which must not be empty. Calm: the first.
+    /// Draws an index into a non-empty list of `len` items. The default is 0.
     pub fn pick(&mut self, name: impl Into<Name>, len: usize) -> usize {
         usize::try_from(self.between(name, 0, len as u64)).unwrap_or(0)
     }
 
-    /// True in `per_mille` of thousand cases; on a tape, whatever they are. Calm: false.
+    /// Returns true with a probability of `per_mille` in 1,000. A tape can override any
+    /// probability. The default is false.
     pub fn chance(&mut self, name: impl Into<Name>, per_mille: u64) -> bool {
         self.number(name.into(), 0, (0, 1), |rng| {
             u64::from(per_mille > 0 && rng.between(0, 1000) < per_mille)
         }) > 0
     }
 
-    /// What the run itself found out, unless the tape says otherwise. Calm: false.
+    /// Returns a value that the run observed, unless the tape overrides it. The default is false.
     pub fn observe(&mut self, name: impl Into<Name>, found: bool) -> bool {
         self.number(name.into(), 0, (0, 1), |_| u64::from(found)) > 0
     }
 
-    /// How much the program of a scenario asks for, unless the tape says less. Calm: nothing.
+    /// Returns the amount that a scenario requests, unless the tape has a smaller one. The default
+    /// is zero.
     pub fn asked(&mut self, name: impl Into<Name>, amount: u64) -> u64 {
         self.number(name.into(), 0, (0, amount), |_| amount)
     }
 
-    /// One of these values, each as likely as it is frequent. Calm: the first. A tape may hold any
-    /// value within `bounds`, both included.
+    /// Draws one of these values, weighted by how often it occurs. The default is the first. A tape
+    /// may contain any value within the inclusive `bounds`.
     pub fn choose(&mut self, name: impl Into<Name>, bounds: (u64, u64), of: &[u64]) -> u64 {
         let calm = of.first().copied().unwrap_or(bounds.0);
         self.number(name.into(), calm, bounds, |rng| {
@@ -435,8 +439,8 @@ impl Choices {
         })
     }
 
-    /// The position of one of these named options, with its weight. Calm: the first. A tape names
-    /// the option, whatever its weight.
+    /// Draws the index of one of these named, weighted options. The default is the first. A tape
+    /// can name any option, regardless of its weight.
     pub fn among(&mut self, name: impl Into<Name>, options: &[(&'static str, u64)]) -> usize {
         let from = |rng: &mut SplitMix64| {
             let all = options.iter().map(|(_, weight)| weight).sum();
@@ -459,15 +463,15 @@ impl Choices {
         self.draw(name.into(), from, read, write)
     }
 
-    /// A waiting time with this mean: short ones are common, long ones rare, none over eight
-    /// times the mean. Calm: the shortest.
+    /// Draws a delay with this mean. Short delays are common, and none exceeds eight times the
+    /// mean. The default is the shortest.
     pub fn wait(&mut self, name: impl Into<Name>, mean: u64) -> u64 {
         let calm = shortest(mean);
         self.number(name.into(), calm, (0, mean.saturating_mul(8) + 8), |rng| wait(rng, mean))
     }
 
-    /// A point in virtual time after a wait with this mean. A tape stores the point, so that what
-    /// goes before may become shorter. Calm: after the shortest wait.
+    /// Draws a virtual time after a delay with this mean. A tape stores the absolute time, so that
+    /// earlier events can shrink. The default is the earliest time.
     pub fn when(&mut self, name: impl Into<Name>, now: Micros, mean: u64) -> Micros {
         let calm = now + shortest(mean);
         self.number(name.into(), calm, (now, Micros::MAX), |rng| now + wait(rng, mean))

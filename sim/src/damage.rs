@@ -1,13 +1,12 @@
-//! Damage on purpose, to a directory of a member that does not run: what a failing disk does, done
-//! where somebody wants to watch what follows (`holdfast log verify`, the start of the node).
+//! Corrupts the data directory of a stopped member, as a failing disk would. Use it to see how
+//! `holdfast log verify` or the node's startup responds.
 //!
-//! Injected: flipped bits, ranges that read as zeros, files cut short, files lost. Never injected:
-//! bytes that verify, since no disk makes a checksum. A member must survive all of it without
-//! serving a wrong entry or forgetting an acknowledged one; with enough whole copies elsewhere it
-//! gets back what it lost.
+//! It can flip bits, zero ranges, truncate files and remove files. It never writes bytes with a
+//! valid checksum, because a disk would not. A member must never serve a wrong entry or forget an
+//! acknowledged one as a result. It repairs its log if enough intact copies exist.
 //!
-//! First everything is looked up and described ([`plan`]), then done ([`Step::carry_out`]): nothing
-//! is changed if any part of the wish cannot be met.
+//! [`plan`] resolves all requests before [`Step::carry_out`] applies them, so nothing changes if
+//! any request is invalid.
 
 use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::rng::SplitMix64;
@@ -19,10 +18,10 @@ use std::io;
 /// Bytes that are written at a time where a range becomes zeros.
 const CHUNK: u64 = 64 << 10;
 
-/// What somebody wants to see damaged. Files are relative to the data directory.
+/// A requested corruption. Paths are relative to the data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wish {
-    /// One bit of a file.
+    /// Flip one bit of a file.
     Flip {
         /// The file.
         file: String,
@@ -31,7 +30,7 @@ pub enum Wish {
         /// The bit, 0 to 7.
         bit: u8,
     },
-    /// A range of a file reads as zeros, as sectors that were never written do.
+    /// Zero a range of a file, as if its sectors had never been written.
     Zero {
         /// The file.
         file: String,
@@ -40,70 +39,70 @@ pub enum Wish {
         /// Bytes.
         len: u64,
     },
-    /// A file ends early.
+    /// Truncate a file.
     Cut {
         /// The file.
         file: String,
-        /// Its length from now on, in bytes.
+        /// The new length in bytes.
         len: u64,
     },
-    /// A file is lost.
+    /// Remove a file.
     Lose {
         /// The file.
         file: String,
     },
-    /// One bit of the newest record that holds this entry of the log, drawn from the seed.
+    /// Flip a random bit in the newest record of this log entry.
     Entry {
         /// Index of the entry.
         index: u64,
     },
-    /// So many bits of verifying records of the log, each of another record, drawn from the seed.
+    /// Flip one random bit in each of several valid log records.
     Random {
-        /// How many.
+        /// Number of records to corrupt.
         bits: usize,
     },
 }
 
-/// Why nothing was damaged.
+/// The reason why nothing was corrupted.
 #[derive(Debug, thiserror::Error)]
 pub enum DamageError {
-    /// The disk does not do what it is asked to.
+    /// A disk operation failed.
     #[error("{file}: {why}")]
     Disk {
         /// The file.
         file: String,
-        /// What the system says.
+        /// The I/O error.
         why: io::Error,
     },
     /// The log cannot be read to find its records.
     #[error("cannot read the log: {0}")]
     Log(#[from] LogFault),
-    /// There is nothing like that.
+    /// The requested entry or range does not exist.
     #[error("{0}")]
     Nothing(String),
 }
 
-/// A change that can be made.
+/// A planned change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
     /// The file.
     pub file: String,
-    /// What is done to it.
+    /// The change to the file.
     pub change: Change,
-    /// The record that it hits, if it is one of the log.
+    /// The affected log record, if any.
     pub hits: Option<String>,
 }
 
-/// What is done to a file.
+/// A change to a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// A bit of the byte at this offset is flipped.
     Flip(u64, u8),
-    /// From this offset on, so many bytes become zeros.
+    /// A range of bytes at this offset is zeroed.
     Zero(u64, u64),
-    /// It is cut to this length, from that one.
+    /// The file is truncated.
     Cut(u64, u64),
-    /// It is removed.
+    /// The file is removed.
     Lose,
 }
 
@@ -124,10 +123,11 @@ impl fmt::Display for Step {
     }
 }
 
-/// Looks up what is wished for. The same directory, wishes and seed give the same steps.
+/// Resolves the requests into steps, without changing anything. The same directory, requests and
+/// seed give the same steps.
 ///
 /// # Errors
-/// [`DamageError`] for the first wish that cannot be met; nothing is changed in any case.
+/// Returns [`DamageError`] for the first request that cannot be met.
 pub fn plan<D: Disk>(disk: &D, wishes: &[Wish], seed: u64) -> Result<Vec<Step>, DamageError> {
     let mut rng = SplitMix64::new(seed);
     let records = Records::of(disk)?;

@@ -1,4 +1,4 @@
-//! Faults by name, counted.
+//! Names and counts of injected faults.
 
 use std::collections::BTreeMap;
 
@@ -9,17 +9,17 @@ pub enum Fault {
     Crash,
     /// A process was killed.
     Kill,
-    /// A crash between two effects of one step.
+    /// A node crashed between two effects of one step.
     EffectBoundary,
-    /// A crash between two operations of the disk.
+    /// A node crashed between two disk operations.
     Fuse,
-    /// A crash during a start.
+    /// A node crashed during startup.
     BootCrash,
-    /// Every node lost power at once.
+    /// All nodes lost power at the same time.
     Blackout,
-    /// An unsynced sector came back torn or as garbage.
+    /// An unsynced sector was torn or contained garbage after a crash.
     Torn,
-    /// An unsynced sector came back in an older version.
+    /// An unsynced sector reverted to older contents after a crash.
     Lost,
     /// A creation, removal or rename was undone by a crash.
     DirUndone,
@@ -31,66 +31,66 @@ pub enum Fault {
     DiskFull,
     /// A disk was slow for a while.
     Stalled,
-    /// A process stood still for a while.
+    /// A process was paused for a while.
     Paused,
     /// A message was lost.
     Dropped,
     /// A message arrived twice.
     Duplicated,
-    /// A message was held back and overtaken.
+    /// A message was delayed and overtaken.
     Reordered,
-    /// A message was lost to a cut.
+    /// A message was lost to a network partition.
     Cut,
-    /// Leadership was handed over on request.
+    /// Leadership was transferred on request.
     Transfer,
-    /// Most of what went one way of a link was lost for a while.
+    /// A link dropped most messages in one direction for a while.
     LossyLink,
-    /// A link took its time for every byte for a while.
+    /// A link had low bandwidth for a while.
     SlowLink,
-    /// Nothing arrived one way of a link for a while, and then everything.
+    /// A link buffered all messages in one direction, and then delivered them together.
     Dammed,
-    /// Two groups heard each other through one node only.
+    /// Two sets of nodes were connected only through one node.
     Bridge,
-    /// A message of long ago arrived once more.
+    /// An old message was delivered again.
     Replayed,
-    /// One lane was slow for a while.
+    /// One lane (worker queue) was slow for a while.
     LaneStalled,
     /// One job took very long.
     Hung,
-    /// One lane stood still for a while.
+    /// One lane was paused for a while.
     LanePaused,
-    /// A process died soon after each of several starts.
+    /// A process crashed repeatedly, soon after each startup.
     RestartLoop,
-    /// A read of a store or snapshot was to fail.
+    /// A read of a store or snapshot was set to fail.
     ReadFailed,
     /// A clock changed its rate.
     ClockRate,
     /// A clock jumped forward.
     ClockJump,
-    /// A leader stood still until another led.
+    /// A leader was paused until another leader was elected.
     StaleLeader,
-    /// A bit of what was synced changed.
+    /// A bit of synced data was flipped.
     Rotten,
-    /// What a node sent was lost if it was long.
+    /// A node's large messages were dropped.
     NarrowLink,
-    /// A node was told of the death of a leader that lives.
+    /// A node wrongly suspected that its leader was down.
     FalseReset,
-    /// A change of the configuration began.
+    /// A membership change started.
     Changed,
-    /// A machine lost its disk, and came back with an empty one.
+    /// A node's disk was replaced by an empty one.
     Wiped,
-    /// A member learned that it is none any more, and stopped.
+    /// A member learned that it was removed, and stopped.
     Removed,
     /// The directory of a member was replaced by an older copy.
     RolledBack,
-    /// An older copy of a directory was started beside its member.
+    /// An older copy of a directory was started alongside its member.
     CopyStarted,
-    /// The files of a member went to another disk.
+    /// A member's files were moved to another disk.
     Moved,
 }
 
 impl Fault {
-    /// Its name in reports.
+    /// Returns the fault's name in reports.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -189,25 +189,25 @@ pub const ALL: [Fault; 41] = [
 pub struct Faults(BTreeMap<Fault, u64>);
 
 impl Faults {
-    /// One more.
+    /// Counts one occurrence of a fault.
     pub fn count(&mut self, fault: Fault) {
         *self.0.entry(fault).or_default() += 1;
     }
 
-    /// One more, if so.
+    /// Counts one occurrence of a fault if the condition is true.
     pub fn count_if(&mut self, so: bool, fault: Fault) {
         if so {
             self.count(fault);
         }
     }
 
-    /// How often.
+    /// Returns the count of a fault.
     #[must_use]
     pub fn of(&self, fault: Fault) -> u64 {
         self.0.get(&fault).copied().unwrap_or(0)
     }
 
-    /// Adds another run's.
+    /// Adds the counts of another run.
     pub fn add(&mut self, other: &Self) {
         for (fault, count) in &other.0 {
             *self.0.entry(*fault).or_default() += count;

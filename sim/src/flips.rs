@@ -1,10 +1,10 @@
-//! One flipped bit at every byte of a small log of several segments, on one member of a cluster of
-//! three: no acknowledged entry may be lost, and no wrong one served.
+//! Flips a bit in each byte of a small, multi-segment log on one member of a three-node cluster. No
+//! acknowledged entry may be lost, and no wrong entry may be served.
 //!
-//! The cluster is made once. For each flip its disks are copied, one bit of the victim's log is
-//! another, everybody starts, and must come to hold and serve everything that was acknowledged; the
-//! victim may be held instead, or refuse, and then changes not a byte. Injected: nothing but the
-//! flip; other campaigns mix it with everything else.
+//! The cluster is built once. For each flip, its disks are copied, the victim's log is corrupted
+//! and all nodes start. Every node must then serve all acknowledged writes. The victim may instead
+//! be fenced or refuse to start, and must then leave its files unchanged. No other faults are
+//! injected.
 
 use crate::check::{Verdict, Violation};
 use crate::profile::Setup;
@@ -28,16 +28,16 @@ const SECOND: Micros = 1_000_000;
 /// How long the members may take to repair one another and to agree.
 const PATIENCE: Micros = 30 * SECOND;
 
-/// How a flip ended.
+/// The outcome of a flip.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ending {
-    /// Recovery proved everything all the same.
+    /// Recovery verified the entire log despite the flip.
     Harmless,
-    /// Entries were damaged, and came back from others.
+    /// Corrupt entries were repaired from peers.
     Repaired,
-    /// The victim proves too little: it is held, and nothing of it changed.
+    /// The victim was fenced, and its files are unchanged.
     Held,
-    /// The victim does not start, and nothing of it changed.
+    /// The victim refused to start, and its files are unchanged.
     Refused,
 }
 
@@ -63,11 +63,11 @@ fn broken(property: &'static str, what: impl Into<String>) -> Violation {
 }
 
 impl Bench {
-    /// Makes the cluster: several segments, two leaders, a tail that was cut, everything proved
-    /// durable and then a kill of all.
+    /// Builds the cluster. Its log has several segments, two leaders and a truncated tail. All
+    /// nodes are killed after everything is durable.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn new(seed: u64) -> Result<Self, Violation> {
         let mut script = World::scripted(seed, &NAMES, setup(), Trace::default());
         script.start_all();
@@ -109,25 +109,25 @@ impl Bench {
         Ok(Self { seed, disks, members, truth, acked, files })
     }
 
-    /// Bytes of the victim's log: one flip for each.
+    /// Returns the number of bytes in the victim's log, which is the number of possible flips.
     #[must_use]
     pub fn places(&self) -> u64 {
         self.files.iter().map(|(_, len)| len).sum()
     }
 
-    /// Files of the victim's log.
+    /// Returns the number of files in the victim's log.
     #[must_use]
     pub fn files(&self) -> &[(String, u64)] {
         &self.files
     }
 
-    /// Entries of the log, and acknowledged writes.
+    /// Returns the numbers of log entries and of acknowledged writes.
     #[must_use]
     pub fn size(&self) -> (usize, usize) {
         (self.truth.len(), self.acked.len())
     }
 
-    /// File and offset of a place.
+    /// Returns the file and offset of a byte.
     #[must_use]
     pub fn place(&self, mut number: u64) -> Option<(&str, u64)> {
         for (path, len) in &self.files {
@@ -139,7 +139,7 @@ impl Bench {
         None
     }
 
-    /// Flips a bit of one byte and runs the cluster until everybody has everything again.
+    /// Flips a bit in one byte and runs the cluster until it has recovered.
     ///
     /// # Errors
     /// The property that did not hold. A panic is a violation of the property `panic`.

@@ -1,17 +1,17 @@
-//! The hash of a run: equal runs have equal hashes, whatever machine or thread they ran on.
+//! The hash of a run. Equal runs have equal hashes on every machine and thread.
 
-/// Folds values in order.
+/// An order-sensitive hash of a sequence of values.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
 pub struct TraceHash(u64);
 
 impl TraceHash {
-    /// Folds a number in.
+    /// Adds a number to the hash.
     pub const fn fold(&mut self, value: u64) {
         let z = (self.0 ^ value).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         self.0 = (z ^ (z >> 31)).wrapping_mul(0x94d0_49bb_1331_11eb).rotate_left(23);
     }
 
-    /// Folds bytes in.
+    /// Adds bytes to the hash.
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.fold(bytes.len() as u64);
         let (words, rest) = bytes.as_chunks::<8>();
@@ -30,7 +30,7 @@ impl TraceHash {
     }
 }
 
-/// Hash of one piece of bytes.
+/// Hashes a byte string.
 #[must_use]
 pub fn of_bytes(bytes: &[u8]) -> u64 {
     let mut hash = TraceHash::default();

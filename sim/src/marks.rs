@@ -1,8 +1,8 @@
-//! What a run went through: the marks of the product, and the rarer of its events.
+//! Coverage points (marks): rare branches and events of the production code that a run reached.
 
 use holdfast_consensus::event::{Event, StepDown};
 
-/// Names of the events that are counted like marks, in the order of the alphabet.
+/// Names of the events that count as coverage points, in alphabetical order.
 pub const EVENTS: &[&str] = &[
     "event-damaged",
     "event-headroom-low",
@@ -22,7 +22,7 @@ pub const EVENTS: &[&str] = &[
     "event-truncated",
 ];
 
-/// The mark that an event hits, if any.
+/// Returns the coverage point that an event reaches, if any.
 #[must_use]
 pub const fn mark_of(event: &Event) -> Option<&'static str> {
     Some(match event {

@@ -1,4 +1,4 @@
-//! One simulated machine: a disk, a clock, and at times a process that runs a replica.
+//! A simulated machine: a disk, a clock, and possibly a process that runs a replica.
 
 use crate::check::ground::Ground;
 use crate::check::promises::Promises;
@@ -25,7 +25,7 @@ pub type TheMachine = Metastore<MemDisk>;
 /// The replica under test.
 pub type TheReplica = Replica<TheLog, TheMachine>;
 
-/// A clock that starts somewhere and is a little fast or slow, but never goes back.
+/// A monotonic clock with an arbitrary offset and a small drift.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Clock {
     /// What it showed at `since`.
@@ -43,23 +43,23 @@ impl Clock {
         Self { offset, since: 0, drift }
     }
 
-    /// It runs at another rate from this true time on.
+    /// Changes the clock's rate from this true time onwards.
     pub fn set_rate(&mut self, now: Micros, drift: i64) {
         *self = Self { offset: self.show(now), since: now, drift };
     }
 
-    /// Millionths by which it runs fast or slow.
+    /// Returns the drift in parts per million.
     #[must_use]
     pub const fn is_off_by(&self) -> u64 {
         self.drift.unsigned_abs()
     }
 
-    /// It moves forward at once.
+    /// Moves the clock forward.
     pub const fn jump(&mut self, by: Micros) {
         self.offset += by;
     }
 
-    /// What it shows at a true time.
+    /// Returns the clock's reading at a true time.
     #[must_use]
     pub fn show(&self, now: Micros) -> Micros {
         let now = now.saturating_sub(self.since);
@@ -73,7 +73,7 @@ impl Clock {
         Micros::try_from(shown.max(0)).unwrap_or(Micros::MAX)
     }
 
-    /// The first true time, not before `now`, at which it shows `shown`.
+    /// Returns the first true time, not before `now`, at which the clock reads `shown`.
     #[must_use]
     pub fn when(&self, shown: Micros, now: Micros) -> Micros {
         let left = i128::from(shown) - i128::from(self.show(now));
@@ -93,21 +93,21 @@ impl Clock {
 pub struct Process {
     /// The replica.
     pub replica: TheReplica,
-    /// Jobs that are out.
+    /// Jobs in flight.
     pub lanes: BTreeMap<Lane, Job<TheLog, TheMachine>>,
-    /// What has come while it was busy.
+    /// Inputs that arrived while the process was busy.
     pub gathered: Vec<ReplicaInput<TheLog, TheMachine>>,
     /// Local reads.
     pub view: View,
     /// The log: owned by the log lane.
     pub log: TheLog,
-    /// Verifies its sealed segments again.
+    /// The scrubber, which verifies sealed segments again.
     pub scrub: Scrub<MemDisk>,
     /// The state machine: owned by the apply lane.
     pub machine: TheMachine,
     /// Cluster and epoch.
     pub cluster: (ClusterId, u64),
-    /// Its log proves too little: it promises nothing.
+    /// The member is fenced, so it neither votes nor acknowledges.
     pub held: bool,
     boot: u64,
     _lock: Box<dyn Send + Sync>,
@@ -123,27 +123,27 @@ pub enum State {
     Up(Box<Process>),
 }
 
-/// The configuration of a replica, as its events say.
+/// A replica's configuration, as reported by its events.
 #[derive(Clone, Debug, Default)]
 pub struct Configured {
-    /// Its entry.
+    /// The configuration's log entry.
     pub at: Index,
-    /// It cannot be replaced any more.
+    /// The configuration is committed.
     pub committed: bool,
-    /// It came into force in this very step.
+    /// The configuration took effect in the current step.
     pub is_new: bool,
-    /// Itself.
+    /// The members.
     pub membership: Membership,
 }
 
 impl Configured {
-    /// The configuration of the entry `at`, of a replica that knows this much committed.
+    /// Creates the configuration of entry `at` for a replica with this commit index.
     #[must_use]
     pub fn new(at: Index, commit: Index, membership: &Membership) -> Self {
         Self { at, committed: at <= commit, is_new: true, membership: membership.clone() }
     }
 
-    /// The entry that settled it; zero while it may be replaced.
+    /// Returns the committed entry of the configuration, or zero while it can still be replaced.
     #[must_use]
     pub const fn settled(&self) -> Index {
         if self.committed { self.at } else { Index(0) }
@@ -154,7 +154,7 @@ impl Configured {
 pub struct Node {
     /// Configured name.
     pub name: String,
-    /// Its disk, or the directory that the group has there.
+    /// The disk, or this group's directory on it.
     pub disk: MemDisk,
     /// The group that runs here.
     pub group: u64,
@@ -162,76 +162,76 @@ pub struct Node {
     pub clock: Clock,
     /// What runs on it.
     pub state: State,
-    /// Number of the process: events of earlier ones are void.
+    /// The process generation. Events for earlier generations are ignored.
     pub life: u64,
-    /// The process stands still.
+    /// The process is paused.
     pub paused: bool,
-    /// Number of the pause: an end that was planned for an earlier one is void.
+    /// The pause generation. A resume scheduled for an earlier pause is ignored.
     pub pause: u64,
-    /// Lanes whose work does not end before somebody lets it.
+    /// Lanes whose jobs stall until they are released.
     pub stuck: BTreeSet<Lane>,
-    /// Nothing starts it until somebody says so.
+    /// The node restarts only on request.
     pub kept_down: bool,
-    /// The disk is slow until then.
+    /// The disk is slow until this time.
     pub stalled_until: Micros,
-    /// One lane of it is, until then.
+    /// One lane is slow until this time.
     pub lane_stalled: Option<(Lane, Micros)>,
-    /// The next job takes so much longer.
+    /// Extra duration of the next job.
     pub hang: Option<Micros>,
-    /// It dies soon after each of so many further starts.
+    /// Number of further startups after which the process crashes again.
     pub loops: u64,
-    /// Crash after this many more effects, and how.
+    /// Crash after this many more effects, and the kind of crash.
     pub effect_plan: Option<(u64, bool)>,
-    /// Crash when the fuse of the disk has blown, and how.
+    /// The kind of crash to inject when the disk's operation countdown (fuse) expires.
     pub fuse_plan: Option<bool>,
-    /// Operations of the disk that had failed for want of space or by plan when it last started.
+    /// Number of disk operations that had failed at the last startup, by injection or for lack of
+    /// space.
     pub failures: (u64, u64),
-    /// When it wants to be woken.
+    /// The replica's next deadline.
     pub wake_at: Option<Micros>,
-    /// The wake that is in the queue: never later than the wanted one. A deadline that moves away,
-    /// as an election timer does with every heartbeat, costs no event.
+    /// The queued wakeup, which is never later than the deadline. Postponing a deadline, as each
+    /// heartbeat does to the election timer, therefore costs no event.
     pub wake_queued: Option<Micros>,
-    /// What it told others, in all its lives.
+    /// Votes and acknowledgements that the node has sent, across restarts.
     pub promises: Promises,
-    /// What its log has confirmed, in all its lives.
+    /// The state that its log has confirmed as durable, across restarts.
     pub ground: Ground,
-    /// What the running process has answered.
+    /// Writes that the running process has acknowledged.
     pub answered: Answered,
-    /// Marks of the running process.
+    /// Watermarks of the running process.
     pub marks: Watermarks,
-    /// Its log as the effects say it is.
+    /// Its log, as reconstructed from the replica's effects.
     pub shadow: Shadow,
-    /// Highest index it applied in any life.
+    /// The highest index that it has applied, across restarts.
     pub applied_ever: Index,
-    /// Somebody damaged what its disk had synced, and that shows until it is repaired.
+    /// Synced data on its disk was corrupted and has not been repaired.
     pub damaged: bool,
-    /// A stranger has changed its store.
+    /// Its store was modified externally.
     pub altered: bool,
-    /// Damaged since its log was last proved, or with entries that nobody has given back yet.
+    /// It was corrupted after its last recovery, or has entries that are not repaired yet.
     pub sick: bool,
-    /// Why it refused to start over the damage; nobody starts it again.
+    /// Why it refused to start on a corrupt disk. It is not restarted.
     pub refused: Option<String>,
     /// Its member id, once it has one.
     pub member: MemberId,
-    /// It is to found the cluster together with others; else it waits for one that takes it in.
+    /// It takes part in bootstrapping. Otherwise it waits to be added to a cluster.
     pub founds: bool,
-    /// The configuration that its replica counts by.
+    /// The configuration that its replica uses for quorums.
     pub configured: Configured,
-    /// Whether the start looks after the partitions: a simulated broker does it by its own rules, which
-    /// may be none.
+    /// Whether startup manages the partition directories. A simulated broker manages them itself.
     pub partitions: Partitions,
 }
 
-/// How a start ended.
+/// The outcome of a startup.
 pub enum Boot {
-    /// Waits for a cluster.
+    /// The member waits for a cluster.
     Forming(Box<(Directory<MemDisk>, Forming)>),
-    /// Runs.
+    /// The member is running.
     Up(Box<Process>),
 }
 
 impl Node {
-    /// A machine that was never switched on.
+    /// Creates a machine that has never been started.
     #[must_use]
     pub fn new(name: String, clock: Clock) -> Self {
         Self {
@@ -277,7 +277,7 @@ impl Node {
         !matches!(self.state, State::Down)
     }
 
-    /// True while a replica runs that is held.
+    /// Returns true while a fenced replica is running.
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.process().is_some_and(|process| process.held)
@@ -297,7 +297,7 @@ impl Node {
         }
     }
 
-    /// As [`Node::process`].
+    /// Same as [`Node::process`].
     pub fn process_mut(&mut self) -> Option<&mut Process> {
         match &mut self.state {
             State::Up(process) => Some(process),
@@ -305,7 +305,7 @@ impl Node {
         }
     }
 
-    /// What the running process presents to its peers.
+    /// Returns the handshake that the running process sends to its peers.
     #[must_use]
     pub fn hello(&self) -> Option<Hello> {
         let mut hello = Hello {
@@ -343,10 +343,10 @@ impl Node {
     }
 }
 
-/// Opens the data directory of a machine as the real node does, with the real node's checks.
+/// Opens a machine's data directory with the same code and checks as a real node.
 ///
 /// # Errors
-/// Why the member does not start.
+/// The reason why the member cannot start.
 pub fn open(
     node: &Node,
     setup: &Setup,

@@ -1,6 +1,7 @@
-//! What a run is made of, drawn from its seed: swarm testing (Groce et al. 2012), where each seed
-//! has its own subset and strength of faults, its own cluster and its own workload, so that one
-//! fault does not hide what another would have shown.
+//! The parameters of a run, drawn from its seed.
+//!
+//! This is swarm testing (Groce et al. 2012): each seed has its own cluster, workload, and subset
+//! and intensity of faults, so that one fault does not mask another.
 
 use crate::choices::{Actor, Choices, Stream};
 use holdfast_consensus::Micros;
@@ -8,7 +9,7 @@ use holdfast_consensus::Micros;
 /// Names of the profiles, for usage texts.
 pub const PROFILES: [&str; 3] = ["default", "calm", "load"];
 
-/// Two clocks of which one is so many millionths fast and the other slow differ by a tenth.
+/// Clock drift in parts per million at which a fast and a slow clock differ by 10%.
 pub const LEASE_DRIFT: u64 = 52_000;
 /// The product's heartbeat interval.
 const HEARTBEAT: Micros = 50_000;
@@ -20,22 +21,22 @@ const LOAD_LASTS: Micros = 50_000_000;
 /// A family of runs.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Profile {
-    /// Every fault that the product must answer, each seed with its own mixture.
+    /// Every fault that Holdfast must tolerate, in a different mix for each seed.
     Default,
     /// No faults at all.
     Calm,
-    /// Five nodes that are written to steadily for about a minute, with every fault on.
+    /// Five nodes under steady writes for about a minute, with every fault enabled.
     Load,
 }
 
 impl Profile {
-    /// The profile of a name.
+    /// Looks up a profile by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         [Self::Default, Self::Calm, Self::Load].into_iter().find(|p| p.name() == name)
     }
 
-    /// Its name.
+    /// Returns the profile's name.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -53,11 +54,11 @@ macro_rules! faults {
         #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum FaultKind { $($(#[$doc])* $variant,)* }
 
-        /// All of them.
+        /// Every kind of fault.
         pub const FAULTS: &[FaultKind] = &[$(FaultKind::$variant),*];
 
         impl FaultKind {
-            /// Its name on a tape.
+            /// Returns the fault's name on a tape.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name,)* }
@@ -146,17 +147,17 @@ faults! {
 /// What the clients of a run do.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Workload {
-    /// Everything there is.
+    /// All kinds of operations.
     Mixed,
-    /// Writes of the kv table only.
+    /// Only key-value writes.
     WriteHeavy,
-    /// Most operations are barriers with reads.
+    /// Mostly linearizable reads.
     ReadHeavy,
     /// Topics are created and deleted.
     Topics,
-    /// Nothing for a while, then many at once.
+    /// Idle periods alternate with bursts of operations.
     Bursts,
-    /// Everybody writes one key.
+    /// All clients write the same key.
     HotKey,
     /// Values of several thousand bytes.
     BigValues,
@@ -176,7 +177,7 @@ const WORKLOADS: [(Workload, &str, u64); 8] = [
     (Workload::Idle, "idle", 1),
 ];
 
-/// What a client may do in one operation, by the names that a tape has for it.
+/// The kinds of client operation, as named on a tape.
 pub const OPERATIONS: [&str; 6] =
     ["nothing", "put", "cas", "delete", "create-topic", "delete-topic"];
 
@@ -192,7 +193,8 @@ impl Workload {
         }
     }
 
-    /// Chance that an operation is a barrier with a read, and that an attempt reads locally first.
+    /// Returns the probability that an operation is a linearizable read, and the probability that
+    /// an attempt reads locally first.
     #[must_use]
     pub const fn reads(self) -> (u64, u64) {
         match self {
@@ -203,28 +205,29 @@ impl Workload {
     }
 }
 
-/// The settings of one run. Times in microseconds, chances in thousandths.
+/// The settings of one run. Times are in microseconds, and probabilities in thousandths.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setup {
-    /// Machines.
+    /// Number of machines.
     pub nodes: usize,
-    /// So many of them, the last ones, are no members to begin with: they wait to be taken in.
+    /// Number of machines, at the end of the list, that are not initial members and wait to be
+    /// added.
     pub spares: usize,
-    /// Mean time between two wishes for another configuration; zero for none.
+    /// Mean time between membership requests, or zero for none.
     pub wishes: Micros,
-    /// Clients.
+    /// Number of clients.
     pub clients: usize,
-    /// What they do.
+    /// The clients' workload.
     pub workload: Workload,
-    /// Acknowledged operations that each client wants.
+    /// Number of acknowledged operations that each client aims for.
     pub quota: u64,
     /// Mean pause of a client between two operations.
     pub think: Micros,
-    /// Faults do not end before this.
+    /// Faults continue at least until this time.
     pub active_min: Micros,
-    /// Faults end at this, whatever the clients have reached.
+    /// Faults end at this time, even if the clients have not finished.
     pub active_max: Micros,
-    /// Heartbeat interval; the election timeout is three to six of these, as in the product.
+    /// Heartbeat interval. The election timeout is three to six intervals, as on a real node.
     pub heartbeat: Micros,
     /// Largest value written, in bytes.
     pub value_bytes: u64,
@@ -232,45 +235,46 @@ pub struct Setup {
     pub keys: u64,
     /// Entries between snapshots.
     pub snapshot_entries: u64,
-    /// Entries kept behind a snapshot.
+    /// Number of entries retained after a snapshot.
     pub kept_entries: u64,
-    /// Weight of applied entries between checkpoints.
+    /// Bytes of applied entries between checkpoints.
     pub checkpoint_bytes: u64,
     /// Longest time between checkpoints.
     pub checkpoint_after: Micros,
     /// Length of a log segment in bytes.
     pub segment_bytes: u64,
-    /// Time between two steps of the scrub of every log; zero for none.
+    /// Time between scrub steps, or zero to disable scrubbing.
     pub scrub: Micros,
     /// Shortest delay of a message.
     pub delay: Micros,
     /// Random part of the delay.
     pub jitter: Micros,
-    /// Latency of disk operations, in hundredths of the usual.
+    /// Disk latency as a percentage of the default.
     pub disk_latency: u64,
     /// Chance that a message is lost.
     pub loss: u64,
     /// Chance that a message arrives twice.
     pub duplicate: u64,
-    /// Chance that a message is held back and overtaken.
+    /// Probability that a message is delayed and overtaken.
     pub reorder: u64,
-    /// Longest time that it is held back.
+    /// Maximum delay of such a message.
     pub held: Micros,
-    /// Chance that a process is busy when something comes, and takes all that has come meanwhile as one.
+    /// Probability that a process is busy when an input arrives, and then handles all queued inputs
+    /// in one step.
     pub busy: u64,
-    /// True if messages go through their encoding.
+    /// Whether messages are encoded and decoded in transit.
     pub codec: bool,
-    /// Largest deviation of a clock, in millionths.
+    /// Maximum clock drift in parts per million.
     pub drift: u64,
-    /// How long members promise leaders that nobody else commits; zero if nobody does.
+    /// Duration of the leases that members grant to leaders, or zero for none.
     pub lease: Micros,
     /// Mean time between two injected faults; zero for none.
     pub nemesis: Micros,
-    /// The faults that may be injected; one that stands here twice strikes twice as often.
+    /// The faults that may be injected. A fault that is listed twice occurs twice as often.
     pub faults: Vec<FaultKind>,
-    /// Chance that a start is cut short by a crash.
+    /// Probability of a crash during startup.
     pub boot_fuse: u64,
-    /// The last crash of every node, at the end of the run, is a loss of power and no kill.
+    /// The final crash of all nodes is a power failure instead of a kill.
     pub last_crash_is_power: bool,
 }
 

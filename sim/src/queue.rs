@@ -1,4 +1,5 @@
-//! The event queue: virtual time jumps from event to event; equal times keep their order.
+//! The event queue. Virtual time jumps from event to event, and simultaneous events keep their
+//! order.
 
 use holdfast_consensus::Micros;
 use std::cmp::Ordering;

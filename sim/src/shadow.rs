@@ -1,9 +1,9 @@
-//! A member's log as its effects say it is: which term stands at which index. It gives the entry
-//! before a batch, which a persist does not name.
+//! A member's log, reconstructed from its effects as the term at each index. It supplies the entry
+//! that precedes a batch, which a persist effect does not name.
 
 use holdfast_consensus::{Index, LogId, Recovered, Term};
 
-/// Runs of equal terms, behind a base.
+/// Ranges of equal terms after a base entry.
 #[derive(Clone, Debug, Default)]
 pub struct Shadow {
     base: LogId,
@@ -13,7 +13,7 @@ pub struct Shadow {
 }
 
 impl Shadow {
-    /// The log that recovery proved.
+    /// Creates the shadow of a recovered log.
     #[must_use]
     pub fn of(recovered: &Recovered) -> Self {
         Self { base: recovered.base, runs: recovered.terms.clone(), last: recovered.last.index }
@@ -47,7 +47,7 @@ impl Shadow {
         Some(LogId { term: run.term, index })
     }
 
-    /// The log is cut from here on.
+    /// Truncates the log from this index.
     pub fn truncate(&mut self, from: Index) {
         self.runs.retain(|run| run.index < from);
         if from <= self.last {
@@ -58,7 +58,7 @@ impl Shadow {
         }
     }
 
-    /// An entry is written behind the last one.
+    /// Appends an entry.
     pub fn push(&mut self, id: LogId) {
         if self.runs.last().map(|run| run.term) != Some(id.term) {
             self.runs.push(id);
@@ -66,7 +66,7 @@ impl Shadow {
         self.last = id.index;
     }
 
-    /// A snapshot's end becomes the base, and the log ends at `last` afterwards.
+    /// Makes a snapshot's last entry the base. The log then ends at `last`.
     pub fn reset(&mut self, base: LogId, last: LogId) {
         if last == base {
             *self = Self { base, runs: Vec::new(), last: base.index };

@@ -1,9 +1,10 @@
-//! The accepted-record log of the small broker: what was answered 202 and is not yet in the log of
-//! its partition. Its owner may be unreachable for long, and nobody else has these records.
+//! The broker's log of accepted records: records that were acknowledged but have not reached their
+//! partition yet. The partition's owner may be unreachable for a long time, and no other node has
+//! these records.
 //!
-//! Segments of text lines, each with its checksum; a checkpoint file names the first sequence
-//! number that is still needed. The checkpoint moves over what is done only, and a segment goes
-//! only once the checkpoint, synced, lies behind its end.
+//! Segments consist of checksummed text lines. A checkpoint file names the first sequence number
+//! that is still needed. The checkpoint advances only over completed records, and a segment is
+//! removed only after the synced checkpoint has passed its end.
 
 use super::ledger::Place;
 use super::records::{self, Record};
@@ -12,24 +13,24 @@ use holdfast_log::mem_disk::MemDisk;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-/// Its directory.
+/// The log's directory.
 pub const DIR: &str = "accepted";
 const CHECKPOINT: &str = "accepted/checkpoint";
 /// Records of one segment.
 const SEGMENT: u64 = 32;
 
-/// A record that waits for its partition. It names the incarnation of the topic that it was
-/// accepted under, and the applied index of the node at that time: a verdict about one incarnation
-/// says nothing about the records of the next.
+/// A record that waits to be delivered to its partition. It names the topic's incarnation and the
+/// node's applied index at acceptance, because a decision about one incarnation does not apply to
+/// the next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accepted {
-    /// Its place.
+    /// The record's position in this log.
     pub sequence: u64,
     /// The record.
     pub record: Record,
     /// The topic.
     pub topic: String,
-    /// Its incarnation.
+    /// The topic's incarnation.
     pub incarnation: u64,
     /// The partition.
     pub partition: u32,
@@ -38,7 +39,7 @@ pub struct Accepted {
 }
 
 impl Accepted {
-    /// Where it belongs.
+    /// Returns the record's destination.
     #[must_use]
     pub fn place(&self) -> Place {
         Place {
@@ -99,10 +100,10 @@ fn checkpoint_of(disk: &MemDisk) -> io::Result<u64> {
     text.trim().parse().map_err(|_| io::Error::other("the checkpoint is not a number"))
 }
 
-/// What a disk holds at or behind its checkpoint, whoever runs on it: for the oracle.
+/// Reads the records at or after the checkpoint directly from a disk, for the ledger check.
 ///
 /// # Errors
-/// What the disk says.
+/// A disk operation failed.
 pub fn held(disk: &MemDisk) -> io::Result<Vec<Accepted>> {
     let checkpoint = checkpoint_of(disk)?;
     let mut found = Vec::new();
@@ -118,7 +119,7 @@ pub fn held(disk: &MemDisk) -> io::Result<Vec<Accepted>> {
     Ok(found)
 }
 
-/// The log, open.
+/// An open log of accepted records.
 #[derive(Debug)]
 pub struct AcceptedLog {
     disk: MemDisk,
@@ -129,10 +130,10 @@ pub struct AcceptedLog {
 }
 
 impl AcceptedLog {
-    /// Opens what the disk holds, or makes an empty one.
+    /// Opens the log, or creates an empty one.
     ///
     /// # Errors
-    /// What the disk says.
+    /// A disk operation failed.
     pub fn open(disk: MemDisk) -> io::Result<Self> {
         disk.make_dir(DIR)?;
         disk.sync_dir("")?;
@@ -145,10 +146,10 @@ impl AcceptedLog {
         Ok(Self { disk, next, checkpoint, waiting, done: BTreeSet::new() })
     }
 
-    /// Accepts a record: durable when this returns. The sequence number is filled in.
+    /// Stores a record durably and assigns its sequence number.
     ///
     /// # Errors
-    /// What the disk says: then it was not accepted.
+    /// A disk operation failed, and the record was not accepted.
     pub fn accept(&mut self, mut accepted: Accepted) -> io::Result<u64> {
         use holdfast_log::disk::{DiskFile, Mode};
         accepted.sequence = self.next;
@@ -170,24 +171,24 @@ impl AcceptedLog {
         Ok(self.next - 1)
     }
 
-    /// What waits, in order.
+    /// Returns the undelivered records in order.
     #[must_use]
     pub fn waiting(&self) -> Vec<Accepted> {
         self.waiting.values().cloned().collect()
     }
 
-    /// A record is in its partition's log, or was discarded for good: it need not be kept.
+    /// Marks a record as delivered or permanently discarded.
     pub fn done(&mut self, sequence: u64) {
         if self.waiting.remove(&sequence).is_some() {
             self.done.insert(sequence);
         }
     }
 
-    /// Moves the checkpoint to the first record that still waits, durably, and then gives up the
-    /// segments behind it.
+    /// Durably advances the checkpoint to the first undelivered record, then removes the segments
+    /// before it.
     ///
     /// # Errors
-    /// What the disk says.
+    /// A disk operation failed.
     pub fn advance(&mut self) -> io::Result<()> {
         let to = self.waiting.keys().next().copied().unwrap_or(self.next);
         if to == self.checkpoint {

@@ -29,18 +29,18 @@ pub(super) struct DelayedActions {
 }
 
 impl Broker {
-    /// From now on each act is carried out so long after the one before it.
+    /// Delays each later action by this duration after the previous one.
     pub fn delay_acts(&mut self, by: Micros) {
         self.delayed.delay = by;
     }
 
-    /// The earlier name of [`Self::delay_acts`].
+    /// The former name of [`Self::delay_acts`].
     #[deprecated(note = "call `delay_acts`")]
     pub fn slow_hands(&mut self, by: Micros) {
         self.delay_acts(by);
     }
 
-    /// True if acts are decided and not carried out yet.
+    /// Returns true if decided actions are still pending.
     #[must_use]
     pub fn hesitates(&self) -> bool {
         !self.delayed.waiting.is_empty()
@@ -66,7 +66,7 @@ impl Broker {
     /// Carries out what was put off until now.
     ///
     /// # Errors
-    /// What the disk says.
+    /// A disk operation failed.
     pub(super) fn catch_up(&mut self, local: &BrokerView<'_>) -> io::Result<()> {
         while let Some((due, act, authority)) = self.delayed.waiting.pop_front() {
             if due > local.now {

@@ -1,4 +1,4 @@
-//! The broker of one process: its passes, and what it keeps between them.
+//! The broker of one process: its periodic tasks and their state.
 
 use super::accepted::{Accepted, AcceptedLog};
 use super::delayed_actions::{Authority, DelayedActions};
@@ -29,11 +29,11 @@ const PATIENCE: Micros = 1_500_000;
 /// Records that the dispatcher looks at in a pass.
 const WINDOW: usize = 64;
 
-/// What a broker sees of its node at one moment.
+/// A broker's view of its node at one moment.
 pub struct BrokerView<'a> {
     /// True virtual time.
     pub now: Micros,
-    /// What the clock of the node shows.
+    /// The reading of the node's clock.
     pub shown: Micros,
     /// Name of the node.
     pub me: &'a str,
@@ -41,13 +41,13 @@ pub struct BrokerView<'a> {
     pub leader: Option<&'a str>,
     /// The local store.
     pub view: &'a View,
-    /// The replica.
+    /// The replica's status.
     pub status: &'a ReplicaStatus,
-    /// It has stopped by itself.
+    /// The replica has stopped itself.
     pub stopped: bool,
 }
 
-/// The earlier name of [`BrokerView`].
+/// The former name of [`BrokerView`].
 #[deprecated(note = "renamed to `BrokerView`")]
 pub type Sight<'a> = BrokerView<'a>;
 
@@ -93,7 +93,7 @@ impl Broker {
     /// Opens the files of a broker on its node's disk.
     ///
     /// # Errors
-    /// What the disk says.
+    /// A disk operation failed.
     pub fn open(mode: Mode, disk: MemDisk, me: &str, view: &View) -> io::Result<Self> {
         let owner = Owner { node: me.to_owned(), volume: super::volume_of(me) };
         let guard = Guarded::open(disk.clone(), &owner, view)?;
@@ -126,21 +126,21 @@ impl Broker {
             .any(|(key, cursor)| key.0 == child && cursor.link.stamp.incarnation == attachment)
     }
 
-    /// True if an act that destroys waits for an answer.
+    /// Returns true if a destructive action is waiting for a response.
     #[must_use]
     pub fn asks(&self) -> bool {
         !self.busy.is_empty()
     }
 
-    /// What is wanted since the last time.
+    /// Returns the effects produced since the last call.
     pub fn take(&mut self) -> Vec<BrokerEffect> {
         std::mem::take(&mut self.effects)
     }
 
-    /// One pass of a task.
+    /// Runs one pass of a task.
     ///
     /// # Errors
-    /// What the disk says: a broker whose disk fails stops.
+    /// A disk operation failed. The broker then stops.
     pub fn pass(&mut self, task: Task, local: &BrokerView<'_>) -> io::Result<()> {
         self.busy.retain(|_, until| *until > local.now);
         self.asked.retain(|_, (until, _)| *until > local.now);
@@ -157,10 +157,10 @@ impl Broker {
         }
     }
 
-    /// A producer hands over a record.
+    /// Handles a record from a producer, and returns whether it was acknowledged.
     ///
     /// # Errors
-    /// What the disk says.
+    /// A disk operation failed.
     pub fn produce(
         &mut self,
         topic: &str,
@@ -208,10 +208,10 @@ impl Broker {
         Ok(true)
     }
 
-    /// Another broker tells something.
+    /// Handles a message from another broker.
     ///
     /// # Errors
-    /// What the disk says.
+    /// A disk operation failed.
     pub fn told(&mut self, from: &str, note: Note, local: &BrokerView<'_>) -> io::Result<()> {
         match note {
             Note::Commit(accepted) => self.commit(from, accepted, local),
@@ -239,10 +239,10 @@ impl Broker {
         }
     }
 
-    /// The replica has an outcome.
+    /// Handles the outcome of a call to the replica.
     ///
     /// # Errors
-    /// What the disk says.
+    /// A disk operation failed.
     pub fn outcome(
         &mut self,
         ask: u64,

@@ -39,7 +39,7 @@ impl Guarded {
     /// Opens the data plane of a node.
     ///
     /// # Errors
-    /// What the disk says.
+    /// A disk operation failed.
     pub(super) fn open(disk: MemDisk, owner: &Owner, view: &View) -> io::Result<Self> {
         let held = view.held().map_err(|e| io::Error::other(e.to_string()))?;
         let plane = match Plane::open(disk, held.cluster, &owner.node, owner.volume) {

@@ -1,4 +1,4 @@
-//! What goes into the broker and what comes out.
+//! The broker's inputs and outputs.
 
 use super::accepted::Accepted;
 use super::layout::Copy;
@@ -14,17 +14,17 @@ use holdfast_fsm::plane::SeenCursor;
 /// Background work, done in passes.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Task {
-    /// Makes directories of partitions that the node owns, starts and stops cursors.
+    /// Creates directories for the node's partitions, and starts and stops cursors.
     Reconcile,
     /// Moves accepted records to their partitions.
     Dispatch,
     /// Feeds fan-out children.
     Feed,
-    /// Looks for directories of topics that are gone.
+    /// Removes the directories of deleted topics.
     Sweep,
 }
 
-/// Every task with the pause between two passes.
+/// Every task, with its interval.
 pub const TASKS: [(Task, Micros); 4] = [
     (Task::Reconcile, 250_000),
     (Task::Dispatch, 100_000),
@@ -32,34 +32,34 @@ pub const TASKS: [(Task, Micros); 4] = [
     (Task::Sweep, 1_000_000),
 ];
 
-/// What brokers tell each other.
+/// A message between brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Note {
     /// An accepted record for a partition of the receiver.
     Commit(Accepted),
-    /// It is in the partition's log.
+    /// The record is in the partition's log.
     Committed(u64),
     /// The receiver knows no such topic.
     NoSuchTopic(u64),
-    /// A topic of this name was deleted: brokers broadcast that, and no incarnation with it.
+    /// A topic with this name was deleted. The broadcast does not name the incarnation.
     Purge(String),
-    /// A question by name, as brokers asked before there was a guard.
+    /// A query by name, as brokers made without the guard.
     Question {
-        /// Names the question at the asker.
+        /// The sender's id for the query.
         ask: u64,
-        /// About what.
+        /// The subject of the query.
         about: About,
     },
-    /// Its answer.
+    /// The response to a query.
     Answer {
-        /// The question.
+        /// The query's id.
         ask: u64,
-        /// True if it is as asked, so that the act may go on.
+        /// True if the action may proceed.
         so: bool,
     },
 }
 
-/// What is asked by name: the act may go on if it is so.
+/// A query by name. The action may proceed if the answer is yes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum About {
     /// Whether no topic of this name exists.
@@ -73,14 +73,14 @@ pub enum About {
         /// The node.
         node: String,
     },
-    /// Whether this attachment is the one that the child has.
+    /// Whether this is the child's current attachment.
     Current {
         /// The child.
         child: String,
         /// The attachment.
         attachment: u64,
     },
-    /// Whether the child has another attachment than this, or none.
+    /// Whether the child has a different attachment, or none.
     Ended {
         /// The child.
         child: String,
@@ -89,20 +89,20 @@ pub enum About {
     },
 }
 
-/// What a cursor's file held.
+/// The contents of a cursor file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seen {
-    /// There was none.
+    /// The file does not exist.
     Nothing,
-    /// An offset file as brokers kept it.
+    /// An offset file of an unguarded broker.
     Offset(Vec<u8>),
-    /// A cursor of the data plane.
+    /// A cursor in the guarded partition storage.
     Cursor(SeenCursor),
-    /// It could not be read: that is no absence.
+    /// The file could not be read, which does not mean that it is missing.
     Unreadable(Keep),
 }
 
-/// An act that destroys.
+/// A destructive action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Act {
     /// Remove the copy of a partition.
@@ -114,13 +114,13 @@ pub enum Act {
         /// The node that would remove it.
         node: String,
     },
-    /// Give a cursor a position, whatever its file says.
+    /// Reset a cursor, overwriting its file.
     Anchor {
         /// The link.
         link: Box<Link>,
         /// The copy of the parent.
         copy: Copy,
-        /// What the file held when it was looked at.
+        /// The file's contents when it was read.
         seen: Box<Seen>,
     },
     /// Remove the file of a cursor.
@@ -132,19 +132,19 @@ pub enum Act {
     },
     /// Drop an accepted record.
     Discard(Accepted),
-    /// Remove an entry of the trash for good. Brokers without the guard have no trash.
+    /// Permanently remove an entry from the trash. Unguarded brokers have no trash.
     Reap {
         /// Its name in the trash.
         name: String,
-        /// What was claimed when it went there.
+        /// The claim that justified moving it to the trash.
         claim: Box<Claim>,
-        /// True for a note, that is for the content of what was replaced or discarded.
+        /// True if the entry holds replaced or discarded contents instead of a copy.
         note: bool,
     },
 }
 
 impl Act {
-    /// In words.
+    /// Describes the action.
     #[must_use]
     pub fn describe(&self) -> String {
         match self {
@@ -168,7 +168,7 @@ impl Act {
         }
     }
 
-    /// What names it while it is being decided.
+    /// Returns a key that identifies the action while it is being decided.
     #[must_use]
     pub fn key(&self) -> String {
         match self {
@@ -183,7 +183,7 @@ impl Act {
         }
     }
 
-    /// The question by name that decides it.
+    /// Returns the query by name that decides the action.
     #[must_use]
     pub fn about(&self) -> About {
         match self {
@@ -206,21 +206,21 @@ impl Act {
     }
 }
 
-/// What the broker wants done, in order.
+/// An effect that the world must carry out for the broker, in order.
 #[derive(Debug)]
 pub enum BrokerEffect {
-    /// Ask the replica of the node; the outcome comes back under this number.
+    /// Call the node's replica. The outcome is returned with this number.
     Call {
-        /// Names it.
+        /// The call's id.
         ask: u64,
         /// The call.
         call: Call,
     },
-    /// Tell another broker.
+    /// Send a message to another broker.
     Tell {
         /// The node.
         to: String,
-        /// What.
+        /// The message.
         note: Note,
     },
     /// A record was acknowledged to its producer.
@@ -229,7 +229,7 @@ pub enum BrokerEffect {
         place: Place,
         /// The record.
         record: Record,
-        /// How.
+        /// A description of how it was acknowledged.
         how: &'static str,
     },
     /// A record was appended to the log of a partition.
@@ -239,8 +239,8 @@ pub enum BrokerEffect {
         /// The record.
         record: Record,
     },
-    /// A decision about an act that destroys.
+    /// A decision about a destructive action.
     Decided(Decision, String),
-    /// A line of the story.
+    /// A line of narration.
     Say(String),
 }

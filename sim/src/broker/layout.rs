@@ -1,9 +1,10 @@
-//! Where the broker's own files lie: beside the stamp in the copies that the data plane of the
-//! product makes (`holdfast_fsm::plane`).
+//! The broker's files, which are stored next to the stamp in each directory of the partition
+//! storage (`holdfast_fsm::plane`).
 //!
-//! A copy holds `whose` (topic, incarnation and partition in words, for the oracle, which reads a
-//! disk with nobody running), `log`, and, without the guard, the offset files of cursors as brokers
-//! kept them. What removes things here is what brokers did; nothing in the product can do it.
+//! A copy contains `log` and `whose`. The latter names the topic, incarnation and partition, so
+//! that the ledger can read the disk of a stopped node. Without the guard, a copy also contains the
+//! offset files of cursors. The removal functions here model unguarded brokers, and have no
+//! counterpart in the production code.
 
 use super::ledger::Place;
 use super::meta::Link;
@@ -13,12 +14,12 @@ use holdfast_log::disk::Disk;
 use holdfast_log::mem_disk::MemDisk;
 use std::io;
 
-/// A copy of a partition that lies in its place.
+/// A partition copy that is not in the trash.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Copy {
-    /// What it is a copy of.
+    /// The partition.
     pub place: Place,
-    /// Its directory.
+    /// The copy's directory.
     pub dir: String,
 }
 
@@ -27,7 +28,7 @@ fn root() -> String {
     format!("{DATA_DIR}/topics")
 }
 
-/// True for a file of the data plane.
+/// Returns true for a file of the partition storage.
 #[must_use]
 pub fn is_data(path: &str) -> bool {
     path.strip_prefix(DATA_DIR).is_some_and(|rest| rest.starts_with('/'))
@@ -45,19 +46,19 @@ pub fn log_of(dir: &str) -> String {
     format!("{dir}/log")
 }
 
-/// The file that says whose a copy is.
+/// Returns the path of the file that identifies a copy.
 #[must_use]
 pub fn whose_file(dir: &str) -> String {
     format!("{dir}/whose")
 }
 
-/// The offset file of a cursor as brokers kept it, in a copy of the parent.
+/// Returns the path of an unguarded broker's offset file, in a copy of the parent.
 #[must_use]
 pub fn offset_file(dir: &str, link: &Link) -> String {
     format!("{dir}/fanout-{}.offset", link.child.name)
 }
 
-/// The content of the file that says whose a copy is.
+/// Returns the contents of the file that identifies a copy.
 #[must_use]
 pub fn whose(place: &Place) -> Vec<u8> {
     format!("{} {} {}\n", place.topic, place.incarnation, place.partition).into_bytes()
@@ -71,10 +72,10 @@ fn named(bytes: &[u8]) -> Option<Place> {
     Some(Place { topic, incarnation, partition: parts.next()?.parse().ok()? })
 }
 
-/// Every copy that lies in its place.
+/// Lists the copies that are not in the trash.
 ///
 /// # Errors
-/// What the disk says.
+/// A disk operation failed.
 pub fn copies(disk: &MemDisk) -> io::Result<Vec<Copy>> {
     let mut found = Vec::new();
     let names = match disk.list(&root()) {
@@ -91,27 +92,27 @@ pub fn copies(disk: &MemDisk) -> io::Result<Vec<Copy>> {
     Ok(found)
 }
 
-/// The records of every copy that lies in its place.
+/// Reads the records of every copy that is not in the trash.
 ///
 /// # Errors
-/// What the disk says.
+/// A disk operation failed.
 pub fn partition_logs(disk: &MemDisk) -> io::Result<Vec<(Place, Vec<Record>)>> {
     let copies = copies(disk)?.into_iter();
     copies.map(|copy| Ok((copy.place, records::read(disk, &log_of(&copy.dir))?))).collect()
 }
 
-/// True if a copy of this lies in its place.
+/// Returns true if this partition has a copy that is not in the trash.
 ///
 /// # Errors
-/// What the disk says.
+/// A disk operation failed.
 pub fn is_there(disk: &MemDisk, place: &Place) -> io::Result<bool> {
     Ok(copies(disk)?.iter().any(|copy| copy.place == *place))
 }
 
-/// Removes the files of a directory, and the directory: recursive removal as brokers did it.
+/// Removes a directory and its files, as an unguarded broker does.
 ///
 /// # Errors
-/// What the disk says.
+/// A disk operation failed.
 pub fn remove(disk: &MemDisk, dir: &str) -> io::Result<()> {
     let names = match disk.list(dir) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -124,10 +125,10 @@ pub fn remove(disk: &MemDisk, dir: &str) -> io::Result<()> {
     disk.sync_dir(&root())
 }
 
-/// Removes whatever lies under the name of a topic, as brokers did that knew no incarnations.
+/// Removes all data under a topic's name, regardless of incarnation.
 ///
 /// # Errors
-/// What the disk says.
+/// A disk operation failed.
 pub fn remove_by_name(disk: &MemDisk, topic: &str) -> io::Result<()> {
     for copy in copies(disk)?.into_iter().filter(|copy| copy.place.topic == topic) {
         remove(disk, &copy.dir)?;
@@ -135,10 +136,10 @@ pub fn remove_by_name(disk: &MemDisk, topic: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes every copy of a partition, as brokers did that told no placements apart.
+/// Removes every copy of a partition, regardless of placement.
 ///
 /// # Errors
-/// What the disk says.
+/// A disk operation failed.
 pub fn remove_place(disk: &MemDisk, place: &Place) -> io::Result<()> {
     for copy in copies(disk)?.into_iter().filter(|copy| copy.place == *place) {
         remove(disk, &copy.dir)?;
@@ -146,10 +147,10 @@ pub fn remove_place(disk: &MemDisk, place: &Place) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes a file; one that is not there is fine.
+/// Removes a file if it exists.
 ///
 /// # Errors
-/// What the disk says.
+/// A disk operation failed.
 pub fn remove_file(disk: &MemDisk, path: &str) -> io::Result<()> {
     match disk.unlink(path) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),

@@ -1,11 +1,10 @@
-//! The ledger oracle: no live data is destroyed.
+//! The ledger, which checks that no live data is destroyed.
 //!
-//! A ledger outside the system knows every record that was acknowledged and every record that a
-//! fan-out child is owed. At the end it reads the *disk images* of all nodes and demands that an
-//! acknowledged record is in the log of its partition, or waits in some accepted-record log at or
-//! behind its checkpoint, or belongs to an incarnation (not merely a name) whose deletion is
-//! committed; and that a record which was appended to a parent after an attachment committed has
-//! reached the child. What lies in the trash is not in its place: it counts as lost.
+//! It records every acknowledged record, and every record that must be copied to a child topic. At
+//! the end of a run it reads the *disk images* of all nodes. An acknowledged record must be in its
+//! partition's log, wait in a log of accepted records, or belong to an incarnation whose deletion
+//! is committed. A record that was appended to a parent after an attachment committed must have
+//! reached the child. Data in the trash counts as lost.
 
 use super::accepted;
 use super::layout;
@@ -15,7 +14,7 @@ use holdfast_log::mem_disk::MemDisk;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-/// Name of the property.
+/// The name of this property.
 pub const PROPERTY: &str = "no-live-data-destroyed";
 
 /// One partition of one incarnation of a topic.
@@ -30,7 +29,7 @@ pub struct Place {
 }
 
 impl Place {
-    /// The partition of a topic of this stamp.
+    /// Returns a partition of the topic with this stamp.
     #[must_use]
     pub fn of(topic: &Stamp, partition: u32) -> Self {
         Self { topic: topic.name.clone(), incarnation: topic.incarnation, partition }
@@ -54,7 +53,7 @@ struct Due {
     how: String,
 }
 
-/// What is committed about an incarnation or an attachment.
+/// The committed state of incarnations and attachments.
 pub trait Committed {
     /// True if the deletion of this incarnation is committed.
     fn deleted(&self, topic: &str, incarnation: u64) -> bool;
@@ -62,14 +61,14 @@ pub trait Committed {
     fn detached(&self, attachment: u64) -> bool;
 }
 
-/// A record that is gone.
+/// A lost record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lost {
     /// The record.
     pub id: u64,
     /// Where it should be.
     pub place: Place,
-    /// How it came to be due.
+    /// Why the record was expected there.
     pub how: String,
 }
 
@@ -82,7 +81,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// A record was acknowledged to a producer.
+    /// Notes that a record was acknowledged to a producer.
     pub fn acknowledged(&mut self, place: Place, record: Record, how: &str) {
         self.due.entry(place).or_default().push(Due {
             record,
@@ -91,7 +90,8 @@ impl Ledger {
         });
     }
 
-    /// A record was appended to a parent while this attachment was in force: the child is owed it.
+    /// Notes that a record was appended to a parent during this attachment, so the child must
+    /// receive it.
     pub fn owed(&mut self, child: Place, record: Record, attachment: u64, how: &str) {
         self.due.entry(child).or_default().push(Due {
             record,
@@ -100,29 +100,29 @@ impl Ledger {
         });
     }
 
-    /// What was acknowledged in live incarnations until now is due whatever becomes of the
-    /// metadata: they are put back to an earlier moment, or replaced by those of another cluster.
+    /// Requires all records acknowledged so far in live incarnations to survive, even if the
+    /// metadata is rolled back or replaced.
     pub fn stand_firm(&mut self, committed: &dyn Committed) {
         let live = |place: &&Place| !committed.deleted(&place.topic, place.incarnation);
         self.firm.extend(self.due.keys().filter(live).cloned());
     }
 
-    /// Records that are due in all.
+    /// Returns the number of expected records.
     #[must_use]
     pub fn len(&self) -> usize {
         self.due.values().map(Vec::len).sum()
     }
 
-    /// True if nothing is due.
+    /// Returns true if no records are expected.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.due.is_empty()
     }
 
-    /// What is in no place that counts, read from the disk images of all nodes.
+    /// Returns the expected records that are missing from the disk images of all nodes.
     ///
     /// # Errors
-    /// A file that cannot be read.
+    /// A file cannot be read.
     pub fn lost(&self, images: &[MemDisk], committed: &dyn Committed) -> io::Result<Vec<Lost>> {
         let mut logs: BTreeMap<Place, BTreeSet<u64>> = BTreeMap::new();
         for disk in images {

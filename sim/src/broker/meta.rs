@@ -1,4 +1,4 @@
-//! What the broker reads of the metadata, from the local store of its node.
+//! The broker's reads from the local metadata store.
 
 use super::ledger::Place;
 use holdfast_fsm::View;
@@ -6,10 +6,10 @@ pub use holdfast_fsm::records::Link;
 use holdfast_fsm::records::Owner;
 use holdfast_fsm::view::{LIST_MAX, ReadError};
 
-/// The incarnation of a topic.
+/// Returns a topic's incarnation.
 ///
 /// # Errors
-/// [`ReadError`]: not the same as absence.
+/// [`ReadError`], which does not mean that the topic is missing.
 pub fn topic(view: &View, name: &str) -> Result<Option<u64>, ReadError> {
     Ok(view.topic(name)?.value.map(|topic| topic.stamp.incarnation))
 }

@@ -1,15 +1,13 @@
-//! A small broker on the simulated disk, whose metadata are the real store: what four data losses
-//! of a real broker came from, and what the guard makes impossible.
+//! A small broker on the simulated disk that uses the real metadata store. It reproduces four data
+//! losses of a real broker, and shows that the guard prevents them.
 //!
-//! It owns topic directories with partition logs, an accepted-record log with checkpoint and
-//! compaction, and fan-out cursors. It reads topics, assignments and links from the local store of
-//! its node, and destroys for four reasons: a sweep of orphaned directories, the anchoring and the
-//! cleaning up of cursors, and the discarding of accepted records whose topic is gone. How it
-//! makes sure is its [`Mode`]: with the guard on it calls `holdfast_fsm::guard`; the other modes
-//! are what brokers did before, written here and nowhere in the product.
+//! The broker has partition logs, a log of accepted records and fan-out cursors. It reads topics,
+//! assignments and links from its node's local store. It destroys data when it sweeps orphaned
+//! directories, resets a cursor, removes a cursor, or discards accepted records of a deleted topic.
+//! Its [`Mode`] selects what it checks first. With the guard on, it calls `holdfast_fsm::guard`.
+//! The other modes model unguarded brokers, and are not part of the production code.
 //!
-//! The broker is a value that takes inputs and returns what it wants done; the world runs it, and
-//! it dies with its process.
+//! The broker takes inputs and returns effects. The world drives it, and it stops with its process.
 
 pub mod accepted;
 mod delayed_actions;
@@ -27,7 +25,7 @@ mod writer;
 
 pub use mode::Mode;
 
-/// The earlier name of [`io`].
+/// The former name of [`io`].
 #[deprecated(note = "renamed to `io`")]
 pub mod wants {
     pub use super::io::BrokerEffect as Want;
@@ -36,7 +34,7 @@ pub mod wants {
 
 use holdfast_fsm::records::VolumeId;
 
-/// The disk of a node, as placements name it.
+/// Returns the volume id that placements use for a node's disk.
 #[must_use]
 pub fn volume_of(node: &str) -> VolumeId {
     VolumeId(u128::from(crate::hash::of_bytes(node.as_bytes())) | 1)

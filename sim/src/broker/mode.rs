@@ -1,34 +1,34 @@
-//! How brokers make sure before they destroy.
+//! What brokers check before they destroy data.
 
-/// How a broker makes sure.
+/// What a broker checks before it destroys data.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Not at all: what the local store does not know is gone.
+    /// Nothing. Anything that the local store lacks is treated as deleted.
     Off,
-    /// By its own word: it hears a leader and has applied what it knows to be committed. This is
-    /// the guard without its second line, with an absence where it wants a proof.
+    /// That it knows a leader and has applied everything that it knows to be committed. A missing
+    /// row still counts as evidence of deletion.
     Local,
-    /// By the leader's word about a name, which the leader gives behind a barrier. This is the
-    /// guard without its first line.
+    /// It asks the leader about a name, and the leader responds after a read barrier. The query
+    /// does not identify the incarnation.
     Leader,
-    /// By the guard of the product: a proof, or the word of a leader that proves itself about an
-    /// incarnation, and a look at the own store behind it.
+    /// The deletion guard. It needs a tombstone, or a leader's confirmation for the exact
+    /// incarnation followed by another check of the local store.
     On,
 }
 
 impl Mode {
-    /// Their names, in the order of the variants.
+    /// The names of the modes, in the order of the variants.
     pub const NAMES: [&'static str; 4] = ["off", "local", "leader", "on"];
-    /// All of them.
+    /// Every mode.
     pub const ALL: [Self; 4] = [Self::Off, Self::Local, Self::Leader, Self::On];
 
-    /// Its name.
+    /// Returns the mode's name.
     #[must_use]
     pub const fn name(self) -> &'static str {
         Self::NAMES[self as usize]
     }
 
-    /// The mode of a name.
+    /// Looks up a mode by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|mode| mode.name() == name)

@@ -1,9 +1,8 @@
-//! Files of fixed-size records: partition logs and the accepted-record log of the small broker.
+//! Files of fixed-size records, which the broker uses as partition logs.
 //!
-//! A record is acknowledged only after its bytes were synced. What a crash tore off the end is
-//! recognised by the checksum and overwritten by the next append; nothing in the middle is ever
-//! rewritten. Reading is done on the bytes, so that the oracle can read a disk image with nobody
-//! running.
+//! A record is acknowledged only after it is synced. A torn tail is detected by its checksum and
+//! overwritten by the next append. Earlier records are never rewritten. Reading works on plain
+//! bytes, so that the ledger can read the disk of a stopped node.
 
 use bytes::{Buf, BufMut};
 use holdfast_consensus::Micros;
@@ -11,20 +10,20 @@ use holdfast_log::disk::{Disk, DiskFile, Mode};
 use holdfast_log::mem_disk::MemDisk;
 use std::io;
 
-/// Bytes of a record: id, time, checksum.
+/// Size of a record in bytes: id, time and checksum.
 pub const RECORD: usize = 24;
 
-/// A message of the broker: what it holds does not matter, that it is there does.
+/// A broker record. It has no payload, because only its presence is checked.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Record {
-    /// Names it: unique in a run.
+    /// The record's id, which is unique within a run.
     pub id: u64,
     /// When it was accepted, in true virtual time.
     pub time: Micros,
 }
 
 impl Record {
-    /// Its bytes.
+    /// Encodes the record.
     #[must_use]
     pub fn encode(self) -> [u8; RECORD] {
         let mut out = [0; RECORD];
@@ -47,16 +46,16 @@ fn sum(bytes: &[u8]) -> u64 {
     crate::hash::of_bytes(bytes) | 1
 }
 
-/// The records of a file's bytes, up to the first that is not whole.
+/// Parses records up to the first invalid one.
 #[must_use]
 pub fn parse(bytes: &[u8]) -> Vec<Record> {
     bytes.chunks_exact(RECORD).map_while(Record::decode).collect()
 }
 
-/// The records of a file; none if there is no such file.
+/// Reads a file's records. A missing file has none.
 ///
 /// # Errors
-/// What the disk says, but for a file that is not there.
+/// A disk operation failed.
 pub fn read(disk: &MemDisk, path: &str) -> io::Result<Vec<Record>> {
     match disk.open(path, Mode::Read) {
         Ok(file) => Ok(parse(&whole(&file)?)),
@@ -68,7 +67,7 @@ pub fn read(disk: &MemDisk, path: &str) -> io::Result<Vec<Record>> {
 /// The bytes of a file.
 ///
 /// # Errors
-/// What the disk says.
+/// A disk operation failed.
 pub fn whole(file: &impl DiskFile) -> io::Result<Vec<u8>> {
     let len = usize::try_from(file.len()?).map_err(io::Error::other)?;
     let mut bytes = vec![0; len];
@@ -76,11 +75,11 @@ pub fn whole(file: &impl DiskFile) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Appends records behind the last whole one and syncs; returns the offset (in records) of the
-/// first. The directory must exist.
+/// Appends records after the last valid one, syncs, and returns the offset of the first. The
+/// directory must exist.
 ///
 /// # Errors
-/// What the disk says: then nothing of it may be counted on.
+/// A disk operation failed. None of the records may be acknowledged.
 pub fn append(disk: &MemDisk, path: &str, records: &[Record]) -> io::Result<u64> {
     let (file, created) = match disk.open(path, Mode::Write) {
         Ok(file) => (file, false),
@@ -98,10 +97,10 @@ pub fn append(disk: &MemDisk, path: &str, records: &[Record]) -> io::Result<u64>
     Ok(held as u64)
 }
 
-/// Replaces a small file as a whole: written beside, synced, renamed, directory synced.
+/// Atomically and durably replaces a small file.
 ///
 /// # Errors
-/// What the disk says: then the old content or the new one stands.
+/// A disk operation failed. The file has either its old or its new contents.
 pub fn replace(disk: &MemDisk, path: &str, content: &[u8]) -> io::Result<()> {
     let beside = format!("{path}.new");
     match disk.unlink(&beside) {
@@ -115,10 +114,10 @@ pub fn replace(disk: &MemDisk, path: &str, content: &[u8]) -> io::Result<()> {
     disk.sync_dir(path.rsplit_once('/').map_or("", |(dir, _)| dir))
 }
 
-/// The content of a small file; `None` if there is none.
+/// Reads a small file, or returns `None` if it does not exist.
 ///
 /// # Errors
-/// What the disk says, but for a file that is not there.
+/// A disk operation failed.
 pub fn content(disk: &MemDisk, path: &str) -> io::Result<Option<Vec<u8>>> {
     match disk.open(path, Mode::Read) {
         Ok(file) => whole(&file).map(Some),

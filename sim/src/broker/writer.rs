@@ -22,10 +22,10 @@ pub(super) struct Writer {
 }
 
 impl Broker {
-    /// The owner of a partition begins a write; `false` if the partition cannot be made here.
+    /// Starts a write on a partition's owner. Returns `false` if the copy cannot be created.
     ///
     /// # Errors
-    /// What the disk says, or that the copy is closed for writing.
+    /// A disk operation failed, or the copy is closed for writing.
     pub fn begin_write(&mut self, place: &Place, local: &BrokerView<'_>) -> io::Result<bool> {
         let Some(copy) = self.ensure_copy(place, local.view)? else { return Ok(false) };
         let seat = match self.mode {
@@ -38,10 +38,11 @@ impl Broker {
         Ok(true)
     }
 
-    /// The write ends: the records are synced, whatever became of the file, and acknowledged.
+    /// Completes the write. The records are synced and acknowledged even if the file was removed
+    /// meanwhile.
     ///
     /// # Errors
-    /// What the disk says: then none was acknowledged.
+    /// A disk operation failed, and no record was acknowledged.
     pub fn end_write(&mut self, all: &[Record]) -> io::Result<()> {
         let Some(Writer { place, file, held, _seat }) = self.writer.take() else { return Ok(()) };
         let bytes: Vec<u8> = all.iter().flat_map(|record| record.encode()).collect();
@@ -55,10 +56,10 @@ impl Broker {
         Ok(())
     }
 
-    /// Takes records of a partition that is to move here.
+    /// Stores the records of a partition that is moving to this node.
     ///
     /// # Errors
-    /// What the disk says.
+    /// A disk operation failed.
     pub fn receive(
         &mut self,
         place: &Place,

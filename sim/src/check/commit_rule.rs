@@ -1,38 +1,41 @@
-//! The commit rule: a leader commits an entry of its own term that a majority of every voter set
-//! durably holds, and everything before it (Raft 5.3 and 5.4.2, figure 8); everybody else commits
-//! only what some leader has committed. Judged at each rise of a commit index, against what the
-//! logs have confirmed: a commit that was too bold is seen even if no crash makes it matter. Real
-//! implementations committed entries of earlier terms by counting (logcabin #44), took half of an
-//! even group for a majority (hashicorp/raft 163a55f), committed past what the leader's message had
-//! matched (KAFKA-14704), counted entries before they were durable (etcd #14370), and asked one
-//! half of a joint configuration only (braft #410). Also the leader's side of it: what it takes a
-//! member to hold is never more than that member has acknowledged to it.
+//! The commit rule. A leader commits an entry of its own term, and all earlier entries, once it is
+//! durable on a majority of every voter set (Raft 5.3 and 5.4.2, figure 8). Other members commit
+//! only what a leader has committed. A leader's match index for a member never exceeds what that
+//! member has acknowledged.
+//!
+//! Every increase of a commit index is checked against the durable logs, so a premature commit is
+//! detected even without a crash.
+//!
+//! Real implementations have committed entries of earlier terms by counting (logcabin #44), treated
+//! half of an even group as a majority (hashicorp/raft 163a55f), committed beyond what the leader's
+//! message matched (KAFKA-14704), counted entries before they were durable (etcd #14370), and
+//! consulted only one half of a joint configuration (braft #410).
 
 use super::{Verdict, Violation};
 use holdfast_consensus::{Index, LogId, MemberId, Membership, Term};
 
-/// Name of the property.
+/// The name of this property.
 pub const PROPERTY: &str = "commit-rule";
 
-/// A member says that everything up to an entry is committed.
+/// A member's report that all entries up to one entry are committed.
 #[derive(Copy, Clone, Debug)]
 pub struct Claim<'a> {
-    /// Who.
+    /// The member.
     pub who: &'a str,
     /// The entry.
     pub through: LogId,
-    /// The term it leads, if it does.
+    /// The term in which it is the leader, if any.
     pub leads: Option<Term>,
-    /// The configuration that it counts by.
+    /// The configuration that it uses for quorums.
     pub membership: &'a Membership,
     /// The last entry that was known committed before.
     pub known: LogId,
 }
 
-/// Judges a claim; `holds` says which members durably hold the entry.
+/// Checks a claim. `holds` reports which members have the entry durably.
 ///
 /// # Errors
-/// If the claim breaks the rule.
+/// The claim violates the rule.
 pub fn check(claim: &Claim<'_>, holds: impl Fn(MemberId) -> bool) -> Verdict {
     let Claim { who, through, leads, membership, known } = claim;
     let Some(term) = leads else {
@@ -63,11 +66,11 @@ pub fn check(claim: &Claim<'_>, holds: impl Fn(MemberId) -> bool) -> Verdict {
     Ok(())
 }
 
-/// Judges what the leader of `term` takes a member to hold: at most `acknowledged`, what that
-/// member ever acknowledged in this term.
+/// Checks that the match index of the leader of `term` for a member does not exceed `acknowledged`,
+/// the member's highest acknowledgement in that term.
 ///
 /// # Errors
-/// If it is more.
+/// The match index is higher.
 pub fn check_match(
     leader: &str,
     term: Term,

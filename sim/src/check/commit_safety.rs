@@ -1,14 +1,14 @@
-//! Commit safety: what one member knows committed, no member ever knows differently (Raft figure 3,
-//! state machine safety, on the log). Holds the one committed log of the run.
+//! Commit safety: members never disagree about a committed entry (state machine safety in Raft
+//! figure 3, applied to the log). This checker maintains the run's single committed log.
 
 use super::log_matching::History;
 use super::{Verdict, Violation};
 use holdfast_consensus::{Entry, Index, LogId};
 
-/// Name of the property.
+/// The name of this property.
 pub const PROPERTY: &str = "commit-safety";
 
-/// The committed log: the entry of index i stands at i - 1.
+/// The committed log. The entry with index i is stored at position i - 1.
 #[derive(Debug, Default)]
 pub struct Committed {
     log: Vec<LogId>,
@@ -28,11 +28,11 @@ impl Committed {
         self.log.get(position).copied()
     }
 
-    /// A member says that everything up to `through` is committed. Returns the entries that were
-    /// not known committed before.
+    /// Records that a member has committed up to `through`, and returns the newly committed
+    /// entries.
     ///
     /// # Errors
-    /// If another entry was committed in one of these places.
+    /// A different entry was committed at one of these indexes.
     pub fn on_commit(
         &mut self,
         who: &str,
@@ -58,10 +58,10 @@ impl Committed {
         Ok(entries)
     }
 
-    /// Checks a claim that an entry is committed, as far as the committed log reaches.
+    /// Checks that an entry agrees with the committed log, if the log reaches that far.
     ///
     /// # Errors
-    /// If another entry was committed in that place.
+    /// A different entry was committed at that index.
     pub fn agrees(&self, who: &str, claim: LogId) -> Verdict {
         match self.at(claim.index) {
             Some(known) if known != claim => Err(Violation::new(

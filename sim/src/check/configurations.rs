@@ -1,11 +1,13 @@
-//! The history of configurations (dissertation 4.1 to 4.3): a change begins only after the one before is
-//! committed, a joint configuration lies between two sets of voters and is left only after it was
-//! committed, and no two majorities of neighbouring configurations miss each other. Judged at the first
-//! write of an entry, whoever leads: a change that came too early is seen even if no crash makes it
-//! matter. Also silence: a leader feeds nobody whom its configuration leaves out.
+//! Membership changes (dissertation 4.1 to 4.3). A change starts only after the previous one is
+//! committed. A joint configuration connects two voter sets, and is left only after it is
+//! committed. Quorums of consecutive configurations always intersect. A leader never replicates to
+//! a node outside its configuration.
 //!
-//! Real implementations let a leader change the configuration before it had committed an entry of its
-//! term (the bug in single-server changes, raft-dev 2015).
+//! Each entry is checked when it is first written, so a premature change is detected even without a
+//! crash.
+//!
+//! Real implementations have let a leader change the configuration before it committed an entry of
+//! its own term (the bug in single-server changes, raft-dev 2015).
 
 use super::log_matching::History;
 use super::{Verdict, Violation};
@@ -13,10 +15,10 @@ use holdfast_consensus::message::Message;
 use holdfast_consensus::{Body, Entry, Index, LogId, MemberId, Membership};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Name of the property.
+/// The name of this property.
 pub const PROPERTY: &str = "configurations";
 
-/// Every configuration that some log ever held.
+/// Every configuration that any log has contained.
 #[derive(Debug, Default)]
 pub struct Configurations {
     seen: BTreeMap<LogId, Membership>,
@@ -27,10 +29,10 @@ pub struct Configurations {
 }
 
 impl Configurations {
-    /// An entry is written behind `prev`, while the cluster has committed up to `committed`.
+    /// Records an entry written after `prev`, while the cluster has committed up to `committed`.
     ///
     /// # Errors
-    /// If it is a configuration that may not follow the one before.
+    /// The entry is a configuration that may not follow the previous one.
     pub fn on_entry(
         &mut self,
         who: &str,
@@ -77,10 +79,10 @@ impl Configurations {
         self.settled = (at.index, membership.clone());
     }
 
-    /// Whoever asked for this configuration is told that it is settled since the entry `at`.
+    /// Checks a response that reports this configuration as committed at entry `at`.
     ///
     /// # Errors
-    /// If that entry says something else.
+    /// That entry has a different configuration.
     pub fn on_answered(&self, at: LogId, to: &Membership) -> Verdict {
         match self.seen.get(&at) {
             Some(settled) if settled == to => Ok(()),
@@ -90,13 +92,13 @@ impl Configurations {
         }
     }
 
-    /// The last committed one.
+    /// Returns the last committed configuration.
     #[must_use]
     pub const fn committed(&self) -> &Membership {
         &self.settled.1
     }
 
-    /// The last committed one, and every later one that could still be committed.
+    /// Returns the last committed configuration, and every later one that could still commit.
     pub fn possible(&self, committed: LogId) -> impl Iterator<Item = &Membership> {
         // Terms never fall along a log: what is of an older term follows something else.
         let follows = move |at: &LogId| at.index > committed.index && at.term >= committed.term;
@@ -104,18 +106,18 @@ impl Configurations {
         std::iter::once(&self.settled.1).chain(later.map(|(_, membership)| membership))
     }
 
-    /// True if a member was taken out for good: a committed configuration named it, and none that may
-    /// be in force does.
+    /// Returns true if a member was permanently removed: a committed configuration included it, and
+    /// no configuration that may be in effect does.
     #[must_use]
     pub fn has_left(&self, member: MemberId, committed: LogId) -> bool {
         let mut all = self.possible(committed);
         self.named.contains(&member) && all.all(|m| !m.members().contains(&member))
     }
 
-    /// A member was told that it is none any more.
+    /// Checks a notification that a member was removed.
     ///
     /// # Errors
-    /// If it is one.
+    /// It is still a member.
     pub fn on_removed(&self, who: &str, member: MemberId, committed: LogId) -> Verdict {
         if self.has_left(member, committed) {
             return Ok(());
@@ -127,10 +129,10 @@ impl Configurations {
     }
 }
 
-/// A member of this configuration sends a message.
+/// Checks a message from a member with this configuration.
 ///
 /// # Errors
-/// If it feeds somebody whom the configuration leaves out.
+/// The message replicates to a node outside the configuration.
 pub fn on_send(who: &str, to: MemberId, message: &Message, membership: &Membership) -> Verdict {
     let feeds = matches!(
         message,
@@ -164,8 +166,8 @@ fn apart(old: &Membership, new: &Membership) -> Option<(Vec<MemberId>, Vec<Membe
     sides.into_iter().find(|(one, other)| decides(old, one) && decides(new, other))
 }
 
-/// True if these members are a majority of every voter set. Arithmetic of its own: the product's is what
-/// is judged.
+/// Returns true if these members are a majority of every voter set. This is independent of the
+/// quorum code under test.
 #[must_use]
 pub fn decides(membership: &Membership, members: &[MemberId]) -> bool {
     let halves = [&membership.voters, &membership.outgoing];

@@ -1,7 +1,7 @@
-//! Durability on disk images: recovery, run on the very bytes that a power loss leaves, proves
-//! every committed entry that the member's log had confirmed, and a majority of such images holds
-//! everything that is committed, so that any quorum can bring it back. Nothing of a process's
-//! memory is looked at, and nothing of the disk is changed.
+//! Durability on disk images. Recovery from the bytes that survive a power failure restores every
+//! committed entry that the member's log reported as durable. A majority of the images contains all
+//! committed entries, so any quorum can restore them. The check ignores process memory and does not
+//! modify the disks.
 
 use super::commit_safety::Committed;
 use super::ground::Ground;
@@ -12,38 +12,38 @@ use holdfast_consensus::{HardState, Index, LogId, MemberId, Membership};
 use holdfast_log::{MemDisk, inspect};
 use std::collections::BTreeSet;
 
-/// Name of the property.
+/// The name of this property.
 pub const PROPERTY: &str = "disk-images";
 
-/// What recovery proves from a disk.
+/// The state that recovery restores from a disk.
 #[derive(Clone, Debug, Default)]
 pub struct Image {
     /// The log.
     pub log: Shadow,
     /// Its hard state.
     pub hard: HardState,
-    /// Entries that are damaged.
+    /// Corrupt entries.
     pub holes: BTreeSet<Index>,
-    /// Its log does not prove its term and vote, or its last entry: the member may not vote.
+    /// The member is fenced, because its term, vote or last entry cannot be verified.
     pub held: bool,
 }
 
 impl Image {
-    /// Reads what is synced on a disk, as the start after a power loss would at worst find it.
+    /// Recovers from the synced bytes of a disk, which is the worst case after a power failure.
     ///
     /// # Errors
-    /// If recovery would refuse it.
+    /// Recovery rejects the disk.
     pub fn of(who: &str, disk: &MemDisk) -> Result<Self, Violation> {
         Self::found(disk).map_err(|e| {
             Violation::new(PROPERTY, format!("cannot recover the synced data of {who}: {e}"))
         })
     }
 
-    /// As [`Image::of`], of a disk that somebody damaged: where nothing can be read, nothing is
-    /// proved.
+    /// Like [`Image::of`], for a corrupted disk. An unreadable log yields an image that verifies
+    /// nothing.
     ///
     /// # Errors
-    /// If recovery fails for another reason.
+    /// Recovery fails for another reason.
     pub fn of_damaged(who: &str, disk: &MemDisk) -> Result<Self, Violation> {
         match Self::found(disk) {
             Err(LogFault::Held { .. } | LogFault::Refused(_)) => {
@@ -70,12 +70,13 @@ impl Image {
     }
 }
 
-/// The image of a member whose synced bytes somebody damaged: what is not whole is a hole, or the
-/// member is held. Damage below what was durable is never taken for a torn tail, which would forget
-/// acknowledged entries.
+/// Checks the image of a member whose synced data was corrupted. Every affected entry must be
+/// reported as corrupt, or the member must be fenced. Treating such corruption as a torn tail would
+/// lose acknowledged entries.
 ///
 /// # Errors
-/// If a committed entry is neither there nor a hole, or hard state or last entry are not proved.
+/// A committed entry is neither present nor reported as corrupt, or the hard state or last entry is
+/// not recovered.
 pub fn check_damaged(who: &str, image: &Image, ground: &Ground, committed: &Committed) -> Verdict {
     if image.held {
         return Ok(());
@@ -94,10 +95,10 @@ pub fn check_damaged(who: &str, image: &Image, ground: &Ground, committed: &Comm
     proved_end(who, image, ground)
 }
 
-/// The image of a member against what its log had confirmed.
+/// Checks a member's image against what its log reported as durable.
 ///
 /// # Errors
-/// If a committed entry or the hard state is missing in it.
+/// A committed entry or the hard state is missing.
 pub fn check_member(who: &str, image: &Image, ground: &Ground, committed: &Committed) -> Verdict {
     let reach = ground.last().index.min(committed.last().index);
     if let Some(id) = committed.at(reach).filter(|id| ground.holds(*id) && !image.holds(*id)) {
@@ -124,10 +125,10 @@ fn proved_end(who: &str, image: &Image, ground: &Ground) -> Verdict {
     Ok(())
 }
 
-/// The images of all members, of which some were damaged on purpose.
+/// Checks the images of all members after some were corrupted.
 ///
 /// # Errors
-/// If nobody holds the last committed entry any more.
+/// No image has the last committed entry.
 pub fn check_anybody(images: &[(MemberId, Image)], committed: &Committed) -> Verdict {
     let last = committed.last();
     if last == LogId::default() || images.iter().any(|(_, image)| image.holds(last)) {
@@ -136,10 +137,10 @@ pub fn check_anybody(images: &[(MemberId, Image)], committed: &Committed) -> Ver
     lost(format!("{last} is committed, but no disk has an intact copy"))
 }
 
-/// The images of all members against what is committed.
+/// Checks the images of all members against the committed log.
 ///
 /// # Errors
-/// If fewer than a majority of a voter set hold all of it.
+/// Fewer than a majority of a voter set have all committed entries.
 pub fn check_quorum(
     membership: &Membership,
     images: &[(MemberId, Image)],

@@ -1,16 +1,15 @@
-//! Durability: after everything was healed and every node restarted from its disk alone, every
-//! replica holds exactly the state that the committed log yields, and with it every acknowledged
-//! write.
+//! Durability. After all faults end and every node restarts from its disk, every replica has
+//! exactly the state that the committed log produces, including every acknowledged write.
 
 use super::model::Model;
 use super::{Verdict, Violation};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// Name of the property.
+/// The name of this property.
 pub const PROPERTY: &str = "durability";
 
-/// What a replica holds.
+/// A replica's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Held {
     /// Keys and values.

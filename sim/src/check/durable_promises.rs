@@ -1,22 +1,26 @@
-//! Durable promises: a vote, a candidacy or an acknowledgement leaves a member only after what it
-//! promises is on its disk (Raft figure 2, "updated on stable storage before responding";
-//! dissertation 3.8). Judged at each message, by what the log has confirmed: a promise that came
-//! too early is seen even if no crash makes it matter. Real implementations sent votes before they
-//! were durable (etcd-io/raft e9e525d, robustmq #2039), and acknowledged their own last entry
-//! (RATIS-2605) or entries in memory (yugabyte-db #32875).
+//! Durable promises. A member sends a vote, vote request or acknowledgement only after the state
+//! that it reports is on disk (Raft figure 2, "updated on stable storage before responding";
+//! dissertation 3.8).
+//!
+//! Every message is checked against the durable log, so a premature message is detected even
+//! without a crash.
+//!
+//! Real implementations have sent votes before they were durable (etcd-io/raft e9e525d, robustmq
+//! #2039), and acknowledged their own last entry (RATIS-2605) or entries in memory (yugabyte-db
+//! #32875).
 
 use super::ground::Ground;
 use super::{Verdict, Violation};
 use holdfast_consensus::message::Message;
 use holdfast_consensus::{HardState, MemberId, Term};
 
-/// Name of the property.
+/// The name of this property.
 pub const PROPERTY: &str = "durable-promises";
 
-/// A message leaves member `me` for `to`.
+/// Checks a message from member `me` to `to`.
 ///
 /// # Errors
-/// If it promises what is not durable.
+/// It reports state that is not durable.
 pub fn check(who: &str, me: MemberId, to: MemberId, message: &Message, ground: &Ground) -> Verdict {
     let vote = |term, candidate| {
         let promised = HardState { term, voted_for: Some(candidate) };
@@ -43,10 +47,11 @@ pub fn check(who: &str, me: MemberId, to: MemberId, message: &Message, ground: &
     }
 }
 
-/// A member presents itself in a term: whoever remembers it takes a lower one for a lost log.
+/// Checks the term in a member's handshake. Peers that remember it treat a lower term as a
+/// rollback.
 ///
 /// # Errors
-/// If a crash could take it back to an older one.
+/// A crash could revert the member to an older term.
 pub fn presents(who: &str, term: Term, ground: &Ground) -> Verdict {
     if term <= ground.hard().term {
         return Ok(());

@@ -5,7 +5,7 @@ use super::{Verdict, Violation};
 use holdfast_consensus::{MemberId, Term};
 use std::collections::BTreeMap;
 
-/// Name of the property.
+/// The name of this property.
 pub const PROPERTY: &str = "election-safety";
 
 /// Leaders and votes by term.
@@ -16,10 +16,10 @@ pub struct ElectionSafety {
 }
 
 impl ElectionSafety {
-    /// A member leads.
+    /// Records that a member became the leader.
     ///
     /// # Errors
-    /// If another one led in that term.
+    /// The term had another leader.
     pub fn on_leader(&mut self, term: Term, member: MemberId) -> Verdict {
         match self.leaders.insert(term, member) {
             Some(other) if other != member => Err(Violation::new(
@@ -30,10 +30,10 @@ impl ElectionSafety {
         }
     }
 
-    /// A granted vote left a member (pre-votes do not count).
+    /// Records a granted vote. Pre-votes do not count.
     ///
     /// # Errors
-    /// If the member has voted for somebody else in that term, in this life or an earlier one.
+    /// The member voted for another candidate in this term, possibly before a restart.
     pub fn on_vote(&mut self, voter: MemberId, term: Term, candidate: MemberId) -> Verdict {
         match self.votes.insert((voter, term), candidate) {
             Some(other) if other != candidate => Err(Violation::new(

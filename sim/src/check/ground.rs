@@ -1,13 +1,12 @@
-//! Ground truth about one member: what its log has confirmed as durable, batch by batch, and what
-//! the member said of it. Built from what goes to the log and comes back from it, never from what
-//! the core believes.
+//! Ground truth about one member: what its log has confirmed as durable, and what the member has
+//! acknowledged. It is built from the log's inputs and outputs, never from the core's state.
 
 use crate::shadow::Shadow;
 use holdfast_consensus::io::Persist;
 use holdfast_consensus::{HardState, Index, LogId, Recovered, Term};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What one member durably holds.
+/// The durable state of one member.
 #[derive(Clone, Debug, Default)]
 pub struct Ground {
     log: Shadow,
@@ -22,13 +21,13 @@ pub struct Ground {
     writing: Vec<Persist>,
     /// Highest entry acknowledged to the leader of a term, in any life.
     acknowledged: BTreeMap<Term, LogId>,
-    /// The term that it leads, as its last change of role said.
+    /// The term in which it is the leader, according to its last role change.
     pub leads: Option<Term>,
 }
 
 impl Ground {
-    /// A process begins with what recovery proved, or the log was opened again or put behind a
-    /// snapshot. Recovery makes durable whatever it reports, before it reports it.
+    /// Resets the state after recovery, a reopened log or an installed snapshot. Recovery syncs
+    /// everything before it reports it.
     pub fn proved(&mut self, recovered: &Recovered) {
         self.log = Shadow::of(recovered);
         self.hard = recovered.hard;
@@ -41,12 +40,12 @@ impl Ground {
         self.writing.clear();
     }
 
-    /// Batches go to the log.
+    /// Records batches submitted to the log.
     pub fn writes(&mut self, batches: &[Persist]) {
         self.writing = batches.to_vec();
     }
 
-    /// The log has made them durable.
+    /// Records that the batches are durable.
     pub fn written(&mut self) {
         for batch in std::mem::take(&mut self.writing) {
             if let Some(from) = batch.truncate_from {
@@ -61,13 +60,13 @@ impl Ground {
         }
     }
 
-    /// The log could not: nothing of it counts.
+    /// Records that the write failed, so none of the batches count.
     pub fn not_written(&mut self) {
         self.writing.clear();
     }
 
-    /// The disk is gone, and the member with it. What it acknowledged it goes on to count for, as a held
-    /// one does: it never votes again.
+    /// Records that the disk and its member are lost. Like a fenced member, it never votes again,
+    /// so its acknowledgements still count.
     #[must_use]
     pub fn gone(self) -> Self {
         Self { acknowledged: self.acknowledged, held: true, ..Self::default() }
@@ -79,7 +78,7 @@ impl Ground {
         &self.log
     }
 
-    /// An acknowledgement to the leader of a term leaves.
+    /// Records an acknowledgement to the leader of a term.
     pub fn acknowledges(&mut self, term: Term, durable: LogId) {
         let highest = self.acknowledged.entry(term).or_default();
         *highest = (*highest).max(durable);
@@ -91,40 +90,41 @@ impl Ground {
         self.acknowledged.get(&term).copied().unwrap_or_default()
     }
 
-    /// True if it durably holds this entry, or a snapshot of what was committed beyond it.
+    /// Returns true if it durably has this entry, or a snapshot that covers it.
     #[must_use]
     pub fn holds(&self, id: LogId) -> bool {
         id.index < self.log.base().index || self.log.at(id.index) == Some(id)
     }
 
-    /// True if it may be counted for this entry: it durably holds it, or it acknowledged it in the
-    /// entry's own term and rot has taken it since, with its word: a held member never votes again,
-    /// so that every quorum meets those that still hold the entry.
+    /// Returns true if it counts towards this entry's quorum. Either it has the entry durably, or
+    /// it acknowledged the entry in the entry's term and was then fenced by corruption. A fenced
+    /// member never votes again, so every quorum still includes a member with the entry.
     #[must_use]
     pub fn counts(&self, id: LogId) -> bool {
         self.holds(id) || (self.held && self.acknowledged(id.term).index >= id.index)
     }
 
-    /// True if it is held: it neither votes nor acknowledges.
+    /// Returns true if it is fenced, so that it neither votes nor acknowledges.
     #[must_use]
     pub const fn is_held(&self) -> bool {
         self.held
     }
 
-    /// Entries that are damaged.
+    /// Returns the corrupt entries.
     #[must_use]
     pub const fn holes(&self) -> &BTreeSet<Index> {
         &self.holes
     }
 
-    /// Damaged entries of lost identity, each with the next one above it that vouches for it.
+    /// Returns the corrupt entries whose identity is lost, each with the next entry that can verify
+    /// a repair.
     #[must_use]
     pub const fn anchors(&self) -> &BTreeMap<Index, Index> {
         &self.anchors
     }
 
-    /// True if it may acknowledge this entry: it durably holds it, and no entry up to it is
-    /// damaged. An acknowledgement covers everything before the entry as well.
+    /// Returns true if it may acknowledge this entry. The entry must be durable and no earlier
+    /// entry may be corrupt, because an acknowledgement covers them all.
     #[must_use]
     pub fn may_acknowledge(&self, id: LogId) -> bool {
         !self.held && self.holds(id) && self.holes.first().is_none_or(|hole| *hole > id.index)
@@ -142,7 +142,7 @@ impl Ground {
         self.log.last()
     }
 
-    /// Last index that a snapshot stands for.
+    /// Returns the last index covered by a snapshot.
     #[must_use]
     pub const fn base(&self) -> Index {
         self.log.base().index

@@ -6,13 +6,13 @@ use super::log_matching::History;
 use super::{Verdict, Violation};
 use holdfast_consensus::{LogId, Term};
 
-/// Name of the property.
+/// The name of this property.
 pub const PROPERTY: &str = "leader-completeness";
 
-/// A member became leader of `term` with a log that ends at `last`.
+/// Checks a new leader of `term` whose log ends at `last`.
 ///
 /// # Errors
-/// If something committed in an earlier term is missing in it.
+/// The log lacks an entry that was committed in an earlier term.
 pub fn on_leader(
     who: &str,
     term: Term,

@@ -1,32 +1,32 @@
-//! Linearizability of the metastore's keys: every write and every read behind a barrier took effect
-//! at one moment between its beginning and its end (Herlihy and Wing 1990; dissertation 6.3, 6.4).
-//! Two judges that look at what clients saw and at nothing else: plain comparisons of times
-//! ([`oracle`]), and the search ([`search`]).
+//! Linearizability of the store's keys. Every write and every linearizable read takes effect at one
+//! instant between its invocation and its response (Herlihy and Wing 1990; dissertation 6.3, 6.4).
+//! Two checkers use only the clients' history: a simple comparison of times ([`oracle`]) and a full
+//! search ([`search`]).
 
 use super::{Verdict, Violation};
 use crate::history::search::{self, Outcome};
 use crate::history::{History, oracle};
 
-/// Name of the property as the plain judge finds it.
+/// Name of the property that the simple checker reports.
 pub const ORACLE: &str = "unique-values";
-/// Name of the property as the search finds it.
+/// Name of the property that the search reports.
 pub const PROPERTY: &str = "linearizability";
 
 /// Situations that the search may look at for each key: far more than the histories of a run need.
 const EFFORT: u64 = 200_000;
 
-/// The plain judge.
+/// Runs the simple checker.
 ///
 /// # Errors
-/// The lie.
+/// The anomaly that it found.
 pub fn plain(history: &History) -> Verdict {
     oracle::lie(history).map_or(Ok(()), |lie| Err(Violation::new(ORACLE, lie)))
 }
 
-/// The search. A history that is too much for it passes.
+/// Runs the search. A history that exceeds the effort limit passes.
 ///
 /// # Errors
-/// The operation that has no moment.
+/// The operation that has no linearization point.
 pub fn searched(history: &History) -> Verdict {
     match search::check(history, EFFORT, &mut |_| {}) {
         Outcome::Linearizable | Outcome::Undecided => Ok(()),

@@ -6,7 +6,7 @@ use super::{Verdict, Violation};
 use holdfast_consensus::{Entry, LogId};
 use std::collections::BTreeMap;
 
-/// Name of the property.
+/// The name of this property.
 pub const PROPERTY: &str = "log-matching";
 
 /// Every entry that any log ever held.
@@ -16,10 +16,10 @@ pub struct History {
 }
 
 impl History {
-    /// A member writes an entry behind `prev`.
+    /// Records an entry that a member writes after `prev`.
     ///
     /// # Errors
-    /// If the same entry had another content or predecessor elsewhere.
+    /// The same entry had different content or a different predecessor elsewhere.
     pub fn on_entry(&mut self, who: &str, prev: LogId, entry: &Entry) -> Verdict {
         let Some((known_prev, known)) = self.entries.get(&entry.id) else {
             self.entries.insert(entry.id, (prev, entry.clone()));
@@ -43,14 +43,14 @@ impl History {
         Ok(())
     }
 
-    /// The entry before this one, and this one.
+    /// Returns an entry's predecessor and the entry.
     #[must_use]
     pub fn get(&self, id: LogId) -> Option<&(LogId, Entry)> {
         self.entries.get(&id)
     }
 
-    /// The chain that ends at `last`, from behind `base` on, oldest first; `None` if it does not
-    /// go back to `base`'s index or an entry of it was never seen.
+    /// Returns the entries after `base` up to `last`, oldest first. Returns `None` if the chain
+    /// does not reach the index of `base` or contains an unknown entry.
     #[must_use]
     pub fn chain(&self, base: LogId, last: LogId) -> Option<Vec<LogId>> {
         let mut chain = Vec::new();

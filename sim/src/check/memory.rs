@@ -1,12 +1,12 @@
-//! Bounded memory: whatever a replica holds for others stays within what its configuration allows
-//! in bytes. A leader without a quorum whose clients retry would grow without end otherwise (etcd
-//! PR 10167), and so would one that keeps the buffers of released entries (etcd-io/raft 101ac57).
-//! Weights are the replica's own measure, limits are computed here from its settings.
+//! Bounded memory. A replica's buffers stay within their configured byte limits. Otherwise a leader
+//! without a quorum grows without bound while clients retry (etcd PR 10167), as does one that keeps
+//! the buffers of released entries (etcd-io/raft 101ac57). The replica reports the sizes, and this
+//! checker computes the limits from its settings.
 
 use super::{Verdict, Violation};
 use holdfast_consensus::replica::{ReplicaConfig, Weights};
 
-/// Name of the property.
+/// The name of this property.
 pub const PROPERTY: &str = "bounded-memory";
 
 /// Most weight of one run of entries: an append, or one command more.
@@ -17,10 +17,10 @@ const fn run_max(config: &ReplicaConfig) -> usize {
 /// Bytes that an entry weighs beside its command, generously.
 const SLACK: usize = 512;
 
-/// Judges what a replica holds.
+/// Checks a replica's memory use.
 ///
 /// # Errors
-/// The first thing that is too large.
+/// The first limit that is exceeded.
 pub fn check(who: &str, weights: &Weights, config: &ReplicaConfig) -> Verdict {
     let core = &config.core;
     // Only what is durable and committed may be evicted, a whole run at a time.

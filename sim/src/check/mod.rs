@@ -1,7 +1,7 @@
-//! The properties that every run is held to, one file for each, with its source in the header.
+//! The properties that every run must satisfy, with one module per property.
 //!
-//! Checkers see what happens (effects, jobs, answers, states); they decide nothing, and they hold
-//! their own model of what must be true.
+//! Checkers observe effects, jobs, responses and states. They never influence the run, and each
+//! maintains its own model of the expected behaviour.
 
 pub mod commit_rule;
 pub mod commit_safety;
@@ -29,12 +29,12 @@ pub mod watermarks;
 
 use std::fmt;
 
-/// A property that did not hold.
+/// A property violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Name of the property.
+    /// The name of this property.
     pub property: &'static str,
-    /// What was seen, in a sentence or more.
+    /// A description of the evidence.
     pub evidence: String,
 }
 
@@ -51,5 +51,5 @@ impl fmt::Display for Violation {
     }
 }
 
-/// A checker's verdict.
+/// The result of a check.
 pub type Verdict = Result<(), Violation>;

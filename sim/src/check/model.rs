@@ -1,5 +1,5 @@
-//! The reference state machine: what the metastore must answer and hold, in the simplest form.
-//! It is fed the committed log of the run and knows every past value of every key.
+//! A simple reference model of the store's state and responses. It applies the run's committed log
+//! and remembers every past value of every key.
 
 use super::placement::Placements;
 use bytes::Bytes;
@@ -127,13 +127,13 @@ impl Model {
         }
     }
 
-    /// The places of a request id that was committed twice, if there is one.
+    /// Returns the positions of a request id that was committed twice, if any.
     #[must_use]
     pub const fn twice(&self) -> Option<(u64, u64)> {
         self.twice
     }
 
-    /// What a key held once everything up to `applied` was applied.
+    /// Returns a key's value at index `applied`.
     #[must_use]
     pub fn value_at(&self, key: &[u8], applied: Index) -> Option<&Bytes> {
         let versions = self.kv.get(key)?;
@@ -141,7 +141,7 @@ impl Model {
         versions[..after].last()?.1.as_ref()
     }
 
-    /// What the entry at an index was answered with.
+    /// Returns the response to the entry at an index.
     #[must_use]
     pub fn answer_at(&self, index: Index) -> Option<&Answer> {
         self.answers.get(&index.0)
@@ -158,7 +158,7 @@ impl Model {
         self.kv.iter().filter_map(|(key, versions)| Some((key, versions.last()?.1.as_ref()?)))
     }
 
-    /// Who owns what, and what feeds what.
+    /// Returns the partition owners and topic links.
     #[must_use]
     pub const fn placements(&self) -> &Placements {
         &self.placements

@@ -1,5 +1,5 @@
-//! Placements and links of the reference state machine: what the metastore must answer about them,
-//! in the simplest form (`apply::placement` and `apply::links` of `fsm` are what it judges).
+//! The reference model of placements and links. It checks `apply::placement` and `apply::links` in
+//! `fsm`.
 
 use holdfast_fsm::command::{
     AbortMove, AssignPartition, AttachChild, CompleteMove, DetachChild, PartitionRef, SetTarget,
@@ -11,11 +11,11 @@ use std::collections::BTreeMap;
 /// One partition's owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placed {
-    /// The placement in force.
+    /// The current placement.
     pub placed: u64,
     /// The owner.
     pub owner: Owner,
-    /// The move under way: its incarnation and target.
+    /// The incarnation and target of the move in progress.
     pub target: Option<(u64, Owner)>,
 }
 
@@ -28,7 +28,7 @@ pub struct Attached {
     pub parent: String,
 }
 
-/// Who owns what, and what feeds what, after some prefix of the committed log.
+/// Partition owners and topic links after a prefix of the committed log.
 #[derive(Debug, Default)]
 pub struct Placements {
     /// Incarnation and partitions of the live topics.
@@ -43,7 +43,7 @@ impl Placements {
         self.topics.insert(topic.name.clone(), (index, topic.partitions));
     }
 
-    /// A topic was deleted, and everything that hangs on it.
+    /// Records that a topic was deleted, with everything that depends on it.
     pub fn deleted(&mut self, topic: &str) {
         self.topics.remove(topic);
         self.placed.retain(|(name, _), _| name != topic);
@@ -92,7 +92,7 @@ impl Placements {
         Ok(Answer::PartitionAssigned { placed: index })
     }
 
-    /// A move begins.
+    /// Starts a move.
     pub fn set_target(&mut self, c: SetTarget, index: u64) -> Result<Answer, Answer> {
         let row = self.of(&c.of)?;
         if row.placed != c.placed {
@@ -131,7 +131,7 @@ impl Placements {
         Ok(Answer::MoveCompleted { incarnation: c.incarnation })
     }
 
-    /// A move is given up.
+    /// Aborts a move.
     pub fn abort(&mut self, c: &AbortMove) -> Result<Answer, Answer> {
         self.end(&c.of, c.incarnation)?;
         Ok(Answer::MoveAborted { incarnation: c.incarnation })

@@ -1,13 +1,13 @@
-//! Progress: once everything is healed, the cluster serves its clients and its replicas converge,
-//! within a bounded number of election timeouts (Raft 5.6). A run that is stuck says who waits for
-//! what.
+//! Progress. After all faults end, the cluster serves its clients and its replicas converge within
+//! a bounded number of election timeouts (Raft 5.6). A stalled run reports what each node is
+//! waiting for.
 
 use super::{Verdict, Violation};
 use holdfast_consensus::Micros;
 
-/// Name of the property.
+/// The name of this property.
 pub const PROPERTY: &str = "progress";
-/// Election timeouts (the longest one) without any acknowledgement that are too many.
+/// Limit on the time without an acknowledgement, in maximum election timeouts.
 pub const SILENT_TIMEOUTS: u64 = 60;
 /// Election timeouts that converging may take once the clients are done.
 pub const CONVERGE_TIMEOUTS: u64 = 100;
@@ -20,32 +20,32 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Everything is healed from now on, or something moved.
+    /// Records progress, or the end of all faults.
     pub fn moved(&mut self, now: Micros) {
         self.longest = self.longest.max(self.since.map_or(0, |since| now.saturating_sub(since)));
         self.since = Some(now);
     }
 
-    /// The longest time between two movements since the last [`Progress::forget`].
+    /// Returns the longest time without progress since the last [`Progress::forget`].
     #[must_use]
     pub const fn longest(&self) -> Micros {
         self.longest
     }
 
-    /// From now on the longest time is measured anew.
+    /// Resets the longest time.
     pub fn forget(&mut self) {
         self.longest = 0;
     }
 
-    /// A fault was injected: nothing is demanded.
+    /// Suspends the check because a fault was injected.
     pub fn excused(&mut self) {
         self.since = None;
     }
 
-    /// Checks that not too much time has passed.
+    /// Checks the time since the last progress.
     ///
     /// # Errors
-    /// If more than `timeouts` election timeouts have passed since the last movement.
+    /// More than `timeouts` election timeouts have passed.
     pub fn check(
         &self,
         now: Micros,

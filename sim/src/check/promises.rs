@@ -1,19 +1,18 @@
-//! Promises survive: what a member promised anybody (a vote, leadership or an acknowledgement in a
-//! term, the end of its durable log) it still holds after any crash (Raft figure 2, persistent
-//! state; dissertation 3.8), until a leader replaces what was acknowledged and never committed
-//! (section 5.3).
+//! Promises survive crashes. A member keeps every term in which it voted, led or acknowledged, and
+//! every entry that it acknowledged (Raft figure 2, persistent state; dissertation 3.8). A leader
+//! may still replace acknowledged entries that were never committed (section 5.3).
 //!
-//! The last entry that a member presents may fall, although a truncation is written together with
-//! what replaces it: the replacement can come in two appends, and the first of them can be of an
-//! older term than what it replaces.
+//! A member's last entry may therefore decrease, although a truncation is written together with its
+//! replacement. The replacement can arrive in two appends, and the first can have an older term
+//! than the entries it replaces.
 
 use super::{Verdict, Violation};
 use holdfast_consensus::{Index, LogId, Term};
 
-/// Name of the property.
+/// The name of this property.
 pub const PROPERTY: &str = "promises-survive";
 
-/// What one member has promised in all its lives.
+/// The promises of one member, across restarts.
 #[derive(Clone, Debug, Default)]
 pub struct Promises {
     term: Term,
@@ -21,27 +20,27 @@ pub struct Promises {
 }
 
 impl Promises {
-    /// A message left that promises something in this term.
+    /// Records a message that makes a promise in this term.
     pub fn on_term(&mut self, term: Term) {
         self.term = self.term.max(term);
     }
 
-    /// An acknowledgement left that reports this durable entry.
+    /// Records an acknowledgement of this durable entry.
     pub fn on_acknowledged(&mut self, durable: LogId) {
         self.acknowledged = self.acknowledged.max(durable);
     }
 
-    /// A leader replaces what the member has acknowledged from an index on; before it lies `kept`.
+    /// Records that a leader replaces the acknowledged entries after `kept`.
     pub fn on_replaced(&mut self, from: Index, kept: LogId) {
         if self.acknowledged.index >= from {
             self.acknowledged = kept;
         }
     }
 
-    /// The member is back with this hard term and this end of its log.
+    /// Checks the term and last entry with which the member restarts.
     ///
     /// # Errors
-    /// If it has forgotten something.
+    /// It has lost something that it promised.
     pub fn on_restart(&self, who: &str, term: Term, last: LogId) -> Verdict {
         if term < self.term {
             return Err(Violation::new(

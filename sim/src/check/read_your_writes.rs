@@ -1,32 +1,31 @@
-//! Read your writes: once a write was answered through a node after that node had applied it, that
-//! process shows it, and every later state, at every read. Any node takes a write and forwards it
-//! to the leader, and the answer waits until the local replica has applied it. The promise ends
-//! with the process: a restarted one may be behind.
+//! Read-your-writes. After a node acknowledges a write, every read in that process reflects it. Any
+//! node accepts a write, forwards it to the leader, and responds after its local replica has
+//! applied it. The guarantee ends with the process, because a restarted node may lag.
 
 use super::{Verdict, Violation};
 use holdfast_consensus::{Index, LogId};
 
-/// Name of the property.
+/// The name of this property.
 pub const PROPERTY: &str = "read-your-writes";
 
-/// What one process has answered.
+/// The writes that one process has acknowledged.
 #[derive(Copy, Clone, Debug, Default)]
 pub struct Answered {
     highest: LogId,
 }
 
 impl Answered {
-    /// A write at this place was answered.
+    /// Records that the write at this position was acknowledged.
     pub fn on_answer(&mut self, at: LogId) {
         if at.index > self.highest.index {
             self.highest = at;
         }
     }
 
-    /// Somebody reads on this node, whose state is at `applied`.
+    /// Checks a read of the state at `applied`.
     ///
     /// # Errors
-    /// If that is older than what was answered.
+    /// That state is older than an acknowledged write.
     pub fn on_read(&self, who: &str, applied: Index) -> Verdict {
         if applied >= self.highest.index {
             return Ok(());

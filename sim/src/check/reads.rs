@@ -1,14 +1,14 @@
-//! Reads: a local read equals the committed state at the applied index it names; after a write was
-//! acknowledged through a node, that node shows it; after a barrier, a node shows everything that
-//! was acknowledged to anybody before the barrier began (dissertation 6.4). So a round of
-//! heartbeats confirms only the barriers that arrived before it was sent.
+//! Reads. A local read returns the committed state at the applied index that it reports. A node
+//! reflects the writes that it acknowledged. After a barrier, a node reflects every write that was
+//! acknowledged before the barrier started (dissertation 6.4). A heartbeat round may therefore
+//! confirm only the barriers that arrived before it was sent.
 
 use super::model::Model;
 use super::{Verdict, Violation};
 use bytes::Bytes;
 use holdfast_consensus::Index;
 
-/// Name of the property.
+/// The name of this property.
 pub const PROPERTY: &str = "reads";
 
 /// A value was read on a node whose state was at `applied`; the reader may rely on everything up

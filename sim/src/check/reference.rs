@@ -1,8 +1,9 @@
-//! A replica to which nothing happens: it applies the committed log once, entry by entry. Whatever batches, crashes,
-//! snapshots and full disks the others went through, they must have held its states and given its answers.
+//! A fault-free reference replica that applies the committed log once, entry by entry. Its states
+//! and responses must match those of the other replicas, regardless of their batches, crashes,
+//! snapshots and full disks.
 //!
-//! It runs the code of the product, so it cannot tell whether a command does what it should: the [model](super::model)
-//! and the tests of the state machine do that.
+//! It runs the production code, so it cannot tell whether a command is implemented correctly. The
+//! [model](super::model) and the state machine's tests check that.
 
 use super::state_machine::Digests;
 use super::{Verdict, Violation, results};
@@ -16,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const WHO: &str = "a replica without faults";
 
-/// The committed log, and what became of calls.
+/// The committed log and the outcomes of calls.
 #[derive(Debug, Default)]
 pub struct Reference {
     log: Vec<Entry>,
@@ -41,7 +42,7 @@ impl Reference {
         self.answered.insert(request, (who.to_owned(), at, answer));
     }
 
-    /// A request was refused for sure.
+    /// Records that a request was definitely rejected.
     pub fn on_refused(&mut self, request: u128) {
         self.refused.insert(request);
     }
@@ -49,7 +50,8 @@ impl Reference {
     /// Applies the log, and returns the types of the entries that changed the state.
     ///
     /// # Errors
-    /// The first digest or answer that differs; a request that is missing, or there although it was refused.
+    /// A digest or response differs, an acknowledged request is missing, or a rejected request is
+    /// in the log.
     pub fn check(
         mut self,
         options: StoreOptions,

@@ -1,6 +1,6 @@
-//! Honest results: an acknowledged call is committed where its answer says, its answer is what the
-//! committed log yields there, and a command of a session is executed exactly once, however often
-//! it was sent (dissertation 6.3). `not committed` is never said of what takes effect.
+//! Correct responses. An acknowledged call is committed at the position that its response names,
+//! and the response matches the committed log. A session's command executes exactly once, however
+//! often it is sent (dissertation 6.3). A call that returns `not committed` never takes effect.
 
 use super::commit_safety::Committed;
 use super::model::Model;
@@ -9,26 +9,27 @@ use bytes::Bytes;
 use holdfast_consensus::LogId;
 use holdfast_fsm::{Answer, SessionRef};
 
-/// Name of the property.
+/// The name of this property.
 pub const PROPERTY: &str = "honest-results";
 
 /// An acknowledged call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acked {
-    /// Who answered whom.
+    /// The responding node and the client.
     pub who: String,
-    /// Where the answer says that the command stands.
+    /// The log position in the response.
     pub at: LogId,
-    /// The answer's bytes.
+    /// The encoded response.
     pub result: Bytes,
     /// Session and sequence, if any.
     pub by: Option<SessionRef>,
 }
 
-/// Checks an acknowledged call against the committed log; `false` if that does not reach it yet.
+/// Checks an acknowledged call against the committed log. Returns `false` if the log does not reach
+/// it yet.
 ///
 /// # Errors
-/// If another entry was committed there, or the answer is not what the log yields.
+/// A different entry was committed there, or the response does not match the log.
 pub fn check(acked: &Acked, committed: &Committed, model: &Model) -> Result<bool, Violation> {
     if acked.at.index > model.applied() {
         return Ok(false);
@@ -58,10 +59,11 @@ pub fn check(acked: &Acked, committed: &Committed, model: &Model) -> Result<bool
     Ok(true)
 }
 
-/// A call was answered `not committed` and never sent again under this session and sequence.
+/// Checks a call that returned `not committed` and was never retried with this session and sequence
+/// number.
 ///
 /// # Errors
-/// If it was executed all the same.
+/// It was executed anyway.
 pub fn check_refused(who: &str, by: SessionRef, model: &Model) -> Verdict {
     match model.executed_at(by) {
         Some(at) => Err(Violation::new(

@@ -1,11 +1,11 @@
-//! State-machine safety: replicas that have applied the same entries hold the same state (Raft
-//! figure 3): equal digest at equal applied index, in every life of every replica.
+//! State machine safety (Raft figure 3). Replicas with the same applied index have the same digest,
+//! across restarts.
 
 use super::{Verdict, Violation};
 use holdfast_consensus::LogId;
 use std::collections::BTreeMap;
 
-/// Name of the property.
+/// The name of this property.
 pub const PROPERTY: &str = "state-machine-safety";
 
 /// Digests by applied entry.

@@ -1,32 +1,33 @@
-//! Who is to blame when a run is stuck: the faults that are still there, or the code. Decided from
-//! ground truth, as TigerBeetle's simulator does: if some majority of voters runs, has space,
-//! reaches one another and holds everything that is committed, then Raft promises progress (5.6,
-//! 9.1) and nothing but the code explains why there is none.
+//! Decides whether the remaining faults or a bug caused a stalled run.
+//!
+//! Like TigerBeetle's simulator, it uses ground truth. Raft guarantees progress (5.6, 9.1) if a
+//! majority of voters is running, connected, has disk space and has all committed entries. A stall
+//! is then a bug.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-/// What is true of one voter.
+/// The state of one voter.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fact {
     /// Its name.
     pub name: String,
-    /// A process runs on it and does not stand still.
+    /// Its process is running and not paused.
     pub runs: bool,
-    /// Its log proves too little, so that it may not vote, or it refused to start over damage.
+    /// It is fenced, or refused to start because of corruption.
     pub held: bool,
-    /// Its disk takes writes.
+    /// Its disk accepts writes.
     pub has_space: bool,
-    /// It durably holds everything that is committed, damaged entries included.
+    /// It durably has all committed entries, counting corrupt ones.
     pub holds: bool,
-    /// What its log holds, as far as it is committed; empty by default.
+    /// The committed part of its log. Empty by default.
     pub keeps: Option<RangeInclusive<u64>>,
-    /// Entries of it that are damaged: others must give them back before it may lead.
+    /// Corrupt entries, which peers must repair before it can lead.
     pub damaged: BTreeSet<u64>,
-    /// Of those whose identity is lost: an entry above that a giver has to hold as well, to know that
-    /// its log is the same there.
+    /// For corrupt entries whose identity is lost: a later entry that the repairing peer must also
+    /// have, to show that the logs match.
     pub anchors: BTreeMap<u64, u64>,
-    /// By voter: messages pass in both directions.
+    /// For each voter, whether messages pass in both directions.
     pub reaches: Vec<bool>,
 }
 
@@ -43,17 +44,17 @@ impl Fact {
     }
 }
 
-/// The judgement, with its reason in words.
+/// The cause of a stall, with an explanation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Blame {
     /// No majority could make progress.
     Faults(String),
-    /// This majority could.
+    /// This majority could make progress, so the stall is a bug.
     Code(String),
 }
 
-/// Judges the facts about all voters (at most sixteen) of `halves`: the voter sets, by position, of which a
-/// majority each has to agree.
+/// Finds the cause of a stall from the state of at most 16 voters. `halves` lists the voter sets by
+/// position, and each set needs a majority.
 #[must_use]
 pub fn blame(voters: &[Fact], halves: &[Vec<usize>]) -> Blame {
     let votes = |v: &usize| halves.iter().any(|half| half.contains(v));

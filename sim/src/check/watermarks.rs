@@ -1,14 +1,14 @@
-//! Monotone watermarks: within one life of a replica, term, commit index and applied index never
-//! go back (a reopened store may), nothing is applied that is not committed, and a truncation
-//! never reaches what is committed or applied (Raft figure 2).
+//! Monotonic watermarks (Raft figure 2). Within one process, the term, commit index and applied
+//! index never decrease, except that a reopened store may go back. Only committed entries are
+//! applied, and a truncation never removes a committed or applied entry.
 
 use super::{Verdict, Violation};
 use holdfast_consensus::{Index, LogId, Term};
 
-/// Name of the property.
+/// The name of this property.
 pub const PROPERTY: &str = "watermarks";
 
-/// The marks of one process.
+/// The watermarks of one process.
 #[derive(Clone, Debug, Default)]
 pub struct Watermarks {
     term: Term,
@@ -28,10 +28,10 @@ impl Watermarks {
         self.applied
     }
 
-    /// The term is now this.
+    /// Records a new term.
     ///
     /// # Errors
-    /// If it went back.
+    /// The term decreased.
     pub fn on_term(&mut self, who: &str, term: Term) -> Verdict {
         if term < self.term {
             return Err(back(who, "term", self.term.0, term.0));
@@ -40,10 +40,10 @@ impl Watermarks {
         Ok(())
     }
 
-    /// The commit index is now this.
+    /// Records a new commit index.
     ///
     /// # Errors
-    /// If it did not rise.
+    /// The index did not increase.
     pub fn on_commit(&mut self, who: &str, through: LogId) -> Verdict {
         if through.index < self.commit {
             return Err(back(who, "commit index", self.commit.0, through.index.0));
@@ -52,10 +52,10 @@ impl Watermarks {
         Ok(())
     }
 
-    /// The applied index is now this.
+    /// Records a new applied index.
     ///
     /// # Errors
-    /// If it went back or passed the commit index.
+    /// The index decreased or passed the commit index.
     pub fn on_applied(&mut self, who: &str, through: LogId) -> Verdict {
         if through.index < self.applied {
             return Err(back(who, "applied index", self.applied.0, through.index.0));
@@ -69,10 +69,10 @@ impl Watermarks {
         self.applied = applied;
     }
 
-    /// The log was cut from here on.
+    /// Records a truncation from this index.
     ///
     /// # Errors
-    /// If a committed or applied entry was cut.
+    /// It removed a committed or applied entry.
     pub fn on_truncated(&self, who: &str, from: Index) -> Verdict {
         let floor = self.commit.max(self.applied);
         if from <= floor {

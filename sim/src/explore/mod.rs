@@ -1,43 +1,39 @@
-//! Exhaustive search in a small scope: every schedule of a few members, terms, entries and faults,
-//! on the shipped core.
+//! Exhaustive search of every schedule of a small cluster, using the production Raft core.
 //!
-//! Breadth first from a formed cluster, so that the first violation has a shortest path. A state is
-//! the cores with what their disks hold and what is on its way there, the messages in flight as a
-//! set, and the history that the properties are judged by. Every state is held to election safety,
-//! log matching, leader completeness, commit safety, durability on a majority of disks, the core's
-//! own invariants, and to promises backed by a disk.
+//! The search is breadth-first from a bootstrapped cluster, so the first violation has a shortest
+//! path. A state consists of the cores, their disks and pending writes, the set of messages in
+//! flight, and the history that the checks need. Every state is checked for election safety, log
+//! matching, leader completeness, commit safety, durability on a majority, durable promises and the
+//! core's own invariants.
 //!
-//! **What may happen, in any order:** a message in flight arrives (whatever was sent before it), or
-//! never does; a message is held back until it is out of date and arrives then, or arrives twice;
-//! an election timeout passes at any moment; a leader hears nobody until it gives up;
-//! a heartbeat is due; a command or a read comes to a leader; the oldest write of a member becomes
-//! durable; a member dies after any number of its writes became durable and starts from its disk;
-//! a write fails and the log is reopened. [`Bounds`] says how often.
+//! **Transitions, in any order:** a message is delivered, lost, delayed until it is outdated, or
+//! duplicated; an election timeout expires; an isolated leader steps down; a heartbeat is due; a
+//! leader receives a command or a read; a member's oldest write becomes durable; a member crashes
+//! after any number of its writes and restarts from its disk; a write fails and the log is
+//! reopened. [`Bounds`] limits how often each occurs.
 //!
-//! **What never happens:** damaged disks. A batch is written whole or not at all. Stickiness ends
-//! with a member's own election timeout, never before it. Equal messages in flight are one. A
-//! message that would change nothing where it goes is taken out of flight, unless it is one of
-//! those that are held back.
+//! **Not modelled:** disk corruption. Batches are written atomically. Leader stickiness ends only
+//! with a member's own election timeout. Identical messages in flight count as one. A message that
+//! would have no effect is dropped, unless it is a delayed one.
 //!
-//! **Where members come and go** ([`Changes`]) a leader is also asked to add, promote, remove and
-//! replace members and to hand over, and members give up committed entries for a snapshot. The
-//! search begins where the first member leads. Four things keep it small:
+//! **With membership changes** ([`Changes`]), a leader is also asked to add, promote, remove and
+//! replace members and to transfer leadership, and members take snapshots. The search starts with
+//! the first member as the leader. Four reductions keep it small:
 //!
-//! - An answer arrives at once. One that stays in flight counts as a loss.
-//! - A write is durable at once, or the member dies before it is.
-//! - Whoever asks whether it could win hears everybody who says yes, or nobody.
-//! - Any message may be lost for nothing, so a state is passed over that was seen with the same
-//!   messages in flight and more.
+//! - Responses arrive immediately. A delayed response counts as a loss.
+//! - A write is durable immediately, or the member crashes first.
+//! - A pre-candidate receives either all granted pre-votes or none.
+//! - Losing a message is free, so a state is skipped if it was already seen with a superset of its
+//!   messages.
 //!
-//! In return each state is held to the next election as well, before anybody begins it: nobody whom
-//! a quorum would vote for lacks what is committed, and there is somebody whom one would vote for.
+//! In return, each state is also checked against the next election. Every member that a quorum
+//! would elect has all committed entries, and at least one such member exists.
 //!
-//! **Why it is fast:** what a member does depends on its own state and input alone. Both are
-//! numbered, and a step that was taken anywhere before is looked up. States count as equal if
-//! their 128-bit fingerprints are (two different ones among 10^9 collide with a chance of 10^-20).
-//! Founding voters are alike, and so are learners and newcomers among themselves: the first of them
-//! to act or to be named is taken for the first, and the next one for the second (only the order of
-//! a leader's rounds tells them apart, and whom it prefers of two successors that hold as much).
+//! **Performance:** a member's step depends only on its state and its input. Both are interned, and
+//! steps are memoized. States are compared by 128-bit fingerprints (among 10^9 states, the
+//! probability of a collision is 10^-20). Initial voters are symmetric, as are learners and new
+//! nodes, so they are numbered in the order in which they first act or are named. They differ only
+//! in the order of a leader's rounds and in its choice between equally up-to-date transfer targets.
 
 mod begin;
 mod catalog;
@@ -62,10 +58,10 @@ use scope::PART_MAX;
 pub use scope::{Bounds, Changes};
 use search::Search;
 
-/// What a search amounted to.
+/// The result of a search.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// Steps taken: states reached, each as often as it was.
+    /// Number of steps taken, counting revisited states.
     pub steps: u64,
     /// Distinct states.
     pub distinct: u64,
@@ -73,36 +69,36 @@ pub struct Report {
     pub depth: u32,
     /// True if every state within the bounds was visited.
     pub complete: bool,
-    /// Steps that a bound on terms or messages kept from being taken.
+    /// Number of steps skipped because of a bound on terms or messages.
     pub cut: u64,
     /// Distinct states of one member, messages, and steps of one member.
     pub sizes: [usize; 3],
-    /// What did not hold, with a shortest path to it.
+    /// The violation, with a shortest path to it.
     pub found: Option<Found>,
 }
 
-/// A violation and how to get there.
+/// A violation and the path that leads to it.
 #[derive(Clone, Debug)]
 pub struct Found {
-    /// What did not hold.
+    /// The violated property.
     pub violation: Violation,
     /// The steps, one line each.
     pub path: Vec<String>,
 }
 
-/// Searches a cluster of voters that stays as it is. `progress` is told of every depth before it is
-/// expanded, with the number of states that wait at it.
+/// Searches a cluster with fixed voters. Before each depth is expanded, `progress` is called with
+/// the number of states at that depth.
 ///
 /// # Panics
-/// If a bound is larger than its field holds (15 for counts, 1 to 5 members).
+/// If a bound is out of range (at most 15 for counts, and 1 to 5 members).
 pub fn explore(bounds: &Bounds, progress: &mut dyn FnMut(&Report, usize)) -> Report {
     explore_changes(bounds, &Changes::default(), progress)
 }
 
-/// As [`explore`], where members may come and go.
+/// Like [`explore`], with membership changes.
 ///
 /// # Panics
-/// As [`explore`], and if there are more voters and learners than members.
+/// Like [`explore`], and if there are more voters and learners than members.
 pub fn explore_changes(
     bounds: &Bounds,
     changes: &Changes,

@@ -4,31 +4,31 @@
 use super::cell::Set;
 use holdfast_consensus::MemberId;
 
-/// How far the search goes.
+/// The bounds of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bounds {
     /// Members, 1 to 5.
     pub nodes: u8,
-    /// Elections: terms beyond the one that the search begins in.
+    /// Number of elections after the initial term.
     pub terms: u64,
-    /// Election timeouts that pass, of followers, candidates and leaders that hear nobody.
+    /// Number of election timeouts on followers, candidates and isolated leaders.
     pub lapses: u8,
     /// Commands.
     pub entries: u8,
     /// Crashes and failed writes.
     pub crashes: u8,
-    /// Messages that are held back until they are out of date, that arrive twice, or that are lost
-    /// to make room in a full network. One that never arrives needs none of these.
+    /// Number of messages that are delayed until outdated, duplicated, or dropped from a full
+    /// network. A message that simply never arrives does not count.
     pub losses: u8,
-    /// Heartbeats beyond what the leader sends on news.
+    /// Number of periodic heartbeats.
     pub beats: u8,
     /// Linearizable reads.
     pub reads: u8,
-    /// Messages in flight at most: a step that would send more is not taken.
+    /// Maximum number of messages in flight. A step that would exceed it is skipped.
     pub flight: usize,
-    /// Steps from the beginning at most.
+    /// Maximum number of steps from the initial state.
     pub depth: u32,
-    /// Distinct states at most: the search stops beyond them.
+    /// Maximum number of distinct states.
     pub states: usize,
 }
 
@@ -50,26 +50,25 @@ impl Default for Bounds {
     }
 }
 
-/// Who belongs to the cluster at the beginning, and how often that may change. The default is a
-/// cluster of voters that stays as it is.
+/// The initial membership and the bounds on changes to it. The default is a fixed set of voters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Changes {
-    /// Founding voters; zero for all members.
+    /// Number of initial voters, or zero for all members.
     pub voters: u8,
-    /// Learners from the beginning. Whoever is neither is a machine that no cluster knows yet.
+    /// Number of initial learners. The remaining nodes have not joined yet.
     pub learners: u8,
-    /// Changes of the configuration that a leader takes.
+    /// Number of membership changes that a leader accepts.
     pub changes: u8,
-    /// Requests to a leader to hand over.
+    /// Number of leadership transfer requests.
     pub transfers: u8,
     /// Snapshots that replace what a member has committed.
     pub snapshots: u8,
 }
 
 impl Changes {
-    /// Messages in flight that a search does well with. Where members come and go, any of them may be lost:
-    /// room for more of them makes it shorter.
+    /// Returns a suitable bound on messages in flight. With membership changes any message can be
+    /// lost, so a higher bound shortens the search.
     #[must_use]
     pub fn flight(&self) -> usize {
         if self.is_none() { Bounds::default().flight } else { 12 }

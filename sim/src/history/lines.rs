@@ -1,19 +1,21 @@
-//! Histories as JSON lines: one object a line, an event each, in the order in which they happened
-//! (the form that Jepsen's tests write). Positions of the history are line numbers, from 1.
+//! Parses histories in the JSON Lines form that Jepsen tests write: one event per line, in order.
+//! Positions in the history are line numbers, starting at 1.
 //!
-//! Fields: `process` (a number or text), `type` (`invoke`, `ok`, `fail`, `info`), `f` (`read`,
-//! `write`, `cas`), `key` (may be absent: one register), `value` (for `cas` an array of two); others
-//! are passed over. Values are compared as JSON; `null` is what a register holds before it was
-//! written. An end needs `process` and `type` only (an `ok` read also `value`); what else it says must
-//! agree with the beginning. A process has one operation at a time; one that ended with `info` may
-//! go on with another, and its former one stays open for ever.
+//! The fields are `process` (a number or string), `type` (`invoke`, `ok`, `fail`, `info`), `f`
+//! (`read`, `write`, `cas`), `key` (omit it for a single register) and `value` (an array of two for
+//! `cas`). Other fields are ignored. Values are compared as JSON, and `null` is the value of a
+//! register that was never written.
+//!
+//! A completion needs only `process` and `type`, plus `value` for an `ok` read. Any other fields
+//! must match the invocation. A process has one operation at a time. After `info` it may invoke
+//! another, and the earlier operation stays pending forever.
 
 use super::{Action, End, History, NOTHING, Operation, Value};
 use serde_json::{Map, Value as Json};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A line that cannot be read.
+/// A line that cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadLine {
     /// Its number, from 1.

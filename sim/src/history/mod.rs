@@ -1,18 +1,17 @@
-//! Histories of operations on registers, and whether they are linearizable (Herlihy and Wing
-//! 1990): whether each operation can be given one moment between its beginning and its end at
-//! which it took effect, so that every read returns what was written last.
+//! Histories of register operations, and a checker for linearizability (Herlihy and Wing 1990). A
+//! history is linearizable if each operation can take effect at one instant between its invocation
+//! and its response, such that every read returns the latest write.
 //!
-//! | module | what it does |
+//! | module | purpose |
 //! |---|---|
-//! | [`search`] | decides it, key by key, and finds the shortest prefix that is not |
-//! | [`lines`] | reads a history from JSON lines |
-//! | [`recorder`] | takes one down in a run |
-//! | [`oracle`] | finds plain lies (phantoms, stale and lost values) without a search |
+//! | [`search`] | checks each key and finds the shortest failing prefix |
+//! | [`lines`] | parses a history from JSON Lines |
+//! | [`recorder`] | records a history during a run |
+//! | [`oracle`] | finds simple anomalies (phantom, stale and lost values) without a search |
 //!
-//! Assumed: a register holds nothing at first; an operation that failed never took effect; one
-//! whose outcome is unknown, or that never ended, takes effect once at any time after it began, or
-//! never. A history is linearizable if and only if the part of each key is (locality, Herlihy and
-//! Wing 3.3), so keys are judged one by one.
+//! A register is initially empty. A failed operation has no effect. An operation with an unknown
+//! outcome may take effect once at any time after its invocation. Keys are checked separately,
+//! because linearizability is a local property (Herlihy and Wing 3.3).
 
 pub mod lines;
 pub mod oracle;
@@ -24,31 +23,32 @@ mod brute_tests;
 
 use std::collections::BTreeMap;
 
-/// A value by its name: equal values have equal names.
+/// An interned value. Equal values have equal ids.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Value(pub u32);
 
-/// What a register holds before anything was written, and what a deletion leaves.
+/// The value of a register that was never written, or was deleted.
 pub const NOTHING: Value = Value(0);
 
-/// What an operation does, with what it was given or returned.
+/// An operation's kind, with its arguments or result.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Returned this.
+    /// A read that returned this value.
     Read(Value),
-    /// Writes this.
+    /// A write of this value.
     Write(Value),
-    /// Writes `value` if the register holds `expected`, which it did if the operation went well.
+    /// Writes `value` if the register contains `expected`. A successful operation implies that it
+    /// did.
     Cas {
-        /// Must be there.
+        /// The expected value.
         expected: Value,
-        /// Is written.
+        /// The new value.
         value: Value,
     },
 }
 
 impl Action {
-    /// What it must find, if it must find something.
+    /// Returns the value that the operation must observe, if any.
     #[must_use]
     pub const fn observes(self) -> Option<Value> {
         match self {
@@ -57,7 +57,7 @@ impl Action {
         }
     }
 
-    /// What it leaves, if it changes something.
+    /// Returns the value that the operation writes, if any.
     #[must_use]
     pub const fn produces(self) -> Option<Value> {
         match self {
@@ -72,22 +72,22 @@ impl Action {
 pub enum End {
     /// It took effect before this position.
     Ok(usize),
-    /// It was said at this position that it never took effect.
+    /// It was reported at this position to have had no effect.
     Fail(usize),
-    /// Nobody knows.
+    /// The outcome is unknown.
     Open,
 }
 
-/// One operation. Positions order beginnings and ends; no two of a history are equal.
+/// One operation. Positions order the invocations and completions, and are unique within a history.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// Who.
+    /// The process that invoked it.
     pub process: u32,
-    /// On which register.
+    /// The register.
     pub key: u32,
-    /// What.
+    /// The operation's kind and values.
     pub action: Action,
-    /// Position of its beginning.
+    /// Position of its invocation.
     pub begun: usize,
     /// How it ended.
     pub end: End,
@@ -104,7 +104,7 @@ impl Operation {
     }
 }
 
-/// Names by text, in the order in which they first came.
+/// Interned strings, numbered in order of first use.
 #[derive(Clone, Debug, Default)]
 pub struct Names {
     texts: Vec<String>,
@@ -112,7 +112,7 @@ pub struct Names {
 }
 
 impl Names {
-    /// The name of a text.
+    /// Returns the id of a string.
     pub fn of(&mut self, text: &str) -> u32 {
         if let Some(name) = self.known.get(text) {
             return *name;
@@ -123,29 +123,30 @@ impl Names {
         name
     }
 
-    /// The text of a name; a question mark for one that was never given.
+    /// Returns the string of an id, or a question mark for an unknown id.
     #[must_use]
     pub fn text(&self, name: u32) -> &str {
         usize::try_from(name).ok().and_then(|at| self.texts.get(at)).map_or("?", String::as_str)
     }
 
-    /// How many there are.
+    /// Returns the number of strings.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.texts.len()
     }
 
-    /// True if none was given.
+    /// Returns true if there are no strings.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.texts.is_empty()
     }
 }
 
-/// A history. Reads that returned nothing (failed or unknown) are not in it: they say nothing.
+/// A history. Reads that failed or have an unknown outcome are omitted, because they constrain
+/// nothing.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// The operations, in the order of their beginnings.
+    /// The operations, in invocation order.
     pub operations: Vec<Operation>,
     /// Names of processes.
     pub processes: Names,
@@ -164,7 +165,7 @@ impl History {
         history
     }
 
-    /// An operation in words.
+    /// Describes an operation.
     #[must_use]
     pub fn describe(&self, operation: &Operation) -> String {
         let value = |v: Value| self.values.text(v.0);

@@ -1,17 +1,18 @@
-//! Plain lies, found without a search, in histories whose writes have values of their own: an
-//! observation names its write, so each rule is a comparison of times. Weaker than the search (it
-//! looks at two or three operations at a time) and simpler: each judges the other.
+//! Finds simple anomalies without a search, in histories whose writes have unique values. Each
+//! observed value identifies its write, so every rule is a comparison of times. This is weaker than
+//! the search, because it considers only two or three operations at a time. The two checkers
+//! cross-check each other.
 
 use super::{Action, End, History, NOTHING, Operation, Value};
 use std::collections::BTreeMap;
 
-/// The first lie found, in words.
+/// Describes the first anomaly found.
 ///
-/// - *phantom*: a value that nobody had begun to write when it was observed;
-/// - *undone*: a value whose write was said to have never taken effect;
-/// - *stale*: a value that another completed write had replaced before the observation began;
-/// - *lost*: nothing, although a completed write was there and no deletion could have come after;
-/// - *backwards*: an older value after a newer one had been observed.
+/// - *phantom*: a value was observed before any write of it started;
+/// - *undone*: the value's write was reported to have had no effect;
+/// - *stale*: another completed write replaced the value before the observation started;
+/// - *lost*: the register was empty after a completed write, and no deletion could have followed;
+/// - *backwards*: an older value was observed after a newer one.
 #[must_use]
 pub fn lie(history: &History) -> Option<String> {
     let mut keys: BTreeMap<u32, Vec<&Operation>> = BTreeMap::new();

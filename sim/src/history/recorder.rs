@@ -1,6 +1,6 @@
-//! Takes down what clients saw, as a history of registers: every write from its first attempt to
-//! its last answer (retries go under one session and sequence, so it is one operation), and every
-//! read that followed a barrier.
+//! Records the clients' operations as a register history. A write spans from its first attempt to
+//! its last response, because retries share a session and sequence number. Only reads that follow a
+//! barrier are recorded.
 
 use super::{Action, End, History, NOTHING, Operation, Value};
 use std::collections::BTreeMap;
@@ -20,7 +20,8 @@ impl Default for Recorder {
 }
 
 impl Recorder {
-    /// The name of a value; `None` is nothing. Padding (dots at the end) only counts by its length.
+    /// Returns the id of a value, where `None` is the empty register. Trailing dots are padding,
+    /// and only their number matters.
     pub fn value(&mut self, value: Option<&[u8]>) -> Value {
         let Some(bytes) = value else { return NOTHING };
         let text = String::from_utf8_lossy(bytes);
@@ -28,8 +29,8 @@ impl Recorder {
         Value(self.history.values.of(&format!("{short}~{}", bytes.len())))
     }
 
-    /// A process begins an operation on a register; one that was open stays open for ever. What a
-    /// read returns is told at its end.
+    /// Records an invocation. An earlier pending operation of the process stays pending forever. A
+    /// read's result is recorded at its completion.
     pub fn begin(&mut self, process: u32, key: &[u8], action: Action) {
         self.abandon(process);
         let key = self.history.keys.of(&String::from_utf8_lossy(key));
@@ -38,8 +39,8 @@ impl Recorder {
         self.open.insert(process, Operation { process: name, key, action, begun, end: End::Open });
     }
 
-    /// The operation of a process took effect, as `action` if it turned out to be another than it
-    /// began as (a compare-and-set that missed is a read).
+    /// Records that a process's operation took effect. `action` can replace the invoked action: a
+    /// failed compare-and-set, for example, is a read.
     pub fn ok(&mut self, process: u32, action: Option<Action>) {
         let at = self.tick();
         if let Some(mut operation) = self.open.remove(&process) {
@@ -49,7 +50,7 @@ impl Recorder {
         }
     }
 
-    /// The operation of a process never took effect.
+    /// Records that a process's operation had no effect.
     pub fn fail(&mut self, process: u32) {
         let at = self.tick();
         if let Some(mut operation) = self.open.remove(&process) {
@@ -58,7 +59,7 @@ impl Recorder {
         }
     }
 
-    /// Nobody will learn what became of the operation of a process.
+    /// Records that the outcome of a process's operation will never be known.
     pub fn abandon(&mut self, process: u32) {
         if let Some(operation) = self.open.remove(&process) {
             self.push(operation);
@@ -77,7 +78,7 @@ impl Recorder {
         self.position
     }
 
-    /// The history as it stands: what is open is of unknown outcome.
+    /// Returns the history so far. Pending operations have an unknown outcome.
     #[must_use]
     pub fn history(&self) -> History {
         let mut so_far = self.clone();

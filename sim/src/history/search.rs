@@ -1,24 +1,23 @@
-//! The search: Wing and Gong's (1993), with the memory of Lowe (2017), one register at a time.
+//! The linearizability search of Wing and Gong (1993) with the memoization of Lowe (2017), applied
+//! to one register at a time.
 //!
-//! It walks over the beginnings and ends of operations and keeps every *configuration* that is
-//! possible: what the register holds, and which of the open operations have taken effect. When an
-//! operation ends it must have taken effect, so open ones take effect just in time, in every order
-//! that ends with it. No configuration left: the history is not linearizable.
+//! The search scans invocations and completions, and tracks every possible *configuration*: the
+//! register's value and the set of pending operations that have taken effect. When an operation
+//! completes, pending operations are linearized just in time, in every order that ends with it. If
+//! no configuration remains, the history is not linearizable.
 //!
-//! What keeps the configurations few, each by an argument that one of two choices loses nothing:
-//! - a read that may take effect does so at once: it changes nothing;
-//! - of equal open operations, the one that ends first takes effect first;
-//! - of two configurations that differ only in operations of unknown outcome, the one that has used
-//!   fewer of them can do all that the other can;
-//! - a completed write whose value nobody will observe any more hides directly before the next
-//!   write; one of unknown outcome never happened;
-//! - a value that somebody has still to observe, and that nobody can write again, may not be
-//!   overwritten.
+//! These reductions keep the number of configurations small without losing a solution:
+//! - A read takes effect as soon as it can, because it changes nothing.
+//! - Among identical pending operations, the one that completes first takes effect first.
+//! - If two configurations differ only in operations with unknown outcomes, the one that has used
+//!   fewer of them subsumes the other.
+//! - A completed write whose value is never observed again is placed directly before the next
+//!   write. Such a write with an unknown outcome is dropped.
+//! - A value that is observed later and cannot be written again must not be overwritten.
 //!
-//! The last two look at what is still to come, so they answer yes or no for a whole history. The
-//! shortest prefix that fails is therefore found by asking about prefixes, halving each time. A
-//! first pass keeps only some configurations: if one survives the history is linearizable, and only
-//! if none does are all of them kept.
+//! The last two rules look ahead, so they decide only an entire history. The shortest failing
+//! prefix is therefore found by binary search. A first pass keeps only some configurations. If one
+//! survives, the history is linearizable. Otherwise a second pass keeps them all.
 
 use super::{Action, End, History, Operation, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,12 +31,12 @@ const PER_KEPT: usize = 64;
 /// Values that an impossible read is tried with, to say what it could have returned.
 const TRIED: usize = 24;
 
-/// What a history is.
+/// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Every operation has its moment.
+    /// The history is linearizable.
     Linearizable,
-    /// It is not; this is the shortest prefix that shows it.
+    /// The history is not linearizable. This is its shortest failing prefix.
     Fails(Failure),
     /// The search would have taken more than the given effort.
     Undecided,
@@ -48,16 +47,16 @@ pub enum Outcome {
 pub struct Failure {
     /// Position of its last event, the end of `operation`.
     pub position: usize,
-    /// The operation that cannot be placed.
+    /// The operation that has no linearization point.
     pub operation: Operation,
-    /// If it is a read: values that it could have returned instead, as far as a few tries show.
+    /// For a read: some values that it could have returned instead.
     pub possible: Vec<Value>,
 }
 
-/// Is told now and then how many operations were judged, at least.
+/// A callback that periodically receives a lower bound on the number of checked operations.
 pub type Watch<'a> = &'a mut dyn FnMut(usize);
 
-/// Judges a history. `effort` bounds the configurations that one pass over a register looks at.
+/// Checks a history. `effort` limits the configurations that one pass over a register visits.
 pub fn check(history: &History, effort: u64, watch: Watch<'_>) -> Outcome {
     let mut by_key: BTreeMap<u32, Vec<Operation>> = BTreeMap::new();
     for operation in &history.operations {

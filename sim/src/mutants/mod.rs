@@ -1,25 +1,26 @@
-//! Mutants: real bugs of other implementations, planted in ours one at a time, to prove that the
-//! simulator sees them.
+//! Mutants: real bugs from other implementations, injected one at a time to show that the simulator
+//! detects them.
 //!
-//! A mutant is a file `sim/mutants/NAME.patch`: a header, then a unified diff against the present
-//! sources. The header says where the bug was found (`source`), what it does (`what`), which
-//! checker must fire (`property`), and how it is looked for (`detect`):
+//! A mutant is a file `sim/mutants/NAME.patch` with a header and a unified diff against the current
+//! sources. The header names the bug's origin (`source`), its effect (`what`), the checker that
+//! must report it (`property`) and the detection method (`detect`):
 //!
-//! - `run PROFILE SEEDS`: a campaign, up to so many seeds in each range;
+//! - `run PROFILE SEEDS`: a campaign with up to `SEEDS` seeds per range;
 //! - `explore FLAGS...`: the exhaustive search within these bounds;
-//! - `scenario NAME FLAGS...`: a scenario, over up to the seeds in `--seeds`;
-//! - `test PACKAGE WORDS...`: tests of a package, for a step behind which another one stands, so
-//!   that no schedule shows it alone. The properties are the names of the tests that must fail.
+//! - `scenario NAME FLAGS...`: a scenario, with up to the seeds in `--seeds`;
+//! - `test PACKAGE WORDS...`: a package's tests, for a check that is backed by a second one, so
+//!   that no schedule exposes its removal. The properties are the names of the tests that must
+//!   fail.
 //!
-//! A header may list earlier names of its mutant (`formerly`): they go on working where a mutant is
-//! asked for by name.
+//! A header may list former names (`formerly`), which still select the mutant.
 
 pub mod patch;
 
 use patch::Patch;
 use std::collections::BTreeMap;
 
-/// The set that is run first after every change of the simulator: bugs that it must see in seconds.
+/// The calibration set: bugs that the simulator must detect within seconds after every change to
+/// it.
 pub const CALIBRATION: [&str; 8] = [
     "vote-before-durable",
     "vote-cleared-in-term",
@@ -31,10 +32,10 @@ pub const CALIBRATION: [&str; 8] = [
     "read-without-a-round",
 ];
 
-/// How a mutant is looked for.
+/// How a mutant is detected.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Detect {
-    /// A campaign of a profile, up to so many seeds.
+    /// A campaign of a profile, with a limit on the number of seeds.
     Run {
         /// The profile.
         profile: String,
@@ -51,23 +52,23 @@ pub enum Detect {
         /// Its name and flags as they are written.
         words: Vec<String>,
     },
-    /// Tests of a package in the scratch copy: seen if they fail.
+    /// A package's tests in the scratch copy. The mutant is detected if they fail.
     Test {
-        /// The package and what else `cargo test` is told, as it is written.
+        /// The package and the other arguments for `cargo test`.
         words: Vec<String>,
     },
 }
 
-/// A bug to plant.
+/// A bug to inject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mutant {
-    /// Name of the file without its ending.
+    /// The file name without its extension.
     pub name: String,
     /// Where the bug was found.
     pub source: String,
-    /// The checkers that must fire, any one of them.
+    /// The checkers of which at least one must report it.
     pub properties: Vec<String>,
-    /// How it is looked for.
+    /// The detection method.
     pub detect: Detect,
     /// What it does.
     pub what: String,
@@ -76,10 +77,10 @@ pub struct Mutant {
 }
 
 impl Mutant {
-    /// Reads a file.
+    /// Parses a mutant file.
     ///
     /// # Errors
-    /// What is missing or not understood.
+    /// A description of the missing or invalid part.
     pub fn read(name: &str, text: &str) -> Result<Self, String> {
         let (head, diff) = split(text)?;
         let mut fields = fields_of(head)?;
@@ -106,18 +107,18 @@ const FIELDS: [&str; 4] = ["source", "property", "detect", "what"];
 /// The field that lists earlier names, separated by commas.
 const FORMERLY: &str = "formerly";
 
-/// The header of a file, and the diff behind it.
+/// Splits a file into its header and its diff.
 ///
 /// # Errors
-/// If there is no diff.
+/// The file has no diff.
 pub fn split(text: &str) -> Result<(&str, &str), String> {
     Ok(text.split_at(text.find("--- ").ok_or("the patch has no diff")?))
 }
 
-/// The names that a mutant had before, as the header of its file lists them.
+/// Returns the former names listed in a mutant's header.
 ///
 /// # Errors
-/// What is not understood of the header.
+/// A description of the invalid part of the header.
 pub fn former_names(text: &str) -> Result<Vec<String>, String> {
     let names = fields_of(split(text)?.0)?.remove(FORMERLY).unwrap_or_default();
     let names = names.split(',').map(str::trim).filter(|name| !name.is_empty());
@@ -172,7 +173,7 @@ impl Detect {
     }
 }
 
-/// The middle one of some figures, if there are any (of two, the larger).
+/// Returns the median, if there are any values. For an even count it is the larger middle value.
 #[must_use]
 pub fn median<T: Copy + PartialOrd>(mut figures: Vec<T>) -> Option<T> {
     figures.sort_by(|a, b| a.partial_cmp(b).unwrap_or(std::cmp::Ordering::Equal));

@@ -1,8 +1,8 @@
-//! Unified diffs, applied to texts in memory.
+//! Applies unified diffs to text in memory.
 //!
-//! Guarantees: a hunk goes in only where every one of its context and removed lines stands; it may
-//! have moved by any number of lines, but where it fits in several places equally near it is
-//! refused. Nothing is half applied.
+//! A hunk applies only where all of its context and removed lines match. It may have moved by any
+//! number of lines, but it is rejected if several matches are equally near. A patch is never
+//! partially applied.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ struct Change<'a> {
     after: Option<&'a str>,
 }
 
-/// A patch: hunks by file, with paths as they stand behind `b/`.
+/// A patch: hunks by file. Paths exclude the `b/` prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Patch {
     files: BTreeMap<String, Vec<Hunk>>,
@@ -65,10 +65,10 @@ impl Patch {
         self.files.keys().map(String::as_str)
     }
 
-    /// The changed texts by path; `read` yields the present text of a file.
+    /// Returns the patched text of each file. `read` supplies a file's current text.
     ///
     /// # Errors
-    /// The file that cannot be read, or the hunk that does not fit.
+    /// A file cannot be read, or a hunk does not match.
     pub fn apply(
         &self,
         read: &dyn Fn(&str) -> Result<String, String>,
@@ -88,12 +88,11 @@ impl Patch {
         Ok(changed)
     }
 
-    /// As [`Self::apply`], for texts in which the lines around a change are others by now: each
-    /// change goes in by the lines that it takes out, or by a line beside it, if these stand in
-    /// exactly one place of the file.
+    /// Like [`Self::apply`], for files in which the context has changed. Each change is located by
+    /// the lines that it removes or by an adjacent line, which must occur exactly once in the file.
     ///
     /// # Errors
-    /// The file that cannot be read, or the change without such a place.
+    /// A file cannot be read, or a change has no unique match.
     pub fn transplant(
         &self,
         read: &dyn Fn(&str) -> Result<String, String>,

@@ -1,9 +1,9 @@
-//! The four data losses of a real broker, as they happened.
+//! The four data losses of a real broker.
 //!
-//! In each of them a node comes back with a state that is older than its data: its store is as of
-//! its last checkpoint, its log is whole, and what is committed behind the checkpoint it has yet to
-//! learn. In the first three the link is one-way for a while: it hears a leader, but its answers
-//! are lost, so that it learns nothing while it believes that it has nothing to learn.
+//! In each, a node restarts with metadata that is older than its data. Its store is at its last
+//! checkpoint. Its log is intact, but it does not know yet which later entries are committed. In
+//! the first three, the node receives heartbeats while its replies are lost, so it believes that it
+//! is up to date although it learns nothing.
 
 use super::driver::{MILLI, SECOND, ScenarioDriver, off_plot};
 use crate::check::Verdict;

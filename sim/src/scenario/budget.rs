@@ -14,7 +14,7 @@ use crate::check::{Verdict, Violation};
 use crate::world::World;
 use holdfast_consensus::Micros;
 
-/// Name of the property.
+/// The name of this property.
 const PROPERTY: &str = "guard-liveness";
 
 const R: usize = 0;

@@ -1,5 +1,5 @@
-//! What drives a scenario: a scripted world with brokers, the handful of moves that the programs
-//! are made of, and the verdict.
+//! The scenario driver: a scripted world with brokers, the actions that scenarios are built from,
+//! and the final check.
 
 use super::Report;
 use crate::broker::ledger::{Lost, Place};
@@ -33,11 +33,11 @@ fn reference(place: &Place) -> PartitionRef {
     PartitionRef { topic, incarnation, partition }
 }
 
-/// The world of a scenario, with what its program does there.
+/// A scenario's world and the actions available in it.
 pub struct ScenarioDriver {
     /// The world.
     pub world: Script,
-    /// How the brokers make sure.
+    /// What the brokers check before they destroy data.
     pub mode: Mode,
     /// As they were before the first draw.
     choices: Choices,
@@ -48,7 +48,8 @@ pub struct ScenarioDriver {
     stands_still: Option<String>,
 }
 
-/// The story went another way than the program meant: then its verdict says nothing.
+/// Creates the violation for a run that did not follow the scenario's script, and therefore tests
+/// nothing.
 #[must_use]
 pub fn off_plot(why: impl Into<String>) -> Violation {
     Violation::new(PLOT, why)
@@ -61,7 +62,7 @@ impl ScenarioDriver {
         Self::of(&["n1", "n2", "n3"], mode, choices, traced)
     }
 
-    /// Nodes of these names.
+    /// Creates nodes with these names.
     #[must_use]
     pub fn of(names: &[&str], mode: Mode, choices: Choices, traced: bool) -> Self {
         let trace = if traced { Trace::on() } else { Trace::default() };
@@ -76,41 +77,41 @@ impl ScenarioDriver {
         Self { world, mode, choices, traced, missed, lost: None, stands_still: None }
     }
 
-    /// Begins anew with nodes of these names.
+    /// Starts over with nodes of these names.
     pub fn replace_nodes(&mut self, names: &[&str]) {
         *self = Self::of(names, self.mode, self.choices.clone(), self.traced);
     }
 
-    /// A line of the story.
+    /// Adds a line of narration.
     pub fn tell(&mut self, text: impl AsRef<str>) {
         self.world.tell(None, text.as_ref());
     }
 
-    /// As [`ScenarioDriver::tell`], of a node.
+    /// Like [`ScenarioDriver::tell`], about one node.
     pub fn tell_of(&mut self, node: usize, text: impl AsRef<str>) {
         self.world.tell(Some(node), text.as_ref());
     }
 
-    /// Starts everybody and waits until they serve.
+    /// Starts all nodes and waits until they serve clients.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn open(&mut self) -> Verdict {
         self.world.start_all();
         self.world.run_until_serving()?;
         self.world.run_for(300 * MILLI)
     }
 
-    /// From now on processes that start make no checkpoint of their store: after a crash it is as
-    /// old as their start.
+    /// Disables checkpoints in processes that start later. After a crash, their stores revert to
+    /// their state at startup.
     pub fn no_more_checkpoints(&mut self) {
         self.world.set_checkpoints(u64::MAX, u64::MAX / 4);
     }
 
-    /// Proposes through a node and demands that it is committed.
+    /// Proposes a command through a node and requires that it commits.
     ///
     /// # Errors
-    /// The property that did not hold, or that it was not committed.
+    /// A property was violated, or the command was not committed.
     pub fn commit(&mut self, node: usize, command: &Command) -> Result<Answer, Violation> {
         match self.world.propose(node, command)? {
             Some(Outcome::Committed { result, .. }) => Answer::decode(&result)
@@ -119,10 +120,10 @@ impl ScenarioDriver {
         }
     }
 
-    /// Creates a topic whose partitions belong to these nodes; its incarnation.
+    /// Creates a topic with one partition per owner, and returns its incarnation.
     ///
     /// # Errors
-    /// As [`ScenarioDriver::commit`].
+    /// Same as [`ScenarioDriver::commit`].
     pub fn create(
         &mut self,
         through: usize,
@@ -165,16 +166,16 @@ impl ScenarioDriver {
         }
     }
 
-    /// A node and its disk, as placements name them.
+    /// Returns a node and its volume as a partition owner.
     #[must_use]
     pub fn owner(&self, node: usize) -> Owner {
         let node = self.world.names()[node].clone();
         Owner { volume: volume_of(&node), node }
     }
 
-    /// The command that attaches a child, as a node sees both topics now. It names the tail of each
-    /// partition of the parent as its owner reports it: the cursor begins there however late it is
-    /// started. `None` if one of the topics is not there.
+    /// Builds the command that attaches a child, from a node's current view. The command records
+    /// the tail of each parent partition, so the cursor starts there however late it is created.
+    /// Returns `None` if either topic is missing.
     #[must_use]
     pub fn attachment(
         &self,
@@ -205,10 +206,10 @@ impl ScenarioDriver {
         }))
     }
 
-    /// Attaches a child; the attachment.
+    /// Attaches a child and returns the attachment's incarnation.
     ///
     /// # Errors
-    /// As [`ScenarioDriver::commit`].
+    /// Same as [`ScenarioDriver::commit`].
     pub fn attach(
         &mut self,
         through: usize,
@@ -230,7 +231,7 @@ impl ScenarioDriver {
     /// Detaches a child.
     ///
     /// # Errors
-    /// As [`ScenarioDriver::commit`].
+    /// Same as [`ScenarioDriver::commit`].
     pub fn detach(&mut self, through: usize, child: &str) -> Verdict {
         if !self.world.acts(Actor::Node(through), "detach") {
             return Ok(());
@@ -246,7 +247,7 @@ impl ScenarioDriver {
     /// Deletes a topic.
     ///
     /// # Errors
-    /// As [`ScenarioDriver::commit`].
+    /// Same as [`ScenarioDriver::commit`].
     pub fn delete(&mut self, through: usize, name: &str) -> Verdict {
         if !self.world.acts(Actor::Node(through), "delete") {
             return Ok(());
@@ -258,11 +259,10 @@ impl ScenarioDriver {
         }
     }
 
-    /// Hands records to the broker of a node, one after the other at the same instant; how many
-    /// were acknowledged.
+    /// Sends records to a node's broker at one instant, and returns how many were acknowledged.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn produce(&mut self, node: usize, topic: &str, records: u64) -> Result<u64, Violation> {
         let records = self.records(node, records);
         self.hand_over(node, topic, records)
@@ -282,10 +282,10 @@ impl ScenarioDriver {
         Ok(acknowledged)
     }
 
-    /// As [`ScenarioDriver::produce`], and demands that all are acknowledged.
+    /// Like [`ScenarioDriver::produce`], but requires that all records are acknowledged.
     ///
     /// # Errors
-    /// As [`ScenarioDriver::produce`], or that one was not.
+    /// A property was violated, or a record was not acknowledged.
     pub fn produce_all(
         &mut self,
         node: usize,
@@ -299,10 +299,10 @@ impl ScenarioDriver {
         }
     }
 
-    /// Waits until a node has applied everything that is committed.
+    /// Waits until a node has applied all committed entries.
     ///
     /// # Errors
-    /// The property that did not hold, or that it does not within 10 s.
+    /// A property was violated, or the node did not catch up within 10 s.
     pub fn until_current(&mut self, node: usize) -> Verdict {
         self.until("a node catches up", 10 * SECOND, move |world| {
             let applied = world.status(node).map(|status| status.applied.last.index);
@@ -310,12 +310,11 @@ impl ScenarioDriver {
         })
     }
 
-    /// Waits until the broker of a node has asked somebody and the question was answered, if it is
-    /// of the kind that asks; the answer may still be on its way. A broker that does not ask has
-    /// done what it does by then.
+    /// Waits until a node's broker has sent a query and the leader has responded. The response may
+    /// still be in flight. A broker that sends no queries has acted by then.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn question_is_out(&mut self, node: usize) -> Verdict {
         self.until_current(node)?;
         let limit = self.world.now() + 1_100 * MILLI;
@@ -323,10 +322,10 @@ impl ScenarioDriver {
         self.world.run_for(30 * MILLI)
     }
 
-    /// Runs until it is true.
+    /// Runs until a condition is true.
     ///
     /// # Errors
-    /// The property that did not hold, or that it is not within that time.
+    /// A property was violated, or the time limit expired.
     pub fn until(
         &mut self,
         what: &str,
@@ -340,10 +339,10 @@ impl ScenarioDriver {
         }
     }
 
-    /// Makes a node lead.
+    /// Makes a node the leader.
     ///
     /// # Errors
-    /// The property that did not hold, or that it does not lead in the end.
+    /// A property was violated, or the node did not become the leader.
     pub fn lead(&mut self, node: usize) -> Verdict {
         if !self.world.acts(Actor::Node(node), "lead") {
             return Ok(());
@@ -365,10 +364,10 @@ impl ScenarioDriver {
         Err(off_plot(format!("n{} does not become the leader", node + 1)))
     }
 
-    /// As [`ScenarioDriver::lead`], but it is fine if it does not come about.
+    /// Like [`ScenarioDriver::lead`], but a failed transfer is not an error.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn lead_if_possible(&mut self, node: usize) -> Verdict {
         if let Some(leader) = self.world.leader()
             && leader != node
@@ -379,12 +378,11 @@ impl ScenarioDriver {
         Ok(())
     }
 
-    /// Moves partition 0 of a topic to another node: the target is set, the records are copied from
-    /// the node that holds them, and the move is completed with the length of the copy. Without a
-    /// node that holds them it is forced.
+    /// Moves a partition to another node: sets the target, copies the records from `from`, and
+    /// completes the move with the copy's length. Without `from`, the move is forced.
     ///
     /// # Errors
-    /// As [`ScenarioDriver::commit`].
+    /// Same as [`ScenarioDriver::commit`].
     pub fn move_partition(
         &mut self,
         through: usize,
@@ -401,10 +399,10 @@ impl ScenarioDriver {
         self.complete_move(through, place, moving, length, from.is_none())
     }
 
-    /// Begins to move a partition to another node; the move.
+    /// Starts to move a partition, and returns the move's incarnation.
     ///
     /// # Errors
-    /// As [`ScenarioDriver::commit`].
+    /// Same as [`ScenarioDriver::commit`].
     pub fn begin_move(
         &mut self,
         through: usize,
@@ -425,7 +423,7 @@ impl ScenarioDriver {
     /// Completes a move with the length of the copy, as the new owner reports it.
     ///
     /// # Errors
-    /// As [`ScenarioDriver::commit`].
+    /// Same as [`ScenarioDriver::commit`].
     pub fn complete_move(
         &mut self,
         through: usize,
@@ -442,7 +440,7 @@ impl ScenarioDriver {
         }
     }
 
-    /// Puts the node's process an end to by a power cut that takes everything unsynced with it.
+    /// Cuts a node's power. All unsynced data is lost.
     pub fn power_cut(&mut self, node: usize) {
         let was_running = self.world.is_running(node);
         self.world.crash_losing_all(node);
@@ -451,11 +449,11 @@ impl ScenarioDriver {
         }
     }
 
-    /// Starts a node, and cuts what it says off from the leader and the others as soon as it is
-    /// connected to the leader: it hears the leader, and its own answers are lost.
+    /// Starts a node and cuts its outgoing links once it is connected to the leader. It still
+    /// receives the leader's messages, but its replies are lost.
     ///
     /// # Errors
-    /// The property that did not hold, or that it is not connected within 3 s.
+    /// A property was violated, or the node did not connect within 3 s.
     pub fn start_unheard(&mut self, node: usize, leader: usize) -> Verdict {
         self.world.start(node)?;
         self.until("the node connects", 3 * SECOND, move |world| world.is_connected(node, leader))?;
@@ -465,30 +463,29 @@ impl ScenarioDriver {
         Ok(())
     }
 
-    /// What a node says is heard again.
+    /// Restores a node's outgoing links.
     pub fn hear(&mut self, node: usize) {
         for other in (0..self.world.names().len()).filter(|other| *other != node) {
             self.world.mend(node, other);
         }
     }
 
-    /// Asks the ledger in the middle of the story: what is in no place now is lost, also if it
-    /// comes back from the trash later.
+    /// Checks the ledger now. A record that is missing now counts as lost, even if it is later
+    /// restored from the trash.
     ///
     /// # Errors
-    /// A disk that cannot be read.
+    /// A disk cannot be read.
     pub fn take_stock(&mut self) -> Verdict {
         self.missed = self.world.lost_records()?;
         Ok(())
     }
 
-    /// Everything heals; brokers go on for a while; then the ledger is asked, over the disk images,
-    /// once as they are and once more after every node lost its power and came back. Nothing of
-    /// this is a move of the program: a tape cannot shorten the wait, behind which what is not
-    /// there counts as lost.
+    /// Ends all faults, lets the brokers run for `wait`, and checks the ledger against the disk
+    /// images. The check is repeated after a power failure on all nodes. These steps are not on the
+    /// tape, so shrinking cannot shorten the wait.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn finish(&mut self, wait: Micros) -> Verdict {
         self.world.heal_everything()?;
         self.world.run_until_serving()?;

@@ -1,10 +1,10 @@
-//! Named programs: the four data losses of a real broker, what a naive fix of them misses, and
-//! worlds that are hard on one thing.
+//! Named, scripted runs: the four data losses of a real broker, the cases that naive fixes miss,
+//! and targeted stress tests.
 //!
-//! A scenario is told as a story and ends in a verdict: `LOST n`, by the ledger over the disk
-//! images of all nodes, or `KEPT`. How the brokers make sure is chosen with a
-//! [`Mode`]: with the guard on nothing may be lost; with it off, the scenarios that
-//! say so lose data.
+//! A scenario prints a narration and ends in a verdict: `LOST n` if records are missing from the
+//! disk images of all nodes, or `KEPT`. A [`Mode`] selects what the brokers check before they
+//! destroy data. With the guard on, nothing may be lost. With it off, the scenarios marked
+//! [`Scenario::loss`] lose data.
 
 mod broker_losses;
 mod budget;
@@ -35,7 +35,7 @@ use crate::trace::Recording;
 use crate::world::Summary;
 use driver::ScenarioDriver;
 
-/// The earlier name of [`driver`].
+/// The former name of [`driver`].
 #[deprecated(note = "renamed to `driver`")]
 pub mod stage {
     pub use super::driver::ScenarioDriver as Stage;
@@ -46,14 +46,14 @@ pub mod stage {
 pub struct Scenario {
     /// Its name.
     pub name: &'static str,
-    /// What it shows, in a sentence.
+    /// A one-sentence summary.
     pub summary: &'static str,
     /// True if data is lost with the guard off.
     pub loss: bool,
     program: fn(&mut ScenarioDriver) -> Verdict,
 }
 
-/// Every scenario, in the order of the book.
+/// Every scenario.
 pub const ALL: &[Scenario] = &[
     Scenario {
         name: "orphan-sweep",
@@ -531,33 +531,33 @@ pub const ALL: &[Scenario] = &[
     },
 ];
 
-/// The scenario of a name.
+/// Looks up a scenario by name.
 #[must_use]
 pub fn named(name: &str) -> Option<&'static Scenario> {
     ALL.iter().find(|scenario| scenario.name == name)
 }
 
-/// How a scenario ended.
+/// The result of a scenario.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// Its seed; zero if it came from a tape.
+    /// The seed, or zero if the run came from a tape.
     pub seed: u64,
-    /// The story, line by line.
+    /// The narration, line by line.
     pub story: Vec<String>,
-    /// Records that are gone.
+    /// The lost records.
     pub lost: Vec<Lost>,
-    /// Records that were due.
+    /// Number of records that were expected to survive.
     pub due: usize,
-    /// Why the cluster stands still, where nothing else would be right: what was acknowledged is
-    /// gone from every disk, or too few members can prove anything.
+    /// Why the cluster correctly halted: acknowledged data is gone from every disk, or too many
+    /// members are fenced.
     pub stands_still: Option<String>,
-    /// A property that did not hold.
+    /// The violated property, if any.
     pub violation: Option<Violation>,
-    /// What it amounted to.
+    /// Statistics of the run.
     pub summary: Summary,
-    /// The trace, if it was wanted.
+    /// The trace, if it was requested.
     pub trace: Recording,
-    /// The moves of the program and the decisions of chance, if they were kept.
+    /// The script's actions and the random decisions, if they were recorded.
     pub tape: Vec<Decision>,
 }
 
@@ -568,7 +568,7 @@ impl Report {
         self.lost.is_empty() && self.violation.is_none()
     }
 
-    /// The property that did not hold, for the trace: a loss is one as well.
+    /// Returns the violation to show in the trace. A data loss counts as one.
     #[must_use]
     pub fn broken(&self) -> Option<Violation> {
         let first = self.lost.first().map(|lost| {
@@ -584,7 +584,7 @@ impl Report {
         self.violation.clone().or(first)
     }
 
-    /// The line that says how it ended.
+    /// Returns the verdict line, such as `KEPT` or `LOST 20`.
     #[must_use]
     pub fn verdict(&self) -> String {
         match (&self.violation, self.lost.len()) {

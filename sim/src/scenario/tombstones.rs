@@ -10,7 +10,7 @@ use holdfast_fsm::plane::DATA_DIR;
 use holdfast_fsm::records::TableId;
 use holdfast_log::Disk;
 
-/// Name of the property.
+/// The name of this property.
 const PROPERTY: &str = "nothing-left-behind";
 /// How long a tombstone is kept at least: shorter than a node is away, so that only the reports protect it.
 const KEEP_MS: u64 = 100;

@@ -1,14 +1,13 @@
-//! Shrinking: from a tape on which a property fails to a small one on which the same one does.
+//! Shrinking: reduces a failing tape to a small one that violates the same property.
 //!
-//! In the manner of Hypothesis (MacIver and Donaldson, ECOOP 2020) the tape is shrunk and not the
-//! run: decisions are taken off it, which makes them calm, first whole streams, then chunks of
-//! places, ever smaller ones, then decision by decision; then nodes and clients become fewer; then
-//! numbers smaller and pauses shorter. A step is kept only if the *same* property fails and what is
-//! left is smaller by [`Size`]. Each kept step goes on from what its run recorded, so that
-//! decisions which nobody asks for any more fall off by themselves.
+//! As in Hypothesis (MacIver and Donaldson, ECOOP 2020), the shrinker edits the tape, not the run.
+//! It resets decisions to their defaults: first entire streams, then ever smaller chunks, then
+//! single decisions. It then reduces the nodes, clients, numbers and pauses. A step is kept only if
+//! the *same* property is violated and the result has a smaller [`Size`]. Each step continues from
+//! the tape that its run recorded, which drops unused decisions.
 //!
-//! Guarantee: the same tape and the same number of runs give the same result. A caller that stops
-//! early, for instance by a clock, gets the best so far.
+//! The same tape and number of runs always give the same result. A caller that stops early gets the
+//! best result so far.
 
 mod passes;
 
@@ -20,15 +19,14 @@ use crate::choices::Stream;
 use crate::tape::{Decision, Tape, Value};
 use holdfast_consensus::Micros;
 
-/// How large a failing run is; the order of the fields is the order in which they count.
+/// The size of a failing run. Fields are compared in order.
 ///
-/// What a person must read are its *events*: the places on its tape that are not calm (a fault
-/// with its details, a message with its fate, a slow job, a crash with what it left, the settings
-/// as one) and the operations that clients began. Transitions of the world are what follows from
-/// them, and are shown beside them.
+/// The main measure is the number of *events* that a person must read: client operations, and the
+/// places on the tape with a non-default decision. Examples are a fault, a lost message, a slow
+/// job, a crash, or the settings as a whole. Transitions follow from these events.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Size {
-    /// Places that are not calm, and operations.
+    /// Number of client operations and of places with a non-default decision.
     pub events: u64,
     /// Nodes of the cluster.
     pub nodes: u64,
@@ -36,14 +34,14 @@ pub struct Size {
     pub decisions: u64,
     /// Virtual time, rounded to a hundredth of a second.
     pub centis: u64,
-    /// The numbers on the tape, each by its distance from the calm one in bits.
+    /// The total distance, in bits, of the tape's numbers from their defaults.
     pub weight: u64,
     /// Transitions of the world.
     pub transitions: u64,
 }
 
 impl Size {
-    /// The size of a run that kept its tape.
+    /// Measures a run that recorded its tape.
     #[must_use]
     pub fn of(run: &Run) -> Self {
         let of_clients = run.tape.count(Stream::Op) as u64;
@@ -74,15 +72,15 @@ pub struct Task<'a> {
     pub source: Source,
     /// The property that must fail; `None` for whichever fails first.
     pub property: Option<String>,
-    /// A further property of the caller's, checked after every event.
+    /// An additional property, checked after every event.
     pub check: Option<Check>,
-    /// Most runs.
+    /// Maximum number of runs.
     pub runs: u64,
-    /// Called after every run with their number and the best size; `false` ends the shrinking.
+    /// Called after every run with the run count and the best size. Return `false` to stop.
     pub go_on: &'a mut dyn FnMut(u64, Size) -> bool,
 }
 
-/// What came of it.
+/// The result of shrinking.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
     /// The smallest tape that was found. It fails as `violation` says.
@@ -91,9 +89,9 @@ pub struct Shrunk {
     pub violation: Violation,
     /// Its size.
     pub size: Size,
-    /// The size before.
+    /// The original size.
     pub from: Size,
-    /// Runs that it took.
+    /// Number of runs used.
     pub runs: u64,
 }
 
@@ -108,10 +106,10 @@ pub enum NotFailing {
     Other(String),
 }
 
-/// Shrinks.
+/// Shrinks a failing run.
 ///
 /// # Errors
-/// [`NotFailing`] if the property does not fail to begin with.
+/// [`NotFailing`] if the input does not violate the property.
 pub fn shrink(task: Task<'_>) -> Result<Shrunk, NotFailing> {
     let watch = Watch { tape: true, check: task.check, ..Watch::default() };
     let run = run_source(&task.source, watch);

@@ -1,10 +1,9 @@
-//! The choice tape: the decisions of a run that differ from the calm ones.
+//! Tapes: the decisions of a run that differ from their default (calm) values.
 //!
-//! A tape is a text file (see [`text`]), so that it can be read in review and committed as a
-//! regression test. It addresses decisions by place and name, not by their order in the run:
-//! whatever is not on it is calm, and what nobody asks for is not used. That is what lets a tape
-//! outlive changes of unrelated code. Guarantee: with the same code, a recorded tape replays its
-//! run bit for bit.
+//! A tape is a text file (see [`text`]) that can be reviewed and committed as a regression test. It
+//! addresses decisions by place and name instead of by order. Missing decisions take their defaults
+//! and unused ones are ignored, so a tape survives unrelated code changes. With the same code, a
+//! recorded tape replays its run exactly.
 
 pub mod text;
 
@@ -15,14 +14,14 @@ use crate::scenario::{self, Scenario};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Where a decision is made.
+/// The address of a decision.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
     /// The stream.
     pub stream: Stream,
-    /// Whom it concerns.
+    /// The node, link or client concerned.
     pub actor: Actor,
-    /// A word that divides the stream, such as a kind of message; empty if nothing does.
+    /// An optional subdivision of the stream, such as a message kind.
     pub detail: Cow<'static, str>,
     /// Its number among the places of this stream, actor and detail, from zero.
     pub number: u32,
@@ -53,18 +52,18 @@ pub enum Value {
     Word(Cow<'static, str>),
 }
 
-/// A decision that was not calm.
+/// A decision that differs from its default.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
     /// Where it was made.
     pub place: Place,
-    /// What it decided.
+    /// The decision's name.
     pub name: Cow<'static, str>,
     /// How often this name was drawn at this place before.
     pub repeat: u32,
-    /// What came out.
+    /// The chosen value.
     pub value: Value,
-    /// What would have been calm; the value itself if that is not known (a tape that was read).
+    /// The default value. On a parsed tape it is unknown, and equals `value`.
     pub calm: Value,
 }
 
@@ -74,11 +73,11 @@ impl Decision {
     }
 }
 
-/// A scenario and how its brokers make sure: what a tape is of that is not of a profile.
+/// A scenario with a guard mode. A scenario's tape has this instead of a profile.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Play {
     scenario: &'static str,
-    /// How the brokers make sure.
+    /// What the brokers check before they destroy data.
     pub guard: Mode,
 }
 
@@ -89,16 +88,16 @@ impl Play {
         scenario::named(scenario).map(|found| Self { scenario: found.name, guard })
     }
 
-    /// The same scenario, with brokers that make sure in this way.
+    /// Returns the same scenario with another guard mode.
     #[must_use]
     pub const fn guarded(self, guard: Mode) -> Self {
         Self { guard, ..self }
     }
 
-    /// The scenario.
+    /// Returns the scenario.
     ///
     /// # Panics
-    /// Never: a play is made of one that exists.
+    /// Never, because a `Play` can only name an existing scenario.
     #[must_use]
     pub fn scenario(self) -> &'static Scenario {
         scenario::named(self.scenario).expect("a play is made of a scenario that exists")
@@ -108,18 +107,18 @@ impl Play {
 /// The decisions of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tape {
-    /// Comments: what it showed, and where it was found.
+    /// Comments, such as the violation and the seed that found it.
     pub header: Vec<String>,
-    /// What the world is made of where the tape says nothing.
+    /// The profile that supplies the settings which the tape omits.
     pub profile: Profile,
-    /// The scenario whose moves it holds; `None` in a tape of a campaign.
+    /// The scenario, or `None` for a campaign's tape.
     pub play: Option<Play>,
     /// The decisions, in the order of the run.
     pub decisions: Vec<Decision>,
 }
 
 impl Tape {
-    /// A tape without a decision: the calm run of a profile.
+    /// Creates an empty tape, which gives a profile's default run.
     #[must_use]
     pub const fn calm(profile: Profile) -> Self {
         Self { header: Vec::new(), profile, play: None, decisions: Vec::new() }
@@ -139,7 +138,7 @@ impl Tape {
         self.places().iter().filter(|place| place.stream == stream).count()
     }
 
-    /// The form in which a run asks for its decisions.
+    /// Builds the index in which a run looks up its decisions.
     #[must_use]
     pub fn index(&self) -> Index {
         let mut index = Index::default();

@@ -34,13 +34,13 @@ pub const MAGIC: &str = "holdfast-tape 1";
 /// Columns that a line fills before it is continued on the next.
 const COLUMNS: usize = 100;
 
-/// Why a text is no tape.
+/// The reason why a text is not a valid tape.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {why}")]
 pub struct BadTape {
     /// Its line, from one.
     pub line: usize,
-    /// What is wrong, and what would be right.
+    /// The problem and the expected form.
     pub why: String,
 }
 
@@ -76,7 +76,7 @@ impl fmt::Display for Decision {
 }
 
 impl Tape {
-    /// The tape as a file.
+    /// Renders the tape as text.
     #[must_use]
     pub fn render(&self) -> String {
         let mut text = format!("{MAGIC}\n");
@@ -113,10 +113,10 @@ impl Tape {
         text
     }
 
-    /// Reads a tape.
+    /// Parses a tape.
     ///
     /// # Errors
-    /// [`BadTape`] with the first line that is none.
+    /// [`BadTape`] for the first invalid line.
     pub fn parse(text: &str) -> Result<Self, BadTape> {
         let mut lines = text.lines().enumerate();
         let first = lines.next().map_or("", |(_, line)| line);

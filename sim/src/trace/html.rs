@@ -1,8 +1,8 @@
-//! The trace as a page: one file that draws the run and opens from disk.
+//! Renders a trace as one interactive HTML file that opens without a server.
 //!
-//! Guarantees: the page holds everything it needs and is forbidden by its own content policy to
-//! load anything; every text of the run stands in one JSON value in which no character can end
-//! the element that holds it. The assets under `page/` are plain HTML, CSS and JavaScript.
+//! The page is self-contained, and its content security policy forbids loading anything. All text
+//! from the run is embedded in one escaped JSON value, so it cannot close the surrounding element.
+//! The assets in `page/` are plain HTML, CSS and JavaScript.
 
 use super::{Fate, Item, Recording, Standing, What};
 use holdfast_consensus::event::RoleKind;
@@ -15,7 +15,7 @@ const MODEL: &str = include_str!("page/model.js");
 const DRAW: &str = include_str!("page/draw.js");
 const SCRIPT: &str = include_str!("page/page.js");
 
-/// The page of a recording.
+/// Renders a recording as an HTML page.
 #[must_use]
 pub fn write(recording: &Recording) -> String {
     let data = escaped(&data(recording).to_string());

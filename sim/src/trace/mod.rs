@@ -1,9 +1,9 @@
-//! The trace: every transition of a run as a typed value, if somebody wants to look.
+//! Traces: every transition of a run as a typed value.
 //!
-//! Guarantees: a trace that is off builds nothing and allocates nothing; one that is on changes
-//! nothing in the run (`sim/tests/campaign.rs` compares the hashes). Times are microseconds of
-//! virtual time. [`text`] writes a recording as aligned lines, [`html`] as a page that
-//! draws it, [`svg`] as a still picture for a document, [`tla`] what TLC holds against the specification.
+//! A disabled trace allocates nothing, and an enabled trace does not affect the run
+//! (`sim/tests/campaign.rs` compares the hashes). Times are microseconds of virtual time. [`text`]
+//! renders a recording as aligned lines, [`html`] as an interactive page, [`svg`] as a static
+//! figure, and [`tla`] as a module that TLC validates against the specification.
 
 pub(crate) mod figure;
 pub mod html;
@@ -22,29 +22,29 @@ use holdfast_consensus::{Index, LogId, MemberId, Micros, Term};
 
 pub use words::{call, outcome, read};
 
-/// Name of a copy of a message: links where it was sent to where it arrived. Unique in a run; zero
-/// while the trace is off.
+/// The id of one copy of a message, which links its sending to its arrival. It is unique within a
+/// run, and zero while tracing is off.
 pub type Copy = u64;
 
-/// What became of a message when it was sent.
+/// What the network does with a sent message.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// On its way, in order.
+    /// Delivered in order.
     Underway,
-    /// On its way, held back so that later ones overtake it.
+    /// Delayed, so that later messages overtake it.
     Held,
-    /// A second copy of the message sent just before.
+    /// A duplicate of the previous message.
     Again,
-    /// Lost by chance.
+    /// Dropped at random.
     Dropped,
-    /// Lost to a cut.
+    /// Lost to a network partition.
     Cut,
-    /// Lost because nobody is connected.
+    /// Lost because there is no connection.
     Unconnected,
 }
 
 impl Fate {
-    /// The word in texts and pages.
+    /// Returns the label used in traces.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -64,21 +64,21 @@ impl Fate {
     }
 }
 
-/// What the guard decided.
+/// A broker's decision about destroying data.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// It asks somebody.
+    /// It sends a query.
     Asks,
     /// It keeps the data.
     Keeps,
-    /// It permits their destruction.
+    /// The guard permits destroying the data.
     Permits,
-    /// Data were destroyed (with a permit, or with the guard off).
+    /// The broker destroys the data without a permit.
     Destroys,
 }
 
 impl Decision {
-    /// The word in texts and pages.
+    /// Returns the label used in traces.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -93,9 +93,9 @@ impl Decision {
 /// A transition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum What {
-    /// A sentence of whoever directs the run: what happens and why.
+    /// A line of a scenario's narration.
     Story(String),
-    /// The guard, or whoever destroys without one.
+    /// A decision about destroying data, with or without the guard.
     Guard(Decision, String),
     /// A message was sent.
     Sent {
@@ -110,7 +110,7 @@ pub enum What {
         /// What becomes of it.
         fate: Fate,
     },
-    /// A message arrived and was handed in.
+    /// A message was delivered.
     Arrived {
         /// This copy.
         copy: Copy,
@@ -121,7 +121,7 @@ pub enum What {
         /// Its content.
         text: String,
     },
-    /// A message reached a machine whose process is another, or none.
+    /// A message arrived after the receiving process had exited.
     Missed {
         /// This copy.
         copy: Copy,
@@ -130,7 +130,7 @@ pub enum What {
         /// Kind of the message.
         kind: &'static str,
     },
-    /// Something inside the replica: role, commit, snapshot and so on.
+    /// An event inside the replica, such as a role change, commit or snapshot.
     Inside {
         /// Name of the event.
         kind: &'static str,
@@ -139,28 +139,29 @@ pub enum What {
     },
     /// The deadline of a replica passed.
     Timer,
-    /// A job went out to its lane.
+    /// A job was submitted to its lane (worker queue).
     JobBegan {
         /// The lane.
         lane: String,
         /// The job.
         kind: &'static str,
     },
-    /// A job came back.
+    /// A job completed.
     JobEnded {
         /// The lane.
         lane: String,
         /// The job.
         kind: &'static str,
     },
-    /// A process starts, runs, forms a cluster, connects or refuses to start.
+    /// A process event, such as a startup, bootstrap, connection or broker report, or a phase of a
+    /// scenario.
     Life {
         /// Name of the step.
         kind: &'static str,
         /// What happened.
         text: String,
     },
-    /// A fault strikes, or is planned.
+    /// A fault is injected or scheduled.
     Fault {
         /// Its name.
         kind: &'static str,
@@ -173,44 +174,44 @@ pub enum What {
     Relief {
         /// Name of the fault.
         kind: &'static str,
-        /// What goes on.
+        /// A description.
         text: String,
     },
     /// Links are cut. Cuts of one link add up.
     Cut {
-        /// From which nodes to which.
+        /// Pairs of sending and receiving nodes.
         links: Vec<(usize, usize)>,
     },
-    /// One cut less on each of these links.
+    /// One cut is removed from each of these links.
     Uncut {
-        /// From which nodes to which.
+        /// Pairs of sending and receiving nodes.
         links: Vec<(usize, usize)>,
     },
     /// A client calls a node.
     Called {
-        /// Number of the client; `None` if the director of the run calls.
+        /// The client's number, or `None` for a call by the scenario itself.
         client: Option<usize>,
-        /// Names the call.
+        /// The call's id.
         ticket: u64,
         /// Kind of the call.
         kind: &'static str,
         /// What is asked for.
         text: String,
     },
-    /// A node answers.
+    /// A node responds.
     Answered {
-        /// Names the call.
+        /// The call's id.
         ticket: u64,
         /// `committed`, `ready`, `refused`, `unknown` and so on.
         kind: &'static str,
-        /// The answer.
+        /// The response.
         text: String,
     },
-    /// A client does not wait any longer.
+    /// A client stops waiting for a response.
     GaveUp {
         /// Number of the client.
         client: usize,
-        /// Names the call.
+        /// The call's id.
         ticket: u64,
     },
     /// A local read.
@@ -239,7 +240,7 @@ impl What {
         Self::Fault { kind, text: text.into(), until: None }
     }
 
-    /// A step in the life of a process.
+    /// Creates a process event.
     pub fn life(kind: &'static str, text: impl Into<String>) -> Self {
         Self::Life { kind, text: text.into() }
     }
@@ -270,7 +271,7 @@ impl What {
     }
 }
 
-/// Where a replica stood after a transition.
+/// A replica's role and log positions after a transition.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Position {
     /// Role.
@@ -279,7 +280,7 @@ pub struct Position {
     pub term: Term,
     /// Commit index.
     pub commit: Index,
-    /// Last entry that its state machine holds.
+    /// Last applied index.
     pub applied: Index,
     /// Last entry known durable.
     pub durable: LogId,
@@ -287,7 +288,7 @@ pub struct Position {
     pub last: LogId,
 }
 
-/// How a node stood after a transition.
+/// A node's state after a transition.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// No process.
@@ -318,25 +319,25 @@ impl Standing {
     }
 }
 
-/// One transition: when, where, what, and how things stood after it.
+/// One transition, with its time, its node and the resulting state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Item {
-    /// When.
+    /// The virtual time.
     pub at: Micros,
-    /// Number of the node, from zero; `None` if it concerns them all.
+    /// The node's zero-based number, or `None` if the transition concerns all nodes.
     pub node: Option<usize>,
-    /// What.
+    /// The transition.
     pub what: What,
-    /// How the node stood after it.
+    /// The node's state after the transition.
     pub after: Option<Standing>,
 }
 
 /// Everything that was recorded of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Recording {
-    /// What the page is called, for instance `seed 7`.
+    /// The title, such as `seed 7`.
     pub title: String,
-    /// What a reader wants to know of the run, as names and values.
+    /// Facts about the run, as names and values.
     pub facts: Vec<(String, String)>,
     /// Names of the nodes.
     pub nodes: Vec<String>,
@@ -359,7 +360,7 @@ impl Recording {
         })
     }
 
-    /// How each member stood after each of its steps.
+    /// Returns each member's state after each of its steps.
     #[must_use]
     pub const fn steps(&self) -> &steps::Steps {
         &self.steps
@@ -371,7 +372,7 @@ impl Recording {
         self.nodes.get(node).map_or("?", String::as_str)
     }
 
-    /// Adds how the run ended.
+    /// Appends the run's violation, if any.
     pub fn conclude(&mut self, violation: Option<&Violation>) {
         if let Some(violation) = violation {
             let at = self.items.last().map_or(0, |item| item.at);
@@ -401,7 +402,7 @@ impl Recording {
     }
 }
 
-/// A recording, or nothing.
+/// An optional recording.
 #[derive(Debug, Default)]
 pub struct Trace(Option<Box<Recording>>);
 
@@ -418,7 +419,7 @@ impl Trace {
         self.0.is_some()
     }
 
-    /// What was recorded; empty if it is off. It records nothing more.
+    /// Stops recording and returns the recording, which is empty if tracing was off.
     pub fn take(&mut self) -> Recording {
         self.0.take().map(|recording| *recording).unwrap_or_default()
     }
@@ -457,7 +458,7 @@ impl Trace {
         }
     }
 
-    /// Adds a job that goes out (or comes back), if it is on.
+    /// Records the start or completion of a job, if tracing is on.
     pub fn job(
         &mut self,
         now: Micros,
@@ -479,7 +480,7 @@ impl Trace {
         }
     }
 
-    /// Adds a message that is sent, if it is on; the name of the copy links it to its arrival.
+    /// Records a sent message, if tracing is on. The returned id links it to its arrival.
     pub fn sent(
         &mut self,
         now: Micros,
@@ -512,7 +513,7 @@ impl Trace {
         }
     }
 
-    /// Adds a message that finds nobody, if it is on.
+    /// Records a message that cannot be delivered, if tracing is on.
     pub fn missed(
         &mut self,
         now: Micros,
@@ -528,7 +529,7 @@ impl Trace {
         }
     }
 
-    /// The step of a replica is over: the input that caused it shows the state after it.
+    /// Ends a replica's step, and attaches the resulting state to the input that caused it.
     pub fn settle(&mut self, node: (usize, &Node)) {
         let Some(recording) = &mut self.0 else { return };
         // The input that caused the step was recorded just before it.

@@ -1,40 +1,40 @@
-//! How each member stood after each of its steps, for the TLA+ specification.
+//! Each member's state after each of its steps, for validation against the TLA+ specification.
 //!
-//! What a step wrote becomes durable later, and a crash may leave more on the disk than was confirmed. So
-//! each write is told with the step whose state it holds: the specification then writes at that moment, and
-//! never has to remember what was under way.
+//! A step's writes become durable later, and a crash may leave more on disk than was confirmed.
+//! Each write is therefore attributed to the step whose state it contains. The specification writes
+//! at that moment and does not need to model writes in flight.
 
 use crate::node::Node;
 use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::{HardState, Index, LogId, MemberId, Membership, Micros, Term};
 use std::collections::BTreeMap;
 
-/// A member after a step.
+/// A member's state after a step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// When.
+    /// The virtual time.
     pub at: Micros,
     /// The member.
     pub member: MemberId,
-    /// Its process has just begun with what it found on its disk.
+    /// The process has just started from its disk.
     pub starts: bool,
-    /// Its role. Asking for pre-votes is none of its own: it changes nothing.
+    /// Its role. Pre-candidate is not a separate role, because pre-votes change no state.
     pub role: RoleKind,
     /// Its term and vote.
     pub hard: HardState,
     /// The last entry of its log.
     pub last: LogId,
-    /// The first entry that its log still holds of each term.
+    /// The first retained entry of each term.
     pub terms: Vec<LogId>,
     /// Its commit index.
     pub commit: Index,
-    /// The configuration in force, and its entry.
+    /// The current configuration and its entry.
     pub configuration: (Index, Membership),
-    /// The log up to here, the term and the vote of this very step reach the disk before the next one.
+    /// This step's log, term and vote reach the disk before the next step.
     pub saves: Option<Index>,
 }
 
-/// The steps of a run, as far as no disk was damaged: nothing is specified of damage.
+/// The steps of a run up to the first disk corruption, which the specification does not model.
 #[derive(Clone, Debug, Default)]
 pub struct Steps {
     all: Vec<Step>,
@@ -53,7 +53,7 @@ impl Steps {
         &self.all
     }
 
-    /// True if the run went on beyond them with a damaged disk.
+    /// Returns true if the run continued with a corrupt disk after these steps.
     #[must_use]
     pub const fn is_cut(&self) -> bool {
         self.damaged

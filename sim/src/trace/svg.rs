@@ -1,16 +1,19 @@
-//! The trace as a small still picture for a document: time runs down, a column for each node, a
-//! row for each transition that tells something, and messages as arrows between the columns.
+//! Renders a trace as a static SVG figure. Time runs downwards, with one column per node and one
+//! row per transition. Messages are arrows between the columns.
 //!
-//! Distances are rows, not time. A run has thousands of transitions; the picture takes the most
-//! telling kinds of them, whole kinds at a time, while they fit in [`ROWS`] rows, and says how
-//! many it left out. There is no script in it.
+//! Rows are evenly spaced, regardless of time. A run has thousands of transitions, so the figure
+//! includes entire categories, most important first, while they fit in [`ROWS`] rows. It reports
+//! how many transitions it omitted.
+//!
+//! If a broker decided whether to destroy data, the figure shows only the narration and these
+//! decisions, next to each node's role and applied index. Figures contain no scripts.
 
 use super::{Copy, Item, Recording, Standing, What, figure, text};
 use holdfast_consensus::event::RoleKind;
 use std::collections::BTreeMap;
 
-/// Most rows of a picture. The most telling kind (the story, the guard, the violation) is never
-/// cut.
+/// The row budget of a figure. Narration, deletion decisions and the violation are never omitted to
+/// fit it.
 pub const ROWS: usize = 64;
 
 const LINE: usize = 15;
@@ -71,7 +74,7 @@ struct Picture<'a> {
     out: Vec<String>,
 }
 
-/// The picture of a recording.
+/// Renders a recording as an SVG document.
 #[must_use]
 pub fn write(recording: &Recording) -> String {
     if figure::applies_to(recording) {

@@ -1,7 +1,7 @@
-//! The trace as text: one aligned line for each transition.
+//! Renders a trace as text, with one aligned line per transition.
 //!
-//! Columns: time in seconds, node, role, term, commit, applied, durable, last, then what happened;
-//! the state is the one after the transition. A down node has a dash in every column.
+//! The columns are the time in seconds, node, role, term, commit index, applied index, last durable
+//! entry, last entry and event. They show the state after the transition.
 
 use super::{Decision, Item, Recording, Standing, What};
 
@@ -9,7 +9,7 @@ use super::{Decision, Item, Recording, Standing, What};
 pub const HEADER: &str =
     "      time node role           term commit applied durable    last       what";
 
-/// The whole recording: facts, header, one line for each transition.
+/// Renders the facts, the header and one line per transition.
 #[must_use]
 pub fn write(recording: &Recording) -> String {
     let title = [recording.title.clone()].into_iter().filter(|title| !title.is_empty());
@@ -20,7 +20,7 @@ pub fn write(recording: &Recording) -> String {
     all.flat_map(|line| [line, "\n".to_owned()]).collect()
 }
 
-/// One line.
+/// Renders one transition.
 #[must_use]
 pub fn line(recording: &Recording, item: &Item) -> String {
     let (seconds, micros) = (item.at / 1_000_000, item.at % 1_000_000);

@@ -1,4 +1,5 @@
-//! The steps of a run as a TLA+ module, which `sim/tla/Trace.tla` holds against the specification.
+//! Renders a run's steps as a TLA+ module, which `sim/tla/Trace.tla` validates against the
+//! specification.
 
 use super::steps::Step;
 use holdfast_consensus::{MemberId, Membership};
@@ -26,7 +27,7 @@ impl Numbers {
     }
 }
 
-/// A module of this name, or nothing if no member ever held a configuration.
+/// Returns a module with this name, or `None` if no member ever had a configuration.
 #[must_use]
 pub fn write(name: &str, steps: &[Step]) -> Option<String> {
     let founder = steps.iter().find(|step| !step.configuration.1.voters.is_empty())?;

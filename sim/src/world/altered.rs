@@ -48,11 +48,11 @@ impl World {
 }
 
 impl Script {
-    /// Changes a row in the store of a node that is down: what `like`, which runs, has in its log was applied there
-    /// with another command at its newest write.
+    /// Modifies a row in a stopped node's store. The store is built from the log of the running
+    /// node `like`, with a different command in place of the latest write.
     ///
     /// # Errors
-    /// If that cannot be done.
+    /// The store cannot be modified.
     pub fn alter_store(&mut self, node: usize, like: usize, command: &Command) -> Verdict {
         let entries = self.entries(like)?;
         let world = &mut self.world;

@@ -317,7 +317,7 @@ impl World {
 }
 
 impl World {
-    /// Last index that is committed, by whatever replica.
+    /// Returns the highest index that any replica has committed.
     #[must_use]
     pub fn committed_index(&self) -> Index {
         self.committed()
@@ -336,20 +336,20 @@ impl World {
         broker.is_some_and(|broker| broker.has_cursor(child, attachment))
     }
 
-    /// Accepted records that wait on a node for their partitions.
+    /// Returns the number of accepted records that a node has not delivered yet.
     #[must_use]
     pub fn accepted_records(&self, node: usize) -> usize {
         accepted::held(&self.nodes[node].disk).map_or(usize::MAX, |held| held.len())
     }
 
-    /// True if the broker of a node waits for an answer before it destroys.
+    /// Returns true if a node's broker is waiting for a response before it destroys data.
     #[must_use]
     pub fn asks(&self, node: usize) -> bool {
         let broker = self.brokers.as_ref().and_then(|brokers| brokers.all[node].as_ref());
         broker.is_some_and(Broker::asks)
     }
 
-    /// True if the broker of a node has decided to destroy something, and not done it yet.
+    /// Returns true if a node's broker has decided to destroy data but has not done so yet.
     #[must_use]
     pub fn hesitates(&self, node: usize) -> bool {
         let broker = self.brokers.as_ref().and_then(|brokers| brokers.all[node].as_ref());
@@ -364,10 +364,10 @@ impl World {
         }
     }
 
-    /// What the ledger says of the disk images of all nodes.
+    /// Returns the expected records that are missing from the disk images of all nodes.
     ///
     /// # Errors
-    /// A disk that cannot be read.
+    /// A disk cannot be read.
     pub fn lost_records(&self) -> Result<Vec<Lost>, Violation> {
         let Some(brokers) = &self.brokers else { return Ok(Vec::new()) };
         let images: Vec<_> = self.nodes.iter().map(|node| node.disk.clone()).collect();
@@ -378,7 +378,7 @@ impl World {
             .map_err(|e| Violation::new(PROPERTY, format!("cannot read a disk image: {e}")))
     }
 
-    /// Records that the ledger holds.
+    /// Returns the number of records in the ledger.
     #[must_use]
     pub fn records_due(&self) -> usize {
         self.brokers.as_ref().map_or(0, |brokers| brokers.ledger.len())
@@ -391,10 +391,10 @@ impl Script {
         self.world.add_brokers(mode);
     }
 
-    /// A producer hands a record to the broker of a node; the record's id if it was acknowledged.
+    /// Sends a record to a node's broker, and returns its id if it was acknowledged.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn produce_through(
         &mut self,
         node: usize,
@@ -404,18 +404,18 @@ impl Script {
         self.world.produce_through(node, topic, partition)
     }
 
-    /// A line of the story.
+    /// Adds a line of narration.
     pub fn tell(&mut self, node: Option<usize>, text: &str) {
         self.world.tell(node, text.to_owned().into());
     }
 
-    /// The story so far.
+    /// Returns and clears the narration so far.
     pub fn take_story(&mut self) -> Vec<String> {
         self.world.take_story()
     }
 
-    /// Processes that start from now on make a checkpoint of their store at this weight of applied
-    /// entries, in bytes, and after this time.
+    /// Sets the checkpoint interval, in bytes of applied entries and in time, for processes that
+    /// start later.
     pub fn set_checkpoints(&mut self, bytes: u64, after: Micros) {
         if !self.acts(Actor::World, "checkpoints") {
             return;
@@ -424,11 +424,11 @@ impl Script {
         self.world.setup.checkpoint_after = after;
     }
 
-    /// Copies the records of a partition from one node to another, as a move does before ownership
-    /// flips; how many there are. The receiver's directory is its own.
+    /// Copies a partition's records into another node's own directory, as a move does before
+    /// ownership changes. Returns the number of records.
     ///
     /// # Errors
-    /// A disk that cannot be read or written.
+    /// A disk cannot be read or written.
     pub fn copy_partition(
         &mut self,
         place: &Place,
@@ -443,8 +443,8 @@ impl Script {
         Ok(log.len() as u64)
     }
 
-    /// Processes that start from now on take a snapshot every so many entries, and keep so many
-    /// entries behind it.
+    /// Sets the number of entries between snapshots, and the number retained after one, for
+    /// processes that start later.
     pub fn set_snapshots(&mut self, every: u64, kept: u64) {
         if !self.acts(Actor::World, "snapshots") {
             return;
@@ -461,12 +461,12 @@ impl Script {
         self.world.setup.segment_bytes = bytes;
     }
 
-    /// Nodes that start from now on promise leaders, for so long, that nobody else commits.
+    /// Sets the duration of the leases that nodes grant to leaders, for processes that start later.
     pub fn set_leases(&mut self, length: Micros) {
         self.world.setup.lease = length;
     }
 
-    /// A node loses its power, and everything unsynced with it; it stays down until it is started.
+    /// Cuts a node's power and discards its unsynced data. The node stays down until it is started.
     pub fn crash_losing_all(&mut self, node: usize) {
         if !self.acts(Actor::Node(node), "power-cut") {
             return;
@@ -477,10 +477,10 @@ impl Script {
         }
     }
 
-    /// Takes back every cut, stall and pause, and starts whoever is down.
+    /// Ends every network partition, stall and pause, and starts all stopped nodes.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn heal_everything(&mut self) -> Verdict {
         self.world.heal_links();
         for node in 0..self.world.nodes.len() {

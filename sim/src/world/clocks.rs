@@ -53,11 +53,11 @@ impl World {
     }
 }
 
-/// The rate of a clock that is right.
+/// The rate of an accurate clock.
 pub const TRUE_RATE: u64 = 1_000_000;
 
 impl Script {
-    /// The clock of a node shows so many microseconds for each second from now on.
+    /// Sets how many microseconds a node's clock advances per second.
     pub fn clock_at(&mut self, node: usize, rate: u64) {
         let rate = self.amount(Actor::Node(node), "clock", "rate", rate);
         if rate == 0 {

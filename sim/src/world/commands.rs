@@ -1,5 +1,6 @@
-//! Somebody who gives every command that there is, beside the clients: in slots of virtual time, to any node, by what
-//! the state of that node says, however old it is. The [reference](crate::check::reference) judges what comes of it.
+//! Issues commands of every type alongside the clients. In each time slot, a command is built from
+//! some node's possibly stale state and sent to that node. The [reference
+//! replica](crate::check::reference) checks the results.
 
 mod builds;
 mod draw;
@@ -25,7 +26,7 @@ const AT_ONCE: u64 = 4;
 /// The names of its keys and topics begin so, and none of those of the clients does.
 const OWN: &str = "x";
 
-/// Each type of entry, with the mark of a run in which it took effect.
+/// Each entry type, with the coverage point that is reached when it takes effect.
 pub const EFFECTS: [(u16, &str); 22] = [
     (kind::CREATE_TOPIC, "did-create-topic"),
     (kind::DELETE_TOPIC, "did-delete-topic"),
@@ -50,9 +51,9 @@ pub const EFFECTS: [(u16, &str); 22] = [
     (kind::REAP, "did-reap"),
     (kind::STREAM, "did-stream"),
 ];
-/// The mark of a run in which a command was held back for the sake of an older build.
+/// The coverage point for a command that was withheld because of an older version.
 pub const HELD_BACK: &str = "held-back-for-an-older-build";
-/// The mark of a run in which the last older build was upgraded.
+/// The coverage point for the upgrade of the last older version.
 pub const UPGRADED: &str = "upgraded-all";
 
 /// What it remembers.

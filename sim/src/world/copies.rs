@@ -22,7 +22,7 @@ use holdfast_consensus::{LogId, MemberId, Recovered, Term};
 use holdfast_log::MemDisk;
 use std::collections::BTreeMap;
 
-/// Name of the property.
+/// The name of this property.
 const PROPERTY: &str = "identity";
 
 /// What happens to a directory in a slot, by its name on a tape, with its weight.
@@ -195,15 +195,15 @@ impl World {
 }
 
 impl Script {
-    /// The directory of a node is copied as it is now.
+    /// Takes a backup of a node's directory.
     pub fn back_up(&mut self, node: usize) {
         self.world.back_up(node);
     }
 
-    /// The node starts on its backup.
+    /// Starts a node from its backup.
     ///
     /// # Errors
-    /// The property `identity` unless it is held.
+    /// Violates the property `identity` unless the node is fenced.
     pub fn roll_back(&mut self, node: usize) -> Verdict {
         if !self.acts(Actor::Node(node), "roll-back") || self.world.use_backup(node, true)? {
             return Ok(());
@@ -214,7 +214,7 @@ impl Script {
         ))
     }
 
-    /// The node loses its power, and starts on another disk with the same files.
+    /// Cuts a node's power and restarts it with the same files on another disk.
     pub fn move_directory(&mut self, node: usize) {
         if self.acts(Actor::Node(node), "move") && self.is_running(node) {
             self.world.move_directory(node);

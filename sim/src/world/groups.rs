@@ -1,21 +1,21 @@
-//! Several groups on the same machines.
+//! Several Raft groups on the same machines.
 //!
-//! Each group is a world with replicas, clients and checkers of its own, and all worlds go through one virtual
-//! time, event by event. They share what a machine has: its disk, on which each group has a directory, its clock, its
-//! power, its process, and the links to others.
+//! Each group is a world with its own replicas, clients and checkers, and all worlds share one
+//! virtual time. They also share each machine's disk, clock, power, process and network links. Each
+//! group has its own directory on the disk.
 //!
-//! # What is injected
-//! Everything that strikes a machine or a link in a run of one group, drawn by group 0 and felt by all: losses of
-//! power, kills, pauses, slow, full and failing disks, cuts. Messages are lost, doubled and overtaken in each group by
-//! itself, and so are single jobs slow.
+//! # Injected faults
+//! Group 0 draws the faults that affect a machine or link, and all groups experience them: power
+//! failures, kills, pauses, network partitions, and slow, full or failing disks. Lost, duplicated
+//! and reordered messages and slow jobs are drawn per group.
 //!
-//! # What is never injected
-//! Members that come and go, damage below what was synced, starts that are cut short, and a majority that is healed
-//! first: runs of one group have them.
+//! # Faults that are not injected
+//! Membership changes, corruption of synced data, crashes during startup, and healing only a
+//! majority. Single-group runs cover these.
 //!
-//! # Why the groups must survive it
-//! A group knows nothing of the others. What one of them does to the disk or the processor is to the others what any
-//! neighbour on a machine does.
+//! # Why the groups must tolerate this
+//! Groups are independent. One group's load on the disk or processor affects the others like any
+//! other process on the machine.
 
 use super::{Phase, World, no_event};
 use crate::check::{Verdict, Violation};
@@ -31,7 +31,7 @@ use holdfast_log::disk::Disk;
 use holdfast_log::home::group_dir;
 use std::io;
 
-/// Most groups of a run.
+/// Maximum number of groups in a run.
 pub const GROUPS_MAX: usize = 8;
 
 /// What a world knows of those beside it.
@@ -123,7 +123,7 @@ pub struct Groups {
 }
 
 impl Groups {
-    /// So many groups (at least one) under a seed of a profile.
+    /// Creates at least one group from a seed and a profile.
     #[must_use]
     pub fn new(seed: u64, profile: Profile, groups: usize) -> Self {
         let mut choices = Choices::new(seed);
@@ -158,16 +158,16 @@ impl Groups {
         Self { worlds, lives, mixed: None }
     }
 
-    /// The next time that the process of this machine has ended, somebody exchanges the logs of groups 0 and 1
-    /// there. No run is to go well with that.
+    /// Swaps the logs of groups 0 and 1 on this machine when its process next exits. The run must
+    /// then fail.
     pub const fn mix_up(&mut self, node: usize) {
         self.mixed = Some(node);
     }
 
-    /// Runs all of them to their ends.
+    /// Runs all groups to completion.
     ///
     /// # Errors
-    /// The property that did not hold, in the first group that broke one.
+    /// The first property violation in any group.
     pub fn run(&mut self) -> Verdict {
         self.place()?;
         self.worlds.iter_mut().for_each(World::begin);
@@ -264,7 +264,7 @@ impl Groups {
         Ok(())
     }
 
-    /// What all of them amounted to together. Disks and time are counted once.
+    /// Returns the combined statistics. Disks and time are counted once.
     #[must_use]
     pub fn summary(&self) -> Summary {
         let mut worlds = self.worlds.iter().map(World::summary);

@@ -8,7 +8,7 @@ use crate::check::{Verdict, Violation};
 use crate::profile::LEASE_DRIFT;
 use holdfast_consensus::LogId;
 
-/// Name of the property.
+/// The name of this property.
 const PROPERTY: &str = "leases";
 
 impl World {

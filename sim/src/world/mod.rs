@@ -1,8 +1,8 @@
-//! The simulated world: one thread, one event queue, one seed.
+//! The simulated world: one thread, one event queue and one seed.
 //!
-//! Real core, driver, log and store; simulated network, disks, clocks, processes and clients.
-//! Virtual time jumps from event to event. Nothing in here reads a clock or draws outside
-//! [`Choices`], so a seed is a run.
+//! The core, driver, log and store are the production code. The network, disks, clocks, processes
+//! and clients are simulated. Virtual time jumps from event to event. Nothing here reads a real
+//! clock or draws randomness outside [`Choices`], so the seed determines the run.
 
 mod altered;
 mod broker;
@@ -57,7 +57,7 @@ use network::Network;
 use std::collections::{BTreeMap, BTreeSet};
 use suite::Suite;
 
-/// The earlier name of [`restored_cluster`].
+/// The former name of [`restored_cluster`].
 #[deprecated(note = "renamed to `restored_cluster`")]
 pub mod anew {
     pub use super::restored_cluster::ClusterBackup as Past;
@@ -111,7 +111,7 @@ enum Phase {
     Done,
 }
 
-/// What a run amounted to.
+/// Statistics of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Summary {
     /// Events.
@@ -120,11 +120,11 @@ pub struct Summary {
     pub acked: u64,
     /// Reads that were checked.
     pub reads: u64,
-    /// Operations that clients began.
+    /// Operations that clients started.
     pub operations: u64,
-    /// Members of the cluster; in a sum over runs, of the largest.
+    /// The cluster's size. In a sum over runs, the largest size.
     pub nodes: u64,
-    /// Odd branches of the product that were taken, by their marks.
+    /// The coverage points that were reached.
     pub marks: BTreeSet<&'static str>,
     /// True if no client wrote anything.
     pub idle: bool,
@@ -132,19 +132,19 @@ pub struct Summary {
     pub virtual_micros: Micros,
     /// Faults by name.
     pub faults: Faults,
-    /// Disk operations of all nodes.
+    /// Disk operations of the logs on all nodes.
     pub log: Io,
-    /// As `log`, of the stores.
+    /// Disk operations of the stores on all nodes.
     pub store: Io,
-    /// Entries that a store was fed again.
+    /// Entries that were replayed into a store.
     pub replayed: u64,
-    /// Snapshots taken and installed, segments given up.
+    /// Snapshots taken, snapshots installed and segments compacted.
     pub snapshots: [u64; 3],
-    /// Longest time without an acknowledgement once faults were over, and longest time that
-    /// replicas took to agree once the clients were done, in thousandths of the run's longest
-    /// election timeout.
+    /// The longest time without an acknowledgement after the faults ended, and the longest time for
+    /// replicas to converge after the clients finished. Both are in thousandths of the run's
+    /// maximum election timeout.
     pub slowest: [u64; 2],
-    /// Runs that stood still because faults alone explain it.
+    /// Runs whose stall was explained by the remaining faults.
     pub excused: u64,
     /// Hash of the run.
     pub hash: u64,
@@ -159,7 +159,7 @@ pub struct Io {
     pub syncs: u64,
 }
 
-/// The world.
+/// A simulated cluster with its network, clients and checkers.
 pub struct World {
     now: Micros,
     queue: Queue<Event>,
@@ -204,13 +204,13 @@ pub struct World {
 }
 
 impl World {
-    /// The world of a seed.
+    /// Creates a world from a seed.
     #[must_use]
     pub fn new(seed: u64, profile: Profile, trace: Trace) -> Self {
         Self::of(Choices::new(seed), profile, trace)
     }
 
-    /// The world of these choices, where they hold nothing that of a profile.
+    /// Creates a world from these choices. The profile supplies the remaining settings.
     #[must_use]
     pub fn of(mut choices: Choices, profile: Profile, trace: Trace) -> Self {
         let setup = Setup::draw(profile, &mut choices);
@@ -267,16 +267,16 @@ impl World {
     /// Runs it to its end.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn run(&mut self) -> Verdict {
         self.run_within(Micros::MAX, None)
     }
 
-    /// As [`World::run`], but no further than to this virtual time, and under a further property,
-    /// looked at after every event.
+    /// Like [`World::run`], but stops at this virtual time and checks an additional property after
+    /// every event.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn run_within(&mut self, limit: Micros, check: Option<fn(&Self) -> Verdict>) -> Verdict {
         self.begin();
         self.run_on(limit, check).map_err(|violation| self.suite.with_history(violation))
@@ -317,7 +317,7 @@ impl World {
         &mut self.choices
     }
 
-    /// Writes that clients got acknowledged.
+    /// Returns the number of writes acknowledged to clients.
     #[must_use]
     pub fn acked(&self) -> u64 {
         self.clients.acked()
@@ -329,12 +329,12 @@ impl World {
         &self.setup
     }
 
-    /// What was recorded of the run, once; empty if its trace is off.
+    /// Takes the recording, which is empty if tracing is off.
     pub fn take_trace(&mut self) -> Recording {
         self.trace.take()
     }
 
-    /// What the run amounted to so far.
+    /// Returns the statistics so far.
     #[must_use]
     pub fn summary(&self) -> Summary {
         let mut hash = self.hash;

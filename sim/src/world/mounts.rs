@@ -8,8 +8,8 @@ use crate::choices::Actor;
 use std::collections::BTreeMap;
 
 impl Script {
-    /// Puts the data plane of one node that is down into the place of another's: its volume is
-    /// mounted there. The first is left without.
+    /// Mounts one stopped node's partition volume on another node. The first node is left without a
+    /// volume.
     pub fn move_topics(&mut self, from: usize, to: usize) {
         if !self.acts(Actor::Link(from, to), "move-topics") {
             return;
@@ -24,8 +24,8 @@ impl Script {
         self.world.nodes[to].disk = self.world.nodes[to].disk.with_files(files);
     }
 
-    /// As [`Script::move_topics`], but only the copies themselves: what says whose volume it is
-    /// stays behind, and the copies lie among those of the other node.
+    /// Like [`Script::move_topics`], but moves only the partition copies, which join those of the
+    /// other node. The volume's identity stays where it is.
     pub fn move_copies(&mut self, from: usize, to: usize) {
         if !self.acts(Actor::Link(from, to), "move-copies") {
             return;
@@ -38,7 +38,7 @@ impl Script {
         self.world.nodes[to].disk = self.world.nodes[to].disk.with_files(files);
     }
 
-    /// The data plane of a node that is down is lost: an empty disk takes its place.
+    /// Replaces a stopped node's partition volume with an empty one.
     pub fn lose_topics(&mut self, node: usize) {
         if !self.acts(Actor::Node(node), "lose-topics") {
             return;

@@ -1,4 +1,4 @@
-//! A start that must be refused, by the code with which a real node starts.
+//! Startups that the production startup code must reject.
 
 use super::script::Script;
 use crate::check::{Verdict, Violation};
@@ -10,26 +10,27 @@ use holdfast_fsm::startup::Partitions;
 use holdfast_log::MemDisk;
 use std::collections::BTreeMap;
 
-/// What lies in a data directory instead of what belongs there, and what the start must say to it.
+/// Invalid contents of a data directory, and the expected startup error.
 pub struct Misfit {
-    /// In words, for the story.
+    /// A description for the narration.
     pub what: &'static str,
     /// Every file of the directory.
     pub files: BTreeMap<String, Vec<u8>>,
-    /// The part of the start that refuses.
+    /// The startup stage that must reject the directory.
     pub by: Stage,
-    /// Words that the reason must hold.
+    /// Text that the error must contain.
     pub why: &'static str,
 }
 
 impl Script {
-    /// Starts a node that is down on other files than its own. Its own are back afterwards.
+    /// Starts a stopped node on invalid files, and then restores its own files.
     ///
     /// # Errors
-    /// The property `refused-start` if it starts, refuses for another reason, or changes a byte.
+    /// Violates the property `refused-start` if the node starts, fails for another reason or
+    /// modifies a file.
     ///
     /// # Panics
-    /// If the node runs.
+    /// If the node is running.
     pub fn must_refuse(&mut self, node: usize, misfit: &Misfit) -> Verdict {
         if !self.acts(Actor::Node(node), "must-refuse") {
             return Ok(());

@@ -1,10 +1,9 @@
-//! Clusters that begin again on disks of an older world (restored from an export, or formed anew on
-//! old data), and a second process on a directory that is in use.
+//! Clusters that restart on older disks, and a second process on a directory that is in use.
 //!
-//! The checkers of a run hold everybody to what was committed. Where an operator puts a whole
-//! cluster back to an earlier moment, or lets its nodes form a new one, that is broken by design:
-//! they begin again as well, and know of the past what the restored disks hold. The ledger of
-//! acknowledged records goes on: no metadata excuse what was acknowledged before.
+//! Restoring a whole cluster from an export, or bootstrapping a new one on old data, discards
+//! committed entries by design. The checkers therefore restart from the contents of the restored
+//! disks. The ledger continues, because no metadata change excuses the loss of an acknowledged
+//! record.
 
 use super::script::{DiskImage, Part, Script};
 use crate::check::{Verdict, Violation};
@@ -12,7 +11,7 @@ use crate::choices::Actor;
 use crate::node::{self, Node};
 use holdfast_consensus::{Entry, MemberId};
 
-/// All nodes of a cluster as a backup holds them.
+/// A backup of all nodes of a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterBackup {
     disks: Vec<DiskImage>,
@@ -21,10 +20,10 @@ pub struct ClusterBackup {
 }
 
 impl Script {
-    /// A backup of all nodes at one moment, whose log is read from one of them.
+    /// Backs up all nodes at one instant, and reads the log from one of them.
     ///
     /// # Errors
-    /// If that node is down, or an entry cannot be read.
+    /// That node is down, or an entry cannot be read.
     pub fn backup(&self, reader: usize) -> Result<ClusterBackup, Violation> {
         let committed = self.committed_index();
         let mut entries = self.entries(reader)?;
@@ -37,12 +36,12 @@ impl Script {
         })
     }
 
-    /// Every node loses its power, and gets log and store of a backup in the place of its own; a
-    /// backup of nothing leaves it with none. Data planes and accepted records stay as they are.
-    /// The nodes stay down until they are started.
+    /// Cuts every node's power and replaces its log and store with the backup's. An empty backup
+    /// wipes them. Partition data and accepted records are unchanged. The nodes stay down until
+    /// they are started.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn put_back(&mut self, backup: &ClusterBackup) -> Verdict {
         if !self.acts(Actor::World, "put-back") {
             return Ok(());
@@ -77,10 +76,10 @@ impl Script {
         n.kept_down = true;
     }
 
-    /// Somebody starts a second process on the disk of a node whose first one runs or hangs.
+    /// Starts a second process on the disk of a node that is running or hung.
     ///
     /// # Errors
-    /// The property `one-process` if it comes up.
+    /// Violates the property `one-process` if the second process starts.
     pub fn start_beside(&mut self, node: usize) -> Verdict {
         if !self.acts(Actor::Node(node), "start-beside") || !self.is_running(node) {
             return Ok(());

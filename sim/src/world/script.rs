@@ -1,12 +1,12 @@
-//! Scripts: worlds that a program drives, for scenarios and directed tests.
+//! Scripted worlds, for scenarios and directed tests.
 //!
-//! Everything of a campaign's world is real here too (core, driver, log, store, disks, checkers);
-//! only who decides differs: no random clients, no nemesis, the program says what happens and
-//! when. Latencies and delays are still drawn from the seed, and the chances of [`Setup`] (loss,
-//! duplication) hold if the program sets them. Nothing of this is reachable from a campaign.
+//! A script uses the same core, driver, log, store, disks and checkers as a campaign, but has no
+//! random clients and no nemesis. Your program decides what happens and when. Latencies are still
+//! drawn from the seed, and the loss and duplication rates in [`Setup`] apply if you set them.
+//! Campaigns never use this module.
 //!
-//! Times are virtual microseconds; nodes are positions in the list of names. A violation of any
-//! property ends the script as it ends a campaign.
+//! Times are virtual microseconds, and nodes are indexes into the list of names. A property
+//! violation ends the script.
 
 use super::trace_events::relief;
 use super::{Event, LOOK_EVERY, World};
@@ -41,7 +41,7 @@ pub(super) struct Calls {
     pub(super) altered: bool,
 }
 
-/// Which files of a disk.
+/// A subset of a disk's files.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Part {
     /// Everything.
@@ -63,7 +63,7 @@ impl Part {
     }
 }
 
-/// The content of a disk at one moment, as a backup holds it.
+/// A backup of a disk's contents at one instant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DiskImage(BTreeMap<String, Vec<u8>>);
 
@@ -81,8 +81,8 @@ impl Deref for Script {
 }
 
 impl Setup {
-    /// Settings for a script: a small healthy cluster, no chance of any fault, a local network,
-    /// frequent checkpoints and no snapshots but those that are asked for.
+    /// Returns settings for a script: a small cluster on a fast network, with no random faults,
+    /// frequent checkpoints and snapshots only on request.
     #[must_use]
     pub fn quiet(nodes: usize) -> Self {
         Self {
@@ -136,27 +136,27 @@ impl World {
         self.nodes[node].is_running()
     }
 
-    /// True if nothing but the program starts the node.
+    /// Returns true if only the script can restart the node.
     #[must_use]
     pub fn is_kept_down(&self, node: usize) -> bool {
         self.nodes[node].kept_down && !self.is_running(node)
     }
 
-    /// True while the process of the node stands still.
+    /// Returns true while the node's process is paused.
     #[must_use]
     pub fn is_paused(&self, node: usize) -> bool {
         self.nodes[node].paused
     }
 
-    /// What the replica of a node says of itself; `None` if none runs.
+    /// Returns the status of a node's replica, or `None` if none is running.
     #[must_use]
     pub fn status(&self, node: usize) -> Option<ReplicaStatus> {
         let n = &self.nodes[node];
         n.process().map(|process| process.replica.status(n.clock.show(self.now)))
     }
 
-    /// Local reads of a node; `None` if no replica runs. A view outlives its process, as one does
-    /// that a paused thread holds: its store is closed then, and it says so.
+    /// Returns a handle for local reads, or `None` if no replica is running. A view can outlive its
+    /// process, and then reports that the store is closed.
     #[must_use]
     pub fn view(&self, node: usize) -> Option<View> {
         self.nodes[node].process().map(|process| process.view.clone())
@@ -168,25 +168,25 @@ impl World {
         self.nodes[node].member
     }
 
-    /// A handle to the disk of a node. It is dead after the node's next crash: take it again.
+    /// Returns a handle to a node's disk. The handle becomes invalid when the node crashes.
     #[must_use]
     pub fn disk(&self, node: usize) -> MemDisk {
         self.nodes[node].disk.clone()
     }
 
-    /// What the clock of a node shows.
+    /// Returns the reading of a node's clock.
     #[must_use]
     pub fn clock(&self, node: usize) -> Micros {
         self.nodes[node].clock.show(self.now)
     }
 
-    /// Number of the process of a node: it rises with every crash.
+    /// Returns a node's process generation, which increases with every crash.
     #[must_use]
     pub fn life(&self, node: usize) -> u64 {
         self.nodes[node].life
     }
 
-    /// The node that leads in the highest term, by its own words.
+    /// Returns the node that reports being the leader in the highest term.
     #[must_use]
     pub fn leader(&self) -> Option<usize> {
         let leads = |node: &usize| {
@@ -197,7 +197,8 @@ impl World {
         leaders.max().map(|(_, node)| node)
     }
 
-    /// True if every replica that runs is ready or held, one of them leads, and no paused node does.
+    /// Returns true if every running replica is ready or fenced, one of them is the leader, and no
+    /// paused node is.
     #[must_use]
     pub fn is_serving(&self) -> bool {
         let serves = |s: ReplicaStatus| s.not_ready.is_none() || s.held.is_some();
@@ -206,13 +207,13 @@ impl World {
             && (0..self.nodes.len()).all(|node| !self.belongs(node) || ready(node))
     }
 
-    /// What became of a call of the script; `None` while it waits (or died with its process).
+    /// Returns the outcome of a call, or `None` if it is pending or its process has exited.
     #[must_use]
     pub fn outcome(&self, ticket: Ticket) -> Option<&Outcome> {
         self.scripted.outcomes.get(&ticket)
     }
 
-    /// Why the node refused to start over damage, if it did.
+    /// Returns the reason if the node refused to start because of corruption.
     #[must_use]
     pub fn refused(&self, node: usize) -> Option<&str> {
         self.nodes[node].refused.as_deref()
@@ -236,14 +237,13 @@ impl World {
 }
 
 impl Script {
-    /// Whether a move of the program is made: always in a run from a seed, and in one from a tape
-    /// if the tape holds it. That is how a scenario is shrunk.
+    /// Returns whether the script should perform an action. This is always true for a seed. For a
+    /// tape it is true only if the tape has the action, which lets the shrinker remove it.
     pub fn acts(&mut self, actor: Actor, kind: &'static str) -> bool {
         self.amount(actor, kind, "do", 1) > 0
     }
 
-    /// How much of a move of the program is made: all of it in a run from a seed, what the tape
-    /// says in one from a tape.
+    /// Returns how much of an action to perform: all of it for a seed, or the amount on the tape.
     pub fn amount(&mut self, who: Actor, kind: &'static str, name: &'static str, all: u64) -> u64 {
         let choices = &mut self.world.choices;
         choices.enter(Stream::Act, who, kind);
@@ -252,7 +252,7 @@ impl Script {
         amount
     }
 
-    /// The decisions of the run so far, once, if they were kept.
+    /// Takes the decisions recorded so far.
     pub fn take_tape(&mut self) -> Vec<Decision> {
         self.world.choices.take_tape()
     }
@@ -260,7 +260,7 @@ impl Script {
     /// Runs until this time.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn run_until(&mut self, time: Micros) -> Verdict {
         self.run_until_true(|_| false, time).map(|_| ())
     }
@@ -268,16 +268,17 @@ impl Script {
     /// Runs for this long.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn run_for(&mut self, span: Micros) -> Verdict {
         let span = self.amount(Actor::World, "wait", "for", span);
         self.run_until(self.world.now.saturating_add(span))
     }
 
-    /// Runs until it is true, looked at after each event, or until this time; which of the two.
+    /// Runs until a condition, checked after each event, is true or this time is reached. Returns
+    /// whether the condition became true.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn run_until_true(
         &mut self,
         mut done: impl FnMut(&World) -> bool,
@@ -297,10 +298,10 @@ impl Script {
         }
     }
 
-    /// Runs until every node that runs serves (see [`World::is_serving`]).
+    /// Runs until every running node serves clients (see [`World::is_serving`]).
     ///
     /// # Errors
-    /// The property that did not hold, or that they do not within 30 s.
+    /// A property was violated, or the nodes were not serving within 30 s.
     pub fn run_until_serving(&mut self) -> Verdict {
         let limit = self.world.now + 30_000_000;
         if self.run_until_true(World::is_serving, limit)? {
@@ -317,13 +318,13 @@ impl Script {
         self.world.choices.between(Stream::Workload, low, high)
     }
 
-    /// Adds a transition to the trace, if it is kept. A string is a sentence of the story; see
-    /// [`What::Guard`] for what the guard decides.
+    /// Adds a transition to the trace, if tracing is on. A string becomes a line of narration. Use
+    /// [`What::Guard`] for deletion decisions.
     pub fn note<W: Into<What>>(&mut self, node: Option<usize>, what: impl FnOnce() -> W) {
         self.world.note(node, what);
     }
 
-    /// What was recorded, once; empty if the trace is off.
+    /// Takes the recording, which is empty if tracing is off.
     pub fn take_trace(&mut self) -> Recording {
         self.world.take_trace()
     }
@@ -365,26 +366,26 @@ impl Script {
         }
     }
 
-    /// From now on nothing restarts the node after a crash but [`Script::start`].
+    /// After a crash, the node stays down until [`Script::start`].
     pub fn keep_down(&mut self, node: usize) {
         self.world.nodes[node].kept_down = true;
     }
 
-    /// The process of a node stands still until [`Script::resume`]; its clock goes on.
+    /// Pauses a node's process until [`Script::resume`]. Its clock keeps running.
     pub fn pause(&mut self, node: usize) {
         if self.acts(Actor::Node(node), "pause") {
             self.world.pause(node);
         }
     }
 
-    /// The process of a node goes on.
+    /// Resumes a paused process.
     pub fn resume(&mut self, node: usize) {
         if self.acts(Actor::Node(node), "resume") {
             self.world.resume(node);
         }
     }
 
-    /// No job of this lane ends until [`Script::free_lane`] or the end of the process.
+    /// Stalls the jobs of this lane until [`Script::free_lane`] or until the process exits.
     pub fn stall_lane(&mut self, node: usize, lane: Lane) {
         if !self.acts(Actor::Node(node), "stall") {
             return;
@@ -394,7 +395,7 @@ impl Script {
             .note(Some(node), || What::fault("stuck", format!("jobs stall on lane {lane:?}")));
     }
 
-    /// Jobs of this lane end again.
+    /// Resumes the jobs of this lane.
     pub fn free_lane(&mut self, node: usize, lane: Lane) {
         if self.acts(Actor::Node(node), "free") {
             self.free_lane_anyway(node, lane);
@@ -408,7 +409,7 @@ impl Script {
         self.world.release(node);
     }
 
-    /// Nothing gets from one node to another any more, in this direction. Cuts add up.
+    /// Drops all messages from one node to another, in that direction only. Cuts accumulate.
     pub fn cut(&mut self, from: usize, to: usize) {
         if !self.acts(Actor::Link(from, to), "cut") {
             return;
@@ -417,7 +418,7 @@ impl Script {
         self.world.note(None, || What::Cut { links: vec![(from, to)] });
     }
 
-    /// Takes back one [`Script::cut`].
+    /// Undoes one [`Script::cut`].
     pub fn mend(&mut self, from: usize, to: usize) {
         if !self.acts(Actor::Link(from, to), "mend") {
             return;
@@ -426,7 +427,7 @@ impl Script {
         self.world.note(None, || What::Uncut { links: vec![(from, to)] });
     }
 
-    /// Loses what is longer than so many bytes, in this direction, until [`Script::widen`].
+    /// Drops messages above a size limit in this direction, until [`Script::widen`].
     pub fn narrow(&mut self, from: usize, to: usize, longest: usize) {
         if self.acts(Actor::Link(from, to), "narrow") {
             self.world.network.way(from, to).narrow(longest, Micros::MAX);
@@ -439,14 +440,14 @@ impl Script {
         }
     }
 
-    /// Takes back [`Script::narrow`].
+    /// Undoes [`Script::narrow`].
     pub fn widen(&mut self, from: usize, to: usize) {
         if self.acts(Actor::Link(from, to), "widen") {
             self.world.network.way(from, to).narrow(usize::MAX, 0);
         }
     }
 
-    /// After this time a node finds that the host of another refuses its connections.
+    /// After this delay, a node detects that another node's host refuses connections.
     pub fn finds_dead(&mut self, node: usize, other: usize, after: Micros) {
         if self.acts(Actor::Link(node, other), "finds-dead") {
             let (life, peer) = (self.world.nodes[node].life, self.world.nodes[other].member);
@@ -462,7 +463,7 @@ impl Script {
         }
     }
 
-    /// Takes back one [`Script::isolate`].
+    /// Undoes one [`Script::isolate`].
     pub fn rejoin(&mut self, node: usize) {
         for other in (0..self.world.nodes.len()).filter(|other| *other != node) {
             self.mend(node, other);
@@ -470,17 +471,16 @@ impl Script {
         }
     }
 
-    /// Flips one bit (0 to 7) of one byte of a file of this node, as rot does: durably, whatever
-    /// was synced.
+    /// Durably flips one bit (0 to 7) in a file of this node, even in synced data.
     ///
     /// # Errors
-    /// If the file has no such byte.
+    /// The offset is outside the file.
     pub fn flip(&mut self, node: usize, path: &str, offset: u64, bit: u8) -> Verdict {
         self.world.flip(node, path, offset, bit)
     }
 
-    /// From now on every running node verifies its log in the background, a step each time; those
-    /// that start later do as well.
+    /// Enables background log scrubbing at this interval, on running nodes and on nodes that start
+    /// later.
     pub fn scrub_every(&mut self, time: Micros) {
         self.world.setup.scrub = time;
         for node in 0..self.world.nodes.len() {
@@ -488,10 +488,10 @@ impl Script {
         }
     }
 
-    /// Every entry that the log of a running node gives to read, from its first on.
+    /// Reads every entry in a running node's log.
     ///
     /// # Errors
-    /// If the node is down, or an entry cannot be read.
+    /// The node is down, or an entry cannot be read.
     pub fn entries(&self, node: usize) -> Result<Vec<Entry>, Violation> {
         let n = &self.world.nodes[node];
         let process = n.process();
@@ -508,24 +508,24 @@ impl Script {
         Ok(entries)
     }
 
-    /// One line about every node, for a report that nothing moves.
+    /// Describes the state of every node, for the report of a stalled run.
     #[must_use]
     pub fn who_stands(&self) -> String {
         self.world.who_waits()
     }
 
-    /// The files of a disk as a backup taken now holds them: all written bytes, synced or not.
+    /// Takes a backup of a disk, including unsynced writes.
     #[must_use]
     pub fn image(&self, node: usize) -> DiskImage {
         DiskImage(self.world.nodes[node].disk.files())
     }
 
-    /// Puts files of a backup in the place of those of a node that is down; what the backup does
-    /// not hold of this part is gone. An empty image wipes it. From now on nobody holds the node
-    /// to what it promised before, unless its log stays: forgetting is what the operator did.
+    /// Replaces part of a stopped node's files with a backup. Files missing from the backup are
+    /// removed, so an empty image wipes that part. Unless the log is kept, the checkers forget the
+    /// node's earlier promises.
     ///
     /// # Panics
-    /// If the node runs.
+    /// If the node is running.
     pub fn restore(&mut self, node: usize, image: &DiskImage, part: Part) {
         assert!(!self.world.nodes[node].is_running(), "a running node cannot be restored");
         let n = &mut self.world.nodes[node];
@@ -546,11 +546,11 @@ impl Script {
         });
     }
 
-    /// What happened before this world began, on disks that were then restored: who the nodes are,
-    /// and what was committed. From now on the checkers hold everybody to it.
+    /// Tells the checkers about the members and committed entries on disks that were restored from
+    /// an earlier world.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn remember(&mut self, members: &[MemberId], committed: &[Entry]) -> Verdict {
         for (node, member) in members.iter().enumerate() {
             self.world.nodes[node].member = *member;
@@ -564,11 +564,11 @@ impl Script {
         self.world.suite.on_commit("the past", last)
     }
 
-    /// Calls a replica; `None` if none runs or its process stands still. It waits for as long as
-    /// `patience` on the clock of the node.
+    /// Calls a replica with the timeout `patience`, measured on the node's clock. Returns `None` if
+    /// the replica is stopped or paused.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn call(
         &mut self,
         node: usize,
@@ -594,11 +594,11 @@ impl Script {
         Ok(Some(ticket))
     }
 
-    /// As [`Script::call`], and runs until the answer is there, but no longer than `patience` and
-    /// a second.
+    /// Like [`Script::call`], and runs until the response arrives, for at most `patience` plus one
+    /// second.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn ask(
         &mut self,
         node: usize,
@@ -614,7 +614,7 @@ impl Script {
     /// Proposes a command through a node and waits for its answer, up to 5 s.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn propose(
         &mut self,
         node: usize,
@@ -626,12 +626,12 @@ impl Script {
         self.ask(node, Call::Propose { command: encoded }, 5_000_000)
     }
 
-    /// The end of a campaign's run: everything heals, replicas converge, all lose their power and
-    /// start from their disks alone, converge again, and hold every acknowledged write. Ends the
-    /// script.
+    /// Ends the script like a campaign run. All faults end, the replicas converge, and all nodes
+    /// lose power and restart from their disks. They must converge again with every acknowledged
+    /// write.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn settle(&mut self) -> Verdict {
         for node in &mut self.world.nodes {
             node.kept_down = false;

@@ -237,17 +237,17 @@ impl World {
 }
 
 impl Script {
-    /// The last machines found no cluster: they wait for one that takes them in.
+    /// Excludes the last machines from bootstrapping. They wait to be added to the cluster.
     pub fn keep_spare(&mut self, machines: usize) {
         self.world.setup.spares = machines;
         self.world.nodes.iter_mut().rev().take(machines).for_each(|spare| spare.founds = false);
     }
 
-    /// Wants exactly these machines to vote, and asks whoever leads for the next step on the way there;
-    /// `true` once there is none left.
+    /// Asks the leader for the next step towards exactly this set of voters. Returns `true` once no
+    /// step remains.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn ask_for_voters(&mut self, voters: &[usize]) -> Result<bool, Violation> {
         let goal = Goal { voters: voters.iter().copied().collect(), learners: BTreeSet::new() };
         let committed = self.world.suite.membership();

@@ -11,14 +11,14 @@ use crate::world::script::Script;
 use holdfast_consensus::Micros;
 
 impl Script {
-    /// Processes that start from now on let tombstones go that are so many milliseconds old, and that nobody needs.
+    /// Makes processes that start later remove unneeded tombstones of this age in milliseconds.
     pub fn reap_tombstones(&mut self, keep_ms: u64) {
         if let Some(brokers) = &mut self.world.brokers {
             brokers.keep_tombstones = Some(keep_ms);
         }
     }
 
-    /// Notes of brokers from one node to another take so much longer from now on.
+    /// Adds a delay to broker messages from one node to another.
     pub fn slow_notes(&mut self, from: usize, to: usize, by: Micros) {
         let by = self.amount(Actor::Link(from, to), "slow-notes", "by", by);
         if let Some(brokers) = &mut self.world.brokers {
@@ -26,8 +26,8 @@ impl Script {
         }
     }
 
-    /// A node tells the broker of another that a topic of this name was deleted; it arrives so much
-    /// later.
+    /// Sends a delayed notification to another node's broker that a topic with this name was
+    /// deleted.
     pub fn tell_purge(&mut self, from: usize, to: usize, topic: &str, after: Micros) {
         if !self.acts(Actor::Link(from, to), "purge") {
             return;
@@ -38,10 +38,10 @@ impl Script {
         self.world.queue.push(self.world.now + after, event);
     }
 
-    /// The owner of a partition begins a write, which [`Script::end_write`] ends.
+    /// Starts a write on a partition's owner. [`Script::end_write`] completes it.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn begin_write(&mut self, node: usize, place: &Place) -> Verdict {
         if !self.acts(Actor::Node(node), "begin-write") {
             return Ok(());
@@ -49,10 +49,10 @@ impl Script {
         self.world.with_broker(node, |broker, local| broker.begin_write(place, local)).map(|_| ())
     }
 
-    /// The write ends with so many records, all of them acknowledged.
+    /// Completes the write with this number of records, which are all acknowledged.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn end_write(&mut self, node: usize, records: u64) -> Verdict {
         let records = self.amount(Actor::Node(node), "end-write", "records", records);
         let time = self.world.now;
@@ -63,8 +63,8 @@ impl Script {
         self.world.with_broker(node, |broker, _| broker.end_write(&all)).map(|_| ())
     }
 
-    /// From now on each act of the broker of a node comes about so long after it was decided, one
-    /// after the other; its next process is quick again.
+    /// Delays each action of a node's broker after its decision, one action at a time. The delay
+    /// ends when the process restarts.
     pub fn delay_acts(&mut self, node: usize, by: Micros) {
         // Tapes name the move so.
         let by = self.amount(Actor::Node(node), "slow-hands", "by", by);
@@ -73,16 +73,16 @@ impl Script {
         }
     }
 
-    /// The earlier name of [`Self::delay_acts`].
+    /// The former name of [`Self::delay_acts`].
     #[deprecated(note = "call `delay_acts`")]
     pub fn slow_hands(&mut self, node: usize, by: Micros) {
         self.delay_acts(node, by);
     }
 
-    /// The sweep of a node has its turn now, whatever else waits.
+    /// Runs a node's sweep immediately, before any pending events.
     ///
     /// # Errors
-    /// The property that did not hold.
+    /// A property was violated.
     pub fn sweep_now(&mut self, node: usize) -> Verdict {
         if !self.acts(Actor::Node(node), "sweep") {
             return Ok(());
