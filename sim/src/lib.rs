@@ -41,9 +41,9 @@
 //! |---|---|
 //! | [`campaign`] | runs one seed, or many on several threads |
 //! | [`scenario`], [`broker`] | named, scripted runs, and the small broker that they use |
-//! | [`world`] | nodes, network, clients and fault injection; [`world::script`] for your own scripts |
+//! | [`world`] | nodes, network, clients and faults; [`world::script`] for your own scripts |
 //! | [`choices`], [`profile`] | random decisions, and the parameters of a run |
-//! | [`tape`], [`shrink`] | a run's decisions as a file, and their reduction to a small failing case |
+//! | [`tape`], [`shrink`] | a run's decisions as a file, and their reduction to a small case |
 //! | [`check`] | one checker per property |
 //! | [`history`] | client histories and the linearizability checker |
 //! | [`trace`] | traces as text, HTML, SVG and TLA+ |

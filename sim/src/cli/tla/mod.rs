@@ -22,8 +22,9 @@ use tamper::vote_twice;
 use tlc::{Found, Tlc};
 
 /// What to do without a jar.
-const NO_JAR: &str = "TLC is required: download tla2tools.jar from https://github.com/tlaplus/tlaplus/releases \
- and pass its path with --jar";
+const NO_JAR: &str = "TLC is required: download tla2tools.jar from \
+    https://github.com/tlaplus/tlaplus/releases \
+    and pass its path with --jar";
 
 /// Models that must hold.
 const RIGHT: [&str; 4] = ["Elections", "Crashes", "Joins", "Joint"];

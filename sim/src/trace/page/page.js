@@ -137,7 +137,7 @@ function showPanel() {
   panel.replaceChildren(
     make("h2", {}, title(item)), make("p", { class: "muted" }, seconds(item.at) + " s, " + where + ", transition " + (item.i + 1).toLocaleString("en") + " of " + items.length.toLocaleString("en")),
     make("p", { class: "what" }, item.text || sentence(item)), ...linked(item), ...stateTable(item),
-    ...(item.cause >= 0 ? list("Caused by", [line(items[item.cause])]) : []), ...list("Causes", consequences(item)), ...list("Nearby transitions", around(item)));
+    ...(item.cause >= 0 ? list("Caused by", [line(items[item.cause])]) : []), ...list("Effects", consequences(item)), ...list("Nearby transitions", around(item)));
   panel.scrollTop = 0;
 }
 const TITLES = { story: "Narration", sent: "sent", arrived: "arrived", missed: "not delivered", timer: "Timer", began: "job starts", ended: "job ends", fault: "fault",
