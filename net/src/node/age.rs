@@ -17,6 +17,8 @@ use std::time::Duration;
 const RENEW_EVERY: Duration = Duration::from_millis(200);
 /// So many pauses behind the last local read they end: who reads every few seconds finds a young state too.
 const LINGER: u32 = 50;
+/// Without local reads a barrier still runs this often: writes are authorized only by a recent state.
+const IDLE_EVERY: Duration = Duration::from_secs(1);
 /// How long one of them may take.
 const WITHIN: Duration = Duration::from_secs(1);
 
@@ -41,6 +43,11 @@ impl Node {
         proved.get().map(|at| Moment::now().since(at))
     }
 
+    /// The time since the last successful barrier started; `None` if this process has passed none.
+    pub(crate) fn age(&self) -> Option<Duration> {
+        self.currency.proved.get().map(|at| Moment::now().since(at))
+    }
+
     /// A barrier that was asked for after `begun` has ended like this.
     pub(crate) fn note_barrier(&self, begun: Moment, outcome: &Outcome) {
         if matches!(outcome, Outcome::Ready { .. }) {
@@ -61,7 +68,8 @@ pub(super) async fn run(node: Arc<Node>) {
         let wanted = node.currency.wanted.swap(false, Ordering::Relaxed);
         left = if wanted { LINGER } else { left.saturating_sub(1) };
         let takes_calls = published.replica.as_ref().is_some_and(|replica| replica.held.is_none());
-        if left > 0 && takes_calls {
+        let is_due = left > 0 || node.age().is_none_or(|age| age >= IDLE_EVERY);
+        if is_due && takes_calls {
             let begun = Moment::now();
             // No client waits for it, so it is not among the times of their calls.
             let outcome = node.call_timed(0, Call::Barrier, WITHIN, false).await;
