@@ -172,10 +172,8 @@ pub(crate) fn refuse_if_out(node: &Node) -> Result<(), ApiError> {
 
 fn why_out(published: &Published) -> Option<String> {
     match &published.phase {
-        Phase::Waiting(_) => {
-            let why =
-                "this node belongs to no cluster (`/readyz` and its log say why); ask another";
-            return Some(why.to_owned());
+        Phase::Waiting(why) => {
+            return Some(format!("this node belongs to no cluster ({why}); ask another"));
         }
         Phase::Starting => return Some("this node is opening its files; ask another".to_owned()),
         Phase::Running | Phase::Stopping | Phase::Stopped(_) => {}
