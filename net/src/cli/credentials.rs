@@ -44,6 +44,7 @@ impl OwnerArgs {
                 dir.display()
             ))
         })?;
+        note.use_certificates().map_err(Failure::environment)?;
         client::show(BTreeMap::from([(String::new(), bearer(&note.secret))]));
         // The secret is that of one node.
         Ok(ClientArgs { endpoints: vec![note.endpoint], ..self.client.clone() })
