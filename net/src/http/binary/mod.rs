@@ -6,9 +6,10 @@
 mod queries;
 
 use super::connection::{Pulse, READ_WITHIN, Socket};
+use super::guard::freshness;
 use super::sending::budget::{BUDGET, SMALL};
 use super::sending::over_budget;
-use super::{Age, ApiError, LONGEST, open_view, reading, refuse_if_out};
+use super::{Age, ApiError, LONGEST, open_view, reading};
 use crate::auth::Shown;
 use crate::auth::audit::{Deed, outcome, told};
 use crate::auth::caller::{Caller, Origin};
@@ -255,9 +256,8 @@ impl Connection {
     async fn take(&self, begun: Micros, requests: Vec<Request>) {
         let (mut calls, mut proved, mut longest) = (Vec::new(), Reads::new(), Duration::ZERO);
         let (mut answers, mut reads) = (Vec::new(), Vec::new());
-        let out = refuse_if_out(&self.node);
-        let patience = self.patience(&requests);
-        let admitted = self.node.auth().admit(&self.node, &self.shown, self.from, patience);
+        let out = freshness::for_frame(&self.node, self.patience(&requests)).await;
+        let admitted = freshness::identify(&self.node, &self.shown, self.from);
         let caller = match admitted.await {
             Ok(caller) => caller,
             Err(why) => {
