@@ -96,3 +96,14 @@ fn the_first_administrator_is_made_on_the_machine_and_everybody_needs_credential
         assert!(!contains(&dir.path().join("dev"), secret), "{secret} is on the disk of a node");
     }
 }
+
+#[test]
+fn data_dir_is_enough_to_create_the_first_administrator_over_tls() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dev = Dev::start(&dir.path().join("dev"), 1, &["--tls"]);
+    let data = dir.path().join("dev").join("n1");
+    eventually("access.json is written", || data.join("access.json").exists().then_some(()));
+    let args = ["user", "add", "alice", "--admin", "--data-dir", data.to_str().expect("UTF-8")];
+    done(&fed(&dir.path().join("home"), &args, "correct horse battery"));
+    dev.stop();
+}

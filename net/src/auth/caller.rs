@@ -57,6 +57,12 @@ impl Caller {
         self.grants.iter().any(|grant| grant.allows(access, to))
     }
 
+    /// True if this is the same caller as `earlier`, with all the grants that it had then.
+    pub(crate) fn has_all_rights_of(&self, earlier: &Self) -> bool {
+        let has = |grant| self.grants.contains(grant) || self.grants.contains(&Grant::ALL);
+        self.who == earlier.who && earlier.grants.iter().all(has)
+    }
+
     /// True if it may change users and their rights. Before there is an administrator only an owner may.
     pub(crate) fn is_administrator(&self) -> bool {
         match self.who {

@@ -1,5 +1,9 @@
-//! Changes of users, roles and tokens. Each is one write, or several of which every beginning is safe: rights come
-//! last, and go first.
+//! Changes of users, roles and tokens. Each is one write, or a sequence in which every prefix is safe: rights are
+//! granted last and removed first.
+//!
+//! The functions read the local replica, so they must run after a barrier: otherwise "not found" and "nothing to
+//! change" could be stale. The HTTP guard runs one before every route that calls them. A compare-and-set that
+//! loses a race returns after the winner was applied here, so its retry needs no second barrier.
 
 use super::caller::{Caller, Who};
 use super::grants::Grant;
@@ -287,11 +291,21 @@ pub(crate) async fn roles(node: &Node) -> Result<Value, ApiError> {
     Ok(json!({ "roles": roles.collect::<Vec<_>>() }))
 }
 
-/// Makes a role, or gives it these grants and no others.
-pub(crate) async fn set_role(node: &Node, name: &str, grants: &[Grant]) -> Result<Value, ApiError> {
+/// Creates a role, or replaces its grants. `must_exist` restricts the call to one of the two.
+pub(crate) async fn set_role(
+    node: &Node,
+    name: &str,
+    grants: &[Grant],
+    must_exist: Option<bool>,
+) -> Result<Value, ApiError> {
     check_name(name).map_err(ApiError::invalid)?;
     for _ in 0..TRIES {
         let held = find::<Role>(node, &role_key(name)).await?.map(|held| held.bytes);
+        if must_exist.is_some_and(|must_exist| must_exist != held.is_some()) {
+            let is = if held.is_some() { "already exists" } else { "does not exist" };
+            let why = format!("nothing was changed: role {name} {is}");
+            return Err(ApiError::new(StatusCode::PRECONDITION_FAILED, "precondition_failed", why));
+        }
         if put(node, role_key(name), held, &Role::new(grants)).await? {
             return Ok(json!({ "name": name, "grants": grants }));
         }

@@ -6,8 +6,10 @@
 //! directory could read and change the whole state anyway.
 
 use super::token;
+use crate::client;
 use crate::config::Config;
 use crate::peer::is_loopback;
+use holdfast_client::tls::{Files, Tls};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -18,8 +20,8 @@ use std::path::{Path, PathBuf};
 const FILE: &str = "access.json";
 const FRESH: &str = "access.json.new";
 
-/// Whom a node asks for credentials.
-#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Which callers need credentials, from the most open policy to the strictest.
+#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Policy {
     /// Nobody: there is no administrator, and the cluster is open.
@@ -44,6 +46,25 @@ pub(crate) struct Note {
     /// This node founds a cluster that is to refuse strangers, and has not said so in the state yet.
     #[serde(default)]
     pub(super) founds: bool,
+    /// The node's TLS files, so that commands with `--data-dir` need no TLS flags.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) certificates: Option<Certificates>,
+}
+
+/// Absolute paths of the files that a node uses to connect to other nodes.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Certificates {
+    ca: Option<String>,
+    cert: Option<String>,
+    key: Option<String>,
+}
+
+impl Certificates {
+    /// Omits paths that are not UTF-8, because JSON cannot store them.
+    pub(super) fn of(files: &Files) -> Self {
+        let text = |path: &Option<PathBuf>| Some(path.as_ref()?.to_str()?.to_owned());
+        Self { ca: text(&files.ca), cert: text(&files.cert), key: text(&files.key) }
+    }
 }
 
 impl Note {
@@ -55,6 +76,29 @@ impl Note {
         let text = fs::read(dir.join(FILE))?;
         serde_json::from_slice(&text).map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))
     }
+
+    /// Makes this process connect with the node's CA and certificate. TLS flags and variables take precedence.
+    ///
+    /// # Errors
+    /// The CA file cannot be used.
+    pub(crate) fn use_certificates(&self) -> Result<(), String> {
+        let Some(Certificates { ca, cert, key }) = &self.certificates else { return Ok(()) };
+        if client::given_trust().is_some() || !self.endpoint.starts_with("https://") {
+            return Ok(());
+        }
+        let path = |text: &Option<String>| text.as_ref().map(PathBuf::from);
+        let given = Files::from_environment();
+        let given = Files { ca: given.ca.or_else(|| path(ca)), ..given };
+        let tls = match given.cert.is_some() {
+            true => Tls::new(given),
+            // Only the service may be able to read the key, and most nodes require no client certificate.
+            false => Tls::new(Files { cert: path(cert), key: path(key), ..given.clone() })
+                .or_else(|_| Tls::new(given)),
+        };
+        let tls = tls.map_err(|bad| format!("{bad}; pass the node's CA certificate with --ca"))?;
+        client::trust(tls);
+        Ok(())
+    }
 }
 
 /// The file of a node that runs.
@@ -63,8 +107,6 @@ pub(super) struct Door {
     pub(super) note: Note,
     /// The directory was empty at this start: the state of its cluster may have to come first.
     pub(super) is_new: bool,
-    /// The directory was empty at this start, so nothing in it says whom the cluster asks.
-    pub(super) is_blank: bool,
     /// A cluster that this node founds is to refuse strangers.
     pub(super) refuses_strangers: bool,
 }
@@ -75,8 +117,7 @@ impl Door {
         let dir = config.data_dir.clone();
         let before = Note::read(&dir).ok();
         let refuses_strangers = refuses_strangers(config, tls);
-        let is_blank = before.is_none() && is_empty(&dir);
-        let is_new = is_blank && refuses_strangers;
+        let is_new = before.is_none() && is_empty(&dir) && refuses_strangers;
         let note = Note {
             endpoint: match tls {
                 // Its certificate names the host that others use.
@@ -91,8 +132,9 @@ impl Door {
                 None => Policy::Nobody,
             },
             founds: before.is_some_and(|note| note.founds),
+            certificates: None,
         };
-        Ok(Self { dir, note, is_new, is_blank, refuses_strangers })
+        Ok(Self { dir, note, is_new, refuses_strangers })
     }
 
     pub(super) fn dir(&self) -> &Path {
@@ -129,10 +171,12 @@ fn refuses_strangers(config: &Config, tls: bool) -> bool {
     (config.token.is_some() || tls) && !is_loopback(&config.http_addr)
 }
 
-/// True if nothing is there, but for what a file system brings along.
+/// True if the directory has no Raft state. A replacement node keeps its predecessor's partitions in `data`.
 fn is_empty(dir: &Path) -> bool {
+    let is_unrelated =
+        |entry: fs::DirEntry| ["lost+found", "data"].iter().any(|name| entry.file_name() == *name);
     match fs::read_dir(dir) {
-        Ok(mut entries) => entries.all(|entry| entry.is_ok_and(|e| e.file_name() == "lost+found")),
+        Ok(mut entries) => entries.all(|entry| entry.is_ok_and(is_unrelated)),
         Err(e) => e.kind() == io::ErrorKind::NotFound,
     }
 }
@@ -167,6 +211,7 @@ mod tests {
     fn a_new_directory_refuses_strangers_and_an_old_one_goes_on_as_before() {
         let dir = tempfile::tempdir().expect("a directory");
         let config = config(dir.path());
+        fs::create_dir(dir.path().join("data")).expect("created");
         let door = Door::open(&config, false).expect("randomness");
         assert_eq!((door.note.asks, door.is_new), (Policy::Strangers, true));
         fs::write(dir.path().join("older"), "").expect("written");

@@ -1,11 +1,10 @@
 //! Keeps the file of the [door](super::door) up to date, and tells the state of a new cluster that strangers are
 //! to be refused.
 
-use super::Auth;
 use super::change::encoded;
-use super::door::Policy;
+use super::door::{Certificates, Policy};
 use super::records::{STATE_KEY, State};
-use super::token;
+use super::{Auth, has_caught_up, token};
 use crate::node::{Node, Phase};
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::Command;
@@ -28,6 +27,14 @@ impl Auth {
         }
     }
 
+    /// The policy to start with next time. A node that has not caught up knows no better one than it started with.
+    async fn policy_to_record(&self, node: &Node) -> Policy {
+        match has_caught_up(node) {
+            true => self.last_known_policy(node).await,
+            false => self.door().note.asks,
+        }
+    }
+
     fn write_door(&self, asks: Policy) {
         let mut door = self.door();
         door.note.asks = asks;
@@ -45,13 +52,11 @@ fn may_write(node: &Node) -> bool {
 /// Runs until the node stops.
 pub(crate) async fn run(node: Arc<Node>) {
     let (auth, mut written) = (node.auth(), None);
+    auth.door().note.certificates =
+        node.security().map(|security| Certificates::of(&security.plan().files));
     loop {
         if may_write(&node) {
-            // What was applied may be older than the first administrator.
-            let asks = match node.published().caught_up {
-                true => auth.policy(&node).await,
-                false => auth.door().note.asks,
-            };
+            let asks = auth.policy_to_record(&node).await;
             if written != Some(asks) {
                 auth.write_door(asks);
                 written = Some(asks);

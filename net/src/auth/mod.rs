@@ -18,7 +18,7 @@ pub(crate) mod topics;
 
 use crate::clock;
 use crate::config::Config;
-use crate::http::{ApiError, reading, refuse_if_out};
+use crate::http::{ApiError, reading};
 use crate::node::Node;
 use audit::{Audit, Deed};
 use axum::http::StatusCode;
@@ -38,8 +38,6 @@ const CALLERS_MAX: usize = 10_000;
 /// How long a node whose directory was new waits for the founder's word before it believes that the cluster is
 /// an older one, which is open.
 const WORD_WITHIN: Duration = Duration::from_secs(60);
-/// Pause between two looks whether this node has caught up.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// A cluster with so many entries is an older one.
 const YOUNG: u64 = 100;
 
@@ -158,11 +156,11 @@ impl Auth {
         Ok(fresh)
     }
 
-    /// Whom this node asks for credentials now.
-    async fn policy(&self, node: &Node) -> Policy {
-        let Some(view) = node.view() else { return self.door().note.asks };
-        let Ok(book) = self.book(view).await else { return self.door().note.asks };
-        match &book.state {
+    /// Which callers need credentials, according to the state that this node has applied.
+    async fn policy(&self, node: &Node) -> Result<Policy, ApiError> {
+        let view = node.view().ok_or_else(|| ApiError::not_ready("the store is not open"))?;
+        let book = self.book(view).await?;
+        Ok(match &book.state {
             Some(held) if !held.record.administrators.is_empty() => Policy::Everybody,
             Some(held) => match held.record.strangers {
                 Strangers::Refused => Policy::Strangers,
@@ -179,15 +177,48 @@ impl Auth {
                     false => Policy::Nobody,
                 }
             }
+        })
+    }
+
+    /// The policy of a node that may be stale or unable to read its store: the strictest one that it knows of.
+    async fn last_known_policy(&self, node: &Node) -> Policy {
+        let caught_up = has_caught_up(node);
+        let applied = self.policy(node).await;
+        let recorded = self.door().note.asks;
+        match applied {
+            Ok(applied) if caught_up => applied,
+            Ok(applied) => applied.max(recorded),
+            Err(_) => recorded,
         }
     }
 
-    /// Who calls. Whoever shows nothing, or something that nobody asks for, is anybody.
+    /// Identifies a caller from the local replica, which must be fresh enough for the request. Fails if the store
+    /// cannot be read.
     pub(crate) async fn identify(
         &self,
         node: &Node,
         shown: &Shown,
         from: Origin,
+    ) -> Result<Arc<Caller>, ApiError> {
+        self.identify_by(node, shown, from, self.policy(node)).await
+    }
+
+    /// Identifies a caller that only asks for the status, which a node reports even before it has caught up.
+    pub(crate) async fn identify_for_status(
+        &self,
+        node: &Node,
+        shown: &Shown,
+        from: Origin,
+    ) -> Result<Arc<Caller>, ApiError> {
+        self.identify_by(node, shown, from, async { Ok(self.last_known_policy(node).await) }).await
+    }
+
+    async fn identify_by(
+        &self,
+        node: &Node,
+        shown: &Shown,
+        from: Origin,
+        policy: impl Future<Output = Result<Policy, ApiError>>,
     ) -> Result<Arc<Caller>, ApiError> {
         if let Shown::Token(token) = shown {
             let digest = token::digest(token);
@@ -207,37 +238,11 @@ impl Auth {
                 false => Err(unknown("this node and the one that asks do not share a token")),
             };
         }
-        match self.policy(node).await {
+        match policy.await? {
             Policy::Nobody => Ok(Arc::new(Caller::trusted(Who::Anybody))),
             Policy::Strangers if from.is_here => Ok(Arc::new(Caller::trusted(Who::Anybody))),
             Policy::Strangers => Err(self.no_administrator()),
             Policy::Everybody => self.user(node, shown, from).await,
-        }
-    }
-
-    /// As [`Auth::identify`], for more than a look at the members. What a new member has applied is older than the
-    /// first administrator: until it has caught up it takes nobody for anybody, and whoever would wait for an
-    /// answer waits for that.
-    pub(crate) async fn admit(
-        &self,
-        node: &Node,
-        shown: &Shown,
-        from: Origin,
-        patience: Duration,
-    ) -> Result<Arc<Caller>, ApiError> {
-        let until = Instant::now() + patience;
-        loop {
-            let caught_up = node.published().caught_up || !self.door().is_blank;
-            let caller = self.identify(node, shown, from).await?;
-            if caller.who != Who::Anybody || caught_up {
-                return Ok(caller);
-            }
-            refuse_if_out(node)?;
-            if Instant::now() >= until {
-                let why = "this node does not know yet whom the cluster asks for credentials: it is catching up. Ask another";
-                return Err(ApiError::not_ready(why));
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
         }
     }
 
@@ -310,6 +315,11 @@ impl Auth {
             )),
         }
     }
+}
+
+/// True once this process has applied everything that a leader reported as committed.
+pub(crate) fn has_caught_up(node: &Node) -> bool {
+    node.published().caught_up || node.age().is_some()
 }
 
 /// A user with what its roles grant.

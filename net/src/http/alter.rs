@@ -8,7 +8,7 @@ use super::preconditions::Preconditions;
 use super::schemas::must_be_usable;
 use super::topic_entry::{TopicWrite, propose, refused};
 use super::topics::{retention, tag};
-use super::{ApiError, reading};
+use super::{ApiError, newest_view, reading};
 use crate::auth;
 use crate::auth::grants::{Access, Subject};
 use crate::clock;
@@ -64,9 +64,13 @@ fn given_retention<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Option<u
     retention(from).map(Some)
 }
 
-/// The user of this name, as the owner of a topic.
-async fn owner_named(node: &Node, name: &str) -> Result<TopicOwner, ApiError> {
-    let view = node.view().ok_or_else(|| ApiError::not_ready("the store is not open"))?;
+/// Looks up the user who is to own a topic. A stale replica might miss the user, or find a deleted one of that name.
+async fn owner_named(
+    node: &Node,
+    name: &str,
+    timeout_ms: Option<u64>,
+) -> Result<TopicOwner, ApiError> {
+    let view = &newest_view(node, timeout_ms).await?;
     let wanted = name.to_owned();
     let found = reading(view, move |view| auth::topics::owner(view, &wanted)).await??;
     found.ok_or_else(|| {
@@ -77,13 +81,17 @@ async fn owner_named(node: &Node, name: &str) -> Result<TopicOwner, ApiError> {
 
 impl AlterBody {
     /// What a body says is to be different.
-    async fn read(node: &Node, body: &[u8]) -> Result<TopicChange, ApiError> {
+    async fn read(
+        node: &Node,
+        body: &[u8],
+        timeout_ms: Option<u64>,
+    ) -> Result<TopicChange, ApiError> {
         let asked: Self = serde_json::from_slice(body).map_err(|e| {
             ApiError::invalid(format!(
                 "the body must say what is to be different, as in {{\"partitions\": 12}}: {e}"
             ))
         })?;
-        let change = asked.change(node).await?;
+        let change = asked.change(node, timeout_ms).await?;
         if change == TopicChange::default() {
             return Err(ApiError::invalid(
                 "say what is to be different: partitions, retention_ms, max_record_bytes, visibility, owner or labels",
@@ -92,9 +100,9 @@ impl AlterBody {
         Ok(change)
     }
 
-    async fn change(self, node: &Node) -> Result<TopicChange, ApiError> {
+    async fn change(self, node: &Node, timeout_ms: Option<u64>) -> Result<TopicChange, ApiError> {
         let owner = match self.owner {
-            Some(Some(name)) => Some(Some(owner_named(node, &name).await?)),
+            Some(Some(name)) => Some(Some(owner_named(node, &name, timeout_ms).await?)),
             Some(None) => Some(None),
             None => None,
         };
@@ -146,7 +154,8 @@ pub(super) async fn alter(
         ticket,
         timeout_ms: query.timeout_ms,
     };
-    let altered = write.run(&node, AlterBody::read(&node, &body), |topic, change| {
+    let asked = AlterBody::read(&node, &body, query.timeout_ms);
+    let altered = write.run(&node, asked, |topic, change| {
         TopicCommand::Alter(AlterTopic {
             name: name.clone(),
             incarnation: topic.topic.stamp.incarnation,
@@ -189,13 +198,14 @@ impl NewTopic {
     pub(super) async fn parts(
         self,
         node: &Node,
+        timeout_ms: Option<u64>,
     ) -> Result<(CreateTopic, TopicChange, Option<Bytes>), ApiError> {
         let schema = self.schema.map(|schema| Bytes::from(schema.to_string()));
         if let Some(schema) = &schema {
             must_be_usable(schema).await?;
         }
         let owner = match &self.owner {
-            Some(name) => Some(Some(owner_named(node, name).await?)),
+            Some(name) => Some(Some(owner_named(node, name, timeout_ms).await?)),
             None => None,
         };
         let topic = CreateTopic {

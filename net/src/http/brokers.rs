@@ -259,6 +259,17 @@ async fn own_record(
     Err(lease_lost(name, *fence))
 }
 
+/// Rejects a broker whose node has left the cluster or was replaced.
+async fn must_be_of_member(
+    view: &View,
+    name: &str,
+    record: &Record,
+    fence: u64,
+) -> Result<(), ApiError> {
+    let members = reading(view, View::held).await??.membership;
+    record.is_of(name, &members).then_some(()).ok_or_else(|| lease_lost(name, fence))
+}
+
 pub(super) async fn heartbeat(
     State(node): State<Arc<Node>>,
     path: Named,
@@ -269,10 +280,10 @@ pub(super) async fn heartbeat(
     let (Path(name), Query(DeleteQuery { timeout_ms })) = (path?, query?);
     let asked: Fenced = json_of(body, FENCED).await?;
     let (view, record) = own_record(&node, &name, &asked, timeout_ms).await?;
-    if !record.is_of(&name, &reading(&view, View::held).await??.membership) {
-        return Err(lease_lost(&name, asked.fence));
-    }
+    must_be_of_member(&view, &name, &record, asked.fence).await?;
     renew(&node, &name, &record, asked.fence, timeout_ms).await?;
+    // The renewal has brought this replica up to date, and the member may have been replaced before it.
+    must_be_of_member(&view, &name, &record, asked.fence).await?;
     granted(&view, &name, &record, asked.fence).await
 }
 

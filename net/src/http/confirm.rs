@@ -49,6 +49,11 @@ fn unknown(why: impl Into<String>) -> ApiError {
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "unknown", why).with("verdict", "unknown")
 }
 
+/// The response of a node that is too stale to authorize the request.
+pub(super) fn undecided(why: &str) -> ApiError {
+    unknown(why).with("reason", "no-answer").with("may_commit", false)
+}
+
 fn kept(keep: &Keep) -> ApiError {
     let error = unknown(keep.to_string()).with("reason", keep.code());
     match keep {

@@ -4,9 +4,12 @@
 //! understood: every write goes through [`permit`], and lists leave out what the caller may not see. A topic may let
 //! a user do what no role does, so that users are judged by the handler that has looked at it.
 
+mod conditions;
+pub(super) mod freshness;
+
 use super::intake::unescaped;
 use super::routes::{Right, Route};
-use super::{ApiError, deadline};
+use super::{ApiError, confirm};
 use crate::auth::Shown;
 use crate::auth::audit::{Deed, outcome, told};
 use crate::auth::caller::{Caller, Origin, Who};
@@ -21,6 +24,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64ct::{Base64, Encoding};
+use freshness::{Need, access_changes};
 use holdfast_consensus::LogId;
 use holdfast_fsm::records::KvValue;
 use holdfast_fsm::view::{At, WholeTopic};
@@ -64,12 +68,27 @@ pub(super) struct Leave {
 impl Leave {
     /// Looks again if users or their rights have changed since, and now and then: tokens expire.
     pub(super) async fn renew(&mut self, node: &Node) -> Result<(), ApiError> {
-        let changes = node.view().map_or(0, View::reserved_changes);
+        let changes = access_changes(node);
         if changes != self.changes || self.looked.elapsed() > LOOK_EVERY {
-            self.caller = node.auth().admit(node, &self.shown, self.from, Duration::ZERO).await?;
+            self.caller = freshness::identify(node, &self.shown, self.from).await?;
             (self.changes, self.looked) = (changes, Instant::now());
         }
         Ok(())
+    }
+
+    /// Rejects the response to a read if the caller has lost a right since it was identified. The handler may have
+    /// read a newer state than the one that authorized the request, for example after a barrier.
+    async fn recheck(&self, node: &Node) -> Result<(), ApiError> {
+        if access_changes(node) == self.changes {
+            return Ok(());
+        }
+        let now = node.auth().identify(node, &self.shown, self.from).await?;
+        if now.has_all_rights_of(&self.caller) {
+            return Ok(());
+        }
+        let why = "the caller's rights changed while the request was running; send it again";
+        Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", why)
+            .with("may_commit", false))
     }
 }
 
@@ -126,39 +145,73 @@ pub(super) async fn guard(
     }
 }
 
-/// Answers if the caller may have this route, and remembers who it is meanwhile.
+/// Identifies the caller, once the replica is fresh enough to decide.
+async fn authenticate(
+    node: &Node,
+    (need, within): (Need, Duration),
+    shown: Shown,
+    from: Origin,
+) -> Result<Leave, ApiError> {
+    need.meet(node, within).await?;
+    // Read first, so that a concurrent change is noticed later.
+    let changes = access_changes(node);
+    let caller = match need {
+        Need::LastKnown => node.auth().identify_for_status(node, &shown, from).await?,
+        _ => freshness::identify(node, &shown, from).await?,
+    };
+    Ok(Leave { caller, shown, from, changes, looked: Instant::now() })
+}
+
+/// The response to a request whose caller could not be identified.
+fn unidentified(node: &Node, route: &Route, why: ApiError) -> Response {
+    match why.said() {
+        ("not_ready" | "unavailable", message, _) if route.path == "/v1/confirm" => {
+            return confirm::undecided(message).into_response();
+        }
+        ("not_ready" | "unavailable" | "disk_full", ..) => {}
+        _ => node.metrics().count(REFUSED, "reason", "credentials"),
+    }
+    why.into_response()
+}
+
+/// Runs the handler of an authorized request.
+async fn handle(
+    node: &Node,
+    (route, need): (&Route, Need),
+    leave: Leave,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let pending = conditions::check(route, request.headers())?;
+    let is_read = need != Need::LastKnown && (route.method.is_safe() || need == Need::Read);
+    let reader = is_read.then(|| leave.clone());
+    let call = Call { caller: Arc::clone(&leave.caller), from: leave.from.address, leave };
+    let answer = CALL.scope(call, next.run(request)).await;
+    if let Some(reader) = reader.filter(|_| answer.status() != StatusCode::FORBIDDEN) {
+        reader.recheck(node).await?;
+    }
+    Ok(pending.apply(answer))
+}
+
+/// Authenticates and authorizes a request, runs its handler, and writes the audit log.
 async fn admit(node: Arc<Node>, route: &'static Route, request: Request, next: Next) -> Response {
     let right = route.right;
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-    let from = origin(&request);
-    // Read before it is judged: what changes meanwhile is looked at again.
-    let changes = node.view().map_or(0, View::reserved_changes);
+    let (from, query) = (origin(&request), request.uri().query().unwrap_or_default());
+    let (need, within) = (Need::of(route, query), freshness::timeout(&node, route, query));
     let known = match credentials(&request, from) {
-        // Somebody has to see how far a node has come.
-        Ok(shown) if right == Right::Cluster(Access::Read) => {
-            node.auth().identify(&node, &shown, from).await.map(|caller| (caller, shown))
-        }
-        Ok(shown) => {
-            let patience = patience(&node, &request);
-            let admitted = node.auth().admit(&node, &shown, from, patience).await;
-            admitted.map(|caller| (caller, shown))
-        }
+        Ok(shown) => authenticate(&node, (need, within), shown, from).await,
         Err(why) => Err(why),
     };
-    let (caller, shown) = match known {
-        Ok(known) => known,
-        Err(why) => {
-            node.metrics().count(REFUSED, "reason", "credentials");
-            return why.into_response();
-        }
+    let leave = match known {
+        Ok(leave) => leave,
+        Err(why) => return unidentified(&node, route, why),
     };
+    let caller = Arc::clone(&leave.caller);
     let judged = judge(route, &caller, &path);
     let was_let_in = judged.is_ok();
-    let looked = Instant::now();
-    let leave = Leave { caller: Arc::clone(&caller), shown, from, changes, looked };
-    let call = Call { caller: Arc::clone(&caller), from: from.address, leave };
     let answer = match judged {
-        Ok(()) => CALL.scope(call, next.run(request)).await,
+        Ok(()) => handle(&node, (route, need), leave, request, next).await.into_response(),
         Err(why) => why.into_response(),
     };
     let by_topic = matches!(right, Right::Topic(_)) && answer.status() == StatusCode::FORBIDDEN;
@@ -197,16 +250,6 @@ fn is_noted(right: Right, method: &Method) -> bool {
         Right::Administrator | Right::User => !method.is_safe(),
         _ => false,
     }
-}
-
-/// How long a request would wait for a node that is not ready yet. A local read does not.
-fn patience(node: &Node, request: &Request) -> Duration {
-    let query = request.uri().query().unwrap_or_default();
-    if request.method().is_safe() && !query.contains("linearizable") {
-        return Duration::ZERO;
-    }
-    let given = query.split('&').find_map(|part| part.strip_prefix("timeout_ms="));
-    deadline(node, given.and_then(|ms| ms.parse().ok()))
 }
 
 fn origin(request: &Request) -> Origin {

@@ -73,7 +73,7 @@ impl Alone {
     async fn user(&self, name: &str, grants: &[&str]) -> String {
         let administrator = grants == ["admin:cluster"];
         let grants: Vec<Grant> = grants.iter().map(|text| text.parse().expect("a grant")).collect();
-        change::set_role(&self.node, name, &grants).await.expect("a role");
+        change::set_role(&self.node, name, &grants, None).await.expect("a role");
         let (name, roles) = (name.to_owned(), vec![name.to_owned()]);
         let new = NewUser { name: name.clone(), password: None, roles, administrator };
         change::add_user(&self.node, new).await.expect("a user");
@@ -347,8 +347,7 @@ async fn a_token_ends_when_it_is_revoked_and_with_its_user() {
 async fn a_node_that_is_catching_up_takes_nobody_for_anybody() {
     let alone = Alone::begin().await;
     let here = Origin { address: Some([127, 0, 0, 1].into()), is_here: true };
-    let admit =
-        async || alone.node.auth().admit(&alone.node, &Shown::Nothing, here, Duration::ZERO).await;
+    let admit = async || guard::freshness::identify(&alone.node, &Shown::Nothing, here).await;
     assert_eq!(
         admit().await.map_err(|why| why.into_parts().0),
         Err(StatusCode::SERVICE_UNAVAILABLE)

@@ -87,17 +87,6 @@ fn understood(request: Request) -> Result<(Request, Preconditions), ApiError> {
     let preconditions = Preconditions::of(&parts.headers)?;
     if !matches!(parts.method, Method::GET | Method::HEAD | Method::OPTIONS) {
         whole_change(&parts.headers)?;
-        // Only a value can be compared and set at once, and only a topic altered by its version and deleted by its
-        // incarnation.
-        let compares = matches!(parts.method, Method::PUT | Method::PATCH)
-            || parts.method == Method::DELETE && parts.uri.path().starts_with("/v1/topics/");
-        if !compares && !preconditions.only_demand_existence() {
-            return Err(ApiError::invalid(format!(
-                "{} takes no If-None-Match, and no If-Match but *: only a PUT of a key compares and changes in one \
-                 step. To give a key up safely, PUT a value that says so, with If-Match or ?expected=",
-                parts.method
-            )));
-        }
     }
     Ok((Request::from_parts(parts, body), preconditions))
 }

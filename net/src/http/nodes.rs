@@ -3,7 +3,7 @@
 
 use super::members::{GRACE, LOOK_WITHIN, at_leader, unavailable};
 use super::partitions::LOOK_EVERY;
-use super::{ApiError, deadline};
+use super::{ApiError, deadline, newest_view};
 use crate::node::Node;
 use crate::plane::assign::live;
 use crate::plane::scene::{LISTED, Scene};
@@ -57,13 +57,14 @@ struct Look {
 
 impl Look {
     async fn take(node: &Node) -> Result<Self, ApiError> {
+        // A deposed leader still believes that it leads, and would report "done" or "nothing to change" from old state.
+        let view = newest_view(node, None).await?;
         let published = node.published();
         let replica: &ReplicaStatus = published.replica.as_ref().ok_or_else(ApiError::busy)?;
         // Nobody answers one that has lost the lead meanwhile: all would look even to it.
         if replica.leader != Some(node.member()) {
             return Err(unavailable("the leader has changed; what has begun goes on, ask again"));
         }
-        let view = node.view().ok_or_else(|| ApiError::not_ready("the store is not open"))?.clone();
         let membership = replica.membership.clone();
         let read = tokio::task::spawn_blocking(move || Scene::read(&view, &membership)).await;
         let scene = read.map_err(|e| ApiError::internal(format!("the look failed: {e}")))??;

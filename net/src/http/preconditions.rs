@@ -158,6 +158,23 @@ impl Preconditions {
         self.none_match.is_none() && matches!(self.matches, None | Some(Tags::Any))
     }
 
+    /// True for `If-None-Match: *` alone.
+    pub(super) fn only_demand_absence(&self) -> bool {
+        self.matches.is_none() && self.none_match == Some(Tags::Any)
+    }
+
+    /// For a resource without an entity tag: whether it must exist, must not exist, or `None` if either will do.
+    pub(super) fn existence(&self) -> Result<Option<bool>, ApiError> {
+        match (&self.matches, &self.none_match) {
+            (None, None) => Ok(None),
+            (Some(Tags::Any), None) => Ok(Some(true)),
+            (None, Some(Tags::Any)) => Ok(Some(false)),
+            _ => Err(ApiError::invalid(
+                "nothing was changed: this resource has no entity tag; send `If-Match: *`, `If-None-Match: *` or neither",
+            )),
+        }
+    }
+
     /// Whether they hold where nothing is (`None`), or something with this tag.
     pub(super) fn hold(&self, current: Option<&str>) -> Result<(), Missed> {
         let there = current.is_some();

@@ -244,7 +244,7 @@ pub(super) async fn create(
             "the body must be {{\"name\", \"partitions\", \"retention_ms\"?, ...}}: {e}"
         ))
     })?;
-    let (topic, with, schema) = new.parts(&node).await?;
+    let (topic, with, schema) = new.parts(&node, query.timeout_ms).await?;
     let (at, answer) = if with == TopicChange::default() && schema.is_none() {
         let command = Command::CreateTopic(topic.clone());
         let ticket = once.ticket(0, &command, b"")?;

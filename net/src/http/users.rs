@@ -3,6 +3,7 @@
 use super::ApiError;
 use super::guard::{Detail, caller};
 use super::intake::json_body;
+use super::preconditions::Preconditions;
 use super::status::PEER_WITHIN;
 use crate::auth::caller::{Caller, Who};
 use crate::auth::change::{self, NewUser};
@@ -13,7 +14,7 @@ use crate::node::Node;
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
-use axum::http::{Method, StatusCode};
+use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use futures_util::future::join_all;
@@ -194,15 +195,16 @@ pub(super) async fn roles(State(node): State<Arc<Node>>) -> Result<Json<Value>, 
 pub(super) async fn set_role(
     State(node): State<Arc<Node>>,
     name: Result<Path<String>, PathRejection>,
+    headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let Path(name) = name?;
+    let (Path(name), must_exist) = (name?, Preconditions::of(&headers)?.existence()?);
     let RoleBody { grants } = read(body, "{\"grants\": [\"ACCESS:KIND:PATTERN\", ...]}").await?;
     let detail = grants.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
     if grants.iter().any(Grant::is_of_streams) {
         super::streams::shut_older_builds_out(&node).await?;
     }
-    let set = change::set_role(&node, &name, &grants).await?;
+    let set = change::set_role(&node, &name, &grants, must_exist).await?;
     Ok(said(StatusCode::OK, detail, set))
 }
 

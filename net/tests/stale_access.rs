@@ -1,0 +1,298 @@
+//! Access control on replicas that have missed changes: new nodes, restarted nodes and paused nodes.
+
+use crate::common::{binary, eventually, holdfast, http, http_with, kill, listens, stderr};
+use crate::released::Trio;
+use holdfast_client::{Client, Error, Level, Options};
+use rustix::process::Signal;
+use serde_json::Value;
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::time::Duration;
+
+/// Longer than a state may be old and still authorize a write.
+const TOO_OLD: Duration = Duration::from_millis(3200);
+
+/// The `Authorization` header of the owner of a data directory. It is valid on that node only.
+pub(crate) fn owner(data: &Path) -> String {
+    let note = eventually("access.json is written", || fs::read(data.join("access.json")).ok());
+    let note: Value = serde_json::from_slice(&note).expect("JSON");
+    bearer(note["secret"].as_str().expect("a secret"))
+}
+
+pub(crate) fn bearer(token: &str) -> String {
+    format!("Authorization: Bearer {token}")
+}
+
+/// Sends a request until the cluster can serve it, and requires success.
+pub(crate) fn done(port: u16, by: &str, method: &str, path: &str, body: &str) -> Value {
+    let (status, text) = eventually(path, || {
+        Some(http_with(port, method, path, &[by], body.as_bytes())).filter(|(s, _)| *s != 503)
+    });
+    assert!(status < 300, "{method} {path}: {status} {text}");
+    serde_json::from_str(&text).unwrap_or_default()
+}
+
+/// Creates a user from this JSON and returns a token for it.
+pub(crate) fn user(port: u16, by: &str, name: &str, body: &str) -> String {
+    done(port, by, "PUT", &format!("/v1/users/{name}"), body);
+    let made = done(port, by, "POST", "/v1/tokens", &format!(r#"{{"user":"{name}"}}"#));
+    made["token"].as_str().expect("a token").to_owned()
+}
+
+pub(crate) const ADMIN: &str = r#"{"administrator":true}"#;
+
+/// A request that was sent, and whose response has not been read yet.
+struct InFlight(TcpStream);
+
+impl InFlight {
+    fn send(port: u16, by: Option<&str>, method: &str, path: &str, body: &str) -> Self {
+        let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
+        let by = by.map(|header| format!("{header}\r\n")).unwrap_or_default();
+        let head = format!("{method} {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n{by}");
+        write!(stream, "{head}content-length: {}\r\n\r\n{body}", body.len()).expect("sent");
+        Self(stream)
+    }
+
+    fn status(mut self) -> u16 {
+        let mut response = Vec::new();
+        self.0.read_to_end(&mut response).expect("a response");
+        let response = String::from_utf8_lossy(&response);
+        response.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status")
+    }
+
+    #[track_caller]
+    fn is_rejected(self) {
+        let status = self.status();
+        assert!([401, 403, 503].contains(&status), "{status}");
+    }
+}
+
+fn cluster(dir: &Path) -> Trio {
+    let mut trio = Trio::over(dir);
+    for node in 0..3 {
+        trio.start(node, binary(), &["--cluster-state", "new"]);
+    }
+    trio.all_ready();
+    trio
+}
+
+/// Creates the administrator alice and returns her header.
+fn secure(trio: &Trio) -> String {
+    bearer(&user(trio.port, &owner(&trio.data(0)), "alice", ADMIN))
+}
+
+/// Waits until n3 has applied everything so far, and makes n1 the leader.
+fn n3_follows(trio: &Trio, by: &str) {
+    done(trio.port, by, "POST", "/v1/members/n1/lead", "");
+    eventually("n3 is up to date", || {
+        let read = http_with(trio.port + 2, "GET", "/v1/kv?level=linearizable", &[by], b"");
+        (read.0 == 200).then_some(())
+    });
+}
+
+/// Restarts n3 while the other two are down, so that it has only its old state.
+fn restart_n3_alone(trio: &mut Trio) -> u16 {
+    let port = trio.port + 2;
+    (0..2).for_each(|node| trio.stop(node));
+    trio.start(2, binary(), &[]);
+    eventually("n3 looks for a leader", || {
+        (listens(port) && http(port, "GET", "/readyz", b"").1.contains("no leader")).then_some(())
+    });
+    port
+}
+
+fn restart_the_others(trio: &mut Trio) {
+    for node in 0..2 {
+        trio.start(node, binary(), &[]);
+    }
+    trio.all_ready();
+}
+
+fn client(port: u16, token: &str) -> Client {
+    let options = Options { timeout: Duration::from_secs(60), ..Options::default() };
+    Client::with_token([format!("127.0.0.1:{port}")], options, token).expect("an endpoint")
+}
+
+#[track_caller]
+fn assert_absent(trio: &Trio, by: &str, key: &str) {
+    let path = format!("/v1/kv/{key}?level=linearizable&timeout_ms=60000");
+    let (status, value) = http_with(trio.port, "GET", &path, &[by], b"");
+    assert_eq!(status, 404, "{key} = {value}");
+}
+
+#[test]
+fn a_replacement_node_never_serves_an_anonymous_caller() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = cluster(dir.path());
+    let (alice, port) = (secure(&trio), trio.port + 2);
+    n3_follows(&trio, &alice);
+    trio.kill(2);
+    let old = dir.path().join("old");
+    fs::rename(trio.data(2), &old).expect("moved");
+    fs::create_dir(trio.data(2)).expect("created");
+    fs::rename(old.join("data"), trio.data(2).join("data")).expect("moved");
+    trio.start(2, binary(), &[]);
+    eventually("n3 listens", || listens(port).then_some(()));
+    std::thread::scope(|threads| {
+        for (method, path) in [("PUT", "/v1/kv/anonymous"), ("GET", "/v1/export")] {
+            threads.spawn(move || {
+                let status = eventually("n3 decides", || {
+                    Some(InFlight::send(port, None, method, path, "").status())
+                        .filter(|status| *status != 503)
+                });
+                assert_eq!(status, 401, "{method} {path}");
+            });
+        }
+        eventually("n3 is replaced", || {
+            let replaced = http_with(trio.port, "POST", "/v1/members/n3/replace", &[&alice], b"");
+            (replaced.0 == 200).then_some(())
+        });
+    });
+    assert_absent(&trio, &alice, "anonymous");
+}
+
+#[test]
+fn a_node_that_missed_the_first_administrator_rejects_anonymous_callers_after_a_restart() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = cluster(dir.path());
+    trio.stop(2);
+    let alice = secure(&trio);
+    let port = restart_n3_alone(&mut trio);
+    assert_eq!(http(port, "GET", "/v1/status?scope=local", b"").0, 200, "it can be diagnosed");
+    let requests = [
+        ("PUT", "/v1/kv/anonymous?timeout_ms=60000"),
+        ("GET", "/v1/export?timeout_ms=60000"),
+        ("GET", "/v1/kv?max_age_ms=1&timeout_ms=60000"),
+    ];
+    let requests = requests.map(|(method, path)| InFlight::send(port, None, method, path, ""));
+    restart_the_others(&mut trio);
+    requests.into_iter().for_each(InFlight::is_rejected);
+    assert_absent(&trio, &alice, "anonymous");
+}
+
+#[test]
+fn a_restarted_node_accepts_no_token_that_was_revoked_while_it_was_down() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = cluster(dir.path());
+    let alice = secure(&trio);
+    let bob = user(trio.port, &alice, "bob", ADMIN);
+    n3_follows(&trio, &alice);
+    trio.stop(2);
+    done(trio.port, &alice, "DELETE", "/v1/users/bob", "");
+    let port = restart_n3_alone(&mut trio);
+    assert_eq!(http_with(port, "GET", "/v1/users", &[&bearer(&bob)], b"").0, 503);
+    let runtime = tokio::runtime::Runtime::new().expect("threads");
+    let by_binary = {
+        let bob = bob.clone();
+        runtime.spawn(async move { client(port, &bob).put("binary", "x").await })
+    };
+    let path = "/v1/kv/http?timeout_ms=60000";
+    let by_http = InFlight::send(port, Some(&bearer(&bob)), "PUT", path, "x");
+    restart_the_others(&mut trio);
+    by_http.is_rejected();
+    let written = runtime.block_on(by_binary).expect("no panic");
+    assert!(matches!(&written, Err(Error::Refused { code, .. }) if code == "unauthorized"));
+    assert_absent(&trio, &alice, "http");
+    assert_absent(&trio, &alice, "binary");
+}
+
+/// Runs `meanwhile` while n3 is paused, so that n3 is behind when it reads the requests that were sent to it.
+fn while_n3_is_paused<T>(trio: &Trio, by: &str, meanwhile: impl FnOnce() -> T) -> T {
+    n3_follows(trio, by);
+    kill(trio.node(2).pid(), Signal::STOP);
+    let sent = meanwhile();
+    kill(trio.node(2).pid(), Signal::CONT);
+    sent
+}
+
+#[test]
+fn a_lagging_node_changes_users_and_roles_on_the_current_state() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let trio = cluster(dir.path());
+    let (alice, n1, n3) = (secure(&trio), trio.port, trio.port + 2);
+    let bob = bearer(&user(n1, &alice, "bob", "{}"));
+    for round in 0..5 {
+        let requests = while_n3_is_paused(&trio, &alice, || {
+            done(n1, &alice, "PUT", "/v1/users/bob/roles", ADMIN);
+            done(n1, &alice, "PUT", &format!("/v1/users/gone{round}"), "{}");
+            let new = bearer(&user(n1, &alice, &format!("new{round}"), ADMIN));
+            let topic = format!(r#"{{"name":"t{round}","partitions":1,"owner":"new{round}"}}"#);
+            [
+                InFlight::send(n3, Some(&alice), "PUT", "/v1/users/bob/roles", "{}"),
+                InFlight::send(n3, Some(&alice), "DELETE", &format!("/v1/users/gone{round}"), ""),
+                InFlight::send(n3, Some(&alice), "POST", "/v1/topics", &topic),
+                InFlight::send(n3, Some(&new), "GET", "/v1/kv", ""),
+            ]
+        });
+        let statuses = requests.map(InFlight::status);
+        assert!(statuses.iter().all(|status| [200, 201, 503].contains(status)), "{statuses:?}");
+        if statuses[0] == 200 {
+            done(n1, &alice, "GET", "/v1/kv?level=linearizable", "");
+            assert_eq!(http_with(n1, "GET", "/v1/users", &[&bob], b"").0, 403, "bob is demoted");
+        }
+    }
+}
+
+#[test]
+fn a_lagging_node_gives_a_demoted_administrator_nothing_new() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let trio = cluster(dir.path());
+    let (alice, n1, n3) = (secure(&trio), trio.port, trio.port + 2);
+    for round in 0..3 {
+        let bob = bearer(&user(n1, &alice, &format!("bob{round}"), ADMIN));
+        let roles = format!("/v1/users/bob{round}/roles");
+        let requests = while_n3_is_paused(&trio, &alice, || {
+            done(n1, &alice, "PUT", &roles, "{}");
+            let mut requests = vec![
+                InFlight::send(n3, Some(&bob), "PUT", &roles, ADMIN),
+                InFlight::send(n3, Some(&bob), "GET", "/v1/kv?level=linearizable", ""),
+                InFlight::send(n3, Some(&bob), "GET", "/v1/export", ""),
+            ];
+            if round == 0 {
+                std::thread::sleep(TOO_OLD);
+                requests.push(InFlight::send(n3, Some(&bob), "PUT", "/v1/kv/late", "x"));
+            }
+            requests
+        });
+        requests.into_iter().for_each(InFlight::is_rejected);
+    }
+    assert_absent(&trio, &alice, "late");
+}
+
+#[test]
+fn a_partitioned_node_serves_local_reads_and_sends_unknown_tokens_elsewhere() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = cluster(dir.path());
+    let (alice, port) = (secure(&trio), trio.port + 2);
+    let bob = user(trio.port, &alice, "bob", ADMIN);
+    done(trio.port, &alice, "PUT", "/v1/kv/a", "1");
+    n3_follows(&trio, &alice);
+    (0..2).for_each(|node| trio.kill(node));
+    std::thread::sleep(TOO_OLD);
+    for path in ["/v1/kv/a", "/v1/kv/a?max_age_ms=3600000", "/v1/export?level=local", "/v1/users"] {
+        assert_eq!(http_with(port, "GET", path, &[&alice], b"").0, 200, "{path}");
+    }
+    let runtime = tokio::runtime::Runtime::new().expect("threads");
+    let read = runtime.block_on(async { client(port, &bob).get("a", Level::Local).await });
+    assert!(read.expect("served").is_some());
+    assert_eq!(http(port, "GET", "/v1/kv/a", b"").0, 401);
+    assert_eq!(http_with(port, "GET", "/v1/kv/a", &[&bearer("hf_0")], b"").0, 503);
+    let (status, body) = http_with(port, "PUT", "/v1/kv/a?timeout_ms=200", &[&alice], b"2");
+    assert!(status == 503 && body.contains(r#""may_commit":false"#), "{status} {body}");
+}
+
+#[test]
+fn a_node_without_a_cluster_tells_its_owner_which_members_are_missing() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Trio::over(dir.path());
+    trio.start(0, binary(), &["--cluster-state", "new"]);
+    let data = trio.data(0);
+    owner(&data);
+    let add = ["user", "add", "alice", "--admin", "--no-password", "--timeout", "2", "--data-dir"];
+    let args = [&add[..], &[data.to_str().expect("UTF-8")]].concat();
+    eventually("the error names n2 and n3", || {
+        stderr(&holdfast(&args)).contains("waiting for n2, n3").then_some(())
+    });
+}
