@@ -1,6 +1,7 @@
 //! Many writes in one request: each is answered as it would be alone.
 
-use crate::common::{Dev, http, kill};
+use crate::common::{Dev, http, http_with, kill};
+use crate::stale_access::{ADMIN, bearer, done, owner, user};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -184,5 +185,32 @@ fn without_a_quorum_every_write_has_its_answer_in_time() {
     assert_eq!(outcomes[0]["may_commit"], outcomes[2]["may_commit"], "{answer}");
     // The second write of a key is not sent behind one that may still take effect.
     assert_eq!(outcomes[1]["may_commit"], false, "{answer}");
+    dev.stop();
+}
+
+#[test]
+fn a_retry_does_not_let_a_rejected_write_overtake_a_later_one() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dev = Dev::start(dir.path(), 1, &[]);
+    let port = dev.http;
+    let alice = bearer(&user(port, &owner(&dir.path().join("n1")), "alice", ADMIN));
+    done(port, &alice, "PUT", "/v1/roles/r", r#"{"grants":["write:topics:*","write:keys:*"]}"#);
+    let bob = bearer(&user(port, &alice, "bob", r#"{"roles":["r"]}"#));
+    let body = json!({"writes": [
+        {"delete_topic": {"name": "t"}},
+        {"create_topic": {"name": "t", "partitions": 1}},
+        {"put": {"key": "other", "value": "x"}},
+    ]});
+    let send = || {
+        let headers = [&bob, "Idempotency-Key: k"];
+        let (_, text) = http_with(port, "POST", "/v1/batch", &headers, body.to_string().as_bytes());
+        statuses(&serde_json::from_str(&text).expect("JSON"))
+    };
+    let first = send();
+    done(port, &alice, "PUT", "/v1/roles/r", r#"{"grants":["admin:topics:*","write:keys:*"]}"#);
+    let second = send();
+    let topic = http_with(port, "GET", "/v1/topics/t", &[&alice], b"");
+    assert_eq!(topic.0, 200, "the delete ran after the create: {first:?}, then {second:?}");
+    assert_eq!((first, second), (vec![403, 409, 200], vec![404, 201, 200]));
     dev.stop();
 }

@@ -154,21 +154,18 @@ impl Put {
 }
 
 impl Change {
-    /// Carries it out as the request for it alone would.
+    /// Submits the write as a request of its own would. An error means that the state machine gave no answer.
     async fn run(
         &self,
         node: &Node,
         once: &IdempotencyKey,
         timeout_ms: u64,
-    ) -> Result<(StatusCode, Value), ApiError> {
+    ) -> Result<(LogId, Answer), ApiError> {
         let ticket = once.ticket(self.position, &self.command, b"")?;
-        let (at, answer) = match &self.command {
-            Command::DeleteTopic(c) => {
-                delete_once(node, ticket, c.clone(), Some(timeout_ms)).await?
-            }
-            other => write_once(node, ticket, other, Some(timeout_ms)).await?,
-        };
-        self.answered(at, &answer)
+        match &self.command {
+            Command::DeleteTopic(c) => delete_once(node, ticket, c.clone(), Some(timeout_ms)).await,
+            other => write_once(node, ticket, other, Some(timeout_ms)).await,
+        }
     }
 
     fn answered(&self, at: LogId, answer: &Answer) -> Result<(StatusCode, Value), ApiError> {
@@ -204,34 +201,51 @@ fn by_target(writes: Vec<Write>) -> Result<Vec<Vec<Change>>, ApiError> {
     Ok(turns)
 }
 
-/// Carries the writes of one target out, one behind the other. None follows one that may still take
-/// effect: that one could overtake it.
+/// Submits the writes of one target one after the other.
+///
+/// Invariant: they take effect in the order of the request, however often it is retried with its idempotency key.
 async fn in_turn(
     node: &Node,
     once: &IdempotencyKey,
     turn: Vec<Change>,
     until: Instant,
 ) -> Vec<(usize, Value)> {
-    let (mut outcomes, mut in_doubt) = (Vec::with_capacity(turn.len()), None);
+    let (mut outcomes, mut blocked) = (Vec::with_capacity(turn.len()), None::<ApiError>);
     for change in turn {
-        let left = until.saturating_duration_since(Instant::now()).as_millis();
-        let result = match in_doubt {
-            Some(earlier) => Err(behind(earlier)),
-            None => change.run(node, once, u64::try_from(left).unwrap_or(u64::MAX)).await,
-        };
-        if result.as_ref().is_err_and(ApiError::may_commit) {
-            in_doubt = Some(change.position);
+        if let Some(why) = &blocked {
+            outcomes.push(change.outcome(Err(why.clone())));
+            continue;
         }
-        outcomes.push(change.outcome(result));
+        let left = until.saturating_duration_since(Instant::now()).as_millis();
+        let result = change.run(node, once, u64::try_from(left).unwrap_or(u64::MAX)).await;
+        blocked = result.as_ref().err().and_then(|e| blocks(change.position, e, once.is_given()));
+        outcomes.push(change.outcome(result.and_then(|(at, answer)| change.answered(at, &answer))));
     }
     outcomes
 }
 
-fn behind(earlier: usize) -> ApiError {
-    let why = format!(
-        "nothing was written: writes[{earlier}] changes the same and may still commit; read before trying again"
-    );
-    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", why).with("may_commit", false)
+/// The outcome of later writes to the same target, if the failed write at `position` could overtake them.
+///
+/// It can if it is still in flight. With an idempotency key it also can if it was rejected before it reached the
+/// log: no answer is stored for it, so a retry would execute it and only replay the answers of the later writes.
+fn blocks(position: usize, failure: &ApiError, has_key: bool) -> Option<ApiError> {
+    let (code, _, may_commit) = failure.said();
+    let (status, code, state) = match code {
+        _ if may_commit => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "unavailable",
+            "may still commit; read before trying again",
+        ),
+        // The answer of another request is stored under this key, so a retry is rejected too.
+        "idempotency_key_reused" => return None,
+        _ if !has_key => return None,
+        "unavailable" | "not_ready" | "busy" | "disk_full" => {
+            (StatusCode::SERVICE_UNAVAILABLE, "unavailable", "was rejected; send the batch again")
+        }
+        _ => (StatusCode::CONFLICT, "refused", "was rejected; correct or remove it"),
+    };
+    let why = format!("nothing was written: writes[{position}] has the same target and {state}");
+    Some(ApiError::new(status, code, why).with("may_commit", false))
 }
 
 /// The body of a request in JSON that may be this long, with its part of the memory that all such bodies share.

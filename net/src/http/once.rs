@@ -56,6 +56,11 @@ impl IdempotencyKey {
         }
     }
 
+    /// True if the request has a key, and may therefore be sent again.
+    pub(super) const fn is_given(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// What names the write at place `part` of the request; `more` is what else it depends on.
     pub(super) fn ticket(
         &self,
