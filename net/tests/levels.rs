@@ -77,3 +77,42 @@ fn a_new_entry_type_waits_for_the_last_member_by_name_and_then_shuts_older_build
     assert!(stderr(&join).contains("does not know entries of type 1013"), "{}", stderr(&join));
     trio.stop_all();
 }
+
+/// Bootstraps a cluster, kills n3, and restarts the other two.
+fn restarted_without_n3(dir: &std::path::Path, flags_of_n3: &[&str]) -> Trio {
+    let mut trio = Trio::over(dir);
+    for node in 0..3 {
+        let flags = if node == 2 { flags_of_n3 } else { &[] };
+        trio.start(node, binary(), &[&["--cluster-state", "new"][..], flags].concat());
+    }
+    trio.all_ready();
+    trio.kill(2);
+    (0..2).for_each(|node| trio.stop(node));
+    for node in 0..2 {
+        trio.start(node, binary(), &[]);
+    }
+    (0..2).for_each(|node| trio.ready(node));
+    trio
+}
+
+#[test]
+fn a_restarted_majority_remembers_the_version_of_a_member_that_is_down() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let trio = restarted_without_n3(dir.path(), &[]);
+    eventually("the write is accepted", || {
+        let (status, body) = write(&trio, 0);
+        assert!(!body.contains("older_member"), "{body}");
+        (status == 200).then_some(())
+    });
+}
+
+#[test]
+fn an_older_member_that_is_down_still_blocks_new_entry_types_after_a_restart() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let trio = restarted_without_n3(dir.path(), &OLDER);
+    eventually("the write is rejected because of n3", || {
+        let (status, body) = write(&trio, 0);
+        assert_eq!(status, 503, "{body}");
+        body.contains("\"older_member\":\"n3\"").then_some(())
+    });
+}

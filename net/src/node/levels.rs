@@ -1,5 +1,8 @@
 //! Which entry types each member knows. While a cluster is upgraded its members run different builds, and a type may
 //! be used once all of them know it: whoever does not would stop at its entry.
+//!
+//! The last handshake of each member counts, and is [remembered](super::remembered) across restarts. Otherwise a
+//! restarted majority could use no new type while another member is down.
 
 use super::Node;
 use crate::clock;
@@ -9,10 +12,15 @@ use holdfast_fsm::command::kind;
 pub(crate) use holdfast_fsm::levels::TYPE_OF_FIRST_RELEASE;
 use holdfast_fsm::levels::{may_use, to_be_known};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Pause between two lines about a member that holds others up.
 const SAID_EVERY: Micros = 60_000_000;
+
+/// The build and the newest entry type of members, from the last handshake with each.
+pub(super) type Builds = BTreeMap<MemberId, (String, u16)>;
 
 /// The entry types of this node, and what was said of them.
 #[derive(Debug)]
@@ -23,12 +31,31 @@ pub(super) struct Levels {
     told: AtomicU16,
     /// When it was last said that a member holds others up; zero for never.
     said_at: AtomicU64,
+    /// Includes those from before this node started.
+    builds: Mutex<Builds>,
 }
 
 impl Levels {
     pub(super) fn new(newest: u16) -> Self {
         let newest = newest.min(kind::NEWEST);
-        Self { newest, told: AtomicU16::new(TYPE_OF_FIRST_RELEASE), said_at: AtomicU64::new(0) }
+        Self {
+            newest,
+            told: AtomicU16::new(TYPE_OF_FIRST_RELEASE),
+            said_at: AtomicU64::new(0),
+            builds: Mutex::default(),
+        }
+    }
+
+    fn builds(&self) -> MutexGuard<'_, Builds> {
+        self.builds.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds the builds that an earlier process stored. A handshake of this process takes precedence.
+    pub(super) fn recall(&self, stored: &Builds) {
+        let mut builds = self.builds();
+        for (member, build) in stored {
+            builds.entry(*member).or_insert_with(|| build.clone());
+        }
     }
 
     /// True if this is the first entry of its type that leaves this node.
@@ -46,8 +73,9 @@ impl Levels {
 /// What a member runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Level {
+    member: MemberId,
     pub(crate) name: String,
-    /// Its build and the newest entry type that it knows; `None` if it was not heard of since this node started.
+    /// Its build and the newest entry type that it knows; `None` if this node has never connected to it.
     pub(crate) runs: Option<(String, u16)>,
 }
 
@@ -62,7 +90,7 @@ impl Level {
             Some((build, newest)) => {
                 format!("{} (build {build}, which knows entry types up to {newest})", self.name)
             }
-            None => format!("{} (not heard of since this node started)", self.name),
+            None => format!("{} (version unknown: it has not connected to this node)", self.name),
         }
     }
 }
@@ -70,6 +98,8 @@ impl Level {
 impl Node {
     /// What each member runs, in the order of their names: this one too, and those whose removal is not committed.
     pub(crate) fn levels(&self) -> Vec<Level> {
+        // Locked first, so that an older handshake cannot overwrite a newer one.
+        let mut builds = self.levels.builds();
         let (published, seen, me) = (self.published(), self.peers.seen(), self.peers.me());
         let leaving = self.state.leaving();
         let members = published.replica.iter().flat_map(|replica| &replica.membership.names);
@@ -79,12 +109,17 @@ impl Node {
                 true => Some(&me),
                 false => seen.get(name).map(|seen| &seen.hello).filter(|h| h.member == *member),
             };
-            let runs = hello.map(|hello| (hello.build.clone(), hello.newest_type));
-            Level { name: name.clone(), runs }
+            builds.extend(hello.map(|hello| (*member, (hello.build.clone(), hello.newest_type))));
+            Level { member: *member, name: name.clone(), runs: builds.get(member).cloned() }
         };
         let mut levels: Vec<_> = members.map(level).collect();
         levels.sort_by(|a, b| a.name.cmp(&b.name));
         levels
+    }
+
+    /// The known builds of the current members.
+    pub(super) fn builds(&self) -> Builds {
+        self.levels().into_iter().filter_map(|level| Some((level.member, level.runs?))).collect()
     }
 
     /// The newest entry type that the store has applied.
@@ -158,8 +193,8 @@ mod tests {
 
     #[test]
     fn who_was_not_heard_of_may_run_the_first_release() {
-        let away = Level { name: "n2".to_owned(), runs: None };
+        let away = Level { member: MemberId(2), name: "n2".to_owned(), runs: None };
         assert_eq!(away.newest(), TYPE_OF_FIRST_RELEASE);
-        assert!(away.told().starts_with("n2 (not heard of"));
+        assert!(away.told().starts_with("n2 (version unknown"));
     }
 }

@@ -1,12 +1,15 @@
 //! Where the other members were last met, and what they had promised: a small file in the data directory. So a
 //! node finds them again after `initial_members` was left out, and knows one that comes back with less.
 //!
+//! The file also stores each member's [entry types](super::levels). Like the addresses, they are void in a copy.
+//!
 //! Addresses are hints and prove nothing; who is there is decided by the handshake. A directory without the file
 //! opens, and builds that do not know it leave it alone. The addresses in a copy of the file are void: whoever starts a
 //! copy of a directory must not reach the members of the first one by surprise, so the file names its own inode. What
 //! members promised stays true wherever the file goes, within the cluster and the recovery epoch that it names.
 
 use super::Node;
+use super::levels::Builds;
 use super::state::Phase;
 use crate::peer::{PeerAddress, Peers};
 use crate::said::Said;
@@ -41,6 +44,8 @@ pub(super) struct Memory {
     in_groups: Vec<(u64, Testimony)>,
     /// In which cluster and recovery epoch; earlier builds did not say.
     history: Option<String>,
+    /// Which build each member ran.
+    builds: Builds,
 }
 
 fn history(me: &Hello) -> String {
@@ -48,8 +53,10 @@ fn history(me: &Hello) -> String {
 }
 
 impl Memory {
-    fn of(peers: &Peers) -> Self {
+    fn of(node: &Node) -> Self {
+        let peers = &node.peers;
         Self {
+            builds: node.builds(),
             addresses: peers.last_known(),
             testimonies: peers.memories(),
             in_groups: peers.memories_in_groups(),
@@ -67,6 +74,7 @@ impl Memory {
         let promised =
             |(group, told): (u64, Testimony)| (group, told.of, told.term, told.voted_for);
         (&self.addresses, &self.history) != (&written.addresses, &written.history)
+            || self.builds != written.builds
             || !self.told().map(promised).eq(written.told().map(promised))
     }
 }
@@ -143,8 +151,16 @@ fn parse(inode: u64, text: &str) -> Found {
         testimonies: text.lines().filter_map(testimony).collect(),
         in_groups: text.lines().filter_map(in_group).collect(),
         history: text.lines().find_map(|line| line.strip_prefix("history=")).map(str::to_owned),
+        builds: text.lines().filter(|_| !moved).filter_map(build).collect(),
     };
     Found { moved, memory }
+}
+
+/// `member 2 knows type 1020 in build 0.1.0`.
+fn build(line: &str) -> Option<(MemberId, (String, u16))> {
+    let (member, rest) = line.strip_prefix("member ")?.split_once(" knows type ")?;
+    let (newest, build) = rest.split_once(" in build ")?;
+    Some((MemberId(member.parse().ok()?), (build.to_owned(), newest.parse().ok()?)))
 }
 
 /// `member 2 in start 3 had term 5 vote 1 entry 4 9`, in decimal.
@@ -196,6 +212,11 @@ fn render(inode: u64, memory: &Memory) -> String {
         );
         text.push_str(&line);
     }
+    for (member, (build, newest)) in &memory.builds {
+        // The text comes from a peer, and must not look like another kind of line.
+        let build = build.replace(|c: char| !c.is_ascii_graphic(), "_");
+        text.push_str(&format!("member {} knows type {newest} in build {build}\n", member.0));
+    }
     text
 }
 
@@ -215,13 +236,13 @@ fn write_down(node: &Node) -> io::Result<Memory> {
     // The node's end may come while the keeper writes: whoever writes last has looked last.
     static ONE: Mutex<()> = Mutex::new(());
     let _one = ONE.lock().unwrap_or_else(PoisonError::into_inner);
-    let memory = Memory::of(&node.peers);
+    let memory = Memory::of(node);
     write(&node.config.data_dir, &memory).map(|()| memory)
 }
 
 /// An orderly end: what the last moments brought is not lost.
 pub(super) fn at_end(node: &Node) {
-    if read(&node.config.data_dir).written() != Some(Memory::of(&node.peers))
+    if read(&node.config.data_dir).written() != Some(Memory::of(node))
         && let Err(e) = write_down(node)
     {
         tracing::warn!("the addresses of the peers could not be written down: {e}");
@@ -231,6 +252,9 @@ pub(super) fn at_end(node: &Node) {
 /// Keeps the file up to date until the node stops. A held member changes no byte of its directory.
 pub(super) async fn keep(node: Arc<Node>, mut written: Option<Memory>) {
     const SUBJECT: &str = "remembered addresses";
+    if let Some(stored) = &written {
+        node.levels.recall(&stored.builds);
+    }
     let said = Said::default();
     let mut written_at = Instant::now();
     loop {
@@ -241,7 +265,7 @@ pub(super) async fn keep(node: Arc<Node>, mut written: Option<Memory>) {
             Phase::Stopping | Phase::Stopped(_) => return,
             Phase::Starting | Phase::Waiting(_) => continue,
         }
-        let memory = Memory::of(&node.peers);
+        let memory = Memory::of(&node);
         let held = published.replica.as_ref().is_none_or(|replica| replica.held.is_some());
         let due = written_at.elapsed() >= WRITE_EVERY && written.as_ref() != Some(&memory);
         let is_news = written.as_ref().is_none_or(|written| memory.is_news_to(written));
@@ -276,6 +300,7 @@ mod tests {
             testimonies: vec![told],
             in_groups: vec![(7, told)],
             history: Some(history(&member(9, 0))),
+            builds: [(of, ("0.1.0".to_owned(), 1020))].into(),
         }
     }
 
@@ -297,7 +322,7 @@ mod tests {
         }
         let copy = tempfile::tempdir().expect("a directory");
         fs::copy(dir.path().join(FILE), copy.path().join(FILE)).expect("copied");
-        let memory = Memory { addresses: Vec::new(), ..known(2) };
+        let memory = Memory { addresses: Vec::new(), builds: Builds::new(), ..known(2) };
         assert_eq!(read(copy.path()), Found { moved: true, memory });
     }
 
