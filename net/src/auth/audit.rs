@@ -127,7 +127,7 @@ impl Audit {
         if self.lines.try_send((outcome == "done", line)).is_err()
             && self.said.is_due("audit log", "full")
         {
-            tracing::warn!("the audit log lacks lines: the disk takes them too slowly");
+            tracing::warn!("dropped audit log lines because the disk is too slow");
         }
     }
 }
@@ -142,7 +142,7 @@ fn keep(lines: &Receiver<(bool, Vec<u8>)>, mut done: Sheet, mut refused: Sheet) 
             let path = sheet.path.display().to_string();
             if said.is_due(&path, &e.to_string()) {
                 let line = String::from_utf8_lossy(line.trim_ascii_end());
-                tracing::warn!("{path} lacks lines: {e}; the first one was {line}");
+                tracing::warn!("cannot write to {path}: {e}; the first lost line was {line}");
             }
         }
     }

@@ -79,7 +79,7 @@ impl Caller {
                 return self.must_look_at_users(access);
             }
             if key.starts_with(TOPICS_PREFIX.as_bytes()) {
-                let why = "what is said of topics is read and changed at /v1/topics alone";
+                let why = "topic metadata can only be read and changed through /v1/topics";
                 return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", why));
             }
         }
@@ -87,14 +87,14 @@ impl Caller {
             && access > Access::Read
             && key.starts_with(STREAMS_PREFIX.as_bytes())
         {
-            let why = "streams are changed at /v1/streams alone";
+            let why = "streams can only be changed through /v1/streams";
             return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", why));
         }
         if let Subject::Key(key) = to
             && access > Access::Read
             && key.starts_with(KV_LIFETIMES)
         {
-            let why = "under _holdfast/ttl/ the cluster keeps how long keys live: nobody else writes there";
+            let why = "_holdfast/ttl/ is read-only: the cluster stores the TTLs of keys there";
             return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", why));
         }
         match self.may(access, to) {
@@ -105,8 +105,7 @@ impl Caller {
 
     fn must_look_at_users(&self, access: Access) -> Result<(), ApiError> {
         if access > Access::Read {
-            let why =
-                "users and their rights are changed by `holdfast user`, `role` and `token` alone";
+            let why = "users and their rights can only be changed with `holdfast user`, `role` and `token`";
             return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", why));
         }
         match self.is_administrator() {

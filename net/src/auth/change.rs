@@ -160,20 +160,21 @@ pub(crate) async fn add_user(node: &Node, new: NewUser) -> Result<Value, ApiErro
         .await?
         .is_none_or(|held| held.record.administrators.is_empty());
     if is_first && !administrator {
-        let why = "the first user must be an administrator (--admin): from then on everybody needs credentials, and \
-                   somebody has to be able to give them";
+        let why = "the first user must be an administrator (--admin): creating a user turns authentication on, and \
+         only an administrator can create more";
         return Err(conflict("no_administrator", why));
     }
     let password = hashed(node, password).await?;
     let id = random(token::random_hex::<16>())?;
     let user = User::new(id.clone(), password, roles, clock::wall_millis());
     if !put(node, user_key(&name), None, &user).await? {
-        return Err(conflict("user_exists", format!("there is a user {name} already")));
+        return Err(conflict("user_exists", format!("user {name} already exists")));
     }
     if administrator {
         let made = change_state(node, |state| {
             if is_first && !state.administrators.is_empty() {
-                let why = "somebody else has just made the first administrator; ask for it there";
+                let why =
+                    "another request has just created the first administrator; log in as that user";
                 return Err(conflict("administrator_exists", why));
             }
             state.administrators.insert(name.clone(), id.clone());
@@ -195,7 +196,7 @@ async fn depose(node: &Node, name: &str) -> Result<(), ApiError> {
     change_state(node, |state| {
         if state.administrators.remove(name).is_some() && state.administrators.is_empty() {
             let why = format!(
-                "{name} is the last administrator: make another one first (`holdfast user add NAME --admin`)"
+                "{name} is the last administrator: create another one first (`holdfast user add NAME --admin`)"
             );
             return Err(conflict("last_administrator", why));
         }
@@ -347,7 +348,7 @@ pub(crate) async fn add_token(
     sweep(node, &hash, now).await?;
     if !put(node, token_key(&hash), None, &record).await? {
         return Err(ApiError::internal(
-            "two tokens are the same: the system's random numbers are none",
+            "generated a duplicate token: the system's random number generator is broken",
         ));
     }
     Ok(json!({ "token": shown, "id": id(&hash), "user": name, "expires_ms": expires_ms }))
@@ -418,7 +419,7 @@ pub(crate) async fn remove_token(
 pub(crate) async fn set_strangers(node: &Node, strangers: Strangers) -> Result<Value, ApiError> {
     change_state(node, |state| {
         if !state.administrators.is_empty() {
-            let why = "there are administrators, so everybody needs credentials";
+            let why = "the cluster has an administrator, so authentication is always required";
             return Err(conflict("administrator_exists", why));
         }
         state.strangers = strangers;

@@ -158,7 +158,7 @@ impl Door {
         };
         if let Err(e) = write() {
             tracing::warn!(
-                "{}: {e}; `--data-dir` opens no way into this node until it has started again",
+                "{}: {e}; commands with `--data-dir` cannot authenticate until this node restarts",
                 self.dir.join(FILE).display()
             );
         }

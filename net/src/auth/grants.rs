@@ -52,7 +52,7 @@ impl fmt::Display for Subject<'_> {
             Self::Key(key) => write!(f, "the key {:?}", String::from_utf8_lossy(key)),
             Self::Keys(b"") => f.write_str("all keys"),
             Self::Keys(prefix) => {
-                write!(f, "the keys that begin with {:?}", String::from_utf8_lossy(prefix))
+                write!(f, "the keys that start with {:?}", String::from_utf8_lossy(prefix))
             }
             Self::Topic(name) => write!(f, "the topic {name:?}"),
             Self::Stream(name, None) => write!(f, "the stream {name:?}"),
@@ -164,8 +164,9 @@ impl FromStr for Grant {
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = || {
             format!(
-                "{text:?} is no grant: write read, write or admin, then :keys:KEY, :topics:TOPIC, :streams:STREAM or \
-                 :cluster; a * at the end of a name stands for whatever follows, as in write:keys:app/*"
+                "{text:?} is not a valid grant: use read, write or admin, then :keys:KEY, :topics:TOPIC, \
+                 :streams:STREAM or \
+                 :cluster; a * at the end of a name matches any suffix, as in write:keys:app/*"
             )
         };
         let mut parts = text.splitn(3, ':');
@@ -187,7 +188,7 @@ impl FromStr for Grant {
             }
             (Some("cluster"), None) if access == Access::Write => {
                 return Err(
-                    "the cluster is granted for read or for admin, which is everything".to_owned()
+                    "write:cluster does not exist: use read:cluster, or admin:cluster for full access".to_owned()
                 );
             }
             (Some("cluster"), None) => Scope::Cluster,
@@ -195,7 +196,7 @@ impl FromStr for Grant {
         };
         if text.len() > GRANT_MAX || text.chars().any(char::is_control) {
             return Err(format!(
-                "a grant has at most {GRANT_MAX} bytes, and no control characters"
+                "a grant can have at most {GRANT_MAX} bytes, and no control characters"
             ));
         }
         Ok(Self { access, scope })

@@ -235,7 +235,7 @@ impl Auth {
         if let Shown::Member { name, seal, request } = shown {
             return match members::is_member(self, node, name, request, seal).await {
                 true => Ok(Arc::new(Caller::trusted(Who::Member(name.clone())))),
-                false => Err(unknown("this node and the one that asks do not share a token")),
+                false => Err(unknown("the calling node and this node have different peer tokens")),
             };
         }
         match policy.await? {
@@ -250,9 +250,9 @@ impl Auth {
     pub(crate) fn no_administrator(&self) -> ApiError {
         let dir = self.door().dir().display().to_string();
         unknown(format!(
-            "this cluster has no administrator yet, and until then answers callers on the machines of its members \
-             alone. On one of them run `holdfast user add NAME --admin --data-dir {dir}`; or, if everybody who \
-             reaches the API may do everything, `holdfast cluster open --data-dir {dir}`"
+            "this cluster has no administrator yet, so it only serves callers on a member's own machine. On a \
+             member, run `holdfast user add NAME --admin --data-dir {dir}`. To give every caller full access \
+              instead, run `holdfast cluster open --data-dir {dir}`"
         ))
     }
 
@@ -291,11 +291,11 @@ impl Auth {
                 }
             }
             Shown::Unreadable => Err(unknown(
-                "the header Authorization is neither `Bearer TOKEN` nor `Basic` with a name and a password",
+                "the Authorization header is neither `Bearer TOKEN` nor `Basic` with a name and a password",
             )),
             Shown::Nothing | Shown::Member { .. } => Err(unknown(
-                "this cluster asks for credentials: `holdfast login NAME` gets a token, which goes into \
-                 HOLDFAST_TOKEN, or into the header `Authorization: Bearer TOKEN`",
+                "this cluster requires credentials: run `holdfast login NAME`, or pass a token in HOLDFAST_TOKEN or \
+                 the header `Authorization: Bearer TOKEN`",
             )),
         }
     }
@@ -311,7 +311,7 @@ impl Auth {
                 Ok(caller)
             }
             _ => Err(unknown(
-                "the token is unknown, revoked or expired; `holdfast login NAME` gets another one",
+                "the token is unknown, revoked or expired; run `holdfast login NAME` to get a new one",
             )),
         }
     }

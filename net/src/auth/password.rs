@@ -28,9 +28,9 @@ const PROVED_MAX: usize = 4096;
 /// Why a password was neither proved nor refused.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unproved {
-    #[error("too many passwords wait to be checked; try again in a moment, or use a token")]
+    #[error("too many password checks are queued; try again in a moment, or use a token")]
     Busy,
-    #[error("a password has {} characters or more, and at most {} bytes", LENGTH.0, LENGTH.1)]
+    #[error("a password must have at least {} characters and at most {} bytes", LENGTH.0, LENGTH.1)]
     Length,
     #[error("the password cannot be hashed: {0}")]
     Failed(String),

@@ -33,7 +33,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
     let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '@');
     if name.is_empty() || name.len() > NAME_MAX || !name.chars().all(good) {
         return Err(format!(
-            "{name:?} is no name for a user or role; use 1 to {NAME_MAX} letters, digits, dots, -, _ and @"
+            "{name:?} is not a valid user or role name; use 1 to {NAME_MAX} letters, digits, dots, -, _ and @"
         ));
     }
     Ok(())

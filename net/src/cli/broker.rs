@@ -11,16 +11,16 @@ use hyper::Method;
 
 #[derive(Subcommand)]
 pub(super) enum BrokerCommand {
-    /// List the brokers that have registered, and whether they live
+    /// List the registered brokers and their state
     List {
         #[command(flatten)]
         client: ClientArgs,
         #[command(flatten)]
         read: ReadArgs,
     },
-    /// Forget a dead broker: its node gets partitions again, as if it never had one
+    /// Forget a dead broker: its node can be assigned partitions again
     Forget {
-        /// Its node
+        /// Name of the broker's node
         node: String,
         #[command(flatten)]
         client: ClientArgs,

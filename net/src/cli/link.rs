@@ -15,27 +15,27 @@ use serde_json::{Value, json};
 
 #[derive(Subcommand)]
 pub(super) enum LinkCommand {
-    /// Let a topic be fed from another one
+    /// Link a child topic to a parent, whose records brokers copy to it
     Attach {
-        /// The topic that is fed
+        /// The child topic
         child: String,
-        /// The topic that feeds it
+        /// The parent topic
         #[arg(long, value_name = "TOPIC")]
         parent: String,
-        /// How long a record waits before it is handed on: 500ms, 30s, 1h
+        /// Delay before a record is copied: 500ms, 30s, 1h
         #[arg(long, value_name = "TIME", value_parser = millis, default_value = "0")]
         delay: u64,
-        /// The first record to hand on, for each partition of the parent: 120,98,0 [default: all records]
+        /// First offset to copy, for each partition of the parent: 120,98,0 [default: all records]
         #[arg(long, value_name = "OFFSETS", value_delimiter = ',')]
         tails: Option<Vec<u64>>,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// End the link of a topic to its parent
+    /// Remove the link between a topic and its parent
     Detach {
-        /// The topic that is fed
+        /// The child topic
         child: String,
-        /// End only this attachment, as `attach` and `list` show it, and never a later one
+        /// Detach only if the link has this attachment number, as shown by `attach` and `list`
         #[arg(long, value_name = "N")]
         attachment: Option<u64>,
         #[command(flatten)]
@@ -43,9 +43,9 @@ pub(super) enum LinkCommand {
     },
     /// Move each partition of a child off the node that has the same partition of its parent
     Separate {
-        /// The topic that is fed
+        /// The child topic
         child: String,
-        /// Show what would move, and move nothing
+        /// Show the moves without performing them
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]

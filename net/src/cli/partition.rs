@@ -38,14 +38,14 @@ impl Named {
 
 #[derive(Subcommand)]
 pub(super) enum PartitionCommand {
-    /// List partitions with their owners, and where they move
+    /// List partitions with their owners and moves in progress
     List {
-        /// Only those of this topic
+        /// Only partitions of this topic
         topic: Option<String>,
-        /// Only those that this node owns, or that move to it
+        /// Only partitions that this node owns or is receiving
         #[arg(long, value_name = "NAME")]
         node: Option<String>,
-        /// Only those that move
+        /// Only partitions that are moving
         #[arg(long)]
         moving: bool,
         #[command(flatten)]
@@ -57,16 +57,16 @@ pub(super) enum PartitionCommand {
     Move {
         /// TOPIC/PARTITION, such as orders/0
         partition: Named,
-        /// Name of the node that is to own it
+        /// Name of the new owner
         #[arg(long, value_name = "NODE")]
         to: String,
-        /// The disk of its owner is lost for good: the other node takes over without its records
+        /// The owner's disk is permanently lost: move the partition without its records
         #[arg(long)]
         lost: bool,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Give up the move of a partition; its owner stays
+    /// Abort the move of a partition; it keeps its current owner
     Abort {
         /// TOPIC/PARTITION, such as orders/0
         partition: Named,

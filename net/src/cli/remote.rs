@@ -12,20 +12,20 @@ use serde_json::{Value, json};
 
 #[derive(Subcommand)]
 pub(super) enum RemoteCommand {
-    /// Make a remote; its credential is asked for, or is the first line of standard input
+    /// Add a remote cluster. Prompts for its credential, or reads the first line of standard input
     Add {
-        /// Where it is: https://other.example:7600
+        /// URL of the remote, such as https://other.example:7600
         #[arg(long)]
         url: String,
         #[command(flatten)]
         about: About,
     },
-    /// Change a remote. Another URL or user needs the credential again
+    /// Change a remote. Changing the URL or user requires the credential again
     Set {
-        /// Where it is
+        /// New URL
         #[arg(long)]
         url: Option<String>,
-        /// Ask for a new credential, or take the first line of standard input. It is never an argument
+        /// Prompt for a new credential, or read the first line of standard input
         #[arg(long)]
         credential: bool,
         #[command(flatten)]
@@ -33,26 +33,26 @@ pub(super) enum RemoteCommand {
     },
     /// Remove a remote
     Remove {
-        /// Its name
+        /// Name of the remote
         name: String,
-        /// End its feeds too
+        /// Also remove its feeds
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// List remotes and feeds, and which key has sealed what
+    /// List remotes and feeds, and the key that encrypts each credential
     List {
         #[command(flatten)]
         read: ReadArgs,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Seal all credentials with the first key of the file, so that the others can go
+    /// Re-encrypt all credentials with the first key in the key file, so that the other keys can be removed
     Reseal(ClientArgs),
-    /// Let a topic of this cluster feed one of a remote
+    /// Create a feed that sends a local topic's records to a topic of a remote
     Attach {
-        /// The topic that feeds it
+        /// The local topic
         #[arg(long, value_name = "TOPIC")]
         parent: String,
         /// The first record to send, for each partition of the parent: 120,98,0 [default: all records]
@@ -61,13 +61,13 @@ pub(super) enum RemoteCommand {
         #[command(flatten)]
         feed: Target,
     },
-    /// End a feed
+    /// Remove a feed
     Detach(Attachment),
-    /// Let brokers send nothing for now
+    /// Pause a feed
     Pause(Attachment),
-    /// Let them go on
+    /// Resume a paused feed
     Resume(Attachment),
-    /// Let them leave out the records of a partition below an offset
+    /// Skip the records of a partition below an offset
     Skip {
         /// The partition of the parent
         #[arg(long, value_name = "N")]
@@ -82,12 +82,12 @@ pub(super) enum RemoteCommand {
 
 #[derive(Args)]
 pub(super) struct About {
-    /// Its name
+    /// Name of the remote
     name: String,
-    /// As whom brokers log in there
+    /// User name with which brokers log in to the remote
     #[arg(long)]
     user: Option<String>,
-    /// A line for people
+    /// Free-form description
     #[arg(long)]
     note: Option<String>,
     #[command(flatten)]
@@ -98,7 +98,7 @@ pub(super) struct About {
 pub(super) struct Target {
     /// The remote
     remote: String,
-    /// The topic there
+    /// The topic on the remote
     topic: String,
     #[command(flatten)]
     client: ClientArgs,
@@ -108,7 +108,7 @@ pub(super) struct Target {
 pub(super) struct Attachment {
     #[command(flatten)]
     feed: Target,
-    /// Only this attachment, as `attach` and `list` show it, and never a later one [default: the one in force]
+    /// Act only if the feed has this attachment number, as shown by `attach` and `list` [default: the current one]
     #[arg(long, value_name = "N")]
     attachment: Option<u64>,
 }
@@ -216,7 +216,7 @@ pub(super) async fn remote(command: RemoteCommand) -> Result<(), Failure> {
             let needs_it = *credential || url.is_some() || about.user.is_some();
             if !needs_it && about.note.is_none() {
                 return Err(Failure::usage(
-                    "say what is to change: --url, --user, --credential or --note",
+                    "give at least one of --url, --user, --credential or --note",
                 ));
             }
             about.write(Method::PATCH, url.as_ref(), needs_it).await

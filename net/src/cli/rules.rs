@@ -12,23 +12,23 @@ use std::ops::RangeInclusive;
 
 #[derive(Args)]
 pub(super) struct RulesArgs {
-    /// What becomes of an empty node whose name is free
+    /// What to do with an empty node whose name is not a member's
     #[arg(long, value_enum)]
     join: Option<Joining>,
-    /// An empty node takes the place of the member whose name it bears once that one was silent for so many
-    /// seconds (at least 60), but of no two members within an hour; `never` ends that
+    /// Replace a member with an empty node of the same name after this many seconds of silence (at least 60).
+    /// At most one member is replaced per hour. `never` turns this off
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     replace_after: Option<Patience>,
-    /// The leader answers linearizable reads without asking the others, who acknowledge nothing to a later leader
-    /// for so long: after its death writes wait for that. It needs clocks that run equally fast, to a tenth. From
-    /// 100ms to 10s, or `off`
+    /// Let the leader serve linearizable reads under a lease of this length, without a quorum round trip. After a
+    /// leader fails, writes wait until its lease ends. Clock rates must differ by less than 10%. 100ms to 10s, or
+    /// `off`
     #[arg(long, value_name = "DURATION", value_parser = lease)]
     lease_reads: Option<Lease>,
-    /// Leadership is handed to one of these members, separated by commas, whenever one keeps up; `none` ends that
+    /// Transfer leadership to one of these members (comma-separated) whenever one is up to date. `none` turns
+    /// this off
     #[arg(long, value_name = "NAMES")]
     prefer_leaders: Option<String>,
-    /// For at least so long the cluster can prove to a broker that something was deleted: 1s or more, such as 7d,
-    /// or `forever`
+    /// Minimum time to keep tombstones, which confirm deletions to brokers: 1s or more, such as 7d, or `forever`
     #[arg(long, value_name = "TIME", value_parser = kept)]
     keep_tombstones: Option<Kept>,
     #[command(flatten)]
@@ -48,7 +48,9 @@ fn seconds(text: &str) -> Result<Patience, String> {
     let number = text.trim_end_matches(['s', ' ']).parse().ok();
     let long = number.filter(|seconds| *seconds >= SILENCE_MIN);
     long.map(|seconds| Patience(Some(seconds))).ok_or_else(|| {
-        format!("give {SILENCE_MIN} seconds or more, since a machine takes as long to start again, or `never`")
+        format!(
+            "give {SILENCE_MIN} seconds or more, because a reboot can take that long, or `never`"
+        )
     })
 }
 
@@ -108,7 +110,9 @@ async fn members_in<'a>(list: &'a str, client: &ClientArgs) -> Result<Vec<&'a st
     let names: Vec<&str> =
         list.split([',', ' ']).map(str::trim).filter(|name| !name.is_empty()).collect();
     if names.is_empty() {
-        return Err(Failure::usage("--prefer-leaders names nobody; `none` ends the rule"));
+        return Err(Failure::usage(
+            "--prefer-leaders names nobody; use `none` to remove the preference",
+        ));
     }
     names.iter().copied().try_for_each(known)?;
     Ok(names)

@@ -74,7 +74,7 @@ async fn owner_named(
     let wanted = name.to_owned();
     let found = reading(view, move |view| auth::topics::owner(view, &wanted)).await??;
     found.ok_or_else(|| {
-        let why = format!("there is no user {name:?} who could own a topic (`holdfast user list`)");
+        let why = format!("the owner {name:?} is not a user; see `holdfast user list`");
         ApiError::new(StatusCode::NOT_FOUND, "not_found", why)
     })
 }
@@ -88,13 +88,14 @@ impl AlterBody {
     ) -> Result<TopicChange, ApiError> {
         let asked: Self = serde_json::from_slice(body).map_err(|e| {
             ApiError::invalid(format!(
-                "the body must say what is to be different, as in {{\"partitions\": 12}}: {e}"
+                "the body must list the fields to change, as in {{\"partitions\": 12}}: {e}"
             ))
         })?;
         let change = asked.change(node, timeout_ms).await?;
         if change == TopicChange::default() {
             return Err(ApiError::invalid(
-                "say what is to be different: partitions, retention_ms, max_record_bytes, visibility, owner or labels",
+                "give at least one field to change: partitions, retention_ms, max_record_bytes, visibility, owner \
+                 or labels",
             ));
         }
         Ok(change)

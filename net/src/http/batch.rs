@@ -275,7 +275,10 @@ pub(super) async fn batch(
     let Batch { writes } = serde_json::from_slice(&body)
         .map_err(|e| ApiError::invalid(format!("the body must be {{\"writes\": [...]}}: {e}")))?;
     if writes.len() > WRITES_MAX {
-        let why = format!("a request takes {WRITES_MAX} writes, and this one has {}", writes.len());
+        let why = format!(
+            "a batch can have at most {WRITES_MAX} writes, and this one has {}",
+            writes.len()
+        );
         return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", why));
     }
     let turns = by_target(writes)?;

@@ -177,7 +177,8 @@ pub(super) async fn register(
     let view = newest_view(&node, timeout_ms).await?;
     let members = reading(&view, View::held).await??.membership;
     let Some(member) = brokers::bearer(&name, &members) else {
-        let why = format!("{name:?} is no member; a broker bears the name of its node");
+        let why =
+            format!("{name:?} is not a member; a broker must register under the name of its node");
         return Err(ApiError::new(StatusCode::NOT_FOUND, "not_found", why));
     };
     let record = asked.checked(member)?;
@@ -315,7 +316,7 @@ pub(super) async fn forget(
     };
     match txn::propose(&node, &asked, None, timeout_ms).await? {
         (_, false, _) => {
-            let why = format!("the broker of {name} lives; stop it first");
+            let why = format!("the broker of {name} still holds its lease; stop it first");
             Err(ApiError::new(StatusCode::CONFLICT, "lease_held", why))
         }
         (_, true, found) if found == [Outcome::Missing] => {

@@ -277,7 +277,8 @@ fn credentials(request: &Request, from: Origin) -> Result<Shown, ApiError> {
         && !request.method().is_safe()
         && is_of_another_site(request.headers(), host, is_local)
     {
-        let why = "a page of another site asks for this; programs that send an Origin show a token";
+        let why =
+            "cross-site request rejected; a program that sends an Origin header must use a token";
         return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", why));
     }
     Ok(shown)

@@ -98,11 +98,11 @@ fn framed(parts: &Parts) -> Result<(), ApiError> {
         values.any(|value| !value.as_bytes().eq_ignore_ascii_case(known.as_bytes()))
     };
     if other(&EXPECT, "100-continue") {
-        let why = "of all expectations the server knows 100-continue alone";
+        let why = "the only supported value of Expect is 100-continue";
         return Err(ApiError::new(StatusCode::EXPECTATION_FAILED, "invalid_argument", why));
     }
     if other(&TRANSFER_ENCODING, "chunked") {
-        let why = "the body may come in chunks, but in no other transfer encoding";
+        let why = "the only supported Transfer-Encoding is chunked";
         return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, "invalid_argument", why)
             .with("may_commit", false));
     }
@@ -110,7 +110,7 @@ fn framed(parts: &Parts) -> Result<(), ApiError> {
         let wanted = parts.headers.get(name);
         if wanted.is_some_and(|method| method.as_bytes() != parts.method.as_str().as_bytes()) {
             return Err(ApiError::invalid(format!(
-                "{name} is not understood: send the method itself"
+                "{name} is not supported: use the HTTP method directly"
             )));
         }
     }
@@ -125,19 +125,18 @@ fn whole_change(headers: &HeaderMap) -> Result<(), ApiError> {
         return Err(ApiError::new(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
             "invalid_argument",
-            "a body with a Content-Encoding is not unpacked: send it as it is; or, to store a packed value, leave \
-             the header out",
+            "Content-Encoding is not supported: send the body uncompressed, or omit the header to store compressed bytes",
         ));
     }
     if headers.contains_key(CONTENT_RANGE) {
         return Err(ApiError::invalid(
-            "a part of a value cannot be written (Content-Range): send the whole value",
+            "partial writes (Content-Range) are not supported: send the whole value",
         ));
     }
     for name in [IF_UNMODIFIED_SINCE, HeaderName::from_static("if")] {
         if headers.contains_key(&name) {
             return Err(ApiError::invalid(format!(
-                "{name} cannot be kept, since nothing here has a date or a lock: use If-Match with the ETag of the \
+                "the {name} header is not supported: use If-Match with the ETag of the \
                  value, or ?expected="
             )));
         }
@@ -158,7 +157,7 @@ pub(super) async fn whole(body: Body, most: usize, larger: ApiError) -> Result<B
         Err(_) => Err(ApiError::new(
             StatusCode::REQUEST_TIMEOUT,
             "request_timeout",
-            format!("the body was not there within {} s; nothing was done", BODY_WITHIN.as_secs()),
+            format!("the body did not arrive within {} s; nothing was done", BODY_WITHIN.as_secs()),
         )
         .with("may_commit", false)),
     }
@@ -185,7 +184,7 @@ pub(super) fn object<T: serde::de::DeserializeOwned>(
     let wrong = |why: &str| ApiError::invalid(format!("the body must be {form}: {why}"));
     // A list would be read as the fields in their order.
     if !body.trim_ascii_start().starts_with(b"{") {
-        return Err(wrong("it is no object"));
+        return Err(wrong("it is not a JSON object"));
     }
     serde_json::from_slice(body).map_err(|e| wrong(&e.to_string()))
 }
@@ -208,13 +207,12 @@ fn well_formed(uri: &Uri) -> Result<(), ApiError> {
     for (what, text) in [("path", uri.path()), ("query", uri.query().unwrap_or_default())] {
         let bytes = unescaped(text).ok_or_else(|| {
             ApiError::invalid(format!(
-                "the {what} has a % without two hexadecimal digits behind it"
+                "the {what} has a % that is not followed by two hexadecimal digits"
             ))
         })?;
         if std::str::from_utf8(&bytes).is_err() {
             return Err(ApiError::invalid(format!(
-                "the {what} is not UTF-8 once its escapes are read; values that are no text go into the body, or \
-                 into expected_hex"
+                "the {what} is not UTF-8 after percent-decoding; send binary values in the body or in expected_hex"
             )));
         }
     }

@@ -190,14 +190,14 @@ fn not_attached(child: &str, parent: &str, answer: &Answer) -> ApiError {
                 .with("attachment", incarnation)
         }
         Answer::WouldFeedItself => {
-            conflict("would_feed_itself", format!("the records of {child} would come back to it"))
+            conflict("would_feed_itself", format!("the link would create a cycle through {child}"))
         }
         Answer::WrongTails { partitions } => ApiError::invalid(format!(
             "tails: give one number for each partition of {parent}, which has {partitions}"
         )),
         Answer::NotFound => not_found(&format!("{child} or {parent}")),
         Answer::WrongIncarnation { current } => other_incarnation(
-            format!("nothing was attached: another topic lives under the name {child} or {parent}"),
+            format!("nothing was attached: {child} or {parent} has a different incarnation"),
             current,
         ),
         _ => unexpected(answer),
@@ -222,7 +222,7 @@ pub(super) async fn detach(
         }
         (_, Answer::NotFound) => Err(no_link(&child)),
         (_, Answer::WrongIncarnation { current }) => Err(other_incarnation(
-            format!("nothing was detached: attachment {current} of {child} is in force"),
+            format!("nothing was detached: the current attachment of {child} is {current}"),
             current,
         )),
         (_, other) => Err(unexpected(&other)),

@@ -63,7 +63,9 @@ impl Look {
         let replica: &ReplicaStatus = published.replica.as_ref().ok_or_else(ApiError::busy)?;
         // Nobody answers one that has lost the lead meanwhile: all would look even to it.
         if replica.leader != Some(node.member()) {
-            return Err(unavailable("the leader has changed; what has begun goes on, ask again"));
+            return Err(unavailable(
+                "the leader has changed; moves in progress continue, so repeat the request",
+            ));
         }
         let membership = replica.membership.clone();
         let read = tokio::task::spawn_blocking(move || Scene::read(&view, &membership)).await;
@@ -128,12 +130,12 @@ impl Look {
         // The order is repeated until it is done, and so also when the lost disk has nothing left.
         if lost && all_answer && owned > 0 && !self.has_lost_a_disk(name) {
             return Err(refused(format!(
-                "{name} answers, and gives its partitions with their records"
+                "{name} is reachable, so it is not lost; drain it without --lost to keep its records"
             )));
         }
         let others = self.scene.staying(&self.live);
         if owned > 0 && !others.iter().any(|owner| owner.node != name) {
-            let why = format!("nobody is there who could take the partitions of {name}");
+            let why = format!("no other node can take the partitions of {name}");
             let stays = |other: &&String| *other != name && !self.scene.wishes.drains(other);
             return Err(match self.members.iter().find(stays) {
                 Some(other) if self.scene.dead.contains(other) => unavailable(format!(
@@ -158,8 +160,8 @@ impl Look {
         if away > 0 {
             let who = if self.answers(name) { "an earlier disk of " } else { "" };
             return Some(format!(
-                "{who}{name} does not answer, and nobody else can copy the records of its {away} {}: bring it back, \
-                 or give them up with --lost if the disk is",
+                "{who}{name} does not answer, so no node can copy the records of its {away} {}: bring it back, \
+                 or discard them with --lost if the disk is gone permanently",
                 partitions(away)
             ));
         }

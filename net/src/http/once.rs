@@ -42,8 +42,8 @@ impl IdempotencyKey {
         let key = if second.is_none() { parse(first) } else { None };
         key.map(|key| Self(Some(key))).ok_or_else(|| {
             ApiError::invalid(format!(
-                "Idempotency-Key is one key of 1 to {KEY_MAX} visible characters, with or without double quotes \
-                 around it; a random UUID for each request is a good one"
+                "Idempotency-Key must be one key of 1 to {KEY_MAX} visible characters, with or without double quotes \
+                 around it; use a random UUID for each request"
             ))
         })
     }
@@ -199,14 +199,14 @@ pub(super) fn settled(at: LogId, answer: OnceAnswer) -> Result<(LogId, Bytes), A
         OnceAnswer::OtherRequest { index } => Err(ApiError::new(
             StatusCode::UNPROCESSABLE_ENTITY,
             "idempotency_key_reused",
-            "nothing was written: another request came with this Idempotency-Key; take a new key for each request",
+            "nothing was written: this Idempotency-Key was used for a different request; use a new key for each request",
         )
         .with("index", index)
         .with("may_commit", false)),
         OnceAnswer::Full => Err(ApiError::new(
             StatusCode::TOO_MANY_REQUESTS,
             "busy",
-            "nothing was written: too many answers of the last minute are kept for other keys; try again in a moment, \
+            "nothing was written: too many idempotency keys were used in the last minute; try again in a moment, \
              or without an Idempotency-Key",
         )
         .with("may_commit", false)),

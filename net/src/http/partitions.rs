@@ -78,7 +78,7 @@ impl ListQuery {
 fn partition(text: &str) -> Result<(String, u32), ApiError> {
     let parts = text.rsplit_once('/');
     let parts = parts.and_then(|(topic, number)| Some((topic.to_owned(), number.parse().ok()?)));
-    parts.ok_or_else(|| ApiError::invalid(format!("{text:?} is no TOPIC/PARTITION")))
+    parts.ok_or_else(|| ApiError::invalid(format!("{text:?} is not of the form TOPIC/PARTITION")))
 }
 
 fn render(row: &Assignment) -> Value {
@@ -188,7 +188,7 @@ async fn placement(
     let Path((topic, number)) = path?;
     caller()?.must(Access::Write, Subject::Topic(&topic))?;
     rules::topic_name(&topic).map_err(ApiError::broken)?;
-    let bad = |_| ApiError::invalid(format!("{number:?} is no number of a partition"));
+    let bad = |_| ApiError::invalid(format!("{number:?} is not a partition number"));
     let number: u32 = number.parse().map_err(bad)?;
     let view = newest_view(node, timeout_ms).await?;
     find(&view, &topic, number).await
@@ -198,7 +198,9 @@ async fn find(view: &View, topic: &str, number: u32) -> Result<Assignment, ApiEr
     let name = topic.to_owned();
     let found = super::reading(view, move |view| view.assignment(&name, number)).await??;
     found.value.ok_or_else(|| {
-        let why = format!("{topic}/{number} has no owner: there is no such partition, or not yet");
+        let why = format!(
+            "{topic}/{number} has no owner: the partition does not exist or is not assigned yet"
+        );
         ApiError::new(StatusCode::NOT_FOUND, "not_found", why)
     })
 }
@@ -253,7 +255,7 @@ pub(super) async fn change(
             return Ok(Json(said).into_response());
         }
         if row.target.as_ref().is_none_or(|target| target.owner.node != query.to) {
-            return Err(refused(format!("the move of {topic}/{number} was given up")));
+            return Err(refused(format!("the move of {topic}/{number} was aborted")));
         }
         if Instant::now() >= until {
             let why = format!(
@@ -281,7 +283,10 @@ async fn begin(node: &Node, row: &Assignment, query: &MoveQuery) -> Result<bool,
         return Ok(false);
     }
     if query.lost && owner_answers {
-        let why = format!("{} answers, and gives {of} with its records", row.owner.node);
+        let why = format!(
+            "{} is reachable, so it is not lost; move {of} without --lost to keep its records",
+            row.owner.node
+        );
         return Err(refused(why));
     }
     let incarnation = match &row.target {
@@ -300,7 +305,7 @@ async fn begin(node: &Node, row: &Assignment, query: &MoveQuery) -> Result<bool,
             };
             let view = node.view().ok_or_else(ApiError::busy)?;
             if super::reading(view, Wishes::read).await??.drains(&query.to) {
-                let why = format!("{} is to own no partitions", query.to);
+                let why = format!("{} is draining", query.to);
                 return Err(refused(format!(
                     "{why}; `holdfast node resume {}` ends that",
                     query.to
@@ -336,11 +341,8 @@ fn too_early(node: &Node, row: &Assignment) -> Result<Option<String>, ApiError> 
     // A leader that is new may never have heard it.
     let led_for = published.leads_since.map_or(0, |since| clock::now().saturating_sub(since));
     let silent = Duration::from_micros(peer.silent.unwrap_or(led_for));
-    let why = || {
-        format!(
-            "{name} may be away for a moment only, and counts as lost {LOST_AFTER:?} after it was heard"
-        )
-    };
+    let why =
+        || format!("{name} responded recently; it counts as lost after {LOST_AFTER:?} of silence");
     Ok((silent < LOST_AFTER).then(why))
 }
 
@@ -357,7 +359,7 @@ async fn moved(node: &Node, command: &Command, timeout_ms: Option<u64>) -> Resul
         | Answer::MoveUnderWay { .. }
         | Answer::NoMove { .. }
         | Answer::AlreadyOwner => {
-            Err(refused("somebody else has moved the partition meanwhile; look at it again"))
+            Err(refused("the partition was moved concurrently; check its owner and try again"))
         }
         other => Err(unexpected(&other)),
     }
@@ -417,7 +419,7 @@ pub(super) async fn abort(
     let under_way = row.target.as_ref().map(|target| target.stamp.incarnation);
     let wanted = under_way.filter(|under_way| query.of.is_none_or(|of| of == *under_way));
     if query.of.is_some_and(|of| of == row.stamp.incarnation) {
-        return Err(refused("the move is complete, and cannot be given up any more"));
+        return Err(refused("the move is complete, and can no longer be aborted"));
     }
     if let Some(incarnation) = wanted {
         moved(&node, &aborting(&row, incarnation), query.timeout_ms).await?;

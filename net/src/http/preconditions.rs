@@ -40,7 +40,7 @@ impl Tags {
         for value in headers.get_all(name) {
             let bad = || {
                 ApiError::invalid(format!(
-                    "{name} is * or a list of entity tags in double quotes, as ETag shows them"
+                    "{name} must be * or a list of entity tags in double quotes, as ETag shows them"
                 ))
             };
             let text = value.to_str().map_err(|_| bad())?.trim();
@@ -199,7 +199,7 @@ impl Preconditions {
             Err(Missed::NoneMatch) if !is_whole => answer,
             Ok(()) => answer,
             Err(Missed::Match) => {
-                let why = "what is there now has none of the entity tags in If-Match";
+                let why = "the current ETag matches none of the entity tags in If-Match";
                 ApiError::new(StatusCode::PRECONDITION_FAILED, "precondition_failed", why)
                     .into_response()
             }

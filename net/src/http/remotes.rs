@@ -118,7 +118,7 @@ fn keys(node: &Node) -> Result<Keys, ApiError> {
         ApiError::new(StatusCode::CONFLICT, "no_key", format!("{}: {why}", node.config().name))
     };
     let none =
-        "no file has the keys for credentials; give every node the same one as remotes.key_file";
+        "no key file is configured; set remotes.key_file to a copy of the same file on every node";
     Keys::read(node.remote_keys().ok_or_else(|| lacking(none.to_owned()))?).map_err(lacking)
 }
 

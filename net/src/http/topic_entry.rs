@@ -181,7 +181,7 @@ fn undecodable(at: LogId, why: &str) -> ApiError {
 fn altered(topic: &WholeTopic) -> ApiError {
     let name = &topic.topic.stamp.name;
     let why = format!(
-        "nothing was changed: topic {name} is not what had the entity tag in If-Match; read it and decide again"
+        "nothing was changed: topic {name} does not match the condition in the request's headers; read it again"
     );
     ApiError::new(StatusCode::PRECONDITION_FAILED, "precondition_failed", why)
         .with("incarnation", topic.topic.stamp.incarnation)
@@ -209,7 +209,7 @@ pub(super) fn refused(name: &str, answer: TopicAnswer) -> ApiError {
             StatusCode::CONFLICT,
             "fewer_partitions",
             format!(
-                "topic {name} has {partitions} partitions, and never fewer: their records would go"
+                "topic {name} has {partitions} partitions; the count cannot be reduced, because records would be lost"
             ),
         )
         .with("partitions", partitions),

@@ -128,7 +128,7 @@ pub(super) fn deleted(name: &str, at: LogId, answer: &Answer) -> Result<Value, A
         Answer::WrongIncarnation { current } => Err(ApiError::new(
             StatusCode::PRECONDITION_FAILED,
             "wrong_incarnation",
-            format!("nothing was deleted: another topic lives under the name {name}"),
+            format!("nothing was deleted: topic {name} has a different incarnation"),
         )
         .with("incarnation", *current)),
         other => Err(unexpected(other)),

@@ -93,7 +93,7 @@ async fn read<T: DeserializeOwned>(body: Body, shape: &str) -> Result<T, ApiErro
             ApiError::invalid(format!("the body must be {shape}: {e}"))
         }
         _ => ApiError::invalid(format!(
-            "the body must be {shape}; line {}, column {} is not",
+            "the body must be {shape}; invalid at line {}, column {}",
             e.line(),
             e.column()
         )),
@@ -156,7 +156,7 @@ fn only_by_password(caller: &Caller, wanted: &str) -> Result<(), ApiError> {
     match caller.is_administrator() || is_self(caller, wanted) {
         true => Ok(()),
         false if caller.name() == wanted => {
-            let why = "show your password for this, not a token";
+            let why = "this request requires your password, not a token";
             Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", why))
         }
         false => Err(caller.forbidden(Access::Admin, "other users")),

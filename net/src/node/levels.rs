@@ -140,8 +140,8 @@ impl Node {
         self.metrics.unsupported.fetch_add(u64::from(may.is_err()), Ordering::Relaxed);
         match &may {
             Ok(()) if self.levels.is_first(kind) => tracing::info!(
-                "entries of type {kind} are used from now on, since every member knows them: an older build can neither \
-                 join nor come back"
+                "entries of type {kind} are used from now on, because every member supports them; older builds can \
+                 no longer join or restart"
             ),
             Err(older) if self.levels.may_say(clock::now()) => {
                 let level = levels.iter().find(|level| level.name == older.member);

@@ -122,7 +122,7 @@ pub(super) fn read(dir: &Path) -> Found {
         Err(e) if e.kind() == io::ErrorKind::NotFound => {}
         Err(e) => {
             tracing::warn!(
-                "{}: {e}; it is not needed while initial_members lists all",
+                "{}: {e}; the file is not needed if initial_members lists all members",
                 path.display()
             );
         }
@@ -135,7 +135,7 @@ fn parse(inode: u64, text: &str) -> Found {
     let moved = !text.lines().any(|line| line == own);
     if moved {
         tracing::info!(
-            "the addresses of peers in this data directory are those of a copy, and are not used"
+            "this data directory is a copy; ignoring the peer addresses and versions stored in it"
         );
     }
     let entry = |line: &str| {
@@ -245,7 +245,7 @@ pub(super) fn at_end(node: &Node) {
     if read(&node.config.data_dir).written() != Some(Memory::of(node))
         && let Err(e) = write_down(node)
     {
-        tracing::warn!("the addresses of the peers could not be written down: {e}");
+        tracing::warn!("failed to persist the peers file: {e}");
     }
 }
 
@@ -278,10 +278,10 @@ pub(super) async fn keep(node: Arc<Node>, mut written: Option<Memory>) {
         match done {
             Ok(Ok(memory)) => written = Some(memory),
             Ok(Err(e)) if said.is_due(SUBJECT, &e.to_string()) => {
-                tracing::warn!("the addresses of the peers could not be written down: {e}");
+                tracing::warn!("failed to persist the peers file: {e}");
             }
             Ok(Err(_)) => {}
-            Err(e) => return tracing::error!("writing down addresses failed: {e}"),
+            Err(e) => return tracing::error!("the task that persists the peers file failed: {e}"),
         }
     }
 }

@@ -50,12 +50,12 @@ pub(crate) async fn replace_key(
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Joining {
-    /// It waits for `holdfast cluster join`
+    /// Wait for `holdfast cluster join`
     #[default]
     Ask,
-    /// It is taken in, and follows
+    /// Add it as a learner
     Learner,
-    /// It is taken in, and votes once it has caught up; so do the learners that there are
+    /// Add it, and promote it and all other learners to voters once they have caught up
     Voter,
 }
 
@@ -95,7 +95,7 @@ impl Rules {
 
     pub(crate) fn parse(text: &[u8]) -> Self {
         serde_json::from_slice(text).unwrap_or_else(|e| {
-            tracing::warn!("the key {MEMBERS_KEY} has no rules that this build understands ({e}); `holdfast cluster rules` writes them");
+            tracing::warn!("the key {MEMBERS_KEY} cannot be parsed ({e}); rewrite it with `holdfast cluster rules`");
             Self { keep_tombstones_ms: Kept(None), ..Self::default() }
         })
     }

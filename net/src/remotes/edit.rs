@@ -90,7 +90,7 @@ fn random() -> Result<String, ApiError> {
 fn check_name(name: &str) -> Result<(), ApiError> {
     let why = || {
         format!(
-            "a remote has a name as a topic has, of at most {NAME_MAX} characters: a-z, A-Z, 0-9, '.', '_' and '-'"
+            "the name of a remote can have at most {NAME_MAX} characters: a-z, A-Z, 0-9, '.', '_' and '-'"
         )
     };
     let is_good = name.len() <= NAME_MAX && rules::topic_name(name).is_ok();
@@ -194,7 +194,7 @@ impl<'a> Edit<'a> {
     ) -> Result<(), ApiError> {
         let (old, version) = self.registry.remote(name)?;
         if change.version.is_some_and(|wanted| wanted != *version) {
-            let why = format!("nothing was changed: {name} has version {version} by now");
+            let why = format!("nothing was changed: the current version of {name} is {version}");
             return Err(outdated("wrong_version", why).with("version", *version));
         }
         let or = |new: &Option<String>, old: &String| new.as_ref().unwrap_or(old).clone();
@@ -322,7 +322,7 @@ impl<'a> Edit<'a> {
         let missing = || ApiError::new(StatusCode::NOT_FOUND, "feed_not_found", why());
         let feed = self.feed(name, topic).ok_or_else(missing)?;
         if attachment.is_some_and(|wanted| wanted != feed.attachment) {
-            let why = format!("nothing was changed: attachment {} is in force", feed.attachment);
+            let why = format!("nothing was changed: the current attachment is {}", feed.attachment);
             return Err(outdated("wrong_incarnation", why).with("incarnation", feed.attachment));
         }
         Ok(feed)
@@ -347,7 +347,8 @@ impl<'a> Edit<'a> {
             let from = feed.from.get(&partition).copied().unwrap_or(0);
             if offset < from {
                 let why = format!(
-                    "partition {partition} is sent from {from} on, and brokers may have gone on from there; to go back, detach the feed and attach it with tails"
+                    "partition {partition} is sent from {from} on, and brokers may already have continued from \
+                     there; to go back, detach the feed and attach it with tails"
                 );
                 return Err(conflict("skipped_further", why));
             }
@@ -397,12 +398,13 @@ fn check_text((what, text): (&str, &String)) -> Result<(), ApiError> {
 fn beginning(new: &NewFeed, parent: &Topic) -> Result<BTreeMap<u32, u64>, ApiError> {
     let (name, incarnation) = (&new.parent, parent.stamp.incarnation);
     if new.parent_incarnation.is_some_and(|wanted| wanted != incarnation) {
-        let why = format!("nothing was attached: another topic lives under the name {name}");
+        let why = format!("nothing was attached: topic {name} has a different incarnation");
         return Err(outdated("wrong_incarnation", why).with("incarnation", incarnation));
     }
     if parent.retention_ms.is_some_and(|kept| kept < RETENTION_MIN_MS) {
         let why = format!(
-            "{name} keeps its records for less than a day, and a remote may be away for as long; raise its retention"
+            "{name} keeps its records for less than a day, but a remote may be unreachable for that long; raise its \
+             retention"
         );
         return Err(conflict("retention_too_short", why));
     }

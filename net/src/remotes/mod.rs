@@ -143,9 +143,7 @@ fn rows(view: &View, prefix: &str) -> Result<Vec<(Bytes, KvValue)>, ApiError> {
 fn parsed<T: DeserializeOwned>(key: &[u8], row: &KvValue) -> Result<T, ApiError> {
     serde_json::from_slice(&row.value).map_err(|e| {
         let key = String::from_utf8_lossy(key);
-        ApiError::internal(format!(
-            "the key {key} was written by hand ({e}); put it right, or delete it"
-        ))
+        ApiError::internal(format!("the key {key} is not valid ({e}); correct or delete it"))
     })
 }
 
@@ -168,7 +166,9 @@ fn place(url: &str) -> Result<(String, u16), ApiError> {
         return Err(wrong("give a scheme and a host"));
     };
     if at.as_str().contains('@') {
-        return Err(wrong("give user and credential apart from it, so that they are sealed"));
+        return Err(wrong(
+            "pass the user and the credential separately, so that the credential is encrypted",
+        ));
     }
     let usual =
         [("http", 80), ("https", 443)].into_iter().find(|(of, _)| scheme.eq_ignore_ascii_case(of));
