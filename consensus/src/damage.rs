@@ -1,7 +1,7 @@
 //! Corruption in the durable part of a log ("Protocol-Aware Recovery for Consensus-Based Storage",
 //! Alagappan et al., FAST 2018).
 //!
-//! A corrupt entry ([`Hole`]) is a durable entry that fails its checksum. If the log still has the
+//! A corrupt entry ([`CorruptEntry`]) is a durable entry that fails its checksum. If the log still has the
 //! entry's identity (a term and checksum stored apart from the record), any member can supply a
 //! copy. If not, the leader can supply committed entries. So can any member that has the next known
 //! entry above the corrupt one, because two logs that share an entry are identical up to it.
@@ -33,12 +33,16 @@ impl Identity {
 
 /// A durable entry that fails its checksum. The index is not missing from the log.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Hole {
+pub struct CorruptEntry {
     /// Its index.
     pub index: Index,
     /// Its identity, if the log has a separate record of it.
     pub known: Option<Identity>,
 }
+
+/// The former name of [`CorruptEntry`].
+#[deprecated(note = "renamed to `CorruptEntry`")]
+pub type Hole = CorruptEntry;
 
 /// Aligned, so that the checksum takes whole words of it: every read of an entry pays for this.
 #[repr(align(8))]
@@ -129,7 +133,7 @@ impl Recovered {
 
 /// Finds the corrupt entry at an index in an ascending list.
 #[must_use]
-pub fn hole_at(holes: &[Hole], index: Index) -> Option<&Hole> {
+pub fn hole_at(holes: &[CorruptEntry], index: Index) -> Option<&CorruptEntry> {
     holes.binary_search_by_key(&index, |hole| hole.index).ok().and_then(|at| holes.get(at))
 }
 
@@ -174,9 +178,9 @@ mod tests {
     use super::*;
     use crate::types::{MemberId, Membership};
 
-    fn hole(index: u64, known: Option<u64>) -> Hole {
+    fn hole(index: u64, known: Option<u64>) -> CorruptEntry {
         let known = known.map(|term| Identity { term: Term(term), crc: 7 });
-        Hole { index: Index(index), known }
+        CorruptEntry { index: Index(index), known }
     }
 
     fn damaged() -> Recovered {

@@ -105,6 +105,8 @@ pub mod traits;
 pub mod types;
 pub mod wire;
 
-pub use damage::{Hole, Identity};
+#[expect(deprecated, reason = "the former name stays public")]
+pub use damage::Hole;
+pub use damage::{CorruptEntry, Identity};
 pub use entries::Entries;
 pub use types::*;

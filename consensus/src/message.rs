@@ -1,7 +1,7 @@
 //! The messages between replicas. Frame and handshake carry version, cluster id, recovery epoch,
 //! group and member ids; the message itself does not repeat them.
 
-use crate::damage::Hole;
+use crate::damage::CorruptEntry;
 use crate::entries::Entries;
 use crate::fault::Refusal;
 use crate::types::{Entry, Index, LogId, MemberId, Micros, SnapshotMeta, Term, Ticket, TransferId};
@@ -159,7 +159,7 @@ pub enum Message {
         /// Number of the request, returned in the reply.
         ask: u64,
         /// What is wanted, ascending; at most [`REPAIR_WANTS_MAX`].
-        wants: Vec<Hole>,
+        wants: Vec<CorruptEntry>,
     },
     /// Response to [`Message::Repair`].
     RepairReply {

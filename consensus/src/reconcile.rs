@@ -133,7 +133,7 @@ impl Recovered {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::damage::Hole;
+    use crate::damage::CorruptEntry;
     use crate::types::SnapshotMeta;
 
     /// Entries `base+1..=last` of term 2; the base is of term 1.
@@ -156,12 +156,13 @@ mod tests {
     #[test]
     fn damage_below_a_published_snapshot_is_covered_by_it() {
         let snapshot = LogId::new(2, 6);
-        let hole = Hole { index: Index(4), known: None };
+        let hole = CorruptEntry { index: Index(4), known: None };
         let damaged = Recovered { holes: vec![hole], ..log(0, 9, Some(snapshot)) };
         assert!(damaged.begins_behind(snapshot) && !log(0, 9, None).begins_behind(snapshot));
         assert_eq!(damaged.reconcile(LogId::new(2, 3)), Ok(Next::Restore { snapshot }));
         assert_eq!(damaged.reconcile(LogId::new(2, 7)), Ok(Next::Feed { from: Index(8) }));
-        let above = Recovered { holes: vec![Hole { index: Index(8), known: None }], ..damaged };
+        let above =
+            Recovered { holes: vec![CorruptEntry { index: Index(8), known: None }], ..damaged };
         assert!(!above.begins_behind(snapshot), "the snapshot does not reach the damage");
     }
 

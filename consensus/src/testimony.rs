@@ -24,7 +24,7 @@ pub const FORGOTTEN: &str = "others remember more of this member than its direct
 
 /// A peer's record of a member's term, vote and acknowledgements.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
-pub struct Testimony {
+pub struct PeerRecord {
     /// The member.
     pub of: MemberId,
     /// The member's boot counter when it reported this, or a later one. A report from the current
@@ -38,7 +38,11 @@ pub struct Testimony {
     pub acked: LogId,
 }
 
-impl Testimony {
+/// The former name of [`PeerRecord`].
+#[deprecated(note = "renamed to `PeerRecord`")]
+pub type Testimony = PeerRecord;
+
+impl PeerRecord {
     /// Describes what a member with this hard state and last entry has lost, compared with the
     /// record. Returns `None` if they are consistent.
     #[must_use]
@@ -97,7 +101,7 @@ impl Past {
     /// A higher boot counter alone proves nothing. It may come from a stale copy that was started
     /// more often than the intact directory.
     #[must_use]
-    pub fn forgotten(&self, told: &[Testimony], now: (HardState, LogId)) -> Option<String> {
+    pub fn forgotten(&self, told: &[PeerRecord], now: (HardState, LogId)) -> Option<String> {
         let what = told.iter().find_map(|told| match told.boot < self.boot {
             true => told.forgotten(&self.hard, self.last),
             false => told.forgotten(&now.0, now.1),
@@ -115,7 +119,7 @@ impl Past {
     #[must_use]
     pub fn forgotten_since(
         &self,
-        told: &[Testimony],
+        told: &[PeerRecord],
         now: (HardState, LogId),
         highest: LogId,
     ) -> Option<String> {
@@ -123,7 +127,7 @@ impl Past {
         self.forgotten(told, now).or_else(|| {
             // What it acknowledged in a term before that of its start may have been replaced before the start.
             let mut since = told.iter().filter(|told| told.term >= self.hard.term);
-            let Testimony { term, acked, .. } = since.find(|told| told.acked > had)?;
+            let PeerRecord { term, acked, .. } = since.find(|told| told.acked > had)?;
             Some(format!(
                 "{FORGOTTEN}: it had acknowledged entry {acked} in {term}, but its directory has only {}",
                 now.1
@@ -144,19 +148,23 @@ pub const fn acknowledged(message: &Message) -> Option<LogId> {
 /// One member's records of its peers. The size is bounded by the members that the caller retains.
 /// This is not a witness in the Raft sense of a voter without data.
 #[derive(Clone, Debug, Default)]
-pub struct Witness(BTreeMap<MemberId, Testimony>);
+pub struct PeerRecords(BTreeMap<MemberId, PeerRecord>);
 
-impl Witness {
+/// The former name of [`PeerRecords`].
+#[deprecated(note = "renamed to `PeerRecords`")]
+pub type Witness = PeerRecords;
+
+impl PeerRecords {
     /// Merges a record from a peer or from an earlier boot of this member.
-    pub fn learn(&mut self, testimony: &Testimony) {
+    pub fn learn(&mut self, testimony: &PeerRecord) {
         let known =
-            self.0.entry(testimony.of).or_insert(Testimony { of: testimony.of, ..*testimony });
+            self.0.entry(testimony.of).or_insert(PeerRecord { of: testimony.of, ..*testimony });
         known.learn(testimony);
     }
 
     /// Records a member's boot counter and term. `term` must be durable on that member.
     pub fn presented(&mut self, of: MemberId, boot: u64, term: Term) {
-        self.learn(&Testimony { of, boot, term, ..Testimony::default() });
+        self.learn(&PeerRecord { of, boot, term, ..PeerRecord::default() });
     }
 
     /// Records a hello whose term is durable. Entries of that term can only be replaced in a later
@@ -164,7 +172,7 @@ impl Witness {
     pub fn met(&mut self, hello: &Hello) {
         let Hello { member: of, boot, term, durable, .. } = *hello;
         let acked = if durable.term == term { durable } else { LogId::default() };
-        self.learn(&Testimony { of, boot, term, voted_for: MemberId(0), acked });
+        self.learn(&PeerRecord { of, boot, term, voted_for: MemberId(0), acked });
     }
 
     /// Records a message to `me` from a member's boot `boot` or an earlier one. A member sends
@@ -172,13 +180,13 @@ impl Witness {
     pub fn heard(&mut self, me: MemberId, (of, boot): (MemberId, u64), message: &Message) {
         let told = match *message {
             Message::VoteReply { pre: false, granted: true, asked, .. } => {
-                Testimony { of, boot, term: asked, voted_for: me, acked: LogId::default() }
+                PeerRecord { of, boot, term: asked, voted_for: me, acked: LogId::default() }
             }
             Message::Vote { pre: false, term, .. } | Message::Append { term, .. } => {
-                Testimony { of, boot, term, voted_for: of, acked: LogId::default() }
+                PeerRecord { of, boot, term, voted_for: of, acked: LogId::default() }
             }
             Message::AppendReply { term, result: Ok(acked), .. } => {
-                Testimony { of, boot, term, voted_for: MemberId(0), acked }
+                PeerRecord { of, boot, term, voted_for: MemberId(0), acked }
             }
             _ => return,
         };
@@ -191,7 +199,7 @@ impl Witness {
     }
 
     /// Returns all records.
-    pub fn all(&self) -> impl Iterator<Item = &Testimony> {
+    pub fn all(&self) -> impl Iterator<Item = &PeerRecord> {
         self.0.values()
     }
 }
@@ -208,8 +216,8 @@ mod tests {
     }
 
     /// What `ME` remembers after it was granted a vote in term 5 and then led in it.
-    fn remembered() -> Testimony {
-        let mut witness = Witness::default();
+    fn remembered() -> PeerRecord {
+        let mut witness = PeerRecords::default();
         witness.presented(OF, 3, Term(4));
         let vote =
             |granted| Message::VoteReply { term: Term(5), pre: false, asked: Term(5), granted };
@@ -261,7 +269,7 @@ mod tests {
     fn a_candidate_has_voted_for_itself_and_one_that_only_asks_has_not() {
         let asks =
             |pre| Message::Vote { term: Term(5), pre, last: LogId::new(4, 9), transfer: false };
-        let mut witness = Witness::default();
+        let mut witness = PeerRecords::default();
         witness.heard(ME, (OF, 3), &asks(true));
         assert_eq!(witness.all().next(), None);
         witness.heard(ME, (OF, 3), &asks(false));
@@ -275,7 +283,7 @@ mod tests {
         let hard = |term| HardState { term: Term(term), voted_for: None };
         let past = Past { boot: 3, hard: hard(5), last: LogId::new(5, 9) };
         let told = |boot, term| {
-            [Testimony { of: MemberId(1), boot, term: Term(term), ..Testimony::default() }]
+            [PeerRecord { of: MemberId(1), boot, term: Term(term), ..PeerRecord::default() }]
         };
         let at_start = (hard(5), LogId::new(5, 9));
         let later = (hard(7), LogId::new(7, 12));
@@ -294,7 +302,7 @@ mod tests {
         let past = Past { boot: 3, hard: hard(5, None), last: LogId::new(4, 9) };
         let (none, now) = (LogId::default(), (hard(7, None), LogId::new(4, 9)));
         let told = |boot, term, acked| {
-            [Testimony { of: OF, boot, term: Term(term), voted_for: MemberId(0), acked }]
+            [PeerRecord { of: OF, boot, term: Term(term), voted_for: MemberId(0), acked }]
         };
         for boot in [3, 4] {
             let late = told(boot, 5, LogId::new(5, 10));

@@ -5,7 +5,7 @@
 //! and each calls its object from one thread at a time. Readers, views and snapshot handles may be
 //! used concurrently from any thread.
 
-use crate::damage::Hole;
+use crate::damage::CorruptEntry;
 use crate::entries::Entries;
 use crate::fault::{LogFault, StoreFault};
 use crate::io::Persist;
@@ -101,11 +101,11 @@ pub trait LogReader: Clone + Send + Sync + 'static {
     /// [`LogFault::Compacted`], [`LogFault::Damaged`] if the entry at `from` does not verify, or
     /// [`LogFault::Poisoned`]; asking for entries that are not durable is [`LogFault::Refused`].
     fn read(&self, from: Index, to: Index, max_bytes: usize) -> Result<Entries, LogFault>;
-    /// Returns a [`Hole`] for every index in `from..=to`, with the entry's identity if the log has
+    /// Returns a [`CorruptEntry`] for every index in `from..=to`, with the entry's identity if the log has
     /// it in memory. A log that stores no identities apart from its records reports them all as
     /// unknown.
-    fn holes(&self, from: Index, to: Index) -> Vec<Hole> {
-        (from.0..=to.0).map(|index| Hole { index: Index(index), known: None }).collect()
+    fn holes(&self, from: Index, to: Index) -> Vec<CorruptEntry> {
+        (from.0..=to.0).map(|index| CorruptEntry { index: Index(index), known: None }).collect()
     }
 }
 

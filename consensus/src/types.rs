@@ -1,6 +1,6 @@
 //! Basic Raft types: terms, indexes, ids, entries and configurations.
 
-use crate::damage::Hole;
+use crate::damage::CorruptEntry;
 use bytes::Bytes;
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -320,7 +320,7 @@ pub struct Recovered {
     pub boot: u64,
     /// The corrupt entries in `first..=last`, in ascending order. The identity of `last` is always
     /// known, because a log that cannot verify it is fenced.
-    pub holes: Vec<Hole>,
+    pub holes: Vec<CorruptEntry>,
     /// Why the member is fenced, if its hard state or last entry cannot be verified. A fenced
     /// member neither votes nor acknowledges. Its log rejects writes and serves the reads it can.
     pub held: Option<String>,

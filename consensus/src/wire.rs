@@ -29,7 +29,7 @@ pub use hello::{
 };
 
 use crate::codec::{self, CodecError};
-use crate::damage::Hole;
+use crate::damage::CorruptEntry;
 use crate::entries::Entries;
 use crate::fault::Refusal;
 use crate::message::{
@@ -324,7 +324,7 @@ enum Head {
     Repair {
         ask: u64,
         #[serde(deserialize_with = "repair::bounded")]
-        wants: Vec<Hole>,
+        wants: Vec<CorruptEntry>,
     },
     RepairReply {
         ask: u64,

@@ -12,11 +12,11 @@ use holdfast_consensus::comparison::{StateAt, Told};
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::handshake::{Hello, HelloRefusal, NEWEST_PROTOCOL, PROTOCOL_VERSION};
 use holdfast_consensus::message::{Confirmation, Message, Outcome, TransferState};
-use holdfast_consensus::testimony::Testimony;
+use holdfast_consensus::testimony::PeerRecord;
 use holdfast_consensus::wire::{self, FIELDS_MAX, Introduction};
 use holdfast_consensus::{
-    ClusterId, Entries, Hole, Index, LogId, MemberId, Membership, SnapshotMeta, Term, Ticket,
-    TransferId,
+    ClusterId, CorruptEntry, Entries, Index, LogId, MemberId, Membership, SnapshotMeta, Term,
+    Ticket, TransferId,
 };
 use serde::Serialize;
 use std::fmt::Write as _;
@@ -102,7 +102,7 @@ fn messages() -> Vec<Message> {
         Message::ReadIndexReply { ticket, result: Ok(Index(9)) },
         Message::Confirm { ticket, within: 1, question: Bytes::new() },
         Message::ConfirmReply { ticket, result: Ok(confirmation()) },
-        Message::Repair { ask: 1, wants: vec![Hole { index: Index(5), known: None }] },
+        Message::Repair { ask: 1, wants: vec![CorruptEntry { index: Index(5), known: None }] },
         Message::RepairReply { ask: 1, entries: vec![] },
     ]
 }
@@ -308,7 +308,7 @@ fn only_who_says_so_gets_frames_of_other_groups() {
 #[test]
 fn a_hello_of_protocol_2_says_where_members_are_dialled_and_nonsense_refuses_nobody() {
     let (of, acked) = (MemberId(2), LogId::new(4, 5));
-    let told = Testimony { of, boot: 1, term: Term(6), voted_for: MemberId(3), acked };
+    let told = PeerRecord { of, boot: 1, term: Term(6), voted_for: MemberId(3), acked };
     let said = Introduction {
         understands: Capabilities::FIRST_RELEASE,
         addresses: vec!["n1.example:7700".to_owned(), "0.0.0.0:7700".to_owned()],

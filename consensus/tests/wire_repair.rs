@@ -5,7 +5,9 @@
 use bytes::Bytes;
 use holdfast_consensus::message::{Message, REPAIR_WANTS_MAX};
 use holdfast_consensus::wire::{self, FrameError};
-use holdfast_consensus::{Body, Entry, Hole, Identity, Index, LogId, MemberId, Membership, Term};
+use holdfast_consensus::{
+    Body, CorruptEntry, Entry, Identity, Index, LogId, MemberId, Membership, Term,
+};
 use proptest::prelude::*;
 use std::fmt::Write as _;
 
@@ -16,9 +18,9 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-fn hole(index: u64, term: Option<u64>) -> Hole {
+fn hole(index: u64, term: Option<u64>) -> CorruptEntry {
     let known = term.map(|term| Identity { term: Term(term), crc: 0xc0de });
-    Hole { index: Index(index), known }
+    CorruptEntry { index: Index(index), known }
 }
 
 fn entry(term: u64, index: u64, body: Body) -> Entry {
@@ -124,10 +126,10 @@ fn any_entries() -> impl Strategy<Value = Vec<Entry>> {
     })
 }
 
-fn any_wants() -> impl Strategy<Value = Vec<Hole>> {
+fn any_wants() -> impl Strategy<Value = Vec<CorruptEntry>> {
     let known = proptest::option::of((any::<u64>(), any::<u32>()));
     proptest::collection::btree_map(any::<u64>(), known, 1..8).prop_map(|wants| {
-        let hole = |(index, known): (u64, Option<(u64, u32)>)| Hole {
+        let hole = |(index, known): (u64, Option<(u64, u32)>)| CorruptEntry {
             index: Index(index),
             known: known.map(|(term, crc)| Identity { term: Term(term), crc }),
         };

@@ -110,4 +110,6 @@ pub use session::{SESSION_TTL, SESSIONS_MAX};
 pub use startup::decision::Plan;
 pub use startup::open::{StartError, Started, start};
 pub use store::{OpenError, StoreOptions};
-pub use view::{At, DigestWalk, Held, ReadError, Trust, View, WalkStep};
+#[expect(deprecated, reason = "the former name stays public")]
+pub use view::Held;
+pub use view::{At, DigestWalk, ReadError, StateSummary, Trust, View, WalkStep};

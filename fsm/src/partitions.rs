@@ -4,9 +4,11 @@
 /// The deletion guard, used with this store's [`View`](crate::View).
 pub mod guard {
     pub use crate::view::ClaimRows as Evidence;
+    #[expect(deprecated, reason = "the former name stays public")]
+    pub use holdfast_partitions::guard::Standing;
     pub use holdfast_partitions::guard::{
-        AppliedCaughtUp, CONTACT_MAX_AGE, Claim, Guard, Inquiry, Keep, Permit, Proof, Standing,
-        Verdict, inquiry, standing,
+        AppliedCaughtUp, CONTACT_MAX_AGE, Claim, Guard, Inquiry, Keep, Permit, Proof,
+        RuntimeStatus, Verdict, inquiry, standing,
     };
 
     /// The local check.

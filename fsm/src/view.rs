@@ -79,7 +79,7 @@ pub struct At<T> {
 
 /// A summary of a replica's state: position, digest and row counts, read together.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Held {
+pub struct StateSummary {
     /// Generation of the store: increases when it is reopened or replaced.
     pub generation: u64,
     /// The cluster.
@@ -103,6 +103,10 @@ pub struct Held {
     /// Rows per table.
     pub counts: Counts,
 }
+
+/// The former name of [`StateSummary`].
+#[deprecated(note = "renamed to `StateSummary`")]
+pub type Held = StateSummary;
 
 /// The live store, shared between the apply lane and the views.
 #[derive(Debug, Default)]
@@ -322,7 +326,7 @@ impl View {
     ///
     /// # Errors
     /// [`ReadError`].
-    pub fn held(&self) -> Result<Held, ReadError> {
+    pub fn held(&self) -> Result<StateSummary, ReadError> {
         let at = self.read(|reader, generation| {
             let Header {
                 cluster,
@@ -337,7 +341,7 @@ impl View {
                 counts,
                 group: _,
             } = reader.header.clone();
-            Ok(Held {
+            Ok(StateSummary {
                 generation,
                 cluster,
                 epoch,

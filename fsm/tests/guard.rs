@@ -10,7 +10,7 @@ use holdfast_consensus::message::{Confirmation, Outcome};
 use holdfast_consensus::traits::{Contact, StateMachine};
 use holdfast_consensus::{ClusterId, Index, MemberId, Term};
 use holdfast_fsm::guard::{AppliedCaughtUp, CONTACT_MAX_AGE, Claim, Evidence, Guard, Keep, Permit};
-use holdfast_fsm::guard::{Proof, Standing, Verdict, inquiry, local};
+use holdfast_fsm::guard::{Proof, RuntimeStatus, Verdict, inquiry, local};
 use holdfast_fsm::records::{CopyStamp, Stamp, VolumeId};
 use holdfast_fsm::snapshot::{Parser, Part};
 use holdfast_fsm::{Metastore, Trust, View, WalkStep};
@@ -137,7 +137,7 @@ fn absence_is_unknown_and_a_recreated_topic_is_another_one() {
 fn a_replica_that_is_not_awake_and_identified_proves_nothing() {
     let (machine, copy) = deleted();
     let view = machine.view();
-    let changes: [Change<Standing>; 8] = [
+    let changes: [Change<RuntimeStatus>; 8] = [
         ("stopped", |s| s.stopped = true),
         ("shutting-down", |s| s.shutting_down = true),
         ("held", |s| s.held = true),
@@ -288,7 +288,7 @@ fn caught_up_needs_a_recent_word_of_a_leader_with_an_entry_of_its_own() {
         ("permit", Some(Contact { at: contact.at - CONTACT_MAX_AGE, ..contact })),
     ];
     for (expected, contact) in cases {
-        let mine = Standing { contact, ..standing(&view) };
+        let mine = RuntimeStatus { contact, ..standing(&view) };
         let claim = || Claim::MovedAway { copy: copy.clone(), length: 1 };
         let begun = Guard::new().inquire(claim(), &view, &mine, 1);
         assert_eq!(begun.as_ref().map_or_else(Keep::code, |_| "permit"), expected, "before");
@@ -529,7 +529,7 @@ fn whatever_keeps_for_now_lets_go_once_it_has_passed() {
     let (machine, copy) = moved(40, false);
     let view = machine.view();
     let claim = || Claim::MovedAway { copy: copy.clone(), length: 40 };
-    let passing: [Change<Standing>; 8] = [
+    let passing: [Change<RuntimeStatus>; 8] = [
         ("stopped", |s| s.stopped = true),
         ("shutting-down", |s| s.shutting_down = true),
         ("held", |s| s.held = true),

@@ -10,8 +10,8 @@ use holdfast_consensus::traits::StateMachine;
 use holdfast_fsm::records::{STREAMS_PREFIX, TableId};
 use holdfast_fsm::streams::StreamAnswer::{self, *};
 use holdfast_fsm::streams::{
-    APPENDED_MAX, Ack, Append, CONSUMERS_MAX, Change, Deed, EVENT_MAX, Settings, StreamCommand,
-    StreamRule,
+    APPENDED_MAX, Ack, Append, CONSUMERS_MAX, Change, EVENT_MAX, Settings, StreamCommand,
+    StreamOperation, StreamRule,
 };
 use holdfast_fsm::view::{Events, LIST_MAX, Position};
 use holdfast_fsm::{Metastore, OnceAnswer, Ticket};
@@ -20,7 +20,7 @@ use holdfast_log::MemDisk;
 /// A store with the stream `s`, and its log time.
 struct Rig(Metastore<MemDisk>, Micros);
 
-fn with(deed: Deed) -> StreamCommand {
+fn with(deed: StreamOperation) -> StreamCommand {
     StreamCommand::With { name: "s".to_owned(), incarnation: None, deed }
 }
 
@@ -30,11 +30,11 @@ fn create(settings: Settings) -> StreamCommand {
 
 fn append(expected: Option<u64>, events: &[&str]) -> StreamCommand {
     let events = events.iter().map(|event| bytes(event)).collect();
-    with(Deed::Append(Append { expected, events, ..Append::default() }))
+    with(StreamOperation::Append(Append { expected, events, ..Append::default() }))
 }
 
 fn ack(consumer: &str, through: u64, rewind: bool) -> StreamCommand {
-    with(Deed::Acknowledge { consumer: consumer.to_owned(), through, rewind })
+    with(StreamOperation::Acknowledge { consumer: consumer.to_owned(), through, rewind })
 }
 
 const fn at(version: u64) -> StreamAnswer {
@@ -110,7 +110,7 @@ fn a_cursor_goes_back_only_on_purpose_and_never_ahead_of_its_stream() {
     assert_eq!(rig.versions(&billing), [2, 3]);
     (1..CONSUMERS_MAX).for_each(|n| assert_eq!(rig.give(&ack(&n.to_string(), 0, false)), at(0)));
     assert_eq!(rig.give(&ack("more", 0, false)), Invalid(StreamRule::Consumers));
-    let forget = with(Deed::Forget { consumer: "billing".to_owned() });
+    let forget = with(StreamOperation::Forget { consumer: "billing".to_owned() });
     assert_eq!([rig.give(&forget), rig.give(&forget)], [at(3), NoConsumer]);
     assert_eq!(rig.give(&ack("more", 0, false)), at(0));
 }
@@ -119,7 +119,7 @@ fn a_cursor_goes_back_only_on_purpose_and_never_ahead_of_its_stream() {
 fn what_breaks_a_limit_or_waits_for_too_little_appends_nothing() {
     let mut rig = Rig::new(Settings::default());
     let (long, longer) = ("e".repeat(EVENT_MAX), "e".repeat(EVENT_MAX + 1));
-    let unheard = with(Deed::Append(Append {
+    let unheard = with(StreamOperation::Append(Append {
         ack: Ack::None,
         events: vec![bytes("a")],
         ..Append::default()
@@ -136,7 +136,10 @@ fn what_breaks_a_limit_or_waits_for_too_little_appends_nothing() {
     ] {
         assert_eq!(rig.give(&command), Invalid(rule));
     }
-    rig.give(&with(Deed::Alter(Change { min_ack: Some(Ack::None), ..Change::default() })));
+    rig.give(&with(StreamOperation::Alter(Change {
+        min_ack: Some(Ack::None),
+        ..Change::default()
+    })));
     assert_eq!([rig.give(&unheard), rig.give(&append(None, &[&long]))], [at(1), at(2)]);
 }
 
@@ -145,10 +148,14 @@ fn a_deleted_stream_goes_in_pieces_and_its_successor_finds_nothing_of_it() {
     let mut rig = Rig::new(Settings { retention_ms: Some(9), ..Settings::default() });
     (0..5).for_each(|_| assert!(matches!(rig.give(&append(None, &["a"; 128])), Done { .. })));
     rig.give(&ack("billing", 7, false));
-    assert_eq!(rig.give(&with(Deed::Delete)), at(640));
+    assert_eq!(rig.give(&with(StreamOperation::Delete)), at(640));
     assert_eq!(rig.give(&append(None, &["a"])), NotFound);
     assert_eq!(rig.give(&create(Settings::default())), Done { incarnation: 2, version: 0 });
-    let late = StreamCommand::With { name: "s".into(), incarnation: Some(1), deed: Deed::Delete };
+    let late = StreamCommand::With {
+        name: "s".into(),
+        incarnation: Some(1),
+        deed: StreamOperation::Delete,
+    };
     assert_eq!(rig.give(&late), WrongIncarnation { current: 2 });
     rig.give(&append(Some(0), &["new"]));
     assert_eq!(rig.trim(), 3);
@@ -182,7 +189,7 @@ fn retention_removes_the_oldest_events_by_age_and_size_and_no_other() {
                 let (retention_ms, retention_bytes) = (Some(limit(20)), Some(limit(3000)));
                 let change = Change { retention_ms, retention_bytes, min_ack: None };
                 settings = change.of(settings);
-                rig.give(&with(Deed::Alter(change)));
+                rig.give(&with(StreamOperation::Alter(change)));
             } else {
                 let event = "e".repeat(usize::try_from(random.between(1, 9)).expect("small"));
                 let count = usize::try_from(random.between(1, 129)).expect("small");
@@ -230,10 +237,17 @@ pub(crate) fn samples(ticket: Ticket) -> Vec<(&'static str, String, Bytes)> {
         create(settings),
         append(Some(0), &["a", "b"]),
         ack("c", 1, true),
-        with(Deed::Alter(Change { retention_bytes: Some(Some(258)), ..Change::default() })),
+        with(StreamOperation::Alter(Change {
+            retention_bytes: Some(Some(258)),
+            ..Change::default()
+        })),
         StreamCommand::Trim,
-        with(Deed::Forget { consumer: "d".to_owned() }),
-        StreamCommand::With { name: "t".to_owned(), incarnation: Some(258), deed: Deed::Delete },
+        with(StreamOperation::Forget { consumer: "d".to_owned() }),
+        StreamCommand::With {
+            name: "t".to_owned(),
+            incarnation: Some(258),
+            deed: StreamOperation::Delete,
+        },
     ];
     let (mut rig, mut all) = (Rig(fresh(), 258), Vec::new());
     for (n, command) in commands.iter().enumerate() {

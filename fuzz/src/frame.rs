@@ -11,8 +11,8 @@ use holdfast_consensus::handshake::{Hello, PROTOCOL_VERSION};
 use holdfast_consensus::message::{Confirmation, Message, Outcome, TransferState};
 use holdfast_consensus::wire::{self, FRAME_HEADER, Frame, FrameKind};
 use holdfast_consensus::{
-    Body, ClusterId, Entry, Hole, Identity, Index, LogId, MemberId, Membership, SnapshotMeta, Term,
-    Ticket, TransferId,
+    Body, ClusterId, CorruptEntry, Entry, Identity, Index, LogId, MemberId, Membership,
+    SnapshotMeta, Term, Ticket, TransferId,
 };
 
 /// Decodes the input as a frame, and its body as what the header says it is.
@@ -108,9 +108,9 @@ fn append() -> Message {
     }
 }
 
-fn hole() -> Hole {
+fn hole() -> CorruptEntry {
     let known = Identity { term: Term(2), crc: 0xc0de };
-    Hole { index: Index(6), known: Some(known) }
+    CorruptEntry { index: Index(6), known: Some(known) }
 }
 
 fn given() -> Vec<Entry> {

@@ -12,7 +12,9 @@ use holdfast_consensus::message::{Message, Outcome, SendLane};
 use holdfast_consensus::wire::{
     Frame, FrameKind, decode_hello, decode_message, encode_frame, encode_hello, encode_message,
 };
-use holdfast_consensus::{ClusterId, Hole, Index, LogId, MemberId, Membership, Term, Ticket};
+use holdfast_consensus::{
+    ClusterId, CorruptEntry, Index, LogId, MemberId, Membership, Term, Ticket,
+};
 use holdfast_net::config::{ClusterState, MemberEntry, Settings};
 use holdfast_net::metrics::Metrics;
 use holdfast_net::node;
@@ -289,7 +291,8 @@ async fn what_a_peer_does_not_know_is_given_back_or_translated() {
     let (listener, n2) = bound().await;
     let (_other, mut bodies) = Other::start(listener, 2, hello("n2", 2), understands);
     let (peers, _, events) = transport(&n2).await;
-    let repair = Message::Repair { ask: 1, wants: vec![Hole { index: Index(5), known: None }] };
+    let repair =
+        Message::Repair { ask: 1, wants: vec![CorruptEntry { index: Index(5), known: None }] };
     let refused =
         |why| Message::ForwardReply { ticket: Ticket(1), outcome: Outcome::NotCommitted(why) };
     send(&peers, &repair).await;

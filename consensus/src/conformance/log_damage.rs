@@ -4,7 +4,7 @@
 use super::log_store::{batch, commands, founded, hard, make_spares, persist, read_all};
 use super::samples::label;
 use super::{LogFactory, Verdict, ensure, ensure_eq, named, said};
-use crate::damage::Hole;
+use crate::damage::CorruptEntry;
 use crate::fault::LogFault;
 use crate::traits::{LogReader, LogStore};
 use crate::types::{Body, Entry, Index, LogId, Recovered};
@@ -41,9 +41,9 @@ fn original(index: u64) -> Entry {
     commands(2, index, index).remove(0)
 }
 
-fn expected_hole(kept: bool) -> Result<Hole, String> {
+fn expected_hole(kept: bool) -> Result<CorruptEntry, String> {
     let identity = said("identity", original(5).identity())?;
-    Ok(Hole { index: Index(5), known: kept.then_some(identity) })
+    Ok(CorruptEntry { index: Index(5), known: kept.then_some(identity) })
 }
 
 fn is_damaged_at(result: Result<crate::Entries, LogFault>, index: u64) -> bool {

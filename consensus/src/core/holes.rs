@@ -5,12 +5,12 @@
 
 use super::log_view::LogView;
 use super::shared::Shared;
-use crate::damage::{self, Hole, Identity};
+use crate::damage::{self, CorruptEntry, Identity};
 use crate::types::{Body, Entry, Index, LogId};
 
 impl LogView {
     /// The damaged entries, ascending.
-    pub(crate) fn holes(&self) -> &[Hole] {
+    pub(crate) fn holes(&self) -> &[CorruptEntry] {
         &self.holes
     }
 
@@ -20,7 +20,7 @@ impl LogView {
     }
 
     /// The hole at an index.
-    pub(crate) fn hole_at(&self, index: Index) -> Option<&Hole> {
+    pub(crate) fn hole_at(&self, index: Index) -> Option<&CorruptEntry> {
         damage::hole_at(&self.holes, index)
     }
 
@@ -73,7 +73,7 @@ impl LogView {
 
     /// Damage was found while running. True if there was any news. The end of the log is never
     /// marked with an unknown identity: who cannot prove its end must be held.
-    pub(crate) fn damage(&mut self, found: &[Hole]) -> bool {
+    pub(crate) fn damage(&mut self, found: &[CorruptEntry]) -> bool {
         let mut news = false;
         for hole in found {
             let within = hole.index > self.base().index && hole.index <= self.last().index;
@@ -85,7 +85,7 @@ impl LogView {
             let known = hole.known.filter(|known| Some(known.term) == term);
             let last = hole.index == self.last().index;
             if within && (known.is_some() || !last) {
-                self.holes.insert(at, Hole { index: hole.index, known });
+                self.holes.insert(at, CorruptEntry { index: hole.index, known });
                 news = true;
             }
         }
@@ -93,7 +93,7 @@ impl LogView {
     }
 
     /// The reopened log names its holes anew; those above `through` are written again anyway.
-    pub(crate) fn set_holes(&mut self, mut holes: Vec<Hole>, through: Index) {
+    pub(crate) fn set_holes(&mut self, mut holes: Vec<CorruptEntry>, through: Index) {
         let base = self.base().index;
         holes.retain(|hole| hole.index > base && hole.index <= through);
         self.holes = holes;
@@ -171,9 +171,9 @@ mod tests {
     use crate::entries::Entries;
     use crate::types::{MemberId, Membership, Recovered, Term};
 
-    fn hole(index: u64, known: Option<(u64, u32)>) -> Hole {
+    fn hole(index: u64, known: Option<(u64, u32)>) -> CorruptEntry {
         let known = known.map(|(term, crc)| Identity { term: Term(term), crc });
-        Hole { index: Index(index), known }
+        CorruptEntry { index: Index(index), known }
     }
 
     fn blank(term: u64, index: u64) -> Entry {
@@ -245,8 +245,8 @@ mod tests {
         let entry = Entry { id: LogId::new(3, 5), time: 5, body };
         let known = entry.identity().expect("small");
         let mut log = view();
-        assert!(log.damage(&[Hole { index: Index(5), known: Some(known) }]));
-        assert!(!log.damage(&[Hole { index: Index(5), known: None }]), "known already");
+        assert!(log.damage(&[CorruptEntry { index: Index(5), known: Some(known) }]));
+        assert!(!log.damage(&[CorruptEntry { index: Index(5), known: None }]), "known already");
         log.fill(&blank(3, 5));
         assert_eq!(log.holes().len(), 3);
         log.fill(&entry);

@@ -1,7 +1,7 @@
 //! What the core knows of its log without reading it: ends, terms, configurations, newest entries.
 
 use super::tail::Tail;
-use crate::damage::Hole;
+use crate::damage::CorruptEntry;
 use crate::entries::Entries;
 use crate::types::{Body, Entry, Index, LogId, Membership, Micros, Recovered, SnapshotMeta, Term};
 
@@ -26,7 +26,7 @@ pub(crate) struct LogView {
     /// Newest published snapshot, for peers that need entries the log no longer holds.
     snapshot: Option<SnapshotMeta>,
     /// Durable entries that do not verify; see [`super::holes`].
-    pub(super) holes: Vec<Hole>,
+    pub(super) holes: Vec<CorruptEntry>,
 }
 
 impl LogView {

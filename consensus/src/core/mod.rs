@@ -33,7 +33,7 @@ mod status;
 mod tail;
 mod transfer;
 
-use crate::damage::Hole;
+use crate::damage::CorruptEntry;
 use crate::entries::Entries;
 use crate::event::{Event, RoleKind};
 use crate::fault::{Refusal, StopReason};
@@ -386,7 +386,7 @@ impl Core {
 
     /// Corrupt entries of the log, ascending.
     #[must_use]
-    pub fn holes(&self) -> &[Hole] {
+    pub fn holes(&self) -> &[CorruptEntry] {
         self.shared.log.holes()
     }
 

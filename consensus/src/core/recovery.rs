@@ -4,7 +4,7 @@ use super::Core;
 use super::disk::Rewrite;
 use super::role::Role;
 use super::shared::Shared;
-use crate::damage::Hole;
+use crate::damage::CorruptEntry;
 use crate::event::{Cut, Event, StepDown};
 use crate::fault::{NEVER_OLDER, REPLACEMENT, StopReason};
 use crate::io::Effect;
@@ -81,7 +81,7 @@ impl Core {
 
     /// The log is open again: what memory holds above its durable end is written once more, under
     /// new numbers. The log may not end before the watermark, which others were told of.
-    pub(crate) fn on_reopened(&mut self, last: LogId, hard: HardState, holes: Vec<Hole>) {
+    pub(crate) fn on_reopened(&mut self, last: LogId, hard: HardState, holes: Vec<CorruptEntry>) {
         let shared = &mut self.shared;
         if !shared.disk.poisoned() {
             return shared.drop_with("reopened-without-a-fault");

@@ -14,7 +14,7 @@ use super::Core;
 use super::progress::Sending;
 use super::role::Role;
 use super::shared::Shared;
-use crate::damage::{Hole, Identity, hole_at};
+use crate::damage::{CorruptEntry, Identity, hole_at};
 use crate::event::{Event, StepDown};
 use crate::fault::StopReason;
 use crate::io::Effect;
@@ -32,7 +32,7 @@ const MET_MAX: usize = 32;
 #[derive(Clone, Debug)]
 struct Asked {
     to: MemberId,
-    wants: Vec<Hole>,
+    wants: Vec<CorruptEntry>,
     /// When another member is asked instead.
     deadline: Micros,
 }
@@ -127,7 +127,7 @@ impl Shared {
     }
 
     /// What is asked for: the lowest damaged entries, and an anchor above those of unknown identity.
-    fn repair_wants(&self) -> Vec<Hole> {
+    fn repair_wants(&self) -> Vec<CorruptEntry> {
         let (mut wants, mut anchor) = (BTreeMap::new(), LogId::default());
         for hole in self.log.holes() {
             let unknown = hole.known.is_none();
@@ -141,7 +141,7 @@ impl Shared {
             wants.insert(hole.index, *hole);
             if unknown {
                 let known = Some(Identity::of_term(anchor.term));
-                wants.entry(anchor.index).or_insert(Hole { index: anchor.index, known });
+                wants.entry(anchor.index).or_insert(CorruptEntry { index: anchor.index, known });
             }
         }
         wants.into_values().collect()
@@ -174,13 +174,13 @@ impl Shared {
 /// another entry than the one that was damaged. `settled` is the commit index of a leader, else zero;
 /// `term_at` knows the own log.
 pub(crate) fn tells(
-    want: &Hole,
-    wants: &[Hole],
+    want: &CorruptEntry,
+    wants: &[CorruptEntry],
     settled: Index,
     term_at: impl Fn(Index) -> Option<Term>,
 ) -> bool {
     let here = term_at(want.index);
-    let anchors = |other: &Hole| {
+    let anchors = |other: &CorruptEntry| {
         let term = other.known.filter(|_| other.index > want.index).map(|known| known.term);
         term.is_some() && (here == term || term_at(other.index) == term)
     };
@@ -263,14 +263,14 @@ impl Core {
     /// Reads found durable entries damaged while running. What is still cached is written again
     /// from memory; a leader hands over, for it may neither skip its own entry nor take it for the
     /// end of its log, and a candidate gives up its campaign.
-    pub(crate) fn on_damaged(&mut self, holes: &[Hole]) {
+    pub(crate) fn on_damaged(&mut self, holes: &[CorruptEntry]) {
         let shared = &mut self.shared;
         let (mut known, mut cached) = (Vec::with_capacity(holes.len()), Vec::new());
         for hole in holes {
             let entry = shared.log.cached(hole.index, hole.index, usize::MAX);
             let entry = entry.as_slice().first().filter(|e| e.id.index == hole.index).cloned();
             let identity = entry.as_ref().and_then(|e| e.identity().ok());
-            known.push(Hole { known: hole.known.or(identity), ..*hole });
+            known.push(CorruptEntry { known: hole.known.or(identity), ..*hole });
             cached.extend(entry);
         }
         let end = shared.log.last().index;
@@ -318,7 +318,7 @@ impl Core {
 
     /// A member asks for entries. What this log has compacted comes to it by a snapshot, if this
     /// member leads; reading the rest is the driver's.
-    pub(crate) fn on_repair_asked(&mut self, from: MemberId, wants: &[Hole]) {
+    pub(crate) fn on_repair_asked(&mut self, from: MemberId, wants: &[CorruptEntry]) {
         let Role::Leader(leader) = &mut self.role else { return };
         let shared = &mut self.shared;
         let base = shared.log.base().index;
@@ -343,9 +343,9 @@ mod tests {
     }
 
     fn anchored(index: u64, (term, at): (u64, u64)) -> bool {
-        let want = Hole { index: Index(index), known: None };
+        let want = CorruptEntry { index: Index(index), known: None };
         let known = Some(Identity::of_term(Term(term)));
-        let wants = [want, Hole { index: Index(at), known }];
+        let wants = [want, CorruptEntry { index: Index(at), known }];
         tells(&want, &wants, Index(0), term_at)
     }
 
@@ -360,10 +360,10 @@ mod tests {
 
     #[test]
     fn a_leader_tells_of_what_is_committed_and_anybody_of_what_has_a_name() {
-        let lost = Hole { index: Index(3), known: None };
+        let lost = CorruptEntry { index: Index(3), known: None };
         assert!(tells(&lost, &[lost], Index(3), |_| None));
         assert!(!tells(&lost, &[lost], Index(2), |_| None));
-        let named = Hole { known: Some(Identity { term: Term(1), crc: 7 }), ..lost };
+        let named = CorruptEntry { known: Some(Identity { term: Term(1), crc: 7 }), ..lost };
         assert!(tells(&named, &[named], Index(0), |_| None));
     }
 }

@@ -1,7 +1,7 @@
 //! Jobs of the side lanes: reads, snapshot files and spare segments, one bounded step at a time.
 
 use super::{SnapReader, SnapWriter};
-use crate::damage::Hole;
+use crate::damage::CorruptEntry;
 use crate::entries::Entries;
 use crate::fault::{LogFault, StoreFault};
 use crate::traits::{
@@ -107,7 +107,7 @@ pub enum SideJob<L: LogStore, M: StateMachine> {
         /// Where to read.
         reader: L::Reader,
         /// The requested entries. A request without an identity matches any entry at its index.
-        wants: Vec<Hole>,
+        wants: Vec<CorruptEntry>,
         /// Stop after this weight (but return at least one entry, if any).
         max_bytes: usize,
     },
@@ -146,7 +146,7 @@ pub enum SideDone<L: LogStore, M: StateMachine> {
         /// Entries of the wanted identities, ascending.
         entries: Vec<Entry>,
         /// Entries that turned out to be corrupt here too.
-        damaged: Vec<Hole>,
+        damaged: Vec<CorruptEntry>,
     },
     /// The responses to queries, each with the index at which it was read, or `None` for "unknown".
     Answered(Vec<(u64, Option<(Index, Bytes)>)>),
@@ -242,9 +242,9 @@ impl<L: LogStore, M: StateMachine> SideJob<L, M> {
 /// Reads what another member wants, and tells what cannot be read here.
 fn read_wanted<R: LogReader>(
     reader: &R,
-    wants: &[Hole],
+    wants: &[CorruptEntry],
     max_bytes: usize,
-) -> (Vec<Entry>, Vec<Hole>) {
+) -> (Vec<Entry>, Vec<CorruptEntry>) {
     let (mut entries, mut damaged, mut weight) = (Vec::new(), Vec::new(), 0usize);
     for want in wants {
         let read = match reader.read(want.index, want.index, usize::MAX) {

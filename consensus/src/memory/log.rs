@@ -1,7 +1,7 @@
 //! A log in memory.
 
 use super::{MemorySnapshots, locked};
-use crate::damage::{Hole, allows};
+use crate::damage::{CorruptEntry, allows};
 use crate::entries::Entries;
 use crate::fault::LogFault;
 use crate::io::Persist;
@@ -73,10 +73,10 @@ impl State {
         }
     }
 
-    fn hole(&self, index: Index) -> Hole {
+    fn hole(&self, index: Index) -> CorruptEntry {
         let kept = self.holes.get(&index).copied().unwrap_or(false);
         let entry = self.position(index).and_then(|p| self.entries.get(p)).filter(|_| kept);
-        Hole { index, known: entry.and_then(|e| e.identity().ok()) }
+        CorruptEntry { index, known: entry.and_then(|e| e.identity().ok()) }
     }
 
     /// Refuses an entry that cannot be the one that was damaged.
@@ -458,7 +458,7 @@ impl LogReader for MemoryLogReader {
         Ok(entries.expect("a log holds ordered entries").within(max_bytes))
     }
 
-    fn holes(&self, from: Index, to: Index) -> Vec<Hole> {
+    fn holes(&self, from: Index, to: Index) -> Vec<CorruptEntry> {
         let state = locked(&self.state);
         (from.0..=to.0).map(|index| state.hole(Index(index))).collect()
     }

@@ -4,7 +4,7 @@
 
 use super::Replica;
 use crate::core::tells;
-use crate::damage::{Hole, hole_at};
+use crate::damage::{CorruptEntry, hole_at};
 use crate::event::RoleKind;
 use crate::fault::{LogFault, StopReason};
 use crate::io::Input;
@@ -20,7 +20,7 @@ use std::collections::VecDeque;
 struct Asked {
     from: MemberId,
     ask: u64,
-    wants: Vec<Hole>,
+    wants: Vec<CorruptEntry>,
 }
 
 /// Requests of other members: one of each at most, so their number is bounded.
@@ -83,7 +83,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     /// A member asks for entries. A repeated request takes the place of the one before.
-    pub(super) fn on_repair(&mut self, from: MemberId, ask: u64, wants: Vec<Hole>) {
+    pub(super) fn on_repair(&mut self, from: MemberId, ask: u64, wants: Vec<CorruptEntry>) {
         let asked = Asked { from, ask, wants: wants.clone() };
         match self.serving.queue.iter_mut().find(|other| other.from == from) {
             Some(other) => *other = asked,
@@ -97,7 +97,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     /// True if this member can tell what belongs in the place of a damaged entry.
-    fn tells(&self, want: &Hole, wants: &[Hole]) -> bool {
+    fn tells(&self, want: &CorruptEntry, wants: &[CorruptEntry]) -> bool {
         let leads = self.core.role() == RoleKind::Leader;
         let settled = if leads { self.core.commit() } else { Index(0) };
         // A log that proves too little vouches for nothing.

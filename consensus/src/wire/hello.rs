@@ -3,7 +3,7 @@
 use crate::capabilities::Capabilities;
 use crate::codec::{self, CodecError};
 use crate::handshake::{Hello, PROTOCOL_VERSION};
-use crate::testimony::Testimony;
+use crate::testimony::PeerRecord;
 use crate::types::{Index, LogId, MemberId, Term};
 
 /// The maximum number of extension fields after a hello.
@@ -59,12 +59,12 @@ pub struct Introduction {
     /// missing from that configuration learns that it was removed.
     pub settled: Index,
     /// The sender's peer records.
-    pub testimonies: Vec<Testimony>,
+    pub testimonies: Vec<PeerRecord>,
     /// A random process id, or zero. It distinguishes processes started from copies of one
     /// directory.
     pub process: u64,
     /// The sender's peer records for additional Raft groups, each with its group number.
-    pub in_groups: Vec<(u64, Testimony)>,
+    pub in_groups: Vec<(u64, PeerRecord)>,
 }
 
 impl Introduction {
@@ -217,12 +217,12 @@ pub fn decode_introduction(
 /// Numbers of one testimony.
 const TOLD: usize = 6;
 
-fn numbers_of(told: &Testimony) -> [u64; TOLD] {
-    let Testimony { of, boot, term, voted_for, acked } = told;
+fn numbers_of(told: &PeerRecord) -> [u64; TOLD] {
+    let PeerRecord { of, boot, term, voted_for, acked } = told;
     [of.0, *boot, term.0, voted_for.0, acked.term.0, acked.index.0]
 }
 
-fn testimony_in(bytes: &[u8]) -> Result<Testimony, CodecError> {
+fn testimony_in(bytes: &[u8]) -> Result<PeerRecord, CodecError> {
     let mut numbers = [0; TOLD];
     if bytes.len() != 8 * TOLD {
         return Err(malformed("a number of another length"));
@@ -232,14 +232,14 @@ fn testimony_in(bytes: &[u8]) -> Result<Testimony, CodecError> {
     }
     let [of, boot, term, voted_for, acked_term, acked] = numbers;
     let (of, voted_for) = (MemberId(of), MemberId(voted_for));
-    Ok(Testimony { of, boot, term: Term(term), voted_for, acked: LogId::new(acked_term, acked) })
+    Ok(PeerRecord { of, boot, term: Term(term), voted_for, acked: LogId::new(acked_term, acked) })
 }
 
-fn testimonies_in(value: &[u8]) -> Result<Vec<Testimony>, CodecError> {
+fn testimonies_in(value: &[u8]) -> Result<Vec<PeerRecord>, CodecError> {
     value.chunks(8 * TOLD).take(OTHERS_MAX).map(testimony_in).collect()
 }
 
-fn of_groups_in(value: &[u8]) -> Result<Vec<(u64, Testimony)>, CodecError> {
+fn of_groups_in(value: &[u8]) -> Result<Vec<(u64, PeerRecord)>, CodecError> {
     let one = |bytes: &[u8]| {
         let (group, told) = bytes.split_at(bytes.len().min(8));
         Ok((u64::from_le_bytes(number_in(group)?), testimony_in(told)?))

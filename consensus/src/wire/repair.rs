@@ -2,7 +2,7 @@
 //! is allocated for them, and an entry names itself: what is damaged is not contiguous.
 
 use super::{BodyHead, FrameError, body_from, body_head};
-use crate::damage::Hole;
+use crate::damage::CorruptEntry;
 use crate::message::REPAIR_WANTS_MAX;
 use crate::types::{Entry, LogId, Micros};
 use bytes::Bytes;
@@ -53,7 +53,7 @@ where
 }
 
 /// Refuses wants that no member would send: too many, or out of order.
-pub(super) fn checked(wants: Vec<Hole>) -> Result<Vec<Hole>, FrameError> {
+pub(super) fn checked(wants: Vec<CorruptEntry>) -> Result<Vec<CorruptEntry>, FrameError> {
     let ascending = wants.is_sorted_by(|a, b| a.index < b.index);
     if !ascending || wants.is_empty() || wants.len() > REPAIR_WANTS_MAX {
         return Err(FrameError::Malformed("wanted entries out of order, none, or too many"));

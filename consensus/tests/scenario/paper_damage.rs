@@ -6,21 +6,21 @@ use holdfast_consensus::fault::{Refusal, StopReason};
 use holdfast_consensus::io::{CoreConfig, Effect, Input};
 use holdfast_consensus::message::{LENT, Message};
 use holdfast_consensus::types::*;
-use holdfast_consensus::{Hole, Identity};
+use holdfast_consensus::{CorruptEntry, Identity};
 
 const LOG: [(u64, u64); 7] = [(1, 1), (1, 2), (2, 3), (2, 4), (3, 5), (3, 6), (4, 7)];
 
-fn known(term: u64, index: u64) -> Hole {
+fn known(term: u64, index: u64) -> CorruptEntry {
     let identity = entry(term, index).identity().expect("small");
-    Hole { index: Index(index), known: Some(identity) }
+    CorruptEntry { index: Index(index), known: Some(identity) }
 }
 
-fn unknown(index: u64) -> Hole {
-    Hole { index: Index(index), known: None }
+fn unknown(index: u64) -> CorruptEntry {
+    CorruptEntry { index: Index(index), known: None }
 }
 
 /// A voter of three in term 4 whose log holds [`LOG`] but for the holes.
-fn damaged(holes: &[Hole]) -> Rig {
+fn damaged(holes: &[CorruptEntry]) -> Rig {
     let base = recovered(in_term(4), &voters(3), &LOG);
     let lost = |index: u64| holes.iter().any(|h| h.index.0 == index && h.known.is_none());
     let mut terms: Vec<LogId> = Vec::new();
@@ -130,7 +130,7 @@ fn a_known_entry_comes_from_any_member_without_leader_or_commit_index() {
 #[test]
 fn a_repaired_member_proposes_nothing_earlier_than_what_came_back() {
     let late = Entry { time: 9_000_000_000, ..entry(4, 7) };
-    let hole = Hole { index: Index(7), known: Some(late.identity().expect("small")) };
+    let hole = CorruptEntry { index: Index(7), known: Some(late.identity().expect("small")) };
     let mut rig = damaged(&[hole]);
     let (to, ask, _) = next_request(&mut rig, &[]);
     let entries = vec![late];
@@ -150,7 +150,7 @@ fn an_entry_of_unknown_identity_is_asked_for_with_the_next_known_one() {
     let out = rig.expire();
     let (to, message) = sent(&out).pop().expect("somebody is asked");
     let Message::Repair { ask, wants } = message else { panic!("{message:?}") };
-    let anchor = Hole { index: Index(5), known: Some(Identity::of_term(Term(3))) };
+    let anchor = CorruptEntry { index: Index(5), known: Some(Identity::of_term(Term(3))) };
     assert_eq!(wants, [unknown(4), anchor]);
     let misfit = Message::RepairReply { ask, entries: vec![entry(4, 4)] };
     let out = rig.deliver(to, misfit);
@@ -359,7 +359,8 @@ fn the_reopened_log_says_anew_what_is_damaged() {
     let mut rig = damaged(&[known(3, 5)]);
     let fault = holdfast_consensus::fault::LogFault::Poisoned { detail: "test".into() };
     rig.step(Input::PersistFailed { at: Seq(1), fault });
-    let holes = vec![known(2, 3), Hole { index: Index(9), known: Some(Identity::default()) }];
+    let holes =
+        vec![known(2, 3), CorruptEntry { index: Index(9), known: Some(Identity::default()) }];
     rig.step(Input::Reopened { last: LogId::new(4, 7), hard: in_term(4), holes });
     assert_eq!(rig.core.holes(), [known(2, 3)], "what memory writes again is no hole");
 }

@@ -214,7 +214,7 @@ fn an_old_acknowledgement_does_not_end_a_snapshot_that_damage_asked_for() {
     assert_eq!(rig.core.commit(), Index(5));
     rig.step(Input::Snapshotted { meta: meta(5, 4, voters(3)) });
     rig.step(Input::Compacted { first: Index(4) });
-    let wants = vec![holdfast_consensus::Hole { index: Index(2), known: None }];
+    let wants = vec![holdfast_consensus::CorruptEntry { index: Index(2), known: None }];
     assert_eq!(ships(&rig.deliver(B, Message::Repair { ask: 1, wants })), [(B, 4)]);
     let out = rig.deliver(B, ack(5, 1, (5, 4)));
     assert!(!out.iter().any(|e| matches!(e, Effect::StopShip { .. })), "{out:?}");

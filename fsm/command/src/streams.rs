@@ -84,7 +84,7 @@ pub struct Append {
 
 /// An operation on an existing stream. It is stored in logs, so new variants go last.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Deed {
+pub enum StreamOperation {
     /// Changes its settings.
     Alter(Change),
     /// Deletes it with its events and consumers.
@@ -106,6 +106,9 @@ pub enum Deed {
         consumer: String,
     },
 }
+
+#[deprecated(note = "renamed to `StreamOperation`")]
+pub use self::StreamOperation as Deed;
 
 /// Payload of an entry of type [`kind::STREAM`]. Stored in logs: new variants come last.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -134,7 +137,7 @@ pub enum StreamCommand {
         /// Apply only to this incarnation. `None` means the current one.
         incarnation: Option<u64>,
         /// The operation.
-        deed: Deed,
+        deed: StreamOperation,
     },
     /// Removes a batch of events that have expired by the entry's log time or belong to a deleted
     /// stream.
@@ -213,10 +216,11 @@ impl StreamCommand {
             Self::Place { .. } | Self::Trim => Ok(()),
             Self::Create { name: stream, settings, .. } => name(stream).and(settings.validate()),
             Self::With { name: stream, deed, .. } => name(stream).and(match deed {
-                Deed::Alter(change) => change.of(Settings::default()).validate(),
-                Deed::Delete => Ok(()),
-                Deed::Append(append) => append.validate(),
-                Deed::Acknowledge { consumer, .. } | Deed::Forget { consumer } => name(consumer),
+                StreamOperation::Alter(change) => change.of(Settings::default()).validate(),
+                StreamOperation::Delete => Ok(()),
+                StreamOperation::Append(append) => append.validate(),
+                StreamOperation::Acknowledge { consumer, .. }
+                | StreamOperation::Forget { consumer } => name(consumer),
             }),
         }
     }
@@ -226,7 +230,7 @@ impl StreamCommand {
     pub const fn frees(&self) -> bool {
         match self {
             Self::Trim => true,
-            Self::With { deed, .. } => !matches!(deed, Deed::Append(_)),
+            Self::With { deed, .. } => !matches!(deed, StreamOperation::Append(_)),
             Self::Place { .. } | Self::Create { .. } => false,
         }
     }

@@ -3,7 +3,7 @@
 
 use holdfast_consensus::{ClusterId, Index, MemberId};
 use holdfast_disk::MemDisk;
-use holdfast_partitions::guard::{Claim, Guard, Keep, Standing};
+use holdfast_partitions::guard::{Claim, Guard, Keep, RuntimeStatus};
 use holdfast_partitions::metadata::{Deletion, Evidence, Metadata, StateId, Trust, Unreadable};
 use holdfast_partitions::plane::Plane;
 use holdfast_partitions::stamp::{CopyStamp, ResourceKind, Stamp, VolumeId, move_name};
@@ -51,7 +51,7 @@ fn main() {
     let plane = Plane::open(MemDisk::new(), CLUSTER, "broker-1", DISK).expect("the disk works");
     let place = plane.create(&copy).expect("a directory for its records");
 
-    let standing = Standing {
+    let standing = RuntimeStatus {
         member: MemberId(1),
         cluster: CLUSTER,
         volume: DISK,

@@ -30,7 +30,9 @@ pub use claim::{Claim, Verdict};
 pub use inquiry::Inquiry;
 pub use keep::Keep;
 pub use permit::{Permit, Proof};
-pub use standing::{AppliedCaughtUp, CONTACT_MAX_AGE, Standing};
+#[expect(deprecated, reason = "the former name stays public")]
+pub use standing::Standing;
+pub use standing::{AppliedCaughtUp, CONTACT_MAX_AGE, RuntimeStatus};
 
 use crate::metadata::Metadata;
 use bytes::Bytes;
@@ -56,7 +58,7 @@ impl Guard {
         &self,
         claim: Claim,
         view: &dyn Metadata,
-        standing: &Standing,
+        standing: &RuntimeStatus,
     ) -> Result<Permit, Keep> {
         let (evidence, verdict) = local::first_line(&claim, view, standing)?;
         if claim.is_monotone() {
@@ -75,7 +77,7 @@ impl Guard {
         &self,
         claim: Claim,
         view: &dyn Metadata,
-        standing: &Standing,
+        standing: &RuntimeStatus,
         nonce: u64,
     ) -> Result<Inquiry, Keep> {
         local::may_ask(&claim, view, standing)?;
@@ -91,7 +93,7 @@ impl Guard {
         inquiry: Inquiry,
         outcome: &Outcome,
         view: &dyn Metadata,
-        standing: &Standing,
+        standing: &RuntimeStatus,
     ) -> Result<Permit, Keep> {
         let told = inquiry.told(outcome)?;
         let caught_up = inquiry.look_again(&told, view, standing)?;
@@ -107,7 +109,7 @@ impl Guard {
         &self,
         claim: Claim,
         view: &dyn Metadata,
-        standing: impl Fn() -> Standing,
+        standing: impl Fn() -> RuntimeStatus,
         nonce: u64,
         ask: impl FnOnce(Bytes) -> Outcome,
     ) -> Result<Permit, Keep> {

@@ -2,7 +2,7 @@
 //! ones to the trash and processes the trash. All state is on disk or in the metadata, so a pass
 //! can be interrupted at any point and the next one continues.
 
-use crate::guard::{Claim, Guard, Keep, Permit, Proof, Standing};
+use crate::guard::{Claim, Guard, Keep, Permit, Proof, RuntimeStatus};
 use crate::metadata::{Metadata, Unreadable};
 use crate::plane::{Place, Plane, PlaneError, Reason, Sweep, Volume};
 use crate::stamp::CopyStamp;
@@ -21,7 +21,7 @@ const REAP_QUESTIONS: usize = 16;
 pub trait Host {
     /// Returns the replica's current status for the guard, with this volume and state epoch.
     /// Nothing is destroyed once it reports a shutdown.
-    fn standing(&self, volume: &Volume, state_epoch: u64) -> Standing;
+    fn standing(&self, volume: &Volume, state_epoch: u64) -> RuntimeStatus;
 
     /// Returns a number that is unique to each question from this process.
     fn nonce(&self) -> u64;
@@ -77,7 +77,7 @@ pub enum PassError {
 
 /// The reconciler, which creates and removes partition copies to match the metadata.
 #[derive(Debug)]
-pub struct Keeper<D: Disk, M, H> {
+pub struct Reconciler<D: Disk, M, H> {
     plane: Plane<D>,
     metadata: M,
     host: H,
@@ -86,7 +86,11 @@ pub struct Keeper<D: Disk, M, H> {
     state_epoch: Mutex<Option<u64>>,
 }
 
-impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
+/// The former name of [`Reconciler`].
+#[deprecated(note = "renamed to `Reconciler`")]
+pub type Keeper<D, M, H> = Reconciler<D, M, H>;
+
+impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
     /// Creates a reconciler for these directories.
     pub const fn new(plane: Plane<D>, metadata: M, host: H) -> Self {
         Self { plane, metadata, host, guard: Guard::new(), state_epoch: Mutex::new(None) }
@@ -111,7 +115,7 @@ impl<D: Disk, M: Metadata, H: Host> Keeper<D, M, H> {
         self.state_epoch.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn standing(&self) -> Standing {
+    fn standing(&self) -> RuntimeStatus {
         let state_epoch = self.state_epoch().unwrap_or_default();
         self.host.standing(self.plane.volume(), state_epoch)
     }

@@ -11,8 +11,8 @@ use holdfast_disk::MemDisk;
 use holdfast_disk::mem_disk::Op;
 use holdfast_partitions::clearing::Clearing;
 use holdfast_partitions::guard::inquiry::{self, Question, Reply};
-use holdfast_partitions::guard::{Claim, Guard, Keep, Proof, Standing, Verdict};
-use holdfast_partitions::keeper::{Event, Host, Keeper};
+use holdfast_partitions::guard::{Claim, Guard, Keep, Proof, RuntimeStatus, Verdict};
+use holdfast_partitions::keeper::{Event, Host, Reconciler};
 use holdfast_partitions::metadata::{
     Deletion, Evidence, Metadata, Placement, StateId, Trust, Unreadable,
 };
@@ -68,9 +68,9 @@ fn copy(partition: u32) -> CopyStamp {
     CopyStamp { volume: DISK, topic: stamp(ResourceKind::Topic, "orders", 5), partition, placed }
 }
 
-fn standing() -> Standing {
+fn standing() -> RuntimeStatus {
     let (leader, term) = (MemberId(2), Term(4));
-    Standing {
+    RuntimeStatus {
         member: MemberId(1),
         cluster: CLUSTER,
         volume: DISK,
@@ -135,7 +135,7 @@ fn the_replica_is_looked_at_again_once_the_leader_has_answered() {
     let looks = Cell::new(0);
     let stopping = || {
         looks.set(looks.get() + 1);
-        Standing { shutting_down: looks.get() > 1, ..standing() }
+        RuntimeStatus { shutting_down: looks.get() > 1, ..standing() }
     };
     let ask = |question: Bytes| leader(&state, &question);
     let keep = Guard::new().ask_leader(Claim::CopyGone(copy(0)), &state, stopping, 1, ask);
@@ -224,8 +224,8 @@ struct Node {
 }
 
 impl Host for Node {
-    fn standing(&self, volume: &Volume, state_epoch: u64) -> Standing {
-        Standing { volume: volume.volume, state_epoch, ..standing() }
+    fn standing(&self, volume: &Volume, state_epoch: u64) -> RuntimeStatus {
+        RuntimeStatus { volume: volume.volume, state_epoch, ..standing() }
     }
 
     fn nonce(&self) -> u64 {
@@ -265,8 +265,8 @@ fn a_keeper_follows_the_metadata_and_destroys_only_what_is_proved_gone() {
     let plane = Plane::open(MemDisk::new(), CLUSTER, "n1", DISK).unwrap();
     let live = Evidence { live: vec![copy(0).topic, copy(0).placed], ..empty() };
     let metadata = Changing(RefCell::new(Fixed(Ok(live.clone()))));
-    let keeper = Keeper::new(plane, &metadata, Node::default());
-    let kept = |keeper: &Keeper<_, _, Node>, questions| {
+    let keeper = Reconciler::new(plane, &metadata, Node::default());
+    let kept = |keeper: &Reconciler<_, _, Node>, questions| {
         let sweep = keeper.sweep(questions).unwrap();
         sweep.kept.iter().map(|(_, keep)| keep.code()).collect::<Vec<_>>()
     };
@@ -323,7 +323,7 @@ fn a_copy_that_its_partition_left_goes_once_the_owner_has_as_much_and_nobody_wri
         plane.create(&copy(0)).unwrap();
         let host =
             Node { leader: Some(state.clone()), length: Cell::new(length), ..Node::default() };
-        let keeper = Keeper::new(plane, state.clone(), host);
+        let keeper = Reconciler::new(plane, state.clone(), host);
         let sweep = keeper.sweep(1).unwrap();
         assert_eq!(sweep.kept.len() + sweep.trashed.len(), 1);
         (sweep.kept.first().map(|(_, keep)| keep.code()), keeper)
@@ -346,7 +346,7 @@ fn a_copy_that_its_partition_left_goes_once_the_owner_has_as_much_and_nobody_wri
 fn a_note_of_discarded_records_leaves_the_trash_in_its_time_too() {
     let plane = Plane::open(MemDisk::new(), CLUSTER, "n1", DISK).unwrap();
     let (topic, state) = (copy(0).topic, deleted(&copy(0).topic));
-    let keeper = Keeper::new(plane, state.clone(), Node::default());
+    let keeper = Reconciler::new(plane, state.clone(), Node::default());
     let permit = keeper.ask_permit(Claim::Gone(topic.clone())).unwrap();
     assert_eq!(keeper.plane().discard(permit, &state, &topic, 1, b"record").unwrap().count(), 1);
     let there = [0, 9, 10, 10].map(|now| keeper.look_through_trash(now, 10).unwrap());
@@ -378,7 +378,7 @@ fn a_disk_that_fails_to_empty_the_trash_is_told_of_once_a_look() {
     let disk = MemDisk::new();
     let plane = Plane::open(disk.clone(), CLUSTER, "n1", DISK).unwrap();
     let (topic, state) = (copy(0).topic, deleted(&copy(0).topic));
-    let keeper = Keeper::new(plane, state.clone(), Node::default());
+    let keeper = Reconciler::new(plane, state.clone(), Node::default());
     keeper.make(&copy(0)).unwrap();
     keeper.sweep(0).unwrap();
     let permit = keeper.ask_permit(Claim::Gone(topic.clone())).unwrap();
@@ -396,7 +396,7 @@ fn a_disk_that_fails_to_empty_the_trash_is_told_of_once_a_look() {
 #[test]
 fn a_tombstone_is_needed_until_its_copy_has_left_the_trash_and_for_one_look_more() {
     let plane = Plane::open(MemDisk::new(), CLUSTER, "n1", DISK).unwrap();
-    let keeper = Keeper::new(plane, deleted(&copy(0).topic), Node::default());
+    let keeper = Reconciler::new(plane, deleted(&copy(0).topic), Node::default());
     keeper.make(&copy(0)).unwrap();
     let mut clearing = Clearing::default();
     let mut look = |state: &Fixed, applied| {
@@ -420,7 +420,7 @@ fn a_cursor_that_its_broker_forgot_goes_to_the_trash_once_its_link_has_ended() {
         (stamp(ResourceKind::Topic, "retry", 7), stamp(ResourceKind::Attachment, "retry", 8));
     let live = Fixed(Ok(Evidence { live: vec![link.clone()], ..empty() }));
     let metadata = Changing(RefCell::new(live.clone()));
-    let keeper = Keeper::new(plane, &metadata, Node { leader: Some(live), ..Node::default() });
+    let keeper = Reconciler::new(plane, &metadata, Node { leader: Some(live), ..Node::default() });
     keeper.make(&copy(0)).unwrap();
     let permit =
         keeper.ask_permit(Claim::Current { attachment: link.clone(), file: None }).unwrap();

@@ -17,7 +17,8 @@ use crate::records::streams::{
 use crate::rows::Rows;
 use holdfast_command::OnceAnswer;
 use holdfast_command::streams::{
-    Append, CONSUMERS_MAX, Deed, REMOVED_MAX, Settings, StreamAnswer, StreamCommand, StreamRule,
+    Append, CONSUMERS_MAX, REMOVED_MAX, Settings, StreamAnswer, StreamCommand, StreamOperation,
+    StreamRule,
 };
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{Entry, Micros};
@@ -98,24 +99,24 @@ impl Streams<'_, '_> {
         Ok(StreamAnswer::Done { incarnation, version: 0 })
     }
 
-    fn with(&mut self, name: &str, mut stream: Stream, deed: Deed) -> Answered {
+    fn with(&mut self, name: &str, mut stream: Stream, deed: StreamOperation) -> Answered {
         let incarnation = stream.incarnation;
         match deed {
-            Deed::Alter(change) => stream.settings = change.of(stream.settings),
-            Deed::Append(append) => {
+            StreamOperation::Alter(change) => stream.settings = change.of(stream.settings),
+            StreamOperation::Append(append) => {
                 if let Some(refusal) = self.append(&mut stream, append)? {
                     return Ok(refusal);
                 }
             }
-            Deed::Delete => {
+            StreamOperation::Delete => {
                 self.remove(&stream_key(name))?;
                 self.schedule(name, &mut stream, Some(0))?;
                 return Ok(StreamAnswer::Done { incarnation, version: stream.version });
             }
-            Deed::Acknowledge { consumer, through, rewind } => {
+            StreamOperation::Acknowledge { consumer, through, rewind } => {
                 return self.acknowledge(name, stream, &consumer, through, rewind);
             }
-            Deed::Forget { consumer } => {
+            StreamOperation::Forget { consumer } => {
                 if !self.remove(&cursor_key(incarnation, &consumer))? {
                     return Ok(StreamAnswer::NoConsumer);
                 }

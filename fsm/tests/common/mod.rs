@@ -11,7 +11,7 @@ use holdfast_fsm::command::{
     AbortMove, AssignPartition, AttachChild, CompleteMove, CreateTopic, DeleteTopic, DetachChild,
     PartitionRef, PutMember, SetTarget,
 };
-use holdfast_fsm::guard::Standing;
+use holdfast_fsm::guard::RuntimeStatus;
 use holdfast_fsm::records::{Owner, VolumeId};
 use holdfast_fsm::{Answer, Command, Metastore, Restore, SessionRef, StoreOptions, View, WalkStep};
 use holdfast_log::MemDisk;
@@ -110,9 +110,9 @@ pub(crate) fn detach(child: &str, incarnation: Option<u64>) -> Command {
 }
 
 /// A replica with nothing against it: leader 1 of term 1 was heard just now.
-pub(crate) fn standing(view: &View) -> Standing {
+pub(crate) fn standing(view: &View) -> RuntimeStatus {
     let held = view.held().expect("read");
-    Standing {
+    RuntimeStatus {
         member: MemberId(1),
         cluster: held.cluster,
         volume: VolumeId(1),

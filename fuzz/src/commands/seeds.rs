@@ -10,7 +10,7 @@ use holdfast_fsm::command::{
 use holdfast_fsm::expire::{Expire, Expired};
 use holdfast_fsm::reap::Reap;
 use holdfast_fsm::records::{Owner, ResourceKind, Stamp, TOPICS_PREFIX, VolumeId};
-use holdfast_fsm::streams::{Append, Change, Deed, Settings, StreamCommand};
+use holdfast_fsm::streams::{Append, Change, Settings, StreamCommand, StreamOperation};
 use holdfast_fsm::topics::{AddSchema, AlterTopic, CreateWhole, TopicChange, TopicCommand};
 use holdfast_fsm::transaction::{Compare, Operation, Repeated, Transaction};
 use holdfast_fsm::{Command, CreateTopic, DeleteTopic, Once, PutMember, SessionRef, Ticket};
@@ -91,18 +91,18 @@ fn streams() -> Vec<Encoded> {
     let with = |deed| StreamCommand::With { name: "a".to_owned(), incarnation: Some(1), deed };
     let append = |expected| {
         let events = vec!["one".into(), "two".into()];
-        with(Deed::Append(Append { expected, events, ..Append::default() }))
+        with(StreamOperation::Append(Append { expected, events, ..Append::default() }))
     };
     let settings = Settings { retention_bytes: Some(7), ..Settings::default() };
     let all = [
         StreamCommand::Create { name: "a".to_owned(), settings, at_ms: 1 },
         append(Some(0)),
         append(None),
-        with(Deed::Acknowledge { consumer: "b".to_owned(), through: 2, rewind: false }),
-        with(Deed::Alter(Change { retention_ms: Some(Some(3)), ..Change::default() })),
+        with(StreamOperation::Acknowledge { consumer: "b".to_owned(), through: 2, rewind: false }),
+        with(StreamOperation::Alter(Change { retention_ms: Some(Some(3)), ..Change::default() })),
         StreamCommand::Trim,
-        with(Deed::Forget { consumer: "b".to_owned() }),
-        with(Deed::Delete),
+        with(StreamOperation::Forget { consumer: "b".to_owned() }),
+        with(StreamOperation::Delete),
         StreamCommand::Trim,
         StreamCommand::Place { group: 1, instead_of: None },
     ];

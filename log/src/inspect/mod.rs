@@ -8,5 +8,8 @@ mod verify;
 
 pub use listing::{RecordInfo, Records, records};
 pub use verify::{
-    DamageInfo, HoleInfo, Report, SegmentInfo, SnapshotInfo, identity, proved, verify,
+    CorruptEntryInfo, DamageInfo, Report, SegmentInfo, SnapshotInfo, identity, proved, verify,
 };
+/// The former name of [`CorruptEntryInfo`].
+#[deprecated(note = "renamed to `CorruptEntryInfo`")]
+pub type HoleInfo = CorruptEntryInfo;

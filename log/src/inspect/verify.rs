@@ -15,7 +15,7 @@ use crate::recovery::prove::prove;
 use crate::recovery::rules::Head;
 use crate::snapshot_files;
 use crate::state::State;
-use holdfast_consensus::damage::Hole;
+use holdfast_consensus::damage::CorruptEntry;
 use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Recovered, SnapshotMeta, Term};
 use serde::Serialize;
@@ -63,7 +63,7 @@ pub struct DamageInfo {
 
 /// An entry that was acknowledged and cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct HoleInfo {
+pub struct CorruptEntryInfo {
     /// Its index.
     pub index: Index,
     /// Its term, where it is known.
@@ -110,7 +110,7 @@ pub struct Report {
     /// The corrupt ranges, each with its recovery rule.
     pub damage: Vec<DamageInfo>,
     /// Entries that are unreadable until they are repaired from a peer.
-    pub holes: Vec<HoleInfo>,
+    pub holes: Vec<CorruptEntryInfo>,
     /// Why the log cannot be opened, if it cannot.
     pub fault: Option<String>,
 }
@@ -213,8 +213,8 @@ pub(crate) fn judged<D: Disk>(
     Ok((report, replayed))
 }
 
-fn holes(state: &State) -> Vec<HoleInfo> {
-    let info = |hole: Hole| HoleInfo {
+fn holes(state: &State) -> Vec<CorruptEntryInfo> {
+    let info = |hole: CorruptEntry| CorruptEntryInfo {
         index: hole.index,
         term: hole.known.map(|known| known.term),
         crc: hex(hole.known.map(|known| known.crc)),

@@ -7,7 +7,7 @@ use crate::state::entry_table::EntryTable;
 use crate::state::{EntryAt, State};
 use crate::sync::RwLock;
 use bytes::Bytes;
-use holdfast_consensus::damage::{Hole, Identity};
+use holdfast_consensus::damage::{CorruptEntry, Identity};
 use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::traits::LogReader;
 use holdfast_consensus::{Body, Entries, Entry, Index, LogId};
@@ -226,13 +226,13 @@ impl<D: Disk> LogReader for Reader<D> {
         })
     }
 
-    fn holes(&self, from: Index, to: Index) -> Vec<Hole> {
+    fn holes(&self, from: Index, to: Index) -> Vec<CorruptEntry> {
         let table = self.table.read().unwrap_or_else(PoisonError::into_inner);
         let hole = |index: Index| {
             let place = index.0.checked_sub(table.first.0).and_then(|n| usize::try_from(n).ok());
             let at = place.and_then(|n| table.entries.get(n));
             let at = at.filter(|_| !table.unknown.contains(&index));
-            Hole { index, known: at.map(|at| Identity { term: at.term, crc: at.crc }) }
+            CorruptEntry { index, known: at.map(|at| Identity { term: at.term, crc: at.crc }) }
         };
         (from.0..=to.0).map(Index).map(hole).collect()
     }

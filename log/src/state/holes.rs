@@ -4,7 +4,7 @@
 use crate::format::record::Resume;
 use crate::format::segment::SegmentHeader;
 use crate::state::{EntryAt, State};
-use holdfast_consensus::damage::{Hole, Identity, allows};
+use holdfast_consensus::damage::{CorruptEntry, Identity, allows};
 use holdfast_consensus::{Index, LogId, Membership, Term};
 
 /// Most entries that one place of unknown identity may stand for: more is no damage but nonsense.
@@ -145,11 +145,11 @@ impl State {
     }
 
     /// The holes, as the core wants them.
-    pub(crate) fn named_holes(&self) -> Vec<Hole> {
+    pub(crate) fn named_holes(&self) -> Vec<CorruptEntry> {
         let hole = |(index, known): (&Index, &bool)| {
             let at = self.entry(*index).filter(|_| *known);
             let known = at.map(|at| Identity { term: at.term, crc: at.crc });
-            Hole { index: *index, known }
+            CorruptEntry { index: *index, known }
         };
         self.holes.iter().map(hole).collect()
     }

@@ -7,7 +7,7 @@
 use crate::node::Node;
 use crate::peer::groups::Place;
 use holdfast_consensus::message::Message;
-use holdfast_consensus::testimony::{Past, Testimony, acknowledged};
+use holdfast_consensus::testimony::{Past, PeerRecord, acknowledged};
 use holdfast_consensus::{HardState, LogId, Recovered};
 use holdfast_log::home::group_dir;
 use std::time::Duration;
@@ -34,7 +34,7 @@ impl Account {
     }
 
     /// Why the member is to be held, with what to do about it.
-    pub(super) fn forgotten(&self, told: &[Testimony], now: (HardState, LogId)) -> Option<String> {
+    pub(super) fn forgotten(&self, told: &[PeerRecord], now: (HardState, LogId)) -> Option<String> {
         let why = self.past.forgotten_since(told, now, self.highest)?;
         Some(format!(
             "{why}. The folder `{}` is an older copy, or its disk has lost what it had synced. Stop the group on this \

@@ -29,7 +29,7 @@ pub(super) async fn run(
     mut status: watch::Receiver<Arc<GroupStatus>>,
     inputs: mpsc::UnboundedSender<Input>,
 ) {
-    let mut reconciler = Reconciler { node: &node, place, announced: None };
+    let mut reconciler = MemberReconciler { node: &node, place, announced: None };
     let mut last = None;
     loop {
         let now = Arc::clone(&status.borrow());
@@ -53,14 +53,14 @@ pub(super) async fn run(
     }
 }
 
-struct Reconciler<'a> {
+struct MemberReconciler<'a> {
     node: &'a Node,
     place: Place,
     /// The announcement last seen in the record, and when it appeared if this task saw that happen.
     announced: Option<(Option<Leaving>, Option<Instant>)>,
 }
 
-impl Reconciler<'_> {
+impl MemberReconciler<'_> {
     /// Registers this member in the record, and returns what the group has to do next.
     async fn pass(&mut self, now: &GroupStatus, nodes: Membership) -> Option<Input> {
         let (node, Place { group, epoch, member, .. }) = (self.node, self.place);

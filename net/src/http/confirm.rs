@@ -17,7 +17,7 @@ use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use holdfast_consensus::ClusterId;
 use holdfast_consensus::message::{Confirmation, Outcome};
-use holdfast_fsm::{Held, View};
+use holdfast_fsm::{StateSummary, View};
 use holdfast_partitions::Metadata;
 use holdfast_partitions::guard::inquiry::{Question, agrees};
 use holdfast_partitions::guard::{Claim, Keep, Verdict};
@@ -102,7 +102,7 @@ pub(super) async fn confirm(
 }
 
 /// The stamp that is asked about.
-fn stamp(body: ConfirmBody, held: &Held) -> Result<Stamp, ApiError> {
+fn stamp(body: ConfirmBody, held: &StateSummary) -> Result<Stamp, ApiError> {
     let kind = [ResourceKind::Topic, ResourceKind::Attachment, ResourceKind::Move]
         .into_iter()
         .find(|kind| kind.word() == body.kind);

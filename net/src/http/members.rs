@@ -5,7 +5,7 @@ use super::{ApiError, deadline, refuse_if_out};
 use crate::auth::members::vouch;
 use crate::client;
 use crate::config::check_name;
-use crate::node::{Fulfilment, Node, Wish, senior};
+use crate::node::{MembershipOutcome, MembershipRequest, Node, senior};
 use crate::plane::assign::is_new_leader;
 use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -45,13 +45,16 @@ pub(super) struct MembersQuery {
 }
 
 /// What is to become of a member.
-fn wish(verb: &str, name: &str, query: &MembersQuery) -> Option<Wish> {
+fn wish(verb: &str, name: &str, query: &MembersQuery) -> Option<MembershipRequest> {
     let name = name.to_owned();
     Some(match verb {
-        "join" => Wish::Join { name, votes: !query.learner },
-        "promote" => Wish::Promote { name },
-        "leave" | "forget" => Wish::Leave { name, lost: verb == "forget" },
-        "replace" => Wish::Replace { by: query.with.clone().unwrap_or_else(|| name.clone()), name },
+        "join" => MembershipRequest::Join { name, votes: !query.learner },
+        "promote" => MembershipRequest::Promote { name },
+        "leave" | "forget" => MembershipRequest::Leave { name, lost: verb == "forget" },
+        "replace" => MembershipRequest::Replace {
+            by: query.with.clone().unwrap_or_else(|| name.clone()),
+            name,
+        },
         _ => return None,
     })
 }
@@ -243,12 +246,12 @@ pub(super) async fn change(
 async fn fulfil(
     node: &Node,
     name: &str,
-    wish: Wish,
+    wish: MembershipRequest,
     within: Duration,
 ) -> Result<Response, ApiError> {
     let (fulfilment, detail) = node.fulfil_explained(wish, within).await;
     match fulfilment {
-        Fulfilment::Done { at, changed } => {
+        MembershipOutcome::Done { at, changed } => {
             let published = node.published();
             let members = published.replica.as_ref().map(|replica| members(node, replica));
             let mut said = members.unwrap_or_else(|| json!({}));
@@ -262,7 +265,7 @@ async fn fulfil(
             }
             Ok(Json(said).into_response())
         }
-        Fulfilment::Waits(why) => {
+        MembershipOutcome::Waits(why) => {
             let said = json!({
                 "done": false,
                 "waits_for": detail.unwrap_or_else(|| why.to_string()),
@@ -271,10 +274,10 @@ async fn fulfil(
             });
             Ok((StatusCode::ACCEPTED, Json(said)).into_response())
         }
-        Fulfilment::Refused(why) => {
+        MembershipOutcome::Refused(why) => {
             Err(ApiError::new(StatusCode::CONFLICT, "refused", why.to_string()))
         }
-        Fulfilment::NotLeader(_) => Err(no_leader(node)),
+        MembershipOutcome::NotLeader(_) => Err(no_leader(node)),
     }
 }
 

@@ -3,7 +3,7 @@
 mod former;
 
 use super::runtime::Runtime;
-use super::wish::{Known, Unfulfilled, Wish, patience, second_voter};
+use super::wish::{Known, MembershipRequest, Unfulfilled, patience, second_voter};
 use super::{Input, Node};
 use crate::clock;
 use crate::group::departure::Departure;
@@ -44,22 +44,22 @@ struct Course {
 
 /// The wishes that are still to be fulfilled, and when somebody asked for each last.
 #[derive(Debug, Default)]
-pub(super) struct Wished(Mutex<Vec<(Wish, Course, Micros)>>);
+pub(super) struct Wished(Mutex<Vec<(MembershipRequest, Course, Micros)>>);
 
 impl Wished {
-    fn all(&self) -> MutexGuard<'_, Vec<(Wish, Course, Micros)>> {
+    fn all(&self) -> MutexGuard<'_, Vec<(MembershipRequest, Course, Micros)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// How far this wish has come.
-    fn course(&self, wish: &Wish, now: Micros) -> Course {
+    fn course(&self, wish: &MembershipRequest, now: Micros) -> Course {
         let mut all = self.all();
         all.retain(|(_, _, at)| now < at + AGAIN_WITHIN);
         let known = all.iter().find(|(same, ..)| same == wish);
         known.map_or(Course { since: now, ..Course::default() }, |(_, course, _)| *course)
     }
 
-    fn keep(&self, wish: &Wish, course: Course, now: Micros) {
+    fn keep(&self, wish: &MembershipRequest, course: Course, now: Micros) {
         let mut all = self.all();
         all.retain(|(same, ..)| same != wish);
         all.push((wish.clone(), course, now));
@@ -67,7 +67,7 @@ impl Wished {
 
     /// False if another request is having its member demoted. Otherwise a `leave` keeps the turn until its removal
     /// starts or it is no longer repeated.
-    fn take_turn(&self, wish: &Wish, course: &mut Course, now: Micros) -> bool {
+    fn take_turn(&self, wish: &MembershipRequest, course: &mut Course, now: Micros) -> bool {
         let mut all = self.all();
         let is_recent = |at: &Micros| now < at + AGAIN_WITHIN;
         if all.iter().any(|(other, its, at)| other != wish && its.has_turn && is_recent(at)) {
@@ -79,20 +79,20 @@ impl Wished {
         true
     }
 
-    fn over(&self, wish: &Wish) {
+    fn over(&self, wish: &MembershipRequest) {
         self.all().retain(|(same, ..)| same != wish);
     }
 }
 
 /// A wish on its way to the core loop.
 pub(crate) struct Asked {
-    wish: Wish,
+    wish: MembershipRequest,
     course: Course,
     /// The newest entry type that the store has applied. The core loop sends the heartbeats, and reads no store.
     used_type: u16,
     /// The removal that the other groups have just been found to tolerate.
     cleared: Option<Removal>,
-    reply: oneshot::Sender<Result<Stage, Hindrance>>,
+    reply: oneshot::Sender<Result<Stage, MembershipBlocker>>,
 }
 
 /// A step that takes a member out of the cluster.
@@ -116,7 +116,7 @@ pub(super) enum Stage {
 
 /// What blocks a membership request.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Hindrance {
+pub enum MembershipBlocker {
     /// The request itself cannot be fulfilled.
     #[error(transparent)]
     Wish(#[from] Unfulfilled),
@@ -138,7 +138,7 @@ pub enum Hindrance {
     },
 }
 
-impl Hindrance {
+impl MembershipBlocker {
     /// True if the condition can clear on its own, or when a node is started or stopped.
     #[must_use]
     pub fn may_pass(&self) -> bool {
@@ -188,7 +188,7 @@ impl Hindrance {
 
 /// The outcome of a membership request at its deadline.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fulfilment {
+pub enum MembershipOutcome {
     /// It is fulfilled by the configuration of this entry, which is committed.
     Done {
         /// The entry.
@@ -197,9 +197,9 @@ pub enum Fulfilment {
         changed: bool,
     },
     /// It is waiting for this. Repeat the request to continue.
-    Waits(Hindrance),
+    Waits(MembershipBlocker),
     /// It is rejected.
-    Refused(Hindrance),
+    Refused(MembershipBlocker),
     /// This node is not the leader. Holds the leader, if known.
     NotLeader(Option<MemberId>),
 }
@@ -210,24 +210,24 @@ impl Node {
     ///
     /// A step that has started is completed by whichever node leads, but no further step starts. The request is
     /// idempotent: repeat it to continue.
-    pub async fn fulfil(&self, wish: Wish, within: Duration) -> Fulfilment {
+    pub async fn fulfil(&self, wish: MembershipRequest, within: Duration) -> MembershipOutcome {
         self.fulfil_explained(wish, within).await.0
     }
 
     /// Like [`Node::fulfil`]. If the request waits for another group, also returns which one and why.
     pub(crate) async fn fulfil_explained(
         &self,
-        wish: Wish,
+        wish: MembershipRequest,
         within: Duration,
-    ) -> (Fulfilment, Option<String>) {
+    ) -> (MembershipOutcome, Option<String>) {
         let until = Instant::now() + within;
         let mut course = self.wished.course(&wish, clock::now());
         loop {
             let (end, detail) = match self.advance(&wish, &mut course, until + GROUPS_GRACE).await {
                 Ok(end) => (end, None),
-                Err(why) => (Fulfilment::Waits(Hindrance::UnderWay), Some(why)),
+                Err(why) => (MembershipOutcome::Waits(MembershipBlocker::UnderWay), Some(why)),
             };
-            if !matches!(end, Fulfilment::Waits(_)) {
+            if !matches!(end, MembershipOutcome::Waits(_)) {
                 self.wished.over(&wish);
                 return (end, None);
             }
@@ -247,24 +247,25 @@ impl Node {
     /// Tries the next step. The error says which other group the request waits for.
     async fn advance(
         &self,
-        wish: &Wish,
+        wish: &MembershipRequest,
         course: &mut Course,
         until: Instant,
-    ) -> Result<Fulfilment, String> {
+    ) -> Result<MembershipOutcome, String> {
         let used_type = self.confirmed_type(wish, until).await?;
         let mut stage = self.ask_core(wish, *course, used_type, None).await;
         if let Some(Ok(Stage::Removes(removal))) = stage {
             self.clear(wish, course, &removal, until).await?;
             stage = self.ask_core(wish, *course, used_type, Some(*removal)).await;
         }
-        let (changed, under_way) = (course.changed, Fulfilment::Waits(Hindrance::UnderWay));
+        let (changed, under_way) =
+            (course.changed, MembershipOutcome::Waits(MembershipBlocker::UnderWay));
         Ok(match stage {
             Some(Ok(Stage::Fulfilled(at))) => {
                 follow::check(self, wish.newcomer(), until).await?;
                 // The check included a barrier, so a deposed leader knows of its successor by now.
                 match self.ask_core(wish, *course, used_type, None).await {
                     Some(Ok(Stage::Fulfilled(same))) if same == at => {
-                        Fulfilment::Done { at, changed }
+                        MembershipOutcome::Done { at, changed }
                     }
                     _ => under_way,
                 }
@@ -275,20 +276,20 @@ impl Node {
             }
             // The members changed while the removal was being cleared.
             Some(Ok(Stage::Removes(_))) => under_way,
-            Some(Err(Hindrance::Change(ChangeRefusal::NotLeader { hint }))) => {
+            Some(Err(MembershipBlocker::Change(ChangeRefusal::NotLeader { hint }))) => {
                 match self.own_removal(wish) {
-                    Some(Some(at)) => Fulfilment::Done { at, changed: true },
+                    Some(Some(at)) => MembershipOutcome::Done { at, changed: true },
                     // It has led its own removal, and learns in a moment that it is out.
                     Some(None) if changed => under_way,
-                    _ => Fulfilment::NotLeader(hint),
+                    _ => MembershipOutcome::NotLeader(hint),
                 }
             }
-            Some(Err(why)) if why.may_pass() => Fulfilment::Waits(why),
-            Some(Err(why)) => Fulfilment::Refused(why),
+            Some(Err(why)) if why.may_pass() => MembershipOutcome::Waits(why),
+            Some(Err(why)) => MembershipOutcome::Refused(why),
             // The core loop has ended.
             None => match self.own_removal(wish).flatten() {
-                Some(at) => Fulfilment::Done { at, changed: true },
-                None => Fulfilment::NotLeader(None),
+                Some(at) => MembershipOutcome::Done { at, changed: true },
+                None => MembershipOutcome::NotLeader(None),
             },
         })
     }
@@ -296,11 +297,11 @@ impl Node {
     /// `None` if the core loop has ended.
     async fn ask_core(
         &self,
-        wish: &Wish,
+        wish: &MembershipRequest,
         course: Course,
         used_type: u16,
         cleared: Option<Removal>,
-    ) -> Option<Result<Stage, Hindrance>> {
+    ) -> Option<Result<Stage, MembershipBlocker>> {
         let (reply, answer) = oneshot::channel();
         let asked = Box::new(Asked { wish: wish.clone(), course, used_type, cleared, reply });
         self.inbox.send(Input::Members(asked)).ok()?;
@@ -310,7 +311,7 @@ impl Node {
     /// Succeeds if no other group needs the member that is to be removed.
     async fn clear(
         &self,
-        wish: &Wish,
+        wish: &MembershipRequest,
         course: &mut Course,
         Removal { member, from, to }: &Removal,
         until: Instant,
@@ -332,7 +333,11 @@ impl Node {
 
     /// The newest entry type that the cluster has used, which a new member must understand. A new leader may not have
     /// applied that entry yet, so this reads after a barrier.
-    async fn confirmed_type(&self, wish: &Wish, until: Instant) -> Result<u16, String> {
+    async fn confirmed_type(
+        &self,
+        wish: &MembershipRequest,
+        until: Instant,
+    ) -> Result<u16, String> {
         let leads = self.published().replica.as_ref().is_some_and(|r| r.leader == Some(r.member));
         let Some(view) = self.view().filter(|_| wish.newcomer().is_some()).cloned() else {
             return Ok(0);
@@ -346,9 +351,9 @@ impl Node {
     }
 
     /// If the wish is that this very node leaves: the entry that made it so, once this node knows of it.
-    fn own_removal(&self, wish: &Wish) -> Option<Option<Index>> {
+    fn own_removal(&self, wish: &MembershipRequest) -> Option<Option<Index>> {
         let is_me = |name: &String| *name == self.config.name || *name == self.member().to_string();
-        let is_own = matches!(wish, Wish::Leave { name, lost: false } if is_me(name));
+        let is_own = matches!(wish, MembershipRequest::Leave { name, lost: false } if is_me(name));
         is_own.then(|| self.peers.removal().map(|(at, _)| at))
     }
 }
@@ -377,7 +382,7 @@ impl Asked {
         self.answer(Err(ChangeRefusal::NotLeader { hint: None }.into()));
     }
 
-    fn answer(self, answer: Result<Stage, Hindrance>) {
+    fn answer(self, answer: Result<Stage, MembershipBlocker>) {
         if self.reply.send(answer).is_err() {
             tracing::debug!("a caller left who wanted a change of the members");
         }
@@ -391,7 +396,7 @@ impl Runtime {
         asked.answer(stage);
     }
 
-    fn next_stage(&mut self, now: Micros, asked: &Asked) -> Result<Stage, Hindrance> {
+    fn next_stage(&mut self, now: Micros, asked: &Asked) -> Result<Stage, MembershipBlocker> {
         let Asked { wish, course, used_type, .. } = asked;
         let status = self.replica.status(now);
         let (at, from) = self.replica.core().membership();
@@ -401,7 +406,7 @@ impl Runtime {
             return Err(ChangeRefusal::NotLeader { hint: status.leader }.into());
         }
         if !settled {
-            return Err(Hindrance::UnderWay);
+            return Err(MembershipBlocker::UnderWay);
         }
         let led_for = self.leads_since.map_or(0, |since| now.saturating_sub(since));
         let patience = patience(self.election_max_ms);
@@ -427,7 +432,7 @@ impl Runtime {
             }
         }
         let begun = self.begin_change(now, &change);
-        begun.map_err(|why| Hindrance::of(why, &change.to, &status, patience))?;
+        begun.map_err(|why| MembershipBlocker::of(why, &change.to, &status, patience))?;
         Ok(Stage::Begun(from.names.into_keys().find(|member| !goal.names.contains_key(member))))
     }
 }
@@ -438,7 +443,7 @@ mod tests {
 
     #[test]
     fn a_wish_that_is_repeated_is_as_old_as_its_first_utterance_until_it_is_over() {
-        let wish = |name: &str| Wish::Leave { name: name.to_owned(), lost: true };
+        let wish = |name: &str| MembershipRequest::Leave { name: name.to_owned(), lost: true };
         let wished = Wished::default();
         let since = |name, now| {
             let course = wished.course(&wish(name), now);

@@ -32,12 +32,18 @@ mod wish;
 pub use crate::plane::partitions::Partitions;
 pub(crate) use history::{Change, History, Missing, Page};
 pub(crate) use lanes::write_behind;
-pub use members::{Fulfilment, Hindrance};
+#[deprecated(note = "renamed to `MembershipBlocker`")]
+pub use members::MembershipBlocker as Hindrance;
+#[deprecated(note = "renamed to `MembershipOutcome`")]
+pub use members::MembershipOutcome as Fulfilment;
+pub use members::{MembershipBlocker, MembershipOutcome};
 pub(crate) use runtime::bounce;
 pub use start::{NodeError, Running, start, start_as, start_with, start_within};
 pub(crate) use start::{close, plan_text, replica_config};
 pub use state::{Phase, Published};
-pub use wish::{Unfulfilled, Wish};
+#[deprecated(note = "renamed to `MembershipRequest`")]
+pub use wish::MembershipRequest as Wish;
+pub use wish::{MembershipRequest, Unfulfilled};
 pub(crate) use wish::{second_voter, senior};
 
 use crate::auth::Auth;

@@ -14,7 +14,7 @@ use super::state::Phase;
 use crate::peer::{PeerAddress, Peers};
 use crate::said::Said;
 use holdfast_consensus::handshake::Hello;
-use holdfast_consensus::testimony::Testimony;
+use holdfast_consensus::testimony::PeerRecord;
 use holdfast_consensus::{LogId, MemberId, Term};
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -39,9 +39,9 @@ pub(super) struct Memory {
     /// Where others were last met.
     pub(super) addresses: Vec<PeerAddress>,
     /// What they had promised: one that comes back with less is recognised.
-    testimonies: Vec<Testimony>,
+    testimonies: Vec<PeerRecord>,
     /// The same of the members of further groups.
-    in_groups: Vec<(u64, Testimony)>,
+    in_groups: Vec<(u64, PeerRecord)>,
     /// In which cluster and recovery epoch; earlier builds did not say.
     history: Option<String>,
     /// Which build each member ran.
@@ -65,14 +65,14 @@ impl Memory {
     }
 
     /// All testimonies, each with its group.
-    fn told(&self) -> impl Iterator<Item = (u64, Testimony)> {
+    fn told(&self) -> impl Iterator<Item = (u64, PeerRecord)> {
         self.testimonies.iter().map(|told| (0, *told)).chain(self.in_groups.iter().copied())
     }
 
     /// True if this is worth writing down at once: acknowledgements come all the time.
     fn is_news_to(&self, written: &Self) -> bool {
         let promised =
-            |(group, told): (u64, Testimony)| (group, told.of, told.term, told.voted_for);
+            |(group, told): (u64, PeerRecord)| (group, told.of, told.term, told.voted_for);
         (&self.addresses, &self.history) != (&written.addresses, &written.history)
             || self.builds != written.builds
             || !self.told().map(promised).eq(written.told().map(promised))
@@ -164,7 +164,7 @@ fn build(line: &str) -> Option<(MemberId, (String, u16))> {
 }
 
 /// `member 2 in start 3 had term 5 vote 1 entry 4 9`, in decimal.
-fn testimony(line: &str) -> Option<Testimony> {
+fn testimony(line: &str) -> Option<PeerRecord> {
     let words: Vec<&str> = line.split(' ').collect();
     let [
         "member",
@@ -185,7 +185,7 @@ fn testimony(line: &str) -> Option<Testimony> {
         return None;
     };
     let number = |text: &str| text.parse::<u64>().ok();
-    Some(Testimony {
+    Some(PeerRecord {
         of: MemberId(number(of)?),
         boot: number(boot)?,
         term: Term(number(term)?),
@@ -203,7 +203,7 @@ fn render(inode: u64, memory: &Memory) -> String {
         // Writing to a string cannot fail.
         if writeln!(text, "{name} is at {address}").is_err() {}
     }
-    for (group, Testimony { of, boot, term, voted_for, acked }) in memory.told() {
+    for (group, PeerRecord { of, boot, term, voted_for, acked }) in memory.told() {
         let group = if group == 0 { String::new() } else { format!("group {group} ") };
         let (of, vote, in_term, at) = (of.0, voted_for.0, acked.term.0, acked.index.0);
         let line = format!(
@@ -294,7 +294,7 @@ mod tests {
     fn known(port: u16) -> Memory {
         let at = |name: &str| PeerAddress { name: name.into(), address: format!("h:{port}") };
         let (of, boot, term) = (MemberId(u64::MAX), 3, Term(5));
-        let told = Testimony { of, boot, term, voted_for: MemberId(1), acked: LogId::new(4, 9) };
+        let told = PeerRecord { of, boot, term, voted_for: MemberId(1), acked: LogId::new(4, 9) };
         Memory {
             addresses: vec![at("n2"), at("n3")],
             testimonies: vec![told],

@@ -4,11 +4,11 @@
 //! Level-triggered: each look goes by the members and nodes that there are, so a change that one leader began
 //! goes on under the next. What the rules do not allow waits for an operator, also if one has begun it.
 
-use super::members::Fulfilment;
+use super::members::MembershipOutcome;
 use super::preferred::Preference;
 use super::rules::{Joining, LastReplaced, REPLACED_KEY, Replaced, Rules, replace_key};
 use super::state::Phase;
-use super::wish::{Wish, senior};
+use super::wish::{MembershipRequest, senior};
 use super::{Node, ReplicaStatus};
 use crate::said::Said;
 use holdfast_consensus::event::RoleKind;
@@ -42,13 +42,13 @@ struct Scene<'a> {
 /// Something to do.
 #[derive(Debug, PartialEq, Eq)]
 struct Task {
-    wish: Wish,
+    wish: MembershipRequest,
     /// The member that is replaced, and nobody asked for it.
     lost: Option<MemberId>,
 }
 
 impl Task {
-    fn of(wish: Wish) -> Option<Self> {
+    fn of(wish: MembershipRequest) -> Option<Self> {
         Some(Self { wish, lost: None })
     }
 }
@@ -76,20 +76,20 @@ impl Rules {
             self.is_lost(member, scene).then_some((name, member))
         });
         if let Some((name, member)) = lost {
-            let wish = Wish::Replace { name: name.clone(), by: name.clone() };
+            let wish = MembershipRequest::Replace { name: name.clone(), by: name.clone() };
             return Some(Task { wish, lost: Some(member) });
         }
         // It follows first. Whether it is to vote is asked again when it can.
         let newcomer = waiting().find(|name| named(name).is_empty());
         if let Some(name) = newcomer.filter(|_| self.join != Joining::Ask) {
-            return Task::of(Wish::Join { name: name.clone(), votes: false });
+            return Task::of(MembershipRequest::Join { name: name.clone(), votes: false });
         }
         // One that is away would be waited for in vain, and one whose name another has is not promoted by it.
         let may_vote = |member: &&MemberId| {
             votes && is_there(member) && named(&members.name_of(**member)).len() == 1
         };
         let learner = members.learners.iter().find(may_vote)?;
-        Task::of(Wish::Promote { name: members.name_of(*learner) })
+        Task::of(MembershipRequest::Promote { name: members.name_of(*learner) })
     }
 
     fn is_lost(&self, member: MemberId, scene: &Scene<'_>) -> bool {
@@ -222,10 +222,10 @@ async fn carry_out(node: &Node, task: Task, last: &LastReplaced, said: &Said) {
     }
     let (end, detail) = node.fulfil_explained(task.wish, WITHIN).await;
     match end {
-        Fulfilment::Done { changed: true, .. } => tracing::info!("done: {what}"),
+        MembershipOutcome::Done { changed: true, .. } => tracing::info!("done: {what}"),
         // Somebody else leads, and goes by the same rules.
-        Fulfilment::Done { .. } | Fulfilment::NotLeader(_) => {}
-        Fulfilment::Waits(why) | Fulfilment::Refused(why) => {
+        MembershipOutcome::Done { .. } | MembershipOutcome::NotLeader(_) => {}
+        MembershipOutcome::Waits(why) | MembershipOutcome::Refused(why) => {
             let why = detail.unwrap_or_else(|| why.to_string());
             if said.is_due("hindrance", &why) {
                 tracing::warn!("{what}: {why}");
@@ -234,12 +234,12 @@ async fn carry_out(node: &Node, task: Task, last: &LastReplaced, said: &Said) {
     }
 }
 
-fn described(wish: &Wish) -> String {
+fn described(wish: &MembershipRequest) -> String {
     match wish {
-        Wish::Join { name, .. } => format!("adding the empty node {name}"),
-        Wish::Promote { name } => format!("promoting {name}"),
-        Wish::Leave { name, .. } => format!("removing {name}"),
-        Wish::Replace { name, .. } => {
+        MembershipRequest::Join { name, .. } => format!("adding the empty node {name}"),
+        MembershipRequest::Promote { name } => format!("promoting {name}"),
+        MembershipRequest::Leave { name, .. } => format!("removing {name}"),
+        MembershipRequest::Replace { name, .. } => {
             format!("replacing the lost member {name} with the empty node of that name")
         }
     }
@@ -293,7 +293,7 @@ mod tests {
 
     #[test]
     fn an_empty_node_joins_and_then_votes_while_there_is_room() {
-        let join = Task::of(Wish::Join { name: "n4".into(), votes: false });
+        let join = Task::of(MembershipRequest::Join { name: "n4".into(), votes: false });
         let done = |rules: Rules, membership: &Membership, waiting: &[&str], silent: Duration| {
             let waiting: Vec<_> = waiting.iter().map(|name| (*name).to_owned()).collect();
             let silent = |member| if member == LOST { silent } else { Duration::ZERO };
@@ -309,7 +309,7 @@ mod tests {
         let mut half = three();
         half.names.insert(MemberId(4), "n4".into());
         half.learners.push(MemberId(4));
-        let promote = Task::of(Wish::Promote { name: "n4".into() });
+        let promote = Task::of(MembershipRequest::Promote { name: "n4".into() });
         assert_eq!(done(rules(Joining::Voter), &half, &[], none), promote);
         assert_eq!(done(rules(Joining::Learner), &half, &[], none), None);
         let seven = Membership::of_voters((1..=7).map(|id| (MemberId(id + 10), format!("m{id}"))));
@@ -319,7 +319,7 @@ mod tests {
     #[test]
     fn a_lost_member_is_replaced_by_the_empty_node_of_its_name_and_that_goes_on_under_any_leader() {
         let rules = Rules { join: Joining::Ask, replace_after_s: Some(60), ..Rules::default() };
-        let wish = Wish::Replace { name: "n3".into(), by: "n3".into() };
+        let wish = MembershipRequest::Replace { name: "n3".into(), by: "n3".into() };
         let task = Some(Task { wish, lost: Some(LOST) });
         assert_eq!(done(&rules, &three(), &["n3"], true), task);
         let mut half = three();

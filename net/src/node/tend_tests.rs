@@ -52,10 +52,10 @@ impl Machine {
         until(|| self.running.node.published().replica.clone())
     }
 
-    fn fulfil(&self, wish: &Wish) {
+    fn fulfil(&self, wish: &MembershipRequest) {
         until(|| {
             let end = self.runtime.block_on(self.running.node.fulfil(wish.clone(), WITHIN));
-            matches!(end, Fulfilment::Done { .. }).then_some(())
+            matches!(end, MembershipOutcome::Done { .. }).then_some(())
         });
     }
 
@@ -89,7 +89,7 @@ fn a_lost_member_is_replaced_by_itself_and_a_second_one_within_the_hour_only_on_
     let empty = |name| Machine::start(dir.path(), name, Some(&n1));
     let [n2, n3] = ["n2", "n3"].map(|name| {
         let machine = empty(name);
-        n1.fulfil(&Wish::Join { name: name.into(), votes: true });
+        n1.fulfil(&MembershipRequest::Join { name: name.into(), votes: true });
         machine
     });
     let rules = Rules { replace_after_s: Some(SILENCE.as_secs()), ..Rules::default() };
@@ -121,6 +121,6 @@ fn a_lost_member_is_replaced_by_itself_and_a_second_one_within_the_hour_only_on_
         task(&n1.running.node, &rules, &replica, &none, SILENCE, &said)
     });
     assert_eq!(n1.task(&rules, lost).0, None, "twice in an hour");
-    n1.fulfil(&Wish::Replace { name: "n2".into(), by: "n2".into() });
+    n1.fulfil(&MembershipRequest::Replace { name: "n2".into(), by: "n2".into() });
     [new_n2, new_n3, n1].into_iter().for_each(Machine::end);
 }

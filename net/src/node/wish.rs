@@ -1,7 +1,7 @@
 //! Membership requests. A request describes the target configuration. It is idempotent, so it can be retried on any
 //! leader.
 
-use crate::peer::{Acquaintance, Peers};
+use crate::peer::{KnownPeer, Peers};
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::change::Change;
 use holdfast_consensus::replica::PeerStatus;
@@ -11,7 +11,7 @@ use thiserror::Error;
 
 /// A membership request. A member can be given by name or by id.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wish {
+pub enum MembershipRequest {
     /// Add the empty node with this name.
     Join {
         /// Its configured name.
@@ -154,7 +154,7 @@ impl Unfulfilled {
 pub(super) struct Known {
     pub(super) me: MemberId,
     pub(super) cluster: ClusterId,
-    pub(super) met: BTreeMap<MemberId, Acquaintance>,
+    pub(super) met: BTreeMap<MemberId, KnownPeer>,
     /// Members that have answered lately.
     pub(super) answering: Vec<MemberId>,
     /// Members that are there without doubt: they have answered since somebody wished for something.
@@ -197,7 +197,7 @@ impl Known {
 
     /// The empty node of this name that waits to be taken in.
     fn waiting(&self, name: &str, from: &Membership) -> Result<MemberId, Unfulfilled> {
-        let is_free = |(member, met): &(&MemberId, &Acquaintance)| {
+        let is_free = |(member, met): &(&MemberId, &KnownPeer)| {
             let hello = &met.hello;
             let is_empty = hello.cluster == ClusterId::default()
                 // One that was about to be taken in when the leader changed.
@@ -328,7 +328,7 @@ fn add(list: &mut Vec<MemberId>, member: MemberId) {
     }
 }
 
-impl Wish {
+impl MembershipRequest {
     /// The name or id of the node that the request adds or promotes.
     pub(super) fn newcomer(&self) -> Option<&str> {
         match self {
@@ -494,7 +494,7 @@ mod tests {
     #[test]
     fn a_node_joins_once_and_only_where_its_name_is_free() {
         let (from, mut known) = three(&[(8, "n4"), (9, "n3")]);
-        let join = |name: &str, votes| Wish::Join { name: name.into(), votes };
+        let join = |name: &str, votes| MembershipRequest::Join { name: name.into(), votes };
         let learns = join("n4", false).fulfilled(&from, &known).expect("it waits");
         assert_eq!((voters(&learns), &learns.learners[..]), (vec![1, 2, 3], &[MemberId(8)][..]));
         let votes = join("n4", true).fulfilled(&learns, &known).expect("it follows");
@@ -519,7 +519,8 @@ mod tests {
         half.names.insert(MemberId(0), "n2".into());
         half.learners.push(MemberId(0));
         for by in ["n2".to_owned(), MemberId(0).to_string()] {
-            let goal = Wish::Replace { name: "n3".into(), by }.fulfilled(&half, &known);
+            let goal =
+                MembershipRequest::Replace { name: "n3".into(), by }.fulfilled(&half, &known);
             assert!(matches!(goal, Err(Unfulfilled::Namesakes { .. })), "{goal:?}");
         }
     }
@@ -527,7 +528,7 @@ mod tests {
     #[test]
     fn a_lost_member_is_replaced_under_its_name_by_steps_that_know_their_way() {
         let (from, mut known) = three(&[(9, "n3")]);
-        let wish = Wish::Replace { name: "n3".into(), by: "n3".into() };
+        let wish = MembershipRequest::Replace { name: "n3".into(), by: "n3".into() };
         let goal = wish.fulfilled(&from, &known).expect("n3 is lost, and an empty n3 waits");
         assert_eq!(voters(&goal), [1, 2, 9]);
         // It follows first. Whoever leads then comes to the same end, whether it has answered or not.
@@ -541,7 +542,7 @@ mod tests {
         known.heard.push(MemberId(9));
         assert_eq!(wish.fulfilled(&goal, &known).as_ref(), Ok(&goal), "it is done");
         // Nobody who is there is replaced, and nobody gets two places.
-        let second = Wish::Replace { name: "n3".into(), by: "n2".into() };
+        let second = MembershipRequest::Replace { name: "n3".into(), by: "n2".into() };
         assert!(matches!(second.fulfilled(&from, &known), Err(Unfulfilled::HasPlace { .. })));
         known.answering.push(LOST);
         assert!(matches!(wish.fulfilled(&from, &known), Err(Unfulfilled::Unsure { .. })));
@@ -553,7 +554,7 @@ mod tests {
     fn a_member_leaves_unless_it_is_the_last_and_is_lost_only_if_it_is_silent() {
         let (from, mut known) = three(&[]);
         known.heard.push(MemberId(2));
-        let leave = |name: &str, lost| Wish::Leave { name: name.into(), lost };
+        let leave = |name: &str, lost| MembershipRequest::Leave { name: name.into(), lost };
         assert_eq!(
             leave("n2", false).fulfilled(&from, &known).as_ref().map(voters),
             Ok(vec![1, 3])
@@ -581,17 +582,17 @@ mod tests {
         assert_eq!(senior("n3", &half), Ok(LOST));
         let (name, id) = (|| "n3".to_owned(), |id| MemberId(id).to_string());
         for unclear in [
-            Wish::Leave { name: name(), lost: false },
-            Wish::Join { name: name(), votes: true },
-            Wish::Promote { name: id(2) },
+            MembershipRequest::Leave { name: name(), lost: false },
+            MembershipRequest::Join { name: name(), votes: true },
+            MembershipRequest::Promote { name: id(2) },
         ] {
             let why = unclear.fulfilled(&half, &known);
             assert!(matches!(why, Err(Unfulfilled::Namesakes { .. })), "{unclear:?}: {why:?}");
         }
         for (wish, left) in [
-            (Wish::Leave { name: id(2), lost: false }, (vec![1, 3], 0)),
-            (Wish::Leave { name: name(), lost: true }, (vec![1], 1)),
-            (Wish::Replace { name: id(3), by: id(3) }, (vec![1, 2], 0)),
+            (MembershipRequest::Leave { name: id(2), lost: false }, (vec![1, 3], 0)),
+            (MembershipRequest::Leave { name: name(), lost: true }, (vec![1], 1)),
+            (MembershipRequest::Replace { name: id(3), by: id(3) }, (vec![1, 2], 0)),
         ] {
             known.goes = None;
             let goal = wish.fulfilled(&half, &known).expect("it is clear who is meant");
@@ -625,7 +626,7 @@ mod tests {
     #[test]
     fn who_does_not_know_an_entry_that_was_used_is_refused_before_it_is_a_member() {
         let (from, mut known) = three(&[(4, "n4")]);
-        let join = Wish::Join { name: "n4".into(), votes: true };
+        let join = MembershipRequest::Join { name: "n4".into(), votes: true };
         assert!(join.fulfilled(&from, &known).is_ok());
         known.used_type = known.met[&MemberId(4)].hello.newest_type + 1;
         let why = join.fulfilled(&from, &known).expect_err("it is too old");

@@ -14,7 +14,7 @@ use bytes::BytesMut;
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::{Message, SendLane};
-use holdfast_consensus::testimony::Testimony;
+use holdfast_consensus::testimony::PeerRecord;
 use holdfast_consensus::wire::{Frame, FrameKind, decode_message, put_frame};
 use holdfast_consensus::{ClusterId, MemberId, Membership};
 use std::collections::{BTreeMap, VecDeque};
@@ -42,7 +42,7 @@ pub(crate) struct Port {
     nodes: RwLock<BTreeMap<MemberId, String>>,
     rooms: [Arc<Semaphore>; 2],
     /// What others remember of this member, until the group has taken it.
-    told: Mutex<Vec<Testimony>>,
+    told: Mutex<Vec<PeerRecord>>,
 }
 
 /// A member of a group: its cluster, recovery epoch, group and id.
@@ -85,12 +85,12 @@ impl Port {
     }
 
     /// What others remember of this member, and was not taken yet.
-    pub(crate) fn told(&self) -> Vec<Testimony> {
+    pub(crate) fn told(&self) -> Vec<PeerRecord> {
         std::mem::take(&mut *self.told.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Keeps that for the group. True if there is anything to take.
-    fn tell(&self, more: impl IntoIterator<Item = Testimony>) -> bool {
+    fn tell(&self, more: impl IntoIterator<Item = PeerRecord>) -> bool {
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         told.extend(more);
         // The latest are as good as all of them.
@@ -265,7 +265,7 @@ impl Ports {
     }
 
     /// Gives each group what a peer remembers of its member here, ahead of any message on that connection.
-    pub(super) fn tell(&self, peer: &Hello, told: &[(u64, Testimony)]) {
+    pub(super) fn tell(&self, peer: &Hello, told: &[(u64, PeerRecord)]) {
         for port in self.all() {
             if port.tell(about((port.group, port.member), told)) {
                 (port.deliver)(PeerEvent::Hello(Box::new(peer.clone())));

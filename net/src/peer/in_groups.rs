@@ -9,7 +9,7 @@ use super::groups::Place;
 use super::remote::Peer;
 use super::{Peers, Shared};
 use holdfast_consensus::message::{Message, SendLane};
-use holdfast_consensus::testimony::{Testimony, Witness};
+use holdfast_consensus::testimony::{PeerRecord, PeerRecords};
 use holdfast_consensus::wire::Introduction;
 use holdfast_consensus::{MemberId, Membership};
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 #[derive(Default)]
 struct Kept {
-    witness: Witness,
+    witness: PeerRecords,
     /// Empty until the group has run in this process.
     members: Vec<MemberId>,
 }
@@ -32,8 +32,8 @@ pub(super) struct InGroups(Mutex<BTreeMap<u64, Kept>>);
 /// Those testimonies that are about this member of this group.
 pub(super) fn about(
     (group, member): (u64, MemberId),
-    told: &[(u64, Testimony)],
-) -> impl Iterator<Item = Testimony> {
+    told: &[(u64, PeerRecord)],
+) -> impl Iterator<Item = PeerRecord> {
     told.iter().filter(move |(of, told)| (*of, told.of) == (group, member)).map(|(_, told)| *told)
 }
 
@@ -42,7 +42,7 @@ impl InGroups {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// As [`Witness::heard`], in a group.
+    /// As [`PeerRecords::heard`], in a group.
     pub(super) fn heard(&self, group: u64, me: MemberId, from: (MemberId, u64), message: &Message) {
         // Calls and their answers are most of what comes, and promise nothing.
         if !message.is_call() && !matches!(message, Message::ForwardReply { .. }) {
@@ -51,7 +51,7 @@ impl InGroups {
     }
 
     /// Somebody remembers this. What is about a member on this node is kept as well: its group may be opened later.
-    pub(super) fn learn(&self, told: &[(u64, Testimony)]) {
+    pub(super) fn learn(&self, told: &[(u64, PeerRecord)]) {
         let mut groups = self.lock();
         let mut count: usize = groups.values().map(|kept| kept.witness.all().count()).sum();
         for (group, told) in told {
@@ -81,12 +81,12 @@ impl InGroups {
     }
 
     /// What is remembered of this member of this group.
-    pub(super) fn of(&self, group: u64, member: MemberId) -> Option<Testimony> {
+    pub(super) fn of(&self, group: u64, member: MemberId) -> Option<PeerRecord> {
         self.lock().get(&group)?.witness.all().find(|told| told.of == member).copied()
     }
 
     /// As much as a hello takes. Groups that run here come first: the others may have been given up.
-    pub(super) fn all(&self) -> Vec<(u64, Testimony)> {
+    pub(super) fn all(&self) -> Vec<(u64, PeerRecord)> {
         let groups = self.lock();
         let mut ranked: Vec<_> = groups.iter().collect();
         ranked.sort_by_key(|(_, kept)| kept.members.is_empty());
@@ -97,7 +97,7 @@ impl InGroups {
 }
 
 /// What a peer remembers now: the hellos on its connections may be older than anything that matters.
-async fn ask(shared: Arc<Shared>, peer: Arc<Peer>) -> Vec<(u64, Testimony)> {
+async fn ask(shared: Arc<Shared>, peer: Arc<Peer>) -> Vec<(u64, PeerRecord)> {
     loop {
         let next = peer.at().next();
         if let Some(address) = next {
@@ -115,7 +115,7 @@ async fn ask(shared: Arc<Shared>, peer: Arc<Peer>) -> Vec<(u64, Testimony)> {
 
 impl Peers {
     /// What is remembered of a member on this node: here, and by every peer that answers in time.
-    pub(crate) async fn ask_about(&self, place: Place, within: Duration) -> Vec<Testimony> {
+    pub(crate) async fn ask_about(&self, place: Place, within: Duration) -> Vec<PeerRecord> {
         let Place { group, member, .. } = place;
         let mut asked = JoinSet::new();
         for peer in self.shared.peers().into_iter().filter(|peer| *peer.wanted.borrow()) {
@@ -127,12 +127,12 @@ impl Peers {
     }
 
     /// What this node remembers of the members of further groups.
-    pub(crate) fn memories_in_groups(&self) -> Vec<(u64, Testimony)> {
+    pub(crate) fn memories_in_groups(&self) -> Vec<(u64, PeerRecord)> {
         self.shared.in_groups.all()
     }
 
     /// Goes on with what was remembered of them in an earlier start.
-    pub(crate) fn remember_in_groups(&self, told: &[(u64, Testimony)]) {
+    pub(crate) fn remember_in_groups(&self, told: &[(u64, PeerRecord)]) {
         self.shared.in_groups.learn(told);
     }
 }
@@ -141,8 +141,8 @@ impl Peers {
 mod tests {
     use super::*;
 
-    fn told(group: u64, member: u64) -> (u64, Testimony) {
-        (group, Testimony { of: MemberId(member), ..Testimony::default() })
+    fn told(group: u64, member: u64) -> (u64, PeerRecord) {
+        (group, PeerRecord { of: MemberId(member), ..PeerRecord::default() })
     }
 
     #[test]

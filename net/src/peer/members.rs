@@ -31,7 +31,7 @@ pub struct Configured {
 
 /// Somebody who has presented itself, a member or not.
 #[derive(Clone, Debug)]
-pub struct Acquaintance {
+pub struct KnownPeer {
     /// What it said of itself last.
     pub hello: Hello,
     /// What it understands.
@@ -45,14 +45,14 @@ pub struct Acquaintance {
 /// Who has presented itself, by member id. Members are kept while they are away, others as long as they
 /// are here.
 #[derive(Debug, Default)]
-pub(super) struct Acquaintances(BTreeMap<MemberId, Acquaintance>);
+pub(super) struct Acquaintances(BTreeMap<MemberId, KnownPeer>);
 
 impl Acquaintances {
     fn arrived(&mut self, hello: &Hello, understands: Capabilities, settled: Index) {
         if self.0.len() >= PEERS_MAX && !self.0.contains_key(&hello.member) {
             return;
         }
-        let fresh = || Acquaintance { hello: hello.clone(), understands, settled, connections: 0 };
+        let fresh = || KnownPeer { hello: hello.clone(), understands, settled, connections: 0 };
         let known = self.0.entry(hello.member).or_insert_with(fresh);
         known.connections += 1;
         // An earlier start is that of a copied or restored directory.
@@ -75,7 +75,7 @@ impl Acquaintances {
         self.0.get(&member).map(|met| met.hello.boot)
     }
 
-    pub(super) fn all(&self) -> BTreeMap<MemberId, Acquaintance> {
+    pub(super) fn all(&self) -> BTreeMap<MemberId, KnownPeer> {
         self.0.clone()
     }
 }
@@ -275,10 +275,10 @@ pub(super) mod tests {
     use tokio::time::timeout;
 
     /// Somebody who is connected now.
-    pub(crate) fn acquaintance(name: &str, member: u64, cluster: u128) -> Acquaintance {
+    pub(crate) fn acquaintance(name: &str, member: u64, cluster: u128) -> KnownPeer {
         let hello = samples::hello(name, member, cluster);
         let understands = Capabilities::THIS_BUILD;
-        Acquaintance { hello, understands, settled: Index(0), connections: 1 }
+        KnownPeer { hello, understands, settled: Index(0), connections: 1 }
     }
 
     #[test]

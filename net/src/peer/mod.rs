@@ -31,7 +31,10 @@ mod twins;
 
 #[cfg(test)]
 pub(crate) use members::tests::acquaintance;
-pub use members::{Acquaintance, Configured};
+pub use members::{Configured, KnownPeer};
+/// The former name of [`KnownPeer`].
+#[deprecated(note = "renamed to `KnownPeer`")]
+pub type Acquaintance = KnownPeer;
 pub use table::Seen;
 
 use crate::clock;
@@ -44,7 +47,7 @@ use fault::PeerFault;
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::{Message, SendLane};
-use holdfast_consensus::testimony::{Testimony, Witness, acknowledged};
+use holdfast_consensus::testimony::{PeerRecord, PeerRecords, acknowledged};
 use holdfast_consensus::wire::Introduction;
 use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership};
 use members::Acquaintances;
@@ -133,9 +136,9 @@ struct Shared {
     removal: OnceLock<(Index, String)>,
     acquaintances: RwLock<Acquaintances>,
     /// What this node remembers of others.
-    witness: Mutex<Witness>,
+    witness: Mutex<PeerRecords>,
     /// What others remember of this node, until the core loop has taken it.
-    told: Mutex<Vec<Testimony>>,
+    told: Mutex<Vec<PeerRecord>>,
     /// The highest entry that this process has named to anybody as one that it holds.
     highest: Mutex<LogId>,
     /// What this node remembers of the members of further groups.
@@ -166,7 +169,7 @@ impl Shared {
         self.card().0
     }
 
-    fn witness(&self) -> MutexGuard<'_, Witness> {
+    fn witness(&self) -> MutexGuard<'_, PeerRecords> {
         self.witness.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -413,20 +416,20 @@ impl Peers {
     }
 
     /// Goes on with what was remembered in an earlier start.
-    pub(crate) fn remember(&self, testimonies: &[Testimony]) {
+    pub(crate) fn remember(&self, testimonies: &[PeerRecord]) {
         let mut witness = self.shared.witness();
         testimonies.iter().for_each(|testimony| witness.learn(testimony));
     }
 
     /// What this node remembers of others.
     #[must_use]
-    pub fn memories(&self) -> Vec<Testimony> {
+    pub fn memories(&self) -> Vec<PeerRecord> {
         self.shared.witness().all().copied().collect()
     }
 
     /// What others remember of this node, and was not taken yet.
     #[must_use]
-    pub fn told(&self) -> Vec<Testimony> {
+    pub fn told(&self) -> Vec<PeerRecord> {
         std::mem::take(&mut *self.shared.told.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -443,7 +446,7 @@ impl Peers {
 
     /// Everybody who has presented itself: members since the start, others while they are here.
     #[must_use]
-    pub fn acquaintances(&self) -> BTreeMap<MemberId, Acquaintance> {
+    pub fn acquaintances(&self) -> BTreeMap<MemberId, KnownPeer> {
         self.shared.acquaintances.read().unwrap_or_else(PoisonError::into_inner).all()
     }
 

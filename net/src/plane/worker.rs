@@ -17,8 +17,8 @@ use holdfast_consensus::message::Outcome;
 use holdfast_fsm::records::TableId;
 use holdfast_fsm::{ReadError, Trust, View};
 use holdfast_log::RealDisk;
-use holdfast_partitions::guard::{Keep, Proof, Standing};
-use holdfast_partitions::keeper::{Event, Host, Keeper, PassError};
+use holdfast_partitions::guard::{Keep, Proof, RuntimeStatus};
+use holdfast_partitions::keeper::{Event, Host, PassError, Reconciler};
 use holdfast_partitions::plane::{Place, Plane, PlaneError, Volume};
 use holdfast_partitions::stamp::Owner;
 use std::collections::BTreeSet;
@@ -52,7 +52,7 @@ const QUESTIONS: usize = 64;
 const PAGE: usize = 1000;
 
 /// The keeper of a real node.
-pub(super) type NodeKeeper = Keeper<RealDisk, View, NodeHost>;
+pub(super) type NodeKeeper = Reconciler<RealDisk, View, NodeHost>;
 
 /// The thread that keeps the directories.
 pub(crate) struct Worker {
@@ -78,7 +78,7 @@ impl Worker {
         let me = Owner { node: volume.node.clone(), volume: volume.volume };
         let trashed = AtomicU64::new(0);
         let host = NodeHost { node: Arc::clone(&node), handle, stop: Arc::clone(&stop), trashed };
-        let keeper = Arc::new(Keeper::new(plane, view, host));
+        let keeper = Arc::new(Reconciler::new(plane, view, host));
         let partitions = Partitions { keeper: Arc::clone(&keeper), me: me.clone() };
         let passes = Passes {
             keeper,
@@ -144,10 +144,10 @@ impl NodeHost {
 }
 
 impl Host for NodeHost {
-    fn standing(&self, volume: &Volume, state_epoch: u64) -> Standing {
+    fn standing(&self, volume: &Volume, state_epoch: u64) -> RuntimeStatus {
         let published = self.node.published();
         let replica = published.replica.as_ref();
-        Standing {
+        RuntimeStatus {
             member: self.node.member(),
             cluster: volume.cluster,
             volume: volume.volume,

@@ -12,7 +12,7 @@ use holdfast_consensus::Micros;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::View;
-use holdfast_fsm::guard::{Claim, Guard, Inquiry, Keep, Permit, Standing};
+use holdfast_fsm::guard::{Claim, Guard, Inquiry, Keep, Permit, RuntimeStatus};
 use holdfast_fsm::plane::{Cursor as Position, Entered, Plane, PlaneError, Trashed};
 use holdfast_fsm::records::{CopyStamp, Link, Owner, ResourceKind, Stamp};
 use holdfast_fsm::view::{DigestWalk, ReadError, Trust, WalkStep};
@@ -109,9 +109,9 @@ impl Guarded {
 }
 
 /// What the runtime says of the replica.
-fn standing(local: &BrokerView<'_>, owner: &Owner) -> Result<Standing, ReadError> {
+fn standing(local: &BrokerView<'_>, owner: &Owner) -> Result<RuntimeStatus, ReadError> {
     let held = local.view.held()?;
-    Ok(Standing {
+    Ok(RuntimeStatus {
         member: local.status.member,
         cluster: held.cluster,
         volume: owner.volume,

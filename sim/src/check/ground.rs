@@ -171,9 +171,9 @@ pub(super) mod tests {
 
     #[test]
     fn nothing_from_the_first_damaged_entry_on_may_be_acknowledged() {
-        use holdfast_consensus::Hole;
+        use holdfast_consensus::CorruptEntry;
         let mut ground = Ground::default();
-        let hole = |index| Hole { index: Index(index), known: None };
+        let hole = |index| CorruptEntry { index: Index(index), known: None };
         let mut found = Recovered {
             first: Index(1),
             last: LogId::new(1, 5),

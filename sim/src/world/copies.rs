@@ -16,7 +16,7 @@ use crate::node;
 use crate::trace::What;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::Message;
-use holdfast_consensus::testimony::{Past, Testimony, Witness, acknowledged};
+use holdfast_consensus::testimony::{Past, PeerRecord, PeerRecords, acknowledged};
 use holdfast_consensus::traits::LogStore;
 use holdfast_consensus::{LogId, MemberId, Recovered, Term};
 use holdfast_log::MemDisk;
@@ -34,7 +34,7 @@ type Files = BTreeMap<String, Vec<u8>>;
 /// What belongs to one machine.
 #[derive(Default)]
 pub(super) struct Memory {
-    witness: Witness,
+    witness: PeerRecords,
     /// What its directory held at the last start.
     past: Past,
     /// The highest entry that it has named to others since.
@@ -55,7 +55,7 @@ impl Memory {
         self.highest = self.highest.max(entry);
     }
 
-    fn of(&self, member: MemberId) -> impl Iterator<Item = Testimony> {
+    fn of(&self, member: MemberId) -> impl Iterator<Item = PeerRecord> {
         self.witness.all().copied().filter(move |told| told.of == member)
     }
 }
@@ -83,7 +83,7 @@ impl World {
     pub(super) fn hears_memories(&mut self, node: usize, peer: usize, said: &Hello) -> Verdict {
         self.memories[peer].names(said.durable);
         let n = &self.nodes[node];
-        let (mine, others): (Vec<Testimony>, Vec<Testimony>) =
+        let (mine, others): (Vec<PeerRecord>, Vec<PeerRecord>) =
             self.memories[peer].witness.all().partition(|told| told.of == n.member);
         let memory = &mut self.memories[node];
         memory.witness.met(said);
@@ -155,7 +155,7 @@ impl World {
         }
         self.change_disk(node, copy.files());
         // What it has heard of others since the backup is gone too.
-        self.memories[node].witness = Witness::default();
+        self.memories[node].witness = PeerRecords::default();
         let n = &mut self.nodes[node];
         n.ground = std::mem::take(&mut n.ground).gone();
         (n.damaged, n.sick, n.kept_down) = (true, true, false);
@@ -175,7 +175,7 @@ impl World {
             *peer != node && !cut && !p.paused && p.process().is_some()
         };
         let heard = || (0..self.nodes.len()).filter(answers).map(|peer| &self.memories[peer]);
-        let told: Vec<Testimony> = heard().flat_map(|memory| memory.of(n.member)).collect();
+        let told: Vec<PeerRecord> = heard().flat_map(|memory| memory.of(n.member)).collect();
         if let Some(why) = Past::of(&recovered).forgotten(&told, (recovered.hard, recovered.last)) {
             directory.hold(&why).map_err(refused)?;
             return Ok(Some(why));

@@ -2,7 +2,7 @@
 
 use super::local::{believed, judge, trusted};
 use super::permit::same_generation;
-use super::standing::{AppliedCaughtUp, Standing};
+use super::standing::{AppliedCaughtUp, RuntimeStatus};
 use super::{Claim, Keep, Proof, Verdict};
 use crate::metadata::{Evidence, Metadata, Trust};
 use bytes::Bytes;
@@ -125,7 +125,7 @@ impl Inquiry {
     pub(super) fn begin(
         claim: Claim,
         view: &dyn Metadata,
-        standing: &Standing,
+        standing: &RuntimeStatus,
         nonce: u64,
     ) -> Result<Self, Keep> {
         let held = view.state_id()?;
@@ -178,7 +178,7 @@ impl Inquiry {
         &self,
         told: &Told,
         view: &dyn Metadata,
-        standing: &Standing,
+        standing: &RuntimeStatus,
     ) -> Result<AppliedCaughtUp, Keep> {
         let evidence = believed(self.claim(), view, standing)?;
         same_generation(self.generation, evidence.generation)?;

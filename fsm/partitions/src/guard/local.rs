@@ -1,7 +1,7 @@
 //! The steps of the local proof. Each is a separate function with a test that fails if it is
 //! removed.
 
-use super::standing::{AppliedCaughtUp, Standing, awake, identified};
+use super::standing::{AppliedCaughtUp, RuntimeStatus, awake, identified};
 use super::{Claim, Keep, Verdict};
 use crate::metadata::{Deletion, Evidence, Metadata, Placement, Trust};
 use crate::stamp::{CopyStamp, ResourceKind, Stamp};
@@ -10,7 +10,7 @@ use crate::stamp::{CopyStamp, ResourceKind, Stamp};
 pub(super) fn first_line(
     claim: &Claim,
     view: &dyn Metadata,
-    standing: &Standing,
+    standing: &RuntimeStatus,
 ) -> Result<(Evidence, Verdict), Keep> {
     let evidence = believed(claim, view, standing)?;
     let verdict = judge(claim, &evidence)?;
@@ -21,7 +21,11 @@ pub(super) fn first_line(
 /// Whether it makes sense to ask the leader: the replica is current, and its own state does not
 /// speak against the claim already. What cannot change back may be unknown here; the rest must be
 /// seen here too.
-pub(super) fn may_ask(claim: &Claim, view: &dyn Metadata, standing: &Standing) -> Result<(), Keep> {
+pub(super) fn may_ask(
+    claim: &Claim,
+    view: &dyn Metadata,
+    standing: &RuntimeStatus,
+) -> Result<(), Keep> {
     let evidence = believed(claim, view, standing)?;
     AppliedCaughtUp::check(standing, evidence.applied)?;
     match judge(claim, &evidence) {
@@ -35,7 +39,7 @@ pub(super) fn may_ask(claim: &Claim, view: &dyn Metadata, standing: &Standing) -
 pub(super) fn believed(
     claim: &Claim,
     view: &dyn Metadata,
-    standing: &Standing,
+    standing: &RuntimeStatus,
 ) -> Result<Evidence, Keep> {
     awake(standing)?;
     identified(standing)?;
@@ -59,7 +63,7 @@ pub(super) fn trusted(evidence: &Evidence) -> Result<(), Keep> {
 
 /// Store, data plane and thing are of one cluster: one that was founded anew on emptied disks knows
 /// nothing of what was here before, and would truthfully own none of it.
-fn own_cluster(claim: &Claim, evidence: &Evidence, standing: &Standing) -> Result<(), Keep> {
+fn own_cluster(claim: &Claim, evidence: &Evidence, standing: &RuntimeStatus) -> Result<(), Keep> {
     let mine = evidence.cluster;
     for found in [claim.subject().cluster, standing.cluster] {
         if found != mine {
@@ -77,7 +81,7 @@ pub(super) const fn same_epoch(found: u64, mine: u64) -> Result<(), Keep> {
 
 /// A copy from another disk is quarantined, whatever the metadata say: on a volume that was mounted
 /// at the wrong node every partition seems to have moved away.
-fn own_volume(claim: &Claim, standing: &Standing) -> Result<(), Keep> {
+fn own_volume(claim: &Claim, standing: &RuntimeStatus) -> Result<(), Keep> {
     let Some(copy) = claim.copy() else { return Ok(()) };
     if !copy.is_consistent() {
         return Err(Keep::BadStamp("its parts do not belong together".to_owned()));

@@ -11,7 +11,7 @@ pub const CONTACT_MAX_AGE: Micros = 5_000_000;
 /// The replica's current status, as reported by its runtime. The guard trusts the runtime only for
 /// these values and reads the store itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct RuntimeStatus {
     /// The member; zero if it has no identity yet.
     pub member: MemberId,
     /// The cluster that the partition storage's directory belongs to.
@@ -36,6 +36,10 @@ pub struct Standing {
     pub dispute: bool,
 }
 
+/// The former name of [`RuntimeStatus`].
+#[deprecated(note = "renamed to `RuntimeStatus`")]
+pub type Standing = RuntimeStatus;
+
 /// Proof that the replica is caught up. It has applied the commit index that the current leader
 /// reported at most five seconds ago, and that leader has committed an entry in its term.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -51,7 +55,7 @@ impl AppliedCaughtUp {
     ///
     /// # Errors
     /// A [`Keep`] that names the unmet condition.
-    pub fn check(standing: &Standing, applied: Index) -> Result<Self, Keep> {
+    pub fn check(standing: &RuntimeStatus, applied: Index) -> Result<Self, Keep> {
         let contact = leader_known(standing)?;
         own_term(&contact)?;
         recent(standing, &contact)?;
@@ -85,7 +89,7 @@ impl AppliedCaughtUp {
     }
 }
 
-fn leader_known(standing: &Standing) -> Result<Contact, Keep> {
+fn leader_known(standing: &RuntimeStatus) -> Result<Contact, Keep> {
     standing.contact.ok_or(Keep::NoLeader)
 }
 
@@ -96,7 +100,7 @@ fn own_term(contact: &Contact) -> Result<(), Keep> {
 }
 
 /// An old contact says nothing about now; a clock that went back says nothing at all.
-fn recent(standing: &Standing, contact: &Contact) -> Result<(), Keep> {
+fn recent(standing: &RuntimeStatus, contact: &Contact) -> Result<(), Keep> {
     match standing.now.checked_sub(contact.at) {
         Some(age) if age <= CONTACT_MAX_AGE => Ok(()),
         age => Err(Keep::OldContact { age: age.unwrap_or(Micros::MAX) }),
@@ -111,7 +115,7 @@ fn covered(contact: &Contact, applied: Index) -> Result<(), Keep> {
 }
 
 /// Stopped, leaving, held or disputed replicas destroy nothing: what they hold may be wrong.
-pub(super) fn awake(standing: &Standing) -> Result<(), Keep> {
+pub(super) fn awake(standing: &RuntimeStatus) -> Result<(), Keep> {
     not_stopped(standing)?;
     not_leaving(standing)?;
     not_held(standing)?;
@@ -119,24 +123,24 @@ pub(super) fn awake(standing: &Standing) -> Result<(), Keep> {
 }
 
 /// A replica that stopped applying is wrong for ever, however current its index.
-fn not_stopped(standing: &Standing) -> Result<(), Keep> {
+fn not_stopped(standing: &RuntimeStatus) -> Result<(), Keep> {
     if standing.stopped { Err(Keep::Stopped) } else { Ok(()) }
 }
 
-fn not_leaving(standing: &Standing) -> Result<(), Keep> {
+fn not_leaving(standing: &RuntimeStatus) -> Result<(), Keep> {
     if standing.shutting_down { Err(Keep::ShuttingDown) } else { Ok(()) }
 }
 
-fn not_held(standing: &Standing) -> Result<(), Keep> {
+fn not_held(standing: &RuntimeStatus) -> Result<(), Keep> {
     if standing.held { Err(Keep::Held) } else { Ok(()) }
 }
 
-fn not_disputed(standing: &Standing) -> Result<(), Keep> {
+fn not_disputed(standing: &RuntimeStatus) -> Result<(), Keep> {
     if standing.dispute { Err(Keep::Dispute) } else { Ok(()) }
 }
 
 /// Without an identity no partition belongs to this node, and every copy would seem a stranger's.
-pub(super) fn identified(standing: &Standing) -> Result<(), Keep> {
+pub(super) fn identified(standing: &RuntimeStatus) -> Result<(), Keep> {
     let nobody = standing.member == MemberId(0) || standing.volume == VolumeId(0);
     if nobody { Err(Keep::NoIdentity) } else { Ok(()) }
 }

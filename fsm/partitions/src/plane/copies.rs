@@ -4,7 +4,7 @@ use super::files::{self, Checksummed};
 use super::layout::{TMP_DIR, TOPICS_DIR, TRASH_DIR, stamp_file};
 use super::trash::Reason;
 use super::{Lease, Place, Plane, PlaneError, disk, spent};
-use crate::guard::{Claim, Guard, Keep, Permit, Proof, Standing};
+use crate::guard::{Claim, Guard, Keep, Permit, Proof, RuntimeStatus};
 use crate::metadata::Metadata;
 use crate::stamp::CopyStamp;
 use holdfast_disk::Disk;
@@ -231,7 +231,7 @@ impl<D: Disk> Plane<D> {
         &self,
         guard: Guard,
         view: &dyn Metadata,
-        standing: &Standing,
+        standing: &RuntimeStatus,
     ) -> Result<Sweep, PlaneError> {
         let proved = |copy| guard.prove(Claim::CopyGone(copy), view, standing);
         self.sweep_with(view, proved, |_, _| {})

@@ -2,7 +2,7 @@
 
 use super::{bytes, quoted};
 use holdfast_fsm::command::kind;
-use holdfast_fsm::streams::{Deed, StreamCommand};
+use holdfast_fsm::streams::{StreamCommand, StreamOperation};
 use serde_json::{Value, json};
 
 pub(super) fn text(command: &StreamCommand) -> String {
@@ -15,18 +15,20 @@ pub(super) fn text(command: &StreamCommand) -> String {
         StreamCommand::With { name, deed, .. } => (name, deed),
     };
     match deed {
-        Deed::Alter(_) => format!("alter stream {name:?}: {}", fields_of(deed).1),
-        Deed::Delete => format!("delete stream {name:?}"),
-        Deed::Append(append) => {
+        StreamOperation::Alter(_) => format!("alter stream {name:?}: {}", fields_of(deed).1),
+        StreamOperation::Delete => format!("delete stream {name:?}"),
+        StreamOperation::Append(append) => {
             let at = append.expected.map(|it| format!(" at version {it}")).unwrap_or_default();
             let events: Vec<_> = append.events.iter().map(|event| quoted(event)).collect();
             format!("append to stream {name:?}{at}: {}", events.join(", "))
         }
-        Deed::Acknowledge { consumer, through, rewind } => {
+        StreamOperation::Acknowledge { consumer, through, rewind } => {
             let how = if *rewind { "is set to" } else { "is done through" };
             format!("consumer {consumer:?} of stream {name:?} {how} version {through}")
         }
-        Deed::Forget { consumer } => format!("forget consumer {consumer:?} of stream {name:?}"),
+        StreamOperation::Forget { consumer } => {
+            format!("forget consumer {consumer:?} of stream {name:?}")
+        }
     }
 }
 
@@ -49,9 +51,9 @@ pub(super) fn fields(command: &StreamCommand) -> Value {
     fields
 }
 
-fn fields_of(deed: &Deed) -> (&'static str, Value) {
+fn fields_of(deed: &StreamOperation) -> (&'static str, Value) {
     match deed {
-        Deed::Alter(change) => {
+        StreamOperation::Alter(change) => {
             let all = [
                 ("retention_ms", change.retention_ms.map(|it| json!(it))),
                 ("retention_bytes", change.retention_bytes.map(|it| json!(it))),
@@ -59,8 +61,8 @@ fn fields_of(deed: &Deed) -> (&'static str, Value) {
             ];
             ("alter", all.into_iter().filter_map(|(name, value)| Some((name, value?))).collect())
         }
-        Deed::Delete => ("delete", json!({})),
-        Deed::Append(append) => {
+        StreamOperation::Delete => ("delete", json!({})),
+        StreamOperation::Append(append) => {
             let events: Vec<_> = append.events.iter().map(|event| bytes(event)).collect();
             let (expected, ack, at_ms) = (append.expected, append.ack, append.at_ms);
             (
@@ -68,9 +70,9 @@ fn fields_of(deed: &Deed) -> (&'static str, Value) {
                 json!({ "expected": expected, "ack": ack, "at_ms": at_ms, "events": events }),
             )
         }
-        Deed::Acknowledge { consumer, through, rewind } => {
+        StreamOperation::Acknowledge { consumer, through, rewind } => {
             ("acknowledge", json!({ "consumer": consumer, "through": through, "rewind": rewind }))
         }
-        Deed::Forget { consumer } => ("forget", json!({ "consumer": consumer })),
+        StreamOperation::Forget { consumer } => ("forget", json!({ "consumer": consumer })),
     }
 }

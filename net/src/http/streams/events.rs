@@ -21,7 +21,9 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use holdfast_consensus::Index;
 use holdfast_fsm::records::Event;
-use holdfast_fsm::streams::{APPENDED_BYTES_MAX, Ack, Append, Deed, StreamAnswer, StreamRule};
+use holdfast_fsm::streams::{
+    APPENDED_BYTES_MAX, Ack, Append, StreamAnswer, StreamOperation, StreamRule,
+};
 use holdfast_fsm::view::{Events, Position};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -156,7 +158,8 @@ pub(in crate::http) async fn append(
         let said = json!({ "name": target.name, "submitted": count });
         return Ok((StatusCode::ACCEPTED, Json(said)).into_response());
     }
-    let Written { name, incarnation, version, index } = target.write(Deed::Append(append)).await?;
+    let Written { name, incarnation, version, index } =
+        target.write(StreamOperation::Append(append)).await?;
     let first_version = (version + 1).saturating_sub(count);
     Ok(Json(Appended { name, incarnation, first_version, version, index }).into_response())
 }
@@ -186,7 +189,7 @@ async fn hand_over(target: &Target<'_>, append: Append) -> Result<(), ApiError> 
         }
     }
     verdict?;
-    let (ticket, command) = target.command(Deed::Append(append))?;
+    let (ticket, command) = target.command(StreamOperation::Append(append))?;
     target.way.hand_over(&group, ticket, &command)
 }
 
@@ -327,7 +330,7 @@ pub(in crate::http) async fn acknowledge(
     let Path((name, consumer)) = path?;
     must(Access::Write, &name, Some(&consumer))?;
     let Acknowledgement { through, rewind } = json_of(body, r#"{"through", "rewind"?}"#).await?;
-    let deed = Deed::Acknowledge { consumer: consumer.clone(), through, rewind };
+    let deed = StreamOperation::Acknowledge { consumer: consumer.clone(), through, rewind };
     let Written { name, version, .. } = Target::of(&node, name, query, once)?.write(deed).await?;
     Ok(Json(Cursor { name, consumer, through: version }))
 }
@@ -341,5 +344,5 @@ pub(in crate::http) async fn forget(
     let Path((name, consumer)) = path?;
     must(Access::Write, &name, Some(&consumer))?;
     let (target, did) = (Target::of(&node, name, query, once)?, format!("forget {consumer} of"));
-    target.noted(&did, Deed::Forget { consumer }).await
+    target.noted(&did, StreamOperation::Forget { consumer }).await
 }

@@ -27,7 +27,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use calls::{Way, broken, done, not_found};
 use holdfast_fsm::records::Stream;
-use holdfast_fsm::streams::{self, Ack, Append, Change, Deed, Settings, StreamCommand};
+use holdfast_fsm::streams::{self, Ack, Append, Change, Settings, StreamCommand, StreamOperation};
 use holdfast_fsm::{Image, Ticket, View};
 use quorum::Verdict;
 use schemars::JsonSchema;
@@ -218,19 +218,19 @@ impl<'a> Target<'a> {
         self.way.group().await?.ok_or_else(|| not_found(&self.name))
     }
 
-    fn command(&self, deed: Deed) -> Result<(Option<Ticket>, StreamCommand), ApiError> {
+    fn command(&self, deed: StreamOperation) -> Result<(Option<Ticket>, StreamCommand), ApiError> {
         let (name, incarnation) = (self.name.clone(), self.incarnation);
         let command = StreamCommand::With { name, incarnation, deed };
         Ok((ticket(&self.once, &command)?, command))
     }
 
-    async fn write(&self, deed: Deed) -> Result<Written, ApiError> {
+    async fn write(&self, deed: StreamOperation) -> Result<Written, ApiError> {
         let (ticket, command) = self.command(deed)?;
         written(&self.way, &self.group().await?, &self.name, ticket, &command).await
     }
 
     /// The same of what is written down for the audit.
-    async fn noted(&self, did: &str, deed: Deed) -> Result<Json<Written>, ApiError> {
+    async fn noted(&self, did: &str, deed: StreamOperation) -> Result<Json<Written>, ApiError> {
         note(self.node, did, &self.name, self.write(deed).await)
     }
 }
@@ -240,7 +240,7 @@ fn ticket(once: &IdempotencyKey, command: &StreamCommand) -> Result<Option<Ticke
     command.validate().map_err(broken)?;
     let timeless = || {
         let mut command = command.clone();
-        if let StreamCommand::With { deed: Deed::Append(Append { at_ms, .. }), .. }
+        if let StreamCommand::With { deed: StreamOperation::Append(Append { at_ms, .. }), .. }
         | StreamCommand::Create { at_ms, .. } = &mut command
         {
             *at_ms = 0;
@@ -301,7 +301,7 @@ pub(super) async fn alter(
 ) -> Result<Json<Written>, ApiError> {
     let target = Target::of(&node, path?.0, query, once)?;
     must(Access::Admin, &target.name, None)?;
-    target.noted("alter", Deed::Alter(change(&headers, body).await?)).await
+    target.noted("alter", StreamOperation::Alter(change(&headers, body).await?)).await
 }
 
 pub(super) async fn delete(
@@ -312,7 +312,7 @@ pub(super) async fn delete(
 ) -> Result<Json<Written>, ApiError> {
     let target = Target::of(&node, path?.0, query, once)?;
     must(Access::Admin, &target.name, None)?;
-    target.noted("delete", Deed::Delete).await
+    target.noted("delete", StreamOperation::Delete).await
 }
 
 pub(super) async fn describe(

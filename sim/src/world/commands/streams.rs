@@ -1,7 +1,7 @@
 //! One command of streams.
 
 use super::draw::{Draw, Drawn};
-use holdfast_fsm::streams::{Ack, Append, Change, Deed, Settings, StreamCommand};
+use holdfast_fsm::streams::{Ack, Append, Change, Settings, StreamCommand, StreamOperation};
 
 impl Draw<'_> {
     pub(super) fn of_stream(&mut self) -> Drawn {
@@ -29,19 +29,19 @@ impl Draw<'_> {
         Change { retention_ms: Some(age), retention_bytes: Some(size), min_ack: None }
     }
 
-    fn deed(&mut self, version: u64) -> Deed {
+    fn deed(&mut self, version: u64) -> StreamOperation {
         match self.choices.between("deed", 0, 12) {
-            0 => Deed::Delete,
-            1 => Deed::Alter(self.change()),
-            2 => Deed::Forget { consumer: self.name() },
+            0 => StreamOperation::Delete,
+            1 => StreamOperation::Alter(self.change()),
+            2 => StreamOperation::Forget { consumer: self.name() },
             rewind @ (3 | 4) => {
                 let through = self.choices.between("through", 0, version + 2);
-                Deed::Acknowledge { consumer: self.name(), through, rewind: rewind == 4 }
+                StreamOperation::Acknowledge { consumer: self.name(), through, rewind: rewind == 4 }
             }
             count => {
                 let events = (0..=count % 3).map(|_| self.value()).collect();
                 let expected = self.choices.chance("expects", 500).then_some(version);
-                Deed::Append(Append { expected, ack: Ack::Quorum, at_ms: 0, events })
+                StreamOperation::Append(Append { expected, ack: Ack::Quorum, at_ms: 0, events })
             }
         }
     }
