@@ -6,7 +6,6 @@ mod txn;
 mod values;
 
 use super::ask::{Ask, ask, ask_if, expect_success};
-use super::failover::responsive_first;
 use super::show::table;
 use super::span::{millis, span};
 use super::watch::watch;

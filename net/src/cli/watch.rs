@@ -5,6 +5,7 @@ use super::data::shown;
 use super::{ClientArgs, Failure, print_line};
 use crate::client::{authority, given_trust};
 use crate::stderr::say;
+use futures_util::future::try_join_all;
 use holdfast_client::watch::{Change, Endpoint, Position, Update, Watch};
 use holdfast_client::{Credentials, Error};
 use serde_json::json;
@@ -16,7 +17,7 @@ pub(super) async fn watch(
     from: Option<u64>,
     after: Option<Position>,
 ) -> Result<(), Failure> {
-    let endpoints = client.endpoints().into_iter().map(endpoint).collect::<Result<_, _>>()?;
+    let endpoints = try_join_all(client.endpoints().into_iter().map(endpoint)).await?;
     let after = after.or(from.map(|from| Position::from(from.saturating_sub(1))));
     let watch = Watch::open(endpoints, prefix, after, client.timeout()?).await;
     let mut watch = watch.map_err(failure)?;
@@ -38,9 +39,9 @@ pub(super) async fn watch(
     }
 }
 
-fn endpoint(url: String) -> Result<Endpoint, Failure> {
+async fn endpoint(url: String) -> Result<Endpoint, Failure> {
     authority(&url).map_err(|e| Failure::usage(e.to_string()))?;
-    let token = token_for(std::slice::from_ref(&url));
+    let token = token_for(std::slice::from_ref(&url)).await;
     Endpoint::new(&url, Credentials { tls: given_trust(), token }).map_err(failure)
 }
 

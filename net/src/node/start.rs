@@ -393,10 +393,11 @@ impl Core {
         self.node.peers.present(false, |hello| *hello = me);
         self.remembered.recall(&self.node.peers);
         self.node.peers.begin(listener);
+        let node = Arc::clone(&self.node);
         let end = self.run_replica(directory, inputs);
         if let Err(error) = &end {
             if let NodeError::Stopped(reason) = error {
-                super::observe::stopped(&self.node, 0, reason);
+                super::observe::stopped(&node, 0, reason);
             }
             tracing::error!("the node stops: {error}");
             stopped(error);
