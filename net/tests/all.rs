@@ -47,7 +47,6 @@ mod permissions;
 mod plane;
 mod prefixes;
 mod prerequisite;
-mod prerequisite;
 mod readiness;
 mod release_01fa7c2;
 mod released;
