@@ -35,13 +35,13 @@ struct Copy {
     file: File,
     count: u64,
     accepts: bool,
-    /// When `accepts` was last decided: what the node said before that is old.
+    /// When `accepts` was last decided. Earlier responses from the node are stale.
     since: Instant,
 }
 
 impl Copy {
-    /// Opens the copy. From now on the directory holds a file that is not the node's: so the node leaves it to the
-    /// broker to move the partition.
+    /// Opens the copy. The directory then contains a file that the node did not create, so the node
+    /// leaves moving the partition to the broker.
     fn open(dir: &Path) -> io::Result<Self> {
         let path = dir.join("records");
         let file = OpenOptions::new().create(true).append(true).open(&path)?;
@@ -137,7 +137,7 @@ impl Broker {
         }
     }
 
-    /// Looks at the partitions that its node has, or is to have, and follows.
+    /// Reconciles the copies with the partitions that its node owns or is receiving.
     async fn follow(&self) -> Result<(), Failed> {
         let begun = Instant::now();
         let mut had = BTreeSet::new();
@@ -149,7 +149,7 @@ impl Broker {
             if row["here"]["owns"] == true {
                 self.own(name, &dir, row["moving"].is_null(), begun)?;
             } else if let Err(why) = self.take_over(&name, &dir, &row).await {
-                eprintln!("{name} is taken over later: {why}");
+                eprintln!("takeover of {name} will be retried: {why}");
             }
         }
         self.give_up(&had, begun);
@@ -169,7 +169,8 @@ impl Broker {
         }
     }
 
-    /// It has the partition. It accepts records once the node has said, after there was a file, that it stays.
+    /// Handles a partition that this node owns. It accepts records once the node has confirmed,
+    /// after the file was created, that the partition is not moving.
     fn own(&self, name: String, dir: &Path, stays: bool, begun: Instant) -> io::Result<()> {
         let mut copies = self.copies();
         if copies.get(&name).is_none_or(|copy| copy.dir != dir) {
@@ -188,7 +189,7 @@ impl Broker {
     /// Copies the records of a partition that moves here, and then owns it.
     async fn take_over(&self, name: &str, dir: &Path, row: &Value) -> Result<(), Failed> {
         let owner = row["node"].as_str().and_then(|owner| self.brokers.get(owner));
-        let owner = owner.ok_or("nobody knows the broker of its owner")?;
+        let owner = owner.ok_or("the address of the owner's broker is unknown")?;
         let mut copy = Copy::open(dir)?;
         // Most of it while the owner goes on, and the rest once that one accepts no more.
         for verb in ["read", "close", "read"] {
@@ -202,7 +203,7 @@ impl Broker {
                 return Err("the owner has fewer records than were copied".into());
             }
             if verb == "read" && count != copy.count {
-                return Err("the owner has ended in the middle of its answer".into());
+                return Err("the owner closed the connection in the middle of its response".into());
             }
         }
         let path = format!(
@@ -216,7 +217,8 @@ impl Broker {
         }
     }
 
-    /// Closes the copies of partitions that have moved away: the node removes them once the new owner has as much.
+    /// Closes the copies of partitions that have moved away. The node removes them once the new
+    /// owner has all records.
     fn give_up(&self, had: &BTreeSet<PathBuf>, begun: Instant) {
         self.copies().retain(|name, copy| {
             if had.contains(&copy.dir) || copy.since >= begun {
@@ -234,7 +236,8 @@ fn name(row: &Value) -> String {
     format!("{}/{}", row["topic"].as_str().unwrap_or_default(), row["partition"])
 }
 
-/// Asks a broker: the number in its answer and the lines behind it; `None` if it has done nothing.
+/// Sends a request to a broker. Returns the number in the response and the lines after it, or
+/// `None` if the broker did nothing.
 pub(crate) async fn ask(broker: &str, line: &str) -> io::Result<Option<(u64, Vec<String>)>> {
     let mut stream = TcpStream::connect(broker).await?;
     stream.write_all(format!("{line}\n").as_bytes()).await?;

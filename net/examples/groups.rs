@@ -1,5 +1,6 @@
-//! A group of your own beside the metadata group: three nodes in one process, each with the tally of the book as
-//! group 1. This file is part of the book, an example (`cargo run -p holdfast-net --example groups`) and a test.
+//! A custom Raft group next to the metadata group: three nodes in one process, each running the
+//! book's tally as group 1. This file is part of the book, an example
+//! (`cargo run -p holdfast-net --example groups`) and a test.
 #![forbid(unsafe_code)]
 
 #[path = "../../consensus/examples/tally.rs"]
@@ -27,7 +28,7 @@ pub(crate) async fn open(node: &Arc<Node>, group: u64) -> Result<Group<Tally>, G
     Group::open(node, group, |_directory| Ok::<_, Infallible>(Shelf::default().open())).await
 }
 
-/// Adds to the tally, through whichever node.
+/// Adds to the tally through any node.
 pub(crate) async fn add(tally: &Group<Tally>, amount: u64) -> Result<u64, Box<dyn Error>> {
     tally.ready().await;
     match tally.propose(command(1, amount), WITHIN).await {
@@ -59,7 +60,7 @@ pub(crate) async fn start(root: &Path) -> Result<Vec<Running>, Box<dyn Error>> {
     members.iter().zip(listeners).map(start).collect()
 }
 
-/// Opens a group on all nodes at once: it is founded when all take part.
+/// Opens a group on all nodes concurrently. It is bootstrapped once all of them take part.
 pub(crate) async fn open_all(
     nodes: &[Running],
     group: u64,

@@ -39,7 +39,7 @@ impl Supervisor {
         let to = var("NOTIFY_SOCKET").and_then(|name| match open(&name) {
             Ok(to) => Some(Arc::new(to)),
             Err(e) => {
-                say(format_args!("NOTIFY_SOCKET: nobody can be told anything at {name}: {e}"));
+                say(format_args!("NOTIFY_SOCKET: cannot send notifications to {name}: {e}"));
                 None
             }
         });
@@ -53,7 +53,7 @@ impl Supervisor {
     pub(crate) fn tell(&self, state: &str) {
         let Some((socket, to)) = self.to.as_deref() else { return };
         if let Err(e) = socket.send_to_addr(state.as_bytes(), to) {
-            tracing::debug!("the service manager was not told {state:?}: {e}");
+            tracing::debug!("failed to notify the service manager of {state:?}: {e}");
         }
     }
 

@@ -315,7 +315,7 @@ fn a_damaged_log_is_reported_with_the_identity_of_what_is_missing() {
     assert_eq!(report["holes"].as_array().map(Vec::len), Some(1), "{report}");
     assert!(report["last_index"].as_u64() > report["holes"][0]["index"].as_u64(), "{report}");
     let text = common::stdout(&holdfast(&["log", "verify", data]));
-    assert!(text.contains("DAMAGED") && text.contains("given back by peers"), "{text}");
+    assert!(text.contains("DAMAGED") && text.contains("repaired from peers"), "{text}");
     let dump = holdfast(&["log", "dump", data]);
     assert_eq!(dump.status.code(), Some(1), "damage is a failed check: {}", stderr(&dump));
     assert!(common::stdout(&dump).lines().any(|line| line.starts_with('!')), "it is marked");

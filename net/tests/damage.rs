@@ -103,7 +103,7 @@ fn a_node_over_a_damaged_log_says_so_until_the_others_have_given_everything_back
         members.iter().all(|member| member["healthy"] == true).then_some(())
     });
     let verify = holdfast(&["log", "verify", dir.path().join("n2").to_str().expect("UTF-8")]);
-    assert!(!stdout(&verify).contains("to be given back"), "{}", stdout(&verify));
+    assert!(!stdout(&verify).contains("to be repaired"), "{}", stdout(&verify));
 }
 
 /// Every second of the first entries that hold a key, in the first segment of a node's log.
@@ -162,7 +162,7 @@ fn what_rots_while_a_node_runs_is_found_by_its_scrub_and_given_back() {
         assert!(count("holdfast_log_scrub_bytes_total") >= 2 * 49_152);
     }
     let verify = holdfast(&["log", "verify", data.to_str().expect("UTF-8")]);
-    assert!(!stdout(&verify).contains("to be given back"), "{}", stdout(&verify));
+    assert!(!stdout(&verify).contains("to be repaired"), "{}", stdout(&verify));
 }
 
 #[test]

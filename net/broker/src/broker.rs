@@ -21,7 +21,7 @@ use tokio::runtime::Handle;
 pub(crate) const WITHIN: Duration = Duration::from_secs(2);
 /// Longest record, in bytes: half of a request, so that it can be passed on to a topic of any name.
 const TEXT_MAX: usize = wire::REQUEST_MAX as usize / 2;
-const USAGE: &str = "say `append TOPIC/PARTITION TEXT`, `send TOPIC/PARTITION TEXT` or `read TOPIC/PARTITION FIRST`";
+const USAGE: &str = "expected `append TOPIC/PARTITION TEXT`, `send TOPIC/PARTITION TEXT` or `read TOPIC/PARTITION FIRST`";
 
 /// A partition of one incarnation of a topic, as brokers name it among themselves: `orders/0@6`.
 pub(crate) fn address(topic: &Stamp, partition: u32) -> String {
@@ -60,7 +60,8 @@ impl Broker {
         brokers: BTreeMap<String, String>,
         caution: Box<dyn Caution>,
     ) -> Result<Self, Failed> {
-        let (view, partitions) = node.view().zip(node.partitions()).ok_or("the node has ended")?;
+        let (view, partitions) =
+            node.view().zip(node.partitions()).ok_or("the node has stopped")?;
         let outbox = Outbox::open(&node.config().data_dir)?;
         let (node, view) = (Arc::clone(node), view.clone());
         let (copies, passes) = Default::default();
@@ -113,7 +114,7 @@ impl Broker {
         let row = self.view.assignment(&topic.name, partition)?.value;
         let row = row.ok_or_else(|| format!("{to} has no owner"))?;
         let asked = self.ask(&row.owner.node, &format!("append {to} {text}"));
-        Ok(asked.map(drop).map_err(|why| format!("records for {to} wait: {why}"))?)
+        Ok(asked.map(drop).map_err(|why| format!("records for {to} are delayed: {why}"))?)
     }
 
     /// True once the own replica holds all that was committed before the call.
@@ -128,7 +129,7 @@ impl Broker {
         let (topic, partition) = parts.ok_or(USAGE)?;
         // Else a record for a topic that was made anew could be taken for the old one, and go with that.
         if writes && !name.contains('@') && !self.catch_up() {
-            return Err("no leader says which topic bears this name now; ask again".to_owned());
+            return Err("no leader can confirm which topic has this name; try again".to_owned());
         }
         let topic = self.view.topic(topic).map_err(|why| why.to_string())?.value;
         let fits = |topic: &Topic| {
@@ -157,7 +158,9 @@ impl Broker {
         }
         let mut copies = self.copies();
         let Some(copy) = copies.get_mut(&address(&topic, partition)) else {
-            return no("the partition is not here, or not yet; `send` finds its owner");
+            return no(
+                "the partition is not on this node, or not yet; use `send` to reach its owner",
+            );
         };
         let (count, placed) = (copy.records.count(), copy.stamp.placed.incarnation);
         let numbers: Result<Vec<u64>, _> = rest.split(' ').map(str::parse).collect();
@@ -165,7 +168,7 @@ impl Broker {
             ("append", _) => {
                 // The directory stays where it is until the record is in it.
                 let (None, Ok(_inside)) = (copy.closed, copy.lease.enter()) else {
-                    return no("the partition moves, or has just come; ask again");
+                    return no("the partition is moving or has just arrived; try again");
                 };
                 copy.records.append(vec![format!("{} {rest}", wall_millis())])?;
                 Ok(Ok((count, Vec::new())))
@@ -185,7 +188,7 @@ impl Broker {
 
     fn passes(&self) -> Reply {
         let passes = *self.passes.lock().unwrap_or_else(PoisonError::into_inner);
-        let (newest, first) = passes.ok_or("none was made yet")?;
+        let (newest, first) = passes.ok_or("no copy has been created yet")?;
         Ok((newest, vec![first.to_string()]))
     }
 }

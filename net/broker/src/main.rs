@@ -46,10 +46,10 @@ const PASS_EVERY: Duration = Duration::from_millis(25);
 #[derive(Parser)]
 #[command(name = "holdfast-broker", version)]
 struct Args {
-    /// Where the broker of each node listens, this one too: n1=127.0.0.1:7900,n2=127.0.0.1:7901
+    /// The broker address of every node, including this one: n1=127.0.0.1:7900,n2=127.0.0.1:7901
     #[arg(long, value_name = "NAME=HOST:PORT", value_delimiter = ',', required = true)]
     brokers: Vec<MemberEntry>,
-    /// With `off` it believes its own replica, and LOSES RECORDS
+    /// With `off` the broker trusts its local replica and LOSES RECORDS
     #[arg(long, value_enum, default_value = "on")]
     guard: Guard,
     /// Stop when standard input ends

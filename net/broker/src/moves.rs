@@ -64,7 +64,7 @@ pub(crate) fn admit(broker: &Broker) -> Result<(), Failed> {
     }
     let begun = Instant::now();
     if !broker.catch_up() {
-        return Err("partitions wait for a leader to say that they stay here".into());
+        return Err("waiting for a leader to confirm that the partitions stay on this node".into());
     }
     for copy in broker.copies().values_mut().filter(|copy| stays(copy)) {
         copy.closed = copy.closed.filter(|since| *since >= begun);
@@ -87,7 +87,7 @@ pub(crate) fn take_over(broker: &Broker) -> Vec<Failed> {
 }
 
 fn fetch(broker: &Broker, row: &Assignment) -> Result<(), Failed> {
-    let stamp = broker.partitions.copy_of(row).ok_or("it does not move here")?;
+    let stamp = broker.partitions.copy_of(row).ok_or("it is not moving to this node")?;
     let Some(Copy { stamp, lease, mut records, .. }) = open(broker, stamp)? else { return Ok(()) };
     let (owner, name) = (&row.owner.node, address(&row.topic, row.partition));
     let placed = row.stamp.incarnation;

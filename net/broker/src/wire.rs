@@ -45,9 +45,7 @@ pub(crate) fn serve(listener: &TcpListener, answer: impl Fn(&str) -> io::Result<
         stream.set_write_timeout(Some(WITHIN))?;
         let request = line(&mut BufReader::new((&stream).take(REQUEST_MAX.into())));
         let unread = |why| {
-            Ok(Err(format!(
-                "send one line of UTF-8 at once, of at most {REQUEST_MAX} bytes: {why}"
-            )))
+            Ok(Err(format!("send one complete UTF-8 line of at most {REQUEST_MAX} bytes: {why}")))
         };
         let text = match request.map_or_else(unread, |request| answer(&request)) {
             Ok(Ok((number, lines))) => {
@@ -61,7 +59,7 @@ pub(crate) fn serve(listener: &TcpListener, answer: impl Fn(&str) -> io::Result<
     };
     for stream in listener.incoming() {
         if let Err(why) = stream.and_then(one) {
-            tracing::debug!("a client got no answer: {why}");
+            tracing::debug!("failed to respond to a client: {why}");
         }
     }
 }

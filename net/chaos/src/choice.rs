@@ -39,7 +39,7 @@ pub(crate) fn choose(wanted: &[Kind], loopback: bool) -> Result<Choice, Failure>
     for kind in all {
         match lacking(kind, loopback) {
             None if kind == Kind::Upgrade => {
-                let why = "upgrades come by themselves with --older; leave them out of --faults";
+                let why = "--older adds upgrades automatically; leave them out of --faults";
                 return Err(Failure::Usage(why.to_owned()));
             }
             None => choice.kinds.push(kind),

@@ -172,7 +172,7 @@ impl Cluster {
         child.args(&self.setup.with).args(more).stdin(Stdio::null()).stdout(log).stderr(errors);
         let child = child.spawn();
         let child =
-            child.map_err(|e| Failure::Environment(format!("{name} does not start: {e}")))?;
+            child.map_err(|e| Failure::Environment(format!("failed to start {name}: {e}")))?;
         self.nodes[node].child = Some(child);
         Ok(())
     }
@@ -205,8 +205,8 @@ impl Cluster {
     fn ended_early(&self, node: usize, how: &str) -> Failure {
         let (name, log) = (network::name(node), self.log(node));
         let text = fs::read_to_string(&log).unwrap_or_default();
-        let last = text.lines().last().unwrap_or("it said nothing").to_owned();
-        Failure::Found(format!("{name} has ended by itself ({how}): {last}"))
+        let last = text.lines().last().unwrap_or("it logged nothing").to_owned();
+        Failure::Found(format!("{name} exited unexpectedly ({how}): {last}"))
     }
 
     /// Ends a process, and gives it no chance to do anything before.
@@ -232,7 +232,7 @@ impl Cluster {
 
     async fn wait(&mut self, node: usize) -> Result<std::process::ExitStatus, Failure> {
         let name = network::name(node);
-        let stays = || Failure::Found(format!("{name} does not end within {PATIENCE:?}"));
+        let stays = || Failure::Found(format!("{name} did not exit within {PATIENCE:?}"));
         let mut child = self.nodes[node].child.take().ok_or_else(stays)?;
         let ended = tokio::time::timeout(PATIENCE, child.wait()).await.map_err(|_| stays())?;
         ended.map_err(|e| Failure::Environment(format!("{name}: {e}")))
@@ -317,8 +317,8 @@ impl Cluster {
             asked.args(["--endpoint", &format!("http://{}", self.endpoints.of(node))]);
         }
         let output = asked.output().await;
-        let output =
-            output.map_err(|e| Failure::Environment(format!("no `holdfast cluster`: {e}")))?;
+        let output = output
+            .map_err(|e| Failure::Environment(format!("cannot run `holdfast cluster`: {e}")))?;
         let said = String::from_utf8_lossy(&output.stderr);
         let why = format!("`holdfast cluster {}` failed: {}", words.join(" "), said.trim());
         match output.status.code() {

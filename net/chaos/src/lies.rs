@@ -11,9 +11,9 @@ use tokio::time::sleep;
 /// What is wrong with the nodes.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Lie {
-    /// Nodes answer from what they have, even if they are cut off, and call it the newest
+    /// Nodes serve stale local reads as linearizable, even when they are partitioned
     StaleReads,
-    /// All directories are replaced at once by copies from a moment ago, so that no node can remember more
+    /// All data directories are rolled back together, so that no peer can detect it
     OldCopies,
 }
 

@@ -58,9 +58,9 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// One fault after the other, drawn from a seed
+    /// Inject a sequence of faults chosen by a seed
     Run(RunArgs),
-    /// Grow, shrink, replace, move and hand over leadership, and show the longest gap of each
+    /// Run membership changes and leadership transfers, and show the longest write gap of each
     Changes(ChangesArgs),
 }
 
@@ -69,19 +69,19 @@ struct Common {
     /// The executable under test
     #[arg(long, value_name = "PATH", default_value = "target/release/holdfast")]
     holdfast: PathBuf,
-    /// Keep logs, history and data here [default: a new directory, removed if everything held]
+    /// Keep logs, history and data here [default: a new directory, removed if all checks pass]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Operations a second, of all clients together [default: 300; 3000 for `changes`]
+    /// Total operations per second across all clients [default: 300; 3000 for `changes`]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rate: Option<u32>,
-    /// Without namespaces: all nodes on 127.77.0.0/16, and only faults that need no network of their own
+    /// Run all nodes on 127.77.0.0/16 without namespaces, and skip network faults
     #[arg(long)]
     loopback: bool,
-    /// One more argument for `holdfast serve` on every node; repeat it for more
+    /// An extra argument for `holdfast serve` on every node (repeatable)
     #[arg(long = "with", value_name = "ARG", allow_hyphen_values = true)]
     with: Vec<String>,
-    /// Let leaders answer linearizable reads by a lease of this length, such as 200ms
+    /// Enable lease reads with this duration, such as 200ms
     #[arg(long, value_name = "DURATION")]
     lease_reads: Option<String>,
     /// Print one JSON object to standard output
@@ -96,22 +96,22 @@ struct Common {
 struct RunArgs {
     #[command(flatten)]
     common: Common,
-    /// Decides which fault comes when, and whom it meets
+    /// The seed that chooses the faults, their timing and their targets
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// How long faults go on; the last one ends soon after
+    /// How long to inject faults; the last one ends shortly afterwards
     #[arg(long, default_value_t = 2.0)]
     minutes: f64,
-    /// How many nodes there are
+    /// Number of nodes
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(3..=9))]
     nodes: u8,
     /// Only these faults, comma separated [default: all that this machine allows]
     #[arg(long, value_enum, value_delimiter = ',')]
     faults: Vec<Kind>,
-    /// Begin with this older build, and upgrade one node after the other
+    /// Start with this older build and perform a rolling upgrade
     #[arg(long, value_name = "PATH", conflicts_with = "lease_reads")]
     older: Option<PathBuf>,
-    /// Make the nodes lie, to see that it is noticed: the exit status must be 1
+    /// Inject incorrect behaviour to test the checker: the exit status must be 1
     #[arg(long, value_enum)]
     lie: Option<Lie>,
 }
@@ -120,10 +120,10 @@ struct RunArgs {
 struct ChangesArgs {
     #[command(flatten)]
     common: Common,
-    /// Go through all steps this often, and compare the medians of their gaps
+    /// Repeat all steps this many times and compare their median gaps
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
-    /// Let each sync take so many milliseconds longer, as on a real disk
+    /// Add this many milliseconds to each sync, to imitate a real disk
     #[arg(long, value_name = "MS", default_value_t = 0)]
     sync_ms: u8,
 }

@@ -12,13 +12,13 @@ pub(crate) enum Kind {
     Kill,
     /// kill -9 all nodes at once and start them again
     KillAll,
-    /// Stop a process for a while, and let it go on
+    /// Pause a process and resume it later
     Pause,
-    /// Cut one node off from the others, and at times from its clients
+    /// Isolate one node from its peers, and sometimes from its clients
     Isolate,
-    /// Let packets through between one node and the others in one direction only
+    /// Drop packets between one node and its peers in one direction
     OneWay,
-    /// Cut the nodes into two halves that share one node
+    /// Partition the nodes into two halves that share one node
     Bridge,
     /// Delay all packets of one node
     Delay,
@@ -28,17 +28,17 @@ pub(crate) enum Kind {
     FullDisk,
     /// Make each sync of one node slow
     SlowDisk,
-    /// Let the clock of one node jump, and jump back
+    /// Make one node's clock jump, and then jump back
     Clock,
     /// Restart one node after the other
     Restart,
     /// Hand leadership to another node
     Transfer,
-    /// Let a member go, and take it in again without its data
+    /// Remove a member and add it again without its data
     Leave,
     /// Lose a directory, and replace the member
     Replace,
-    /// Start a node that ran the older build with today's
+    /// Restart a node from the older build with the current one
     Upgrade,
 }
 

@@ -199,7 +199,7 @@ fn judge(operations: &[Operation]) -> Result<bool, String> {
     for operation in operations {
         let mut name = |value: Value| match value {
             NOTHING => NOTHING,
-            Value(u32::MAX) => Value(history.values.of("what nobody wrote")),
+            Value(u32::MAX) => Value(history.values.of("a value that was never written")),
             Value(number) => Value(history.values.of(&number.to_string())),
         };
         let action = match operation.action {

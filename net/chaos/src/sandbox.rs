@@ -38,8 +38,8 @@ pub(crate) async fn possible() -> Result<(), Failure> {
     let lacking: Vec<_> = needed.iter().filter(|(program, _)| find(program).is_none()).collect();
     if let Some((program, package)) = lacking.first() {
         return Err(Failure::Environment(format!(
-            "there is no `{program}`, which makes the network of the nodes: install {package} (Debian's name), \
-             or leave the network alone with --loopback"
+            "`{program}` is needed to create the nodes' network: install {package} (Debian's \
+             name), or skip network faults with --loopback"
         )));
     }
     // What a node is to get, tried once.
@@ -51,7 +51,7 @@ pub(crate) async fn possible() -> Result<(), Failure> {
         Err(e) => e.to_string(),
     };
     Err(Failure::Environment(format!(
-        "no network namespaces can be made here ({why}): run it as root, or leave the network alone with --loopback"
+        "cannot create network namespaces ({why}): run as root, or skip network faults with --loopback"
     )))
 }
 
@@ -77,7 +77,7 @@ pub(crate) async fn enter(args: Vec<OsString>, loopback: bool) -> Result<u8, Fai
         _ = interrupt.recv() => {}
         _ = end.recv() => {}
     }
-    eprintln!("interrupted: everything is put away");
+    eprintln!("interrupted: everything has been cleaned up");
     drop(pipe);
     stop(&mut child).await
 }
@@ -88,12 +88,12 @@ async fn stop(child: &mut Child) -> Result<u8, Failure> {
         return ended(status);
     }
     let killed = child.kill().await;
-    killed.map_err(|e| Failure::Environment(format!("the run cannot be ended: {e}")))?;
+    killed.map_err(|e| Failure::Environment(format!("cannot stop the run: {e}")))?;
     Err(Failure::Interrupted)
 }
 
 fn ended(status: std::io::Result<std::process::ExitStatus>) -> Result<u8, Failure> {
-    let status = status.map_err(|e| Failure::Environment(format!("the run got lost: {e}")))?;
+    let status = status.map_err(|e| Failure::Environment(format!("lost track of the run: {e}")))?;
     match status.code().and_then(|code| u8::try_from(code).ok()) {
         Some(code) => Ok(code),
         None => Err(Failure::Environment(format!("the run was ended from outside: {status}"))),

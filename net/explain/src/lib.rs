@@ -1,18 +1,17 @@
-//! What a start on a real data directory would do, without doing it.
+//! A dry run of startup on a real data directory.
 //!
-//! The whole stack is compiled a second time for this: log, store and replica over a disk that keeps
-//! every change to itself. Here it is a crate of its own, so that it builds beside the node and with
-//! little optimisation.
+//! This instantiates the log, store and replica a second time, on a copy-on-write disk. It is a
+//! separate crate so that it compiles in parallel with the node and with little optimisation.
 #![forbid(unsafe_code)]
 
 use holdfast_fsm::explain::{Configured, Explained};
 use holdfast_log::RealDisk;
 use std::io;
 
-/// As [`holdfast_fsm::explain::explain`], on a real directory.
+/// Runs [`holdfast_fsm::explain::explain`] on a real directory.
 ///
 /// # Errors
-/// As there.
+/// The same as that function.
 pub fn explain(disk: &RealDisk, configured: &Configured) -> io::Result<Explained> {
     holdfast_fsm::explain::explain(disk, configured)
 }

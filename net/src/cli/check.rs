@@ -199,7 +199,7 @@ fn judge(recorded: &Recorded, name: &str, demand: &Demand, found: Option<&Found>
         return Fate::Overwritten;
     }
     Fate::Lost(format!(
-        "{name}: acknowledged at {}, but a refused or older write of the same run took its place at {}",
+        "{name}: acknowledged at {}, but a rejected or older write of the same run overwrote it at {}",
         demand.index, found.modified
     ))
 }
@@ -233,7 +233,9 @@ pub(super) async fn run(path: &Path, endpoints: &[String], json: bool) -> Result
         lost.iter().take(SHOWN).for_each(|loss| print_line(loss));
         let since = match overwritten.len() {
             0 => String::new(),
-            some => format!(", {some} overwritten since by others or by a run that goes on"),
+            some => {
+                format!(", {some} overwritten since by other clients or by a run still in progress")
+            }
         };
         print_line(&format!(
             "{acknowledged} acknowledged writes, {checked} keys or topics, {} endpoints: {} lost{since}",

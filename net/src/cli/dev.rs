@@ -39,13 +39,13 @@ pub(super) struct DevArgs {
     /// Peer port of the first node; the others follow
     #[arg(long, default_value_t = 7700)]
     peer_base: u16,
-    /// Take a snapshot after this many entries, and keep as many behind it
+    /// Take a snapshot after this many entries, and retain as many before it
     #[arg(long)]
     snapshot_entries: Option<u64>,
     /// Size of a log segment in bytes [default: small enough for --snapshot-entries]
     #[arg(long)]
     segment_bytes: Option<u64>,
-    /// Protect all connections with certificates of an authority that is made in the directory
+    /// Use TLS for all connections, with a certificate authority generated in the directory
     #[arg(long)]
     tls: bool,
 }
@@ -121,7 +121,9 @@ fn check_ports(args: &DevArgs) -> Result<(), Failure> {
         [(args.http_base, "--http-base", "HTTP"), (args.peer_base, "--peer-base", "peer")]
     {
         if base == 0 {
-            return Err(Failure::usage(format!("{flag}: 0 is no port; give one above it")));
+            return Err(Failure::usage(format!(
+                "{flag}: 0 is not a valid port; choose a higher one"
+            )));
         }
         for i in 0..args.nodes {
             let port = base.checked_add(i).ok_or_else(|| {
@@ -130,7 +132,8 @@ fn check_ports(args: &DevArgs) -> Result<(), Failure> {
             // Dropped at once: the node binds it for good a moment later.
             if let Err(e) = TcpListener::bind(("127.0.0.1", port)) {
                 return Err(Failure::environment(format!(
-                    "cannot use port {port} for the {what} listener of n{}: {e}; stop whoever uses it, or choose other ports with {flag}",
+                    "cannot use port {port} for the {what} listener of n{}: {e}; stop the \
+                     process that uses it, or choose other ports with {flag}",
                     i + 1
                 )));
             }
@@ -148,7 +151,7 @@ fn check_ports(args: &DevArgs) -> Result<(), Failure> {
 fn executable() -> Result<PathBuf, Failure> {
     let exe = std::env::current_exe()
         .map_err(|e| Failure::environment(format!("cannot find this executable: {e}")))?;
-    one_line(&exe, "move the executable to another one")?;
+    one_line(&exe, "move the executable to another directory")?;
     if exe.file_name().is_some_and(|name| name == "holdfast") {
         Ok(exe)
     } else {

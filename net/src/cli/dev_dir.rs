@@ -35,8 +35,8 @@ pub(super) fn claim(dir: &Path) -> Result<Claimed, Failure> {
     let failed = |e: io::Error| Failure::environment(format!("--dir: {}: {e}", dir.display()));
     let dev = lock(dir).map_err(failed)?.ok_or_else(|| {
         Failure::environment(format!(
-            "another `holdfast dev` runs in {}: nothing was changed; stop that one, or give this one a directory of \
-             its own with --dir",
+            "another `holdfast dev` runs in {}: nothing was changed; stop it, or choose \
+             another directory with --dir",
             dir.display()
         ))
     })?;
@@ -114,8 +114,9 @@ impl Claimed {
             if formed != wanted {
                 let names: Vec<_> = formed.iter().map(String::as_str).collect();
                 return Err(Failure::usage(format!(
-                    "--nodes: {} holds a cluster of {}, and `dev` starts those that there are: nothing was changed; give \
-                     --nodes {}, or another --dir. `holdfast cluster join` takes in further nodes",
+                    "--nodes: {} holds a cluster of {}, and `dev` only restarts existing \
+                     nodes: nothing was changed; give --nodes {}, or another --dir. Use \
+                     `holdfast cluster join` to add nodes",
                     self.dir.display(),
                     names.join(", "),
                     names.len()

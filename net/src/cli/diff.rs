@@ -11,7 +11,7 @@ use std::path::Path;
 
 /// What to do about logs that Raft forbids.
 const ALARM: &str =
-    "stop both members, leave both directories as they are, and report this with copies of them";
+    "stop both members, leave both directories unchanged, and report this with copies of them";
 
 pub(super) fn run(a: &Path, b: &Path, json: bool) -> Result<(), Failure> {
     let left = evidence(&open(a)?).map_err(|e| failed(a, &e))?;
@@ -28,7 +28,9 @@ pub(super) fn run(a: &Path, b: &Path, json: bool) -> Result<(), Failure> {
         Verdict::Unknown if diff.common.is_none() => {
             Err(Failure::check("the logs hold nothing in common"))
         }
-        Verdict::Unknown => Err(Failure::check("not all of what both hold could be compared")),
+        Verdict::Unknown => {
+            Err(Failure::check("some of the overlapping entries could not be compared"))
+        }
     }
 }
 
@@ -151,8 +153,8 @@ fn decoded(seen: &Seen) -> String {
     let Seen::Entry { entry, .. } = seen else {
         return match seen {
             Seen::Base(_) => "compacted: only its term is known".to_owned(),
-            Seen::Lost { .. } => "damaged: only its term and CRC are known".to_owned(),
-            _ => "damaged: nothing of it is known".to_owned(),
+            Seen::Lost { .. } => "corrupt: only its term and CRC are known".to_owned(),
+            _ => "corrupt: its term and CRC are unknown".to_owned(),
         };
     };
     entry_text(entry)
@@ -162,7 +164,8 @@ fn as_text(diff: &Diff, sides: [(&Path, &Side); 2]) -> String {
     let mut lines = vec![table(&heads(sides)), String::new()];
     if !diff.one_cluster {
         lines.push(
-            "they are not of one cluster and recovery epoch: they may well differ".to_owned(),
+            "they belong to different clusters or recovery epochs, so differences are expected"
+                .to_owned(),
         );
     }
     lines.push(match diff.common {
@@ -173,7 +176,7 @@ fn as_text(diff: &Diff, sides: [(&Path, &Side); 2]) -> String {
             let parts = [
                 count(diff.same, "the same"),
                 count(diff.differ, "different"),
-                count(unknown, "not comparable, since one of the two is damaged"),
+                count(unknown, "not comparable, because one of the two is corrupt"),
             ];
             let parts: Vec<_> = parts.into_iter().flatten().collect();
             format!("both hold {from} to {to}: {}", parts.join(", "))
@@ -232,7 +235,7 @@ fn heads(sides: [(&Path, &Side); 2]) -> Vec<Vec<String>> {
     });
     row("log", &|_, side| match side.extent {
         None => "nothing can be read".to_owned(),
-        Some(e) if e.base == e.last => format!("empty behind {}", e.base),
+        Some(e) if e.base == e.last => format!("empty after {}", e.base),
         Some(e) => format!("{} to {}", e.base.index.next(), e.last),
     });
     row("committed", &|_, side| {
@@ -279,14 +282,15 @@ fn superseded(diff: &Diff, first: &Difference, a: &Side, b: &Side) -> Option<Str
         return None;
     }
     let knows = |side: &Side| side.extent.is_some_and(|e| e.known >= first.index);
-    let (knowing, other) = match (knows(a), knows(b)) {
-        (true, _) => ("A", "B"),
-        (_, true) => ("B", "A"),
-        _ => return Some(
-            "neither knows these entries committed: a leader replaces one of the two ends, or both"
-                .to_owned(),
-        ),
-    };
+    let (knowing, other) =
+        match (knows(a), knows(b)) {
+            (true, _) => ("A", "B"),
+            (_, true) => ("B", "A"),
+            _ => return Some(
+                "neither log has these entries committed: a leader will replace one or both ends"
+                    .to_owned(),
+            ),
+        };
     Some(format!(
         "{knowing} knows {} committed: what {other} holds from there on was never committed, and a leader replaces it",
         first.index

@@ -38,14 +38,14 @@ const UNINDEXED: [&str; 5] = ["header", "batch", "watermark", "meta", "index"];
 /// Which records are wanted.
 #[derive(Args, Debug, Default)]
 pub(super) struct Choice {
-    /// Only what says something of the entries from this index on
+    /// Show only records about entries at or after this index
     #[arg(long, value_name = "INDEX")]
     from: Option<u64>,
-    /// Only what says something of the entries up to this index
+    /// Show only records about entries at or before this index
     #[arg(long, value_name = "INDEX")]
     to: Option<u64>,
-    /// Only records of these kinds. `command`, `configuration` and `blank` choose entries by what
-    /// they hold; `entry` and `repair` are all of them. Places where nothing verifies (`none`) are
+    /// Show only records of these kinds. `command`, `configuration` and `blank` select entries by
+    /// content; `entry` and `repair` select all entries. Positions with no valid record (`none`) are
     /// always printed
     #[arg(long = "kind", value_name = "KIND,..", value_delimiter = ',', value_parser = KINDS)]
     kinds: Vec<String>,
@@ -56,12 +56,12 @@ impl Choice {
         if let (Some(from), Some(to)) = (self.from, self.to)
             && from > to
         {
-            return Err(Failure::usage(format!("--from {from} lies behind --to {to}")));
+            return Err(Failure::usage(format!("--from {from} is after --to {to}")));
         }
         let unindexed = self.kinds.iter().find(|kind| UNINDEXED.contains(&kind.as_str()));
         match unindexed {
             Some(kind) if self.ranged() => Err(Failure::usage(format!(
-                "a record of kind `{kind}` belongs to no index: --from and --to cannot choose it"
+                "a record of kind `{kind}` has no index, so --from and --to cannot select it"
             ))),
             _ => Ok(()),
         }
@@ -171,7 +171,7 @@ fn summary_text(choice: &Choice, count: &Count, report: &Report) -> String {
     let Count { printed, passed_over } = count;
     let mut text = format!("{printed} records printed, {passed_over} passed over");
     match (&report.fault, missing(choice, report).as_slice()) {
-        (Some(_), _) => text.push_str("; where the log ends is not proved"),
+        (Some(_), _) => text.push_str("; the end of the log cannot be verified"),
         (None, []) => text.push_str(&format!("; the log ends with {}", report.last)),
         (None, holes) => {
             let holes: Vec<_> = holes.iter().map(|(from, to)| range_text(*from, *to)).collect();

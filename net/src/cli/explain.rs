@@ -32,7 +32,7 @@ pub(super) struct ExplainArgs {
     /// A node's data directory
     dir: PathBuf,
     /// The configuration that the node would be started with, for its name and segment size
-    /// [default: those that the directory has]
+    /// [default: the directory's own values]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Print JSON

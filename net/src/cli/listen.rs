@@ -70,14 +70,16 @@ async fn listen(
                     Err((addr, e)) if at.literal().is_some() || !is_elsewhere(&e) => {
                         return Err(cannot_listen(key, flag, addr, &e));
                     }
-                    Err((addr, _)) => format!("leads to {}, which is not this machine", addr.ip()),
+                    Err((addr, _)) => {
+                        format!("resolves to {}, which is not this machine", addr.ip())
+                    }
                 }
             }
             Err(e) => format!("is not known yet ({e})"),
         };
         let text = format!(
-            "{key}: the name {} {why}; if it never will be this machine's, give {flag} an address of its own, as in \
-             0.0.0.0:{}",
+            "{key}: the name {} {why}; if it will never resolve to this machine, give {flag} \
+             a local address, such as 0.0.0.0:{}",
             at.host, at.port
         );
         let left = NAMED_WITHIN.saturating_sub(begun.elapsed());
@@ -127,7 +129,7 @@ fn is_elsewhere(error: &io::Error) -> bool {
 fn cannot_listen(key: &str, flag: &str, addr: SocketAddr, e: &io::Error) -> Failure {
     let remedy = match e.kind() {
         io::ErrorKind::AddrInUse => {
-            format!("the port is taken; stop whoever uses it, or change it with {flag}")
+            format!("the port is taken; stop the process that uses it, or change it with {flag}")
         }
         _ => format!("{e}; correct it, in the file or with {flag}"),
     };

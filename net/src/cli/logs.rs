@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 #[derive(Subcommand)]
 pub(super) enum LogCommand {
-    /// Print the records, with what the entries among them say
+    /// Print the log's records and decode its entries
     Dump {
         /// A node's data directory
         dir: PathBuf,
@@ -23,7 +23,7 @@ pub(super) enum LogCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Check every checksum, as a start would, and change nothing
+    /// Verify every checksum as startup would, without changing anything
     Verify {
         /// A node's data directory
         dir: PathBuf,
@@ -31,11 +31,11 @@ pub(super) enum LogCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Compare two logs entry by entry, and change nothing
+    /// Compare two logs entry by entry, without changing anything
     Diff {
         /// A node's data directory
         a: PathBuf,
-        /// Another one
+        /// Another node's data directory
         b: PathBuf,
         /// Print JSON
         #[arg(long)]
@@ -78,9 +78,9 @@ pub(super) fn damage_text(report: &Report) -> Option<String> {
     let first = report.damage.first()?;
     let holes = match report.holes.as_slice() {
         [] => "no entry is missing".to_owned(),
-        [one] => format!("entry {} is missing until a peer gives it back", one.index),
+        [one] => format!("entry {} is missing until it is repaired from a peer", one.index),
         [one, .., last] => format!(
-            "{} entries from {} to {} are missing until peers give them back",
+            "{} entries from {} to {} are missing until they are repaired from peers",
             report.holes.len(),
             one.index,
             last.index
@@ -210,9 +210,9 @@ fn report_text(report: &Report) -> String {
         ]);
     }
     let proved = match &report.fault {
-        Some(_) => "nothing is proved: the log cannot be opened as it is".to_owned(),
+        Some(_) => "nothing could be verified: the log cannot be opened in this state".to_owned(),
         None => format!(
-            "term {}, voted for {}\nlast entry {}, proved durable up to segment {} offset {}",
+            "term {}, voted for {}\nlast entry {}, verified durable up to segment {} offset {}",
             report.term.0,
             report.voted_for.map_or("nobody".to_owned(), |member| member.to_string()),
             report.last,
@@ -250,7 +250,7 @@ pub(super) fn damage_table(report: &Report) -> Vec<String> {
     }
     if !report.holes.is_empty() {
         let holes: Vec<String> = report.holes.iter().map(|h| h.index.to_string()).collect();
-        parts.push(format!("entries to be given back by peers: {}", holes.join(" ")));
+        parts.push(format!("entries to be repaired from peers: {}", holes.join(" ")));
     }
     parts
 }

@@ -31,7 +31,7 @@ const DRAIN: Duration = Duration::from_secs(2);
 pub(super) struct ServeArgs {
     #[command(flatten)]
     sources: Sources,
-    /// Stop when standard input ends: whoever started the node holds the other end
+    /// Stop when standard input closes, so that the node exits with its parent process
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
 }
@@ -62,7 +62,7 @@ fn start(args: ServeArgs, supervisor: &Supervisor) -> Result<(), Failure> {
 
 fn start_logging(config: &Config) -> Result<(), Failure> {
     let filter = EnvFilter::try_new(&config.log)
-        .map_err(|e| Failure::usage(format!("log: {:?} is no filter: {e}", config.log)))?;
+        .map_err(|e| Failure::usage(format!("log: {:?} is not a valid filter: {e}", config.log)))?;
     // A line that cannot be written is counted: it must not end whoever wrote it.
     let base = tracing_subscriber::fmt()
         .with_env_filter(filter)
@@ -87,11 +87,11 @@ fn stop_on_panic(data_dir: PathBuf) {
         if holdfast_fsm::panic_is_contained() {
             let what = info.to_string().replace('\n', " ");
             say(format_args!(
-                "the store is damaged; a start sets it aside and rebuilds it ({what})"
+                "the store is corrupt; the next start sets it aside and rebuilds it ({what})"
             ));
             let marked = RealDisk::open(&data_dir).and_then(|disk| distrust(&disk, &what));
             if let Err(e) = marked {
-                say(format_args!("the damaged store could not be marked: {e}"));
+                say(format_args!("failed to mark the store as corrupt: {e}"));
             }
             return;
         }
@@ -103,7 +103,7 @@ fn stop_on_panic(data_dir: PathBuf) {
         let thread = std::thread::current();
         let ours = ["holdfast-core", "holdfast-log", "holdfast-apply", "holdfast-side"];
         if thread.name().is_some_and(|name| ours.iter().any(|o| name.starts_with(o))) {
-            say("a broken invariant stops this node; nothing false was told");
+            say("invariant violated; aborting to avoid serving incorrect results");
             std::process::abort();
         }
     }));
@@ -124,7 +124,7 @@ async fn serve(
     let listeners = tokio::select! {
         listeners = listen::open(checked) => listeners?,
         why = &mut stop => {
-            tracing::info!("node {name} stops before it has started: {}", reason(why));
+            tracing::info!("node {name} is stopping before startup finished: {}", reason(why));
             return Ok(());
         }
     };
@@ -139,8 +139,9 @@ async fn serve(
         .map_err(|e| Failure::environment(e.to_string()))?;
     starting.abort();
     let node = Arc::clone(&running.node);
-    let twice =
-        |file: PathBuf| Failure::usage(format!("{} is a second file of keys", file.display()));
+    let twice = |file: PathBuf| {
+        Failure::usage(format!("{} cannot be used: a key file is already set", file.display()))
+    };
     keys.map_or(Ok(()), |file| node.seal_remotes_with(file)).map_err(twice)?;
     tokio::spawn(supervisor.clone().attend(Arc::clone(&node)));
     let servers = serve_http(http, &node, http_connections);
@@ -225,5 +226,5 @@ async fn until_stopped(
 }
 
 fn reason(asked: Result<&'static str, JoinError>) -> &'static str {
-    asked.unwrap_or("nobody waits for signals any more")
+    asked.unwrap_or("the signal receiver has already exited")
 }

@@ -13,7 +13,7 @@ const STOP: [(i32, &str); 4] = [
     (rustix::process::Signal::QUIT.as_raw(), "SIGQUIT"),
     (
         rustix::process::Signal::XCPU.as_raw(),
-        "its processor time is used up (LimitCPU, or ulimit -t)",
+        "its CPU time limit was reached (LimitCPU, or ulimit -t)",
     ),
 ];
 
@@ -24,7 +24,7 @@ const HARMLESS: [(i32, &str); 4] = [
     (rustix::process::Signal::ALARM.as_raw(), "SIGALRM means nothing to a node"),
     (
         rustix::process::Signal::XFSZ.as_raw(),
-        "a file reached the size that this process may write; raise the limit (LimitFSIZE, or ulimit -f)",
+        "a file reached this process's size limit; raise the limit (LimitFSIZE, or ulimit -f)",
     ),
 ];
 
@@ -58,7 +58,7 @@ fn take(number: i32) -> Option<Signal> {
     match signal(SignalKind::from_raw(number)) {
         Ok(signal) => Some(signal),
         Err(e) => {
-            tracing::error!("cannot take signal {number}: {e}");
+            tracing::error!("cannot handle signal {number}: {e}");
             None
         }
     }
@@ -85,8 +85,8 @@ async fn hung_up(hangup: Option<Signal>, had_terminal: bool) {
             return;
         }
         tracing::info!(
-            "SIGHUP: certificates are read again if there are any; the configuration is read at a start, and log lines go \
-             to standard error"
+            "SIGHUP: reloading certificates, if any; the configuration is only read at \
+             startup, and logs go to standard error"
         );
     }
 }

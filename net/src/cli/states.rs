@@ -23,7 +23,7 @@ const TEXT_MAX: usize = 160;
 
 #[derive(Subcommand)]
 pub(super) enum SnapshotCommand {
-    /// Say what a state holds, or in which rows two states differ: exit 1 if they do
+    /// Summarize a state, or list the rows in which two states differ (exit 1 if they do)
     Inspect(InspectArgs),
 }
 
@@ -42,7 +42,7 @@ pub(super) struct InspectArgs {
     /// Compare it with this one, row by row
     #[arg(long, value_name = "OTHER")]
     diff: Option<PathBuf>,
-    /// Show so many rows at most; all are counted
+    /// Show at most this many rows; all are counted
     #[arg(long, value_name = "N", default_value_t = 20)]
     rows: usize,
     /// Print JSON
@@ -170,7 +170,7 @@ fn key(changed: &Changed) -> String {
 fn diff_text(told: &Value) -> String {
     let mut lines = vec![state_text(&told["a"]), state_text(&told["b"])];
     if told["a"]["applied"] != told["b"]["applied"] {
-        lines.push("they are of different entries, so that they may well differ".to_owned());
+        lines.push("they were taken at different entries, so differences are expected".to_owned());
     }
     let (rows, all) = (told["rows"].as_array(), told["differ"].as_u64().unwrap_or_default());
     let text = |value: &Value| match value {

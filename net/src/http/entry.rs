@@ -39,7 +39,7 @@ impl Shared {
                 // It has a place until then.
                 let parting = timeout(PART_WITHIN, part(Stream::Plain(stream), PLAIN)).await;
                 if let Err(e) = parting.unwrap_or_else(|late| Err(late.into())) {
-                    tracing::debug!("a client without TLS was not told: {e}");
+                    tracing::debug!("failed to send the TLS hint to a plaintext client: {e}");
                 }
             }
             Err(e) => self.complain(from, &e),

@@ -13,7 +13,7 @@ use holdfast_fsm::ReadError;
 use holdfast_fsm::rules::Rule;
 use serde_json::{Map, Value, json};
 
-/// An error answer.
+/// An error response.
 #[derive(Clone, Debug)]
 pub struct ApiError {
     status: StatusCode,
@@ -23,7 +23,7 @@ pub struct ApiError {
 }
 
 impl ApiError {
-    /// An error with a status, a stable code and a sentence.
+    /// Creates an error with a status, a stable code and a message.
     #[must_use]
     pub fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
         Self { status, code, message: message.into(), extra: Map::new() }
@@ -46,13 +46,13 @@ impl ApiError {
         (self.code, &self.message, self.extra.get("may_commit") == Some(&Value::Bool(true)))
     }
 
-    /// The request breaks a rule.
+    /// The request is invalid.
     #[must_use]
     pub fn invalid(message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "invalid_argument", message)
     }
 
-    /// The request breaks this rule of the metastore.
+    /// The request violates this rule of the store.
     #[must_use]
     pub fn broken(rule: Rule) -> Self {
         if rule == Rule::KvValue {
@@ -83,7 +83,7 @@ impl ApiError {
 
     /// A limit of what is under way at once is reached.
     pub(crate) fn busy() -> Self {
-        let text = "too much work is in flight; try again in a moment";
+        let text = "too many requests are in flight; try again in a moment";
         Self::new(StatusCode::TOO_MANY_REQUESTS, "busy", text).with("may_commit", false)
     }
 
@@ -106,7 +106,7 @@ impl ApiError {
         (self.status, Value::Object(body))
     }
 
-    /// A fault of ours.
+    /// An internal error.
     #[must_use]
     pub fn internal(message: impl Into<String>) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", message)
@@ -155,19 +155,20 @@ impl ApiError {
             Refusal::DiskFull => (
                 StatusCode::INSUFFICIENT_STORAGE,
                 "disk_full",
-                "the disk of the leader, or of a majority of the members, is full, and nothing was written: free \
-                 some space (`holdfast status` names the members), then try again; deletes are taken as long as there is room for them"
+                "the disk of the leader, or of a majority of the members, is full, and \
+                 nothing was written: free some space (`holdfast status` names the members), \
+                 then try again; deletes are still accepted while there is room for them"
                     .to_owned(),
             ),
             Refusal::TooLarge => (
                 StatusCode::PAYLOAD_TOO_LARGE,
                 "too_large",
-                "the command is larger than an entry may be".to_owned(),
+                "the command exceeds the maximum entry size".to_owned(),
             ),
             Refusal::NotVoter => (
                 StatusCode::CONFLICT,
                 "not_a_voter",
-                "leadership can only go to a voter".to_owned(),
+                "leadership can only be transferred to a voter".to_owned(),
             ),
             Refusal::NoAnswer => {
                 (StatusCode::SERVICE_UNAVAILABLE, "unavailable", format!("{refusal}; ask again"))
@@ -175,7 +176,7 @@ impl ApiError {
             Refusal::Stopping => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "not_ready",
-                "the node is stopping; ask another one".to_owned(),
+                "the node is stopping; ask another node".to_owned(),
             ),
             Refusal::NotLeader { .. } | Refusal::LostLeadership | Refusal::Deadline => (
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -191,8 +192,8 @@ impl ApiError {
 fn in_doubt(refusal: &Refusal, published: &Published) -> String {
     let full = published.disk_full().map(|full| format!("; meanwhile {full}")).unwrap_or_default();
     format!(
-        "{refusal}; the write may still commit later: read before trying again, and expect that a create \
-         then answers topic_exists{full}"
+        "{refusal}; the write may still commit later: read before trying again, and expect a \
+         retried create to return topic_exists{full}"
     )
 }
 
@@ -204,18 +205,18 @@ fn unavailable(refusal: &Refusal, write: bool, published: &Published) -> String 
     let leads = replica.is_some_and(|r| r.role == RoleKind::Leader);
     let why = match (published.disk_full(), leader) {
         _ if replica.is_some_and(|r| r.held.is_some()) => {
-            "this member is held (`holdfast status` says why): ask another node".to_owned()
+            "this member is held (fenced; `holdfast status` shows why): ask another node".to_owned()
         }
         (Some(full), Some(leader)) => format!(
-            "{leader} leads, but this node cannot follow: {full}; ask another node meanwhile"
+            "{leader} is the leader, but this node cannot follow: {full}; ask another node meanwhile"
         ),
         (None, Some(_)) if leads => {
-            "this node leads, but no quorum answered it in time; try again".to_owned()
+            "this node is the leader, but no quorum responded in time; try again".to_owned()
         }
         (None, Some(leader)) => {
-            format!("{leader} leads, but this node had no answer of it in time; try again")
+            format!("{leader} is the leader, but did not respond to this node in time; try again")
         }
-        (_, None) => "no leader with a quorum is known here now; try again".to_owned(),
+        (_, None) => "this node knows no leader with a quorum; try again".to_owned(),
     };
     let nothing = if write { "nothing was written; " } else { "" };
     format!("{refusal}; {nothing}{why}")
@@ -322,10 +323,10 @@ mod tests {
         let none = follower(|r| r.leader = None);
         assert!(words(true, &none).contains("no leader with a quorum"), "{}", words(true, &none));
         let cases: [(Change, &str); 4] = [
-            (|_| {}, "n1 leads, but this node had no answer"),
+            (|_| {}, "n1 is the leader, but did not respond"),
             (|r| r.no_space = Some("0 bytes".into()), "the disk is full: 0 bytes; free some space"),
             (|r| r.held = Some("row P8".into()), "this member is held"),
-            (|r| r.role = RoleKind::Leader, "this node leads, but no quorum answered"),
+            (|r| r.role = RoleKind::Leader, "this node is the leader, but no quorum"),
         ];
         for (change, expected) in cases {
             let text = words(false, &follower(change));

@@ -1,12 +1,13 @@
 //! The HTTP/JSON API.
 //!
-//! The table in `routes.rs` lists them all. Of keys, a `GET` answers the raw value, with the index that wrote it in
-//! `Holdfast-Modified`; a `PUT` takes the raw body, and `?expected=TEXT`, `?expected_hex=` or `?absent=true` compare
-//! first. `GET /v1/status?scope=local` shows the node that is asked alone.
+//! `routes.rs` lists every route. A `GET` of a key returns the raw value, with the index that wrote
+//! it in `Holdfast-Modified`. A `PUT` takes the raw body, and `?expected=TEXT`, `?expected_hex=` or
+//! `?absent=true` makes it conditional. `GET /v1/status?scope=local` describes only the node that
+//! receives the request.
 //!
-//! Every read carries `Holdfast-Applied`, the index of the state that it was read from, and `Holdfast-Age-Ms`,
-//! how old that may be.
-//! `?level=linearizable` confirms leadership first. `?timeout_ms=` bounds a write or such a read.
+//! Every read returns `Holdfast-Applied`, the index of the state that it read, and
+//! `Holdfast-Age-Ms`, a bound on its staleness. `?level=linearizable` confirms leadership first.
+//! `?timeout_ms=` limits a write or a linearizable read.
 
 mod age;
 mod alter;
@@ -68,14 +69,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Header with the applied index of the state that an answer was read from.
+/// The header with the applied index of the state that a response was read from.
 pub const APPLIED: &str = "holdfast-applied";
-/// Header with the age of that state: it holds all that was committed so many milliseconds before the read began. A
-/// node that knows no such time sends none.
+/// The header with that state's maximum staleness: it includes everything committed this many
+/// milliseconds before the read started. A node that knows no bound omits the header.
 pub const AGE: &str = "holdfast-age-ms";
 /// Header with the index of the entry that wrote a value.
 pub const MODIFIED: &str = "holdfast-modified";
-/// Header with what a key has left of its time to live, in milliseconds. One that lives for good has none.
+/// The header with a key's remaining TTL in milliseconds. It is omitted for a key without a TTL.
 pub const TTL: &str = "holdfast-ttl-ms";
 /// Largest request body in JSON, in bytes.
 const BODY_MAX: usize = 256 << 10;
@@ -143,7 +144,7 @@ pub(crate) async fn propose(
     let (at, result) = submit(node, bytes, timeout_ms).await?;
     match Answer::decode(&result) {
         Ok(answer) => Ok((at, answer)),
-        Err(e) => Err(ApiError::internal(format!("undecodable answer of entry {at}: {e}"))),
+        Err(e) => Err(ApiError::internal(format!("cannot decode the response to entry {at}: {e}"))),
     }
 }
 
@@ -173,13 +174,15 @@ pub(crate) fn refuse_if_out(node: &Node) -> Result<(), ApiError> {
 fn why_out(published: &Published) -> Option<String> {
     match &published.phase {
         Phase::Waiting(why) => {
-            return Some(format!("this node belongs to no cluster ({why}); ask another"));
+            return Some(format!("this node belongs to no cluster ({why}); ask another node"));
         }
-        Phase::Starting => return Some("this node is opening its files; ask another".to_owned()),
+        Phase::Starting => {
+            return Some("this node is opening its files; ask another node".to_owned());
+        }
         Phase::Running | Phase::Stopping | Phase::Stopped(_) => {}
     }
     let held = published.replica.as_ref()?.held.as_ref()?;
-    Some(format!("this member is held: {held}; ask another"))
+    Some(format!("this member is held: {held}; ask another node"))
 }
 
 /// The view to read from, fresh enough for `level` and not older than this if an age is given, and its age.

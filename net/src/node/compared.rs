@@ -22,9 +22,9 @@ impl Runtime {
         let members = self.replica.core().membership().1;
         let why = dispute.as_ref().map(|difference| {
             format!(
-                "replicas hold different states, and no majority says which is right: {}. Nothing is compacted, and no \
-                 partition's data are removed, until one does: start the members that are away, or replace the one \
-                 whose data are wrong",
+                "replicas hold different states, and no majority says which is right: {}. Log \
+                 compaction and partition removal are paused until a majority agrees: start \
+                 the members that are down, or replace the one whose data is wrong",
                 difference.told(members)
             )
         });
@@ -42,7 +42,8 @@ impl Runtime {
         let names = names.join(", ");
         if !names.is_empty() && self.said.is_news(ODD, &names) {
             tracing::error!(
-                "{names} holds another state than a majority of the replicas: it stops by itself, and its log says more"
+                "{names} holds another state than a majority of the replicas: it will stop \
+                 itself; see its log for details"
             );
         }
         self.metrics.disputed.store(u64::from(why.is_some()), Ordering::Relaxed);
@@ -71,7 +72,9 @@ pub(super) fn end(
     let then = match contradicted(disk, &why) {
         Ok(then) => then.remedy().to_owned(),
         Err(e) => {
-            format!("Its store could not be marked, so that the next start uses it again: {e}")
+            format!(
+                "Its store could not be marked for a rebuild, so the next start will use it again: {e}"
+            )
         }
     };
     NodeError::Stopped(StopReason::NeedsOperator(format!("{why}. {then}. {REPLACEMENT}")))

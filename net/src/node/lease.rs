@@ -67,7 +67,9 @@ pub(super) async fn run<D: Disk>(node: Arc<Node>, disk: D) {
         match change {
             Ok(Some(length)) if node.inbox.send(Input::Promise(length)).is_err() => return,
             Ok(_) => {}
-            Err(e) => tracing::warn!("this member gives leaders no lease: write that down: {e}"),
+            Err(e) => tracing::warn!(
+                "failed to persist the lease duration, so this member grants no lease: {e}"
+            ),
         }
     }
 }

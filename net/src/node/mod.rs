@@ -1,4 +1,5 @@
-//! One running node: the core loop, its lanes, its peers, and the handle that the HTTP API holds.
+//! A running node: the core loop, its worker lanes, its peers, and the handle that the HTTP API
+//! uses.
 
 mod age;
 mod compared;
@@ -182,7 +183,7 @@ impl Node {
         &self.config
     }
 
-    /// Its certificates; `None` if it speaks plain text alone.
+    /// Returns its certificates, or `None` if it does not use TLS.
     #[must_use]
     pub fn security(&self) -> Option<&Arc<Security>> {
         self.security.as_ref()
@@ -216,7 +217,7 @@ impl Node {
         &self.groups
     }
 
-    /// What the node last said of itself; never enters the core loop.
+    /// Returns the node's last published status, without waiting for the core loop.
     #[must_use]
     pub fn published(&self) -> Arc<Published> {
         self.state.get()
@@ -228,17 +229,18 @@ impl Node {
         self.view.get()
     }
 
-    /// The directories of its partitions, for a broker in the same process; from when the store is open until the
-    /// node ends.
+    /// Returns the partition directories, for a broker in the same process. They are available from
+    /// when the store opens until the node stops.
     #[must_use]
     pub fn partitions(&self) -> Option<Partitions> {
         self.partitions.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Says which file has the keys for the credentials of remotes. It is read whenever they are needed.
+    /// Sets the file with the keys that encrypt the credentials of remotes. It is read whenever the
+    /// keys are needed.
     ///
     /// # Errors
-    /// This file, if another one was named before.
+    /// Returns this file if another one was already set.
     pub fn seal_remotes_with(&self, file: PathBuf) -> Result<(), PathBuf> {
         self.remote_keys.set(file)
     }
@@ -265,23 +267,24 @@ impl Node {
         *self.report.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(report);
     }
 
-    /// A request id that no other request of the cluster bears.
+    /// Returns a request id that is unique in the cluster.
     #[must_use]
     pub fn request_id(&self) -> u128 {
         let count = self.requests.fetch_add(1, Ordering::Relaxed);
         u128::from(self.request_prefix) << 64 | u128::from(count)
     }
 
-    /// A number that tells a question of this process from every other.
+    /// Returns a number that is unique to each query from this process.
     #[must_use]
     pub fn nonce(&self) -> u64 {
         // A process asks fewer questions than would make two of its nonces meet.
         self.request_prefix.wrapping_add(self.requests.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Appends a command, here or at the leader, and waits until it is applied here. The command
-    /// must be stamped with a [`Node::request_id`]: it may be passed on more than once, and takes
-    /// effect at most once. `Busy` if a member could not apply it; [`Node::may_propose`] names it.
+    /// Proposes a command, forwarding it to the leader if needed, and waits until it is applied
+    /// locally. The command must contain a [`Node::request_id`], so that it takes effect at most
+    /// once even if it is forwarded again. The outcome is `Busy` if some member could not apply it,
+    /// and [`Node::may_propose`] names that member.
     pub async fn propose(&self, command: Bytes, within: Duration) -> Outcome {
         if self.may_propose(&command).is_err() {
             return Outcome::NotCommitted(Refusal::Busy);
@@ -297,13 +300,13 @@ impl Node {
         outcome
     }
 
-    /// Hands leadership to this member, if this node leads.
+    /// Transfers leadership to this member, if this node is the leader.
     pub async fn transfer(&self, to: MemberId, within: Duration) -> Outcome {
         self.call(0, Call::Transfer { to }, within).await
     }
 
-    /// Asks a leader that proves itself a question about the state
-    /// ([`Call::Confirm`]); whatever is not [`Outcome::Confirmed`] means "unknown".
+    /// Sends a query about the state to a confirmed leader ([`Call::Confirm`]). Any outcome other
+    /// than [`Outcome::Confirmed`] means "unknown".
     pub async fn confirm(&self, question: Bytes, within: Duration) -> Outcome {
         self.call(question.len(), Call::Confirm { question }, within).await
     }
@@ -387,7 +390,7 @@ impl Node {
         self.inbox.send_calls(calls);
     }
 
-    /// Asks the node to stop in an orderly way; [`Running::join`] returns when it has.
+    /// Starts a graceful shutdown. [`Running::join`] returns when it is complete.
     pub fn stop(&self) {
         self.groups.stop();
         self.stopping.notify_one();

@@ -79,7 +79,7 @@ impl Preference {
                 self.full.push(to);
             }
             Outcome::NotCommitted(why) | Outcome::Unknown(why) => {
-                tracing::warn!("{name} did not take leadership: {why}; it is tried again later");
+                tracing::warn!("the leadership transfer to {name} failed, will retry: {why}");
             }
             _ => {
                 tracing::info!("handed leadership to {name}, which the rules of the cluster prefer")

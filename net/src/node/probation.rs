@@ -30,9 +30,10 @@ pub(super) const ALONE: Duration = Duration::from_secs(1);
 
 /// Why a member is held that has forgotten something, with what to do about it.
 pub(super) fn with_remedy(why: String) -> String {
-    why + ". The directory is an older copy, or its disk has lost what it had synced. Stop this node, and start the \
-           member on its directory as it was last. If that is not to be had, move everything but the folder `data` out \
-           of this one, start the node, and run `holdfast cluster replace` with its name"
+    why + ". The directory is an older copy, or its disk lost synced writes. Stop this node and \
+        start it on the latest state of its directory. If that is not available, move everything \
+        but the folder `data` out of this directory, start the node, and run `holdfast cluster \
+        replace` with its name"
 }
 
 /// Hears the other voters. Returns false if the node was asked to stop meanwhile.

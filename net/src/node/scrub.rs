@@ -142,8 +142,9 @@ impl Pace {
                     "the scrub found entries {first} to {last} damaged in {file} from offset {offset} on: {why}"
                 ),
                 None => tracing::warn!(
-                    "the scrub found {file} damaged at offset {offset}: {why}. No entry is lost by it; the next \
-                     start judges the place (`holdfast log verify` does so now)"
+                    "the scrub found {file} damaged at offset {offset}: {why}. No entry is \
+                     lost; the next start decides how to handle it (run `holdfast log verify` \
+                     to check now)"
                 ),
             }
         }
@@ -156,7 +157,10 @@ impl Pace {
         // and whoever is told now can still copy that.
         if finding.news {
             tracing::error!(
-                "nobody has these entries but this node, the only voter: it goes on as long as it need not read them, and its next start will refuse unless a snapshot covers them by then. Copy what it holds now, and have the disk looked after"
+                "no other copy of these entries exists, because this node is the only voter: \
+                 it goes on as long as it does not need to read them, but it cannot restart \
+                 unless a snapshot covers them by then. Back up its data now and check the \
+                 disk"
             );
         }
         None

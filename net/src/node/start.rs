@@ -47,7 +47,7 @@ use thiserror::Error;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore, oneshot};
 
-/// Why a node could not start, or ended.
+/// The reason a node failed to start or stopped.
 #[derive(Debug, Error)]
 pub enum NodeError {
     /// The data directory cannot be used.
@@ -55,21 +55,21 @@ pub enum NodeError {
     Home {
         /// The directory.
         dir: String,
-        /// Why.
+        /// The cause.
         error: HomeError,
     },
-    /// The data directory cannot be used (while forming).
+    /// The data directory cannot be used during bootstrap.
     #[error(transparent)]
     Forming(#[from] HomeError),
-    /// The directory cannot be made or read.
+    /// The directory cannot be created or read.
     #[error("data_dir {dir}: {error}")]
     Disk {
         /// The directory.
         dir: String,
-        /// Why.
+        /// The cause.
         error: io::Error,
     },
-    /// Log, snapshots and store do not make a replica.
+    /// The log, snapshots and store are inconsistent or unreadable.
     #[error(transparent)]
     Start(#[from] StartError),
     /// The directories of the node's partitions cannot be used.
@@ -78,11 +78,11 @@ pub enum NodeError {
     /// The replica stopped, or never started.
     #[error("{0}")]
     Stopped(StopReason),
-    /// The log failed while the node ended.
+    /// The log failed during shutdown.
     #[error("{0}")]
     Log(#[from] LogFault),
-    /// The system gives no randomness.
-    #[error("no random numbers from the system: {0}")]
+    /// The system's random number generator failed.
+    #[error("the system's random number generator failed: {0}")]
     Random(io::Error),
     /// A thread could not be started.
     #[error("cannot start a thread: {0}")]
@@ -104,7 +104,7 @@ impl From<Refusal> for NodeError {
     }
 }
 
-/// A node whose core loop runs.
+/// A running node.
 pub struct Running {
     /// The handle for clients.
     pub node: Arc<Node>,
@@ -113,10 +113,10 @@ pub struct Running {
 }
 
 impl Running {
-    /// Waits until the core loop has ended: `Ok` after an orderly stop.
+    /// Waits for the core loop to exit. Returns `Ok` after a graceful shutdown.
     ///
     /// # Errors
-    /// [`NodeError`] if the replica stopped by itself.
+    /// [`NodeError`] if the replica stopped itself.
     pub async fn join(self) -> Result<(), NodeError> {
         let Self { node, ended, thread } = self;
         let opening = async {
@@ -141,17 +141,19 @@ impl Running {
     }
 }
 
-/// Starts the node: its core thread opens the data directory, which takes as long as there is log to read,
-/// while the handle answers already. [`Running::join`] says if the directory cannot be used; it is untouched
-/// then. Must be called inside a tokio runtime.
+/// Starts a node. Call it inside a tokio runtime.
+///
+/// The handle is usable immediately, while the core thread opens the data directory and reads the
+/// log. If the directory is unusable, it is left unmodified and [`Running::join`] returns the
+/// error.
 ///
 /// # Errors
-/// [`NodeError`] if the directory cannot be made, or the system gives no thread.
+/// [`NodeError`] if the directory cannot be created or a thread cannot be started.
 pub fn start(config: Config, peer_listener: TcpListener) -> Result<Running, NodeError> {
     start_with(config, None, peer_listener)
 }
 
-/// As [`start`], of a node with certificates.
+/// Like [`start`], for a node with TLS certificates.
 ///
 /// # Errors
 /// As [`start`].
@@ -163,8 +165,9 @@ pub fn start_with(
     start_as(config, security, peer_listener, kind::NEWEST)
 }
 
-/// As [`start_with`], of a node that acts as a build whose newest entry type is this one: it says so to the others,
-/// so that no newer one is used, and refuses a store in which one was.
+/// Like [`start_with`], for a node that acts as an older build with this newest entry type. It
+/// announces that type so that the cluster uses no newer one, and it rejects a store that already
+/// has.
 ///
 /// # Errors
 /// As [`start`].
@@ -177,7 +180,7 @@ pub fn start_as(
     start_within(config, security, peer_listener, newest_type, Lag::default())
 }
 
-/// As [`start_as`], of a node that is ready only while it is no further behind its leader than this.
+/// Like [`start_as`], for a node that is ready only while it lags its leader by no more than this.
 ///
 /// # Errors
 /// As [`start`].
@@ -253,7 +256,7 @@ pub fn start_within(
 fn to_core(inbox: Sender) -> Deliver {
     Arc::new(move |event| {
         if inbox.send(Input::Peer(event)).is_err() {
-            tracing::debug!("a peer spoke after the core loop had ended");
+            tracing::debug!("a peer event arrived after the core loop had ended");
         }
     })
 }
@@ -359,8 +362,9 @@ fn refuse_newer(disk: &RealDisk, of: &Identity, newest_type: u16) -> Result<(), 
     let found = Metastore::inspect(disk, &StoreOptions::new(of.cluster, of.epoch)).ok().flatten();
     match found.filter(|header| header.newest_type > newest_type) {
         Some(header) => Err(NodeError::Stopped(StopReason::NeedsOperator(format!(
-            "the store has applied entries of type {}, and this node is to act as a build that knows types up to \
-             {newest_type}; nothing was changed. Raise or remove upgrade.entry_types",
+            "the store has applied entries of type {}, but this node is configured to act as \
+             a build that knows types up to {newest_type}; nothing was changed. Raise or \
+             remove upgrade.entry_types",
             header.newest_type
         )))),
         None => Ok(()),
@@ -494,9 +498,11 @@ fn warn_of_new_volume(plane: &Plane<RealDisk>, last: LogId) {
     // The first entry is the configuration that formed the cluster.
     if plane.is_new() && last.index > Index(1) {
         tracing::warn!(
-            "the data directory holds entries up to {last} but no data plane: this node goes on with the new volume \
-             {}. Partitions that were placed on another volume of it stay assigned to that one and have no copy here; \
-             if their directory `data` is to be had, stop this node, put it back in the place of the new one, and start",
+            "the data directory has entries up to {last} but no data plane (the directory \
+             `data`): this node continues with the new volume {}. Partitions on its previous \
+             volume stay assigned to that volume and have no copy here. If you still have the \
+             old `data` directory, stop this node, put it back in place of the new one, and \
+             start again",
             plane.volume().volume
         );
     }
@@ -515,13 +521,13 @@ fn report_plan(plan: &Plan) {
 pub(crate) fn plan_text(plan: &Plan) -> String {
     match plan {
         Plan::Fresh => "the store starts empty".to_owned(),
-        Plan::Replay { from } => format!("the log feeds the store from {from} on"),
+        Plan::Replay { from } => format!("the log is replayed into the store from {from}"),
         Plan::Install { snapshot } => {
             format!("the store is restored from the snapshot through {snapshot}")
         }
         Plan::Look { held } => format!(
-            "this member is held: {held}. It neither votes nor acknowledges, changes no byte of its \
-             log and store, and gives others the entries that it can read"
+            "this member is held: {held}. It is fenced: it neither votes nor acknowledges, \
+             does not modify its log or store, and serves its readable entries to peers"
         ),
         Plan::SetAside { why } => format!("the store is set aside and rebuilt: {why}"),
         Plan::Refuse(why) => why.to_string(),
@@ -541,7 +547,7 @@ pub(crate) fn close<L: LogStore, M: StateMachine>(
         match machine.checkpoint() {
             Ok(applied) => tracing::info!("the store is durable through {}", applied.last),
             // The log feeds it again at the next start.
-            Err(fault) => tracing::warn!("no checkpoint at the end: {fault}"),
+            Err(fault) => tracing::warn!("the checkpoint at shutdown failed: {fault}"),
         }
     }
     // The second call makes the first one durable.

@@ -7,31 +7,32 @@ use holdfast_consensus::{MemberId, Micros};
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// Where the node is in its life.
+/// The node's lifecycle phase.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// Opening its files.
     Starting,
-    /// Empty: waits to form a cluster, or for a cluster that lists it. The text says for whom.
+    /// The node is empty and waits to bootstrap or join a cluster. The text names the peers it is
+    /// waiting for.
     Waiting(String),
     /// The replica runs.
     Running,
-    /// It stops in an orderly way.
+    /// The node is shutting down gracefully.
     Stopping,
     /// The replica stopped; the text is the reason with its remedy.
     Stopped(String),
 }
 
-/// What the node last said of itself.
+/// The node's last published status.
 #[derive(Clone, Debug)]
 pub struct Published {
-    /// Where it is in its life.
+    /// Its lifecycle phase.
     pub phase: Phase,
     /// The replica, once it runs.
     pub replica: Option<ReplicaStatus>,
-    /// True once the replica has been ready since this start: it has then applied all that it
-    /// ever acknowledged, so that no reader is taken back in time by the restart, and serves local
-    /// reads even while there is no quorum.
+    /// True once the replica has been ready since this start. It has then applied everything it
+    /// ever acknowledged, so the restart cannot take a reader back in time. From then on it serves
+    /// local reads even without a quorum.
     pub caught_up: bool,
     /// Since when it leads, if it does.
     pub(crate) leads_since: Option<Micros>,
@@ -44,13 +45,14 @@ impl Published {
         self.caught_up && self.phase == Phase::Running
     }
 
-    /// The alarm of a full disk, in words with the remedy; `None` if there is space. It ends by
-    /// itself.
+    /// Returns the full-disk alarm with its remedy, or `None` if there is space. The alarm clears
+    /// automatically.
     #[must_use]
     pub fn disk_full(&self) -> Option<String> {
         let why = self.replica.as_ref()?.no_space.as_ref()?;
         Some(format!(
-            "the disk is full: {why}; free some space or raise the limit, and the node goes on by itself"
+            "the disk is full: {why}; free some space or raise the limit, and the node \
+             resumes automatically"
         ))
     }
 

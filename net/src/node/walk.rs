@@ -37,7 +37,7 @@ impl Walker {
     pub(super) fn join(self) {
         self.stop.store(true, Ordering::Relaxed);
         if self.thread.join().is_err() {
-            tracing::error!("the walk over the store panicked");
+            tracing::error!("the store scan panicked");
         }
     }
 }
@@ -50,7 +50,7 @@ fn walk_for_ever(view: &View, stop: &AtomicBool) {
             Err(error) => {
                 let text = error.to_string();
                 if said != text {
-                    tracing::error!("the walk over the store did not pass: {text}");
+                    tracing::error!("the store scan failed: {text}");
                     said = text;
                 }
             }

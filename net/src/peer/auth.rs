@@ -1,8 +1,8 @@
-//! Proof that a peer knows the shared token, without showing it.
+//! Challenge-response authentication with the shared peer token.
 //!
-//! Each side sends a fresh nonce and proves the token with HMAC-SHA-256 over its role, both
-//! nonces and the bytes that it vouches for. Roles differ, so a proof cannot be reflected, and
-//! fresh nonces keep an old one from being replayed. The token itself never crosses the wire.
+//! Each side sends a fresh nonce and computes HMAC-SHA-256 over its role, both nonces and the bytes
+//! that it authenticates. The roles differ, so a proof cannot be reflected. The nonces are fresh,
+//! so it cannot be replayed. The token is never sent.
 
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
@@ -17,15 +17,15 @@ pub type Nonce = [u8; 32];
 /// A proof: an HMAC-SHA-256, or nothing where no token is configured.
 pub type Proof = Option<[u8; 32]>;
 
-/// The token that all peers share. Its `Debug` shows nothing of it.
+/// The token that all peers share. Its `Debug` output is redacted.
 #[derive(Clone)]
 pub struct Token(Vec<u8>);
 
 impl Token {
-    /// A token from the text of its file; blanks around it do not count.
+    /// Parses a token from the contents of its file, ignoring surrounding whitespace.
     ///
     /// # Errors
-    /// A sentence with the remedy if it is shorter than [`TOKEN_MIN_CHARS`].
+    /// A message with the remedy if it is shorter than [`TOKEN_MIN_CHARS`].
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let found = text.chars().count();
@@ -49,7 +49,7 @@ impl fmt::Debug for Token {
     }
 }
 
-/// Who proves.
+/// The side of the connection that produces a proof.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Side {
     /// The one that dialled.
@@ -102,10 +102,10 @@ pub fn verify(
     }
 }
 
-/// A fresh nonce from the system's generator.
+/// Returns a fresh nonce from the system's generator.
 ///
 /// # Errors
-/// What the system says; without randomness no handshake is possible.
+/// The system's error. No handshake is possible without randomness.
 pub fn fresh_nonce() -> std::io::Result<Nonce> {
     let mut nonce = [0; 32];
     crate::clock::fill_random(&mut nonce)?;

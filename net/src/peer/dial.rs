@@ -242,7 +242,7 @@ async fn protect(
         }
         Err(e) if security.may_be_plain(&e) => {
             let stream = connect(shared, peer, way).await?;
-            let text = format!("peer {} speaks no TLS yet: it is sent plain text", peer.name);
+            let text = format!("peer {} speaks no TLS yet: using plaintext", peer.name);
             if shared.said.is_news(&subject, &text) {
                 tracing::warn!(peer = %peer.name, "{text}");
             }
@@ -345,7 +345,7 @@ async fn closed(mut reading: ReadHalf) {
     let mut byte = [0; 1];
     match reading.read(&mut byte).await {
         Ok(0) | Err(_) => {}
-        Ok(_) => tracing::warn!("a peer sent bytes on a connection that is ours to write"),
+        Ok(_) => tracing::warn!("a peer sent data on a send-only connection"),
     }
 }
 

@@ -41,20 +41,20 @@ pub enum Envelope {
         /// Over both nonces and no body.
         proof: Proof,
     },
-    /// Either side presents itself.
+    /// Either side sends its hello.
     Hello {
         /// Over both nonces and `hello`.
         proof: Proof,
         /// An encoded [`Hello`](holdfast_consensus::handshake::Hello).
         hello: Vec<u8>,
-        /// What the connection is for; the listener repeats nothing and sends `Urgent`.
+        /// The connection's priority class. The listener always sends `Urgent`.
         lane: WireLane,
     },
     /// The listener's decision; after `Admitted`, messages flow from dialler to listener.
     Verdict(Verdict),
 }
 
-/// The lane of a connection as it crosses the wire.
+/// The wire form of a connection's priority class.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WireLane {
     /// Votes, heartbeats, replies.
@@ -77,16 +77,16 @@ impl From<SendLane> for WireLane {
 pub enum Verdict {
     /// Messages may flow.
     Admitted,
-    /// One of the two has no cluster yet: the connection stays open as a sign of life.
+    /// One side has no cluster yet. The connection stays open to show that it is alive.
     Waiting,
-    /// The two may not talk.
+    /// The handshake was rejected.
     Refused(HelloRefusal),
-    /// The dialler speaks another protocol; sent before anything is proved.
+    /// The dialler uses an unsupported protocol version. This is sent before authentication.
     Protocol {
         /// The listener's version.
         ours: u16,
     },
-    /// The dialler did not prove the token.
+    /// The dialler failed token authentication.
     Unproved,
 }
 

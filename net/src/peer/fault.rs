@@ -1,4 +1,4 @@
-//! What can go wrong on a peer connection.
+//! Errors on a peer connection.
 
 pub use crate::said::Said;
 use crate::tls::NoTls;
@@ -27,10 +27,10 @@ pub enum PeerFault {
     /// The other side did not answer in time.
     #[error("no answer within {0} ms")]
     Timeout(u64),
-    /// The other side sent something else than the protocol wants here.
+    /// The peer sent an unexpected message.
     #[error("protocol error: expected {0}; the connection was closed")]
     Unexpected(&'static str),
-    /// The token was not proved.
+    /// Token authentication failed.
     #[error("the peer token differs: give every node the same peer_token_file (or none)")]
     Unproved,
     /// The other side speaks another protocol version.
@@ -41,10 +41,10 @@ pub enum PeerFault {
         /// Its version.
         theirs: u16,
     },
-    /// The handshake says that the two may not talk.
+    /// This node rejected the handshake.
     #[error("{}", sentence(.0))]
     Refused(HelloRefusal),
-    /// The other side says that the two may not talk; its sentence is about this node.
+    /// The peer rejected the handshake. The message describes this node.
     #[error("the peer refuses this node: {}", sentence(.0))]
     RefusedByPeer(HelloRefusal),
     /// The address is another node's.
@@ -54,9 +54,9 @@ pub enum PeerFault {
     WrongName {
         /// The address that was dialled.
         address: String,
-        /// Who answered.
+        /// The name of the node that responded.
         found: String,
-        /// Who was expected.
+        /// The expected name.
         wanted: String,
     },
     /// A message frame of another cluster, epoch or member than the handshake named.
@@ -72,15 +72,15 @@ pub enum PeerFault {
     /// A message frame with ids that the handshake did not name.
     #[error("frame with a foreign {0}: the connection was closed")]
     WrongIds(&'static str),
-    /// The peer takes messages that want an answer, and none comes.
-    #[error("no answer to anything for {0} ms; the connection is made anew")]
+    /// The peer does not respond to requests.
+    #[error("no response for {0} ms; reconnecting")]
     Silent(u64),
-    /// A name was not looked up in time, and was never looked up before.
-    #[error("the name is not resolved within {0} ms")]
+    /// A DNS lookup timed out, and there is no earlier result.
+    #[error("the name was not resolved within {0} ms")]
     Lookup(u64),
-    /// Nobody said where the peer is.
+    /// The peer's address is unknown.
     #[error(
-        "no address of it is known, and it has not dialled this node: add it to initial_members"
+        "no address of it is known, and it has not connected to this node: add it to initial_members"
     )]
     NoAddress,
     /// The peer closed the connection.
@@ -93,7 +93,7 @@ fn sentence(refusal: &HelloRefusal) -> String {
 }
 
 impl PeerFault {
-    /// What to do about it, where the sentence itself does not say so.
+    /// Returns a remedy, if the error message does not already include one.
     #[must_use]
     pub fn remedy(&self) -> &'static str {
         match self {
@@ -103,28 +103,30 @@ impl PeerFault {
                 "; start it, or correct its address in initial_members if it is elsewhere"
             }
             Self::Io(_) | Self::Timeout(_) | Self::Lookup(_) => {
-                "; look whether it runs and the network lets its port through, or correct its address in initial_members"
+                "; check that it is running and its port is reachable, or correct its address \
+                 in initial_members"
             }
             // The port for clients answers in frames, too.
             Self::Codec(_) => {
-                "; if that address is the one for HTTP, give the one for peers in initial_members"
+                "; if that is its HTTP address, use its peer address in initial_members"
             }
             Self::Refused(HelloRefusal::Epoch { .. })
             | Self::RefusedByPeer(HelloRefusal::Epoch { .. }) => {
-                "; the one that was left behind starts again with an empty data_dir, and joins"
+                "; restart the node that was left out of the recovery with an empty data_dir, \
+                 and join it again"
             }
             _ => "",
         }
     }
 
-    /// True if nobody listens there: the host is up, and the process is not.
+    /// True if the connection was refused, which means that the host is up but the process is not.
     #[must_use]
     pub fn is_refused(&self) -> bool {
         matches!(self, Self::Io(e) if e.kind() == io::ErrorKind::ConnectionRefused)
     }
 
-    /// A stable lower-case word for `peer_rejected_total`, or `None` for the ordinary ends of a
-    /// connection that reject nobody.
+    /// Returns a stable lower-case label for `peer_rejected_total`, or `None` if the connection
+    /// ended without a rejection.
     #[must_use]
     pub fn reason(&self) -> Option<&'static str> {
         Some(match self {

@@ -62,7 +62,7 @@ pub async fn read_envelope<R: AsyncRead + Unpin>(from: &mut R) -> Result<Envelop
     }
 }
 
-/// Writes one handshake step. Its header names nobody: identities are inside hellos only.
+/// Writes one handshake step. Its header has no ids, because identities appear only in hellos.
 ///
 /// # Errors
 /// [`PeerFault::Io`].

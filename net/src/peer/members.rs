@@ -18,10 +18,10 @@ use std::time::{Duration, Instant};
 /// How soon it shows that somebody else leads.
 const HANDOVER_LOOK: Duration = Duration::from_millis(5);
 
-/// Where the configuration stands that this node presents.
+/// The status of the configuration in this node's hello.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Configured {
-    /// The entry that brought it; zero if that is not known yet.
+    /// The index of its entry, or zero if that is not known yet.
     pub at: Index,
     /// False while it may still be replaced by another.
     pub committed: bool,
@@ -29,14 +29,14 @@ pub struct Configured {
     pub named: Index,
 }
 
-/// Somebody who has presented itself, a member or not.
+/// A peer that has sent a hello, whether or not it is a member.
 #[derive(Clone, Debug)]
 pub struct KnownPeer {
-    /// What it said of itself last.
+    /// Its latest hello.
     pub hello: Hello,
-    /// What it understands.
+    /// Its capabilities.
     pub understands: Capabilities,
-    /// The entry that settled the configuration in its hello; zero if none had.
+    /// The index of the configuration in its hello if that is committed, and zero otherwise.
     pub settled: Index,
     /// Its connections that are up now, in both directions.
     pub connections: usize,
@@ -122,9 +122,9 @@ impl Shared {
         self.removal.get_or_init(|| {
             let members = peer.membership.names.values().map(String::as_str);
             let why = format!(
-                "this node was removed from the cluster with entry {settled}: {} says so, whose members are {}. \
-                 Its data are kept. To use the machine again, start it with an empty data_dir and run \
-                 `holdfast cluster join {}`",
+                "this node was removed from the cluster with entry {settled}, according to \
+                 {}, whose members are {}. Its data is kept. To use the machine again, start \
+                 it with an empty data_dir and run `holdfast cluster join {}`",
                 peer.name,
                 members.collect::<Vec<_>>().join(", "),
                 me.name

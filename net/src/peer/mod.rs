@@ -1,10 +1,10 @@
-//! The transport between peers: framed, checksummed, bounded, authenticated.
+//! The peer transport: framed, checksummed, bounded and authenticated.
 //!
-//! Every node dials every other one twice, once per lane, so that a vote or a heartbeat never
-//! waits behind a snapshot or a batch of entries. Messages flow from dialler to listener only;
-//! answers come back on the connections that the other side dials. Who is dialled follows from the
-//! configuration in the log, and from `initial_members` only before there is one. Addresses are hints:
-//! they are resolved again at each dial, and who is there is decided by the handshake alone.
+//! Every node opens two connections to each peer, one per priority class, so that votes and
+//! heartbeats never wait for snapshots or batches of entries. Messages flow only from dialler to
+//! listener, and responses use the connections that the other side dials. A node dials the members
+//! of its current configuration, or `initial_members` until it has one. Addresses are only hints.
+//! They are resolved on every dial, and only the handshake establishes a peer's identity.
 
 mod address;
 pub mod auth;
@@ -70,9 +70,9 @@ const PEERS_MAX: usize = 256;
 /// the connections are not read, which pushes back on the senders.
 const INBOX_BYTES: usize = 64 << 20;
 
-/// What the transport tells the node.
+/// An event from the transport to the node.
 pub enum PeerEvent {
-    /// A peer presented itself on a new connection.
+    /// A peer sent its hello on a new connection.
     Hello(Box<Hello>),
     /// The last connection with a peer of this name ended.
     Gone(String),
@@ -85,7 +85,7 @@ pub enum PeerEvent {
         /// Its share of the inbox; dropped when the message has been taken.
         permit: OwnedSemaphorePermit,
     },
-    /// A message that waited for this member and was never sent.
+    /// A queued message for this member that was never sent.
     Undelivered(MemberId, Box<Message>),
     /// A peer's host refused a reconnect after a connection ended.
     Reset(MemberId),
@@ -103,16 +103,16 @@ pub struct PeerAddress {
     pub address: String,
 }
 
-/// What a transport begins with.
+/// The transport's initial settings.
 #[derive(Clone, Debug, Default)]
 pub struct Setup {
     /// `initial_members`.
     pub listed: Vec<PeerAddress>,
-    /// Where peers were met in earlier starts.
+    /// Peer addresses remembered from earlier starts.
     pub remembered: Vec<PeerAddress>,
-    /// Where this node is dialled, the best first: it tells those whom it dials.
+    /// This node's addresses in order of preference, which it sends to the peers it dials.
     pub mine: Vec<String>,
-    /// The token that all share.
+    /// The shared peer token.
     pub token: Option<Token>,
     /// Deadlines.
     pub pace: Pace,
@@ -267,7 +267,7 @@ impl Peers {
         Self::start_with(listener, me, setup, metrics, deliver)
     }
 
-    /// As [`Peers::start`], with everything that can be set.
+    /// Like [`Peers::start`], with all settings.
     #[must_use]
     pub fn start_with(
         listener: TcpListener,
@@ -281,12 +281,14 @@ impl Peers {
         peers
     }
 
-    /// A transport that neither listens nor dials before [`Peers::begin`]. Must be made inside a tokio
-    /// runtime.
+    /// Creates a transport that does not listen or dial until [`Peers::begin`]. Call it inside a
+    /// tokio runtime.
     #[must_use]
     pub fn new(me: Hello, setup: Setup, metrics: Arc<Metrics>, deliver: Deliver) -> Self {
         let process = clock::random_u64().unwrap_or_else(|e| {
-            tracing::warn!("no random number by which peers tell this process from a clone: {e}");
+            tracing::warn!(
+                "cannot generate the random process id that peers use to detect clones: {e}"
+            );
             0
         });
         let shared = Shared {
@@ -327,35 +329,37 @@ impl Peers {
         shared.dial_members(&shared.me().membership);
     }
 
-    /// The configuration in force is this one now: its members are dialled, and nobody else.
+    /// Sets the current configuration. Only its members are dialled.
     pub fn follow(&self, membership: &Membership) {
         self.shared.witness().keep_only(&membership.members());
         self.shared.dial_members(membership);
     }
 
-    /// Ends every incoming connection and takes no more: nobody reads what comes. So peers learn at once
-    /// that this node is gone, and pass on to others what they would send it.
+    /// Closes all incoming connections and accepts no more. Peers then learn immediately that this
+    /// node is gone, and forward their requests elsewhere.
     pub fn hang_up(&self) {
         self.shared.deaf.send_replace(true);
     }
 
-    /// Who has been dialled in vain for a while: the name, the address, and what the system said.
+    /// Describes the peers that have been unreachable for a while, with name, address and system
+    /// error.
     #[must_use]
     pub fn missed(&self) -> Vec<String> {
         let peers = self.shared.peers().into_iter().filter(|peer| *peer.wanted.borrow());
         peers.filter_map(|peer| Some(format!("{}{}", peer.name, peer.why_missed()?))).collect()
     }
 
-    /// Where each peer was last met, or is said to be.
+    /// Returns each peer's last known or reported address.
     #[must_use]
     pub fn last_known(&self) -> Vec<PeerAddress> {
         self.shared.last_known()
     }
 
-    /// Queues a message, or counts it and gives it back: it was not sent and will not be.
+    /// Queues a message. A message that cannot be queued is counted and returned, and will never be
+    /// sent.
     ///
     /// # Errors
-    /// The message, if the queue is full or nobody is connected.
+    /// The message, if the queue is full or the peer is not connected.
     pub fn send(&self, to: MemberId, message: Message, lane: SendLane) -> Result<(), Box<Message>> {
         if let Some(entry) = acknowledged(&message) {
             self.shared.names(entry);
@@ -374,8 +378,8 @@ impl Peers {
         Err(Box::new(message))
     }
 
-    /// Changes what this node says of itself on new connections. With `again`, the present ones
-    /// are closed, so that every peer hears it now.
+    /// Changes the hello that this node sends on new connections. With `again`, existing
+    /// connections are closed so that every peer receives it immediately.
     pub fn present(&self, again: bool, change: impl FnOnce(&mut Hello)) {
         change(&mut self.shared.me.write().unwrap_or_else(PoisonError::into_inner).0);
         if again {
@@ -383,8 +387,9 @@ impl Peers {
         }
     }
 
-    /// As [`Peers::present`], of a member whose configuration stands at `configured`. If that is news, the
-    /// connections of those whom it concerns are closed, so that they hear it now.
+    /// Like [`Peers::present`], for a member whose configuration has the status `configured`. If
+    /// that has changed, connections to the affected peers are closed so that they receive it
+    /// immediately.
     pub fn present_member(&self, configured: Configured, change: impl FnOnce(&mut Hello)) {
         let mut me = self.shared.me.write().unwrap_or_else(PoisonError::into_inner);
         change(&mut me.0);
@@ -398,12 +403,12 @@ impl Peers {
         }
     }
 
-    /// This member leads, or nobody that this node knows.
+    /// Sets the current leader, or `None` if it is unknown.
     pub fn led_by(&self, leader: Option<MemberId>) {
         self.shared.leader.store(leader.unwrap_or_default().0, Ordering::Relaxed);
     }
 
-    /// Remembers what a message says of its sender.
+    /// Updates the sender's peer record from a message.
     pub fn witness(&self, me: MemberId, from: MemberId, message: &Message) {
         // Calls and their answers are most of what comes, and promise nothing.
         if !message.is_call() && !matches!(message, Message::ForwardReply { .. }) {
@@ -421,13 +426,13 @@ impl Peers {
         testimonies.iter().for_each(|testimony| witness.learn(testimony));
     }
 
-    /// What this node remembers of others.
+    /// Returns this node's peer records.
     #[must_use]
     pub fn memories(&self) -> Vec<PeerRecord> {
         self.shared.witness().all().copied().collect()
     }
 
-    /// What others remember of this node, and was not taken yet.
+    /// Takes the records about this node that peers have sent since the last call.
     #[must_use]
     pub fn told(&self) -> Vec<PeerRecord> {
         std::mem::take(&mut *self.shared.told.lock().unwrap_or_else(PoisonError::into_inner))
@@ -438,25 +443,27 @@ impl Peers {
         *self.shared.highest()
     }
 
-    /// Why this node is no member any more, once a peer has proved it, and the entry that made it so.
+    /// Returns the entry that removed this node and a description, once a peer has shown that it
+    /// was removed.
     #[must_use]
     pub fn removal(&self) -> Option<(Index, &str)> {
         self.shared.removal.get().map(|(at, why)| (*at, why.as_str()))
     }
 
-    /// Everybody who has presented itself: members since the start, others while they are here.
+    /// Returns the known peers: members seen since startup, and non-members while they are
+    /// connected.
     #[must_use]
     pub fn acquaintances(&self) -> BTreeMap<MemberId, KnownPeer> {
         self.shared.acquaintances.read().unwrap_or_else(PoisonError::into_inner).all()
     }
 
-    /// What this node says of itself.
+    /// Returns this node's hello.
     #[must_use]
     pub fn me(&self) -> Hello {
         self.shared.me()
     }
 
-    /// Every peer that has presented itself since the start, by name; see [`Seen`].
+    /// Returns every peer that has sent a hello since startup, by name. See [`Seen`].
     #[must_use]
     pub fn seen(&self) -> BTreeMap<String, Seen> {
         self.shared.seen.read().unwrap_or_else(PoisonError::into_inner).all()

@@ -1,21 +1,21 @@
-//! How patient the transport is. All of it follows from the election timing, which says how fast the
-//! network between the members is: so a leader is there within two election timeouts after a network
-//! came back, near or far.
+//! Transport timeouts. They are derived from the election timeouts, which reflect the network's
+//! latency. A leader therefore emerges within two election timeouts after the network recovers, on
+//! both local and wide-area networks.
 
 use std::time::Duration;
 
 /// Deadlines of the connections to peers.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Pace {
-    /// A connection that is not there by then is dialled anew: the kernel itself would ask again only
-    /// after a second, then two, then four.
+    /// The time after which a connection attempt is restarted. The kernel alone would retry only
+    /// after one, two and then four seconds.
     pub connect: Duration,
     /// The longest pause between two attempts to reach a host that does not answer.
     pub retry: Duration,
-    /// A handshake that takes longer has lost its peer.
+    /// The handshake timeout.
     pub handshake: Duration,
-    /// A connection is given up if messages that want an answer have had none for so long: what waits in
-    /// the kernel after an outage is sent again later and later, up to two minutes apart.
+    /// A connection is closed if requests get no response for this long. After an outage, the
+    /// kernel's retransmissions can be up to two minutes apart.
     pub silent: Duration,
 }
 

@@ -15,7 +15,8 @@ impl Shared {
             return self.said.over(&subject);
         }
         let text = format!(
-            "peer {name} runs an older build ({build}, protocol {protocol}) and is sent only what that understands"
+            "peer {name} runs an older build ({build}, protocol {protocol}) and is sent only \
+             messages that it supports"
         );
         if self.said.is_news(&subject, &text) {
             tracing::info!(peer = %name, "{text}");
@@ -57,13 +58,15 @@ fn stranger(me: &Hello, peer: &Hello) -> Option<String> {
     let known = me.membership.names.iter().find(|(_, n)| *n == name);
     Some(match known {
         Some((known, _)) => format!(
-            "an empty process calls itself {name} (member id {member}, {http}), but {name} is member {known}: it is \
-             kept out. If the data directory of {name} was lost or emptied, put it back; if that is not to be had, run \
-             `holdfast cluster replace {name}`"
+            "an empty process calls itself {name} (member id {member}, {http}), but {name} is \
+             member {known}: it is kept out. If the data directory of {name} was lost or \
+             emptied, put it back; if that is not possible, run `holdfast cluster replace \
+             {name}`"
         ),
         None => format!(
-            "an empty process calls itself {name} (member id {member}, {http}), and this cluster has no such member: \
-             it waits; `holdfast cluster join {name}` takes it in"
+            "an empty process calls itself {name} (member id {member}, {http}), and this \
+             cluster has no such member: it is waiting; add it with `holdfast cluster join \
+             {name}`"
         ),
     })
 }

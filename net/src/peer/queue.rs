@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
-/// What a message is charged with, in bytes: about its size on the wire.
+/// Returns a message's approximate size on the wire, in bytes, for queue limits.
 #[must_use]
 pub fn weight(message: &Message) -> usize {
     const FIXED: usize = 128;
@@ -27,14 +27,14 @@ pub fn weight(message: &Message) -> usize {
         }
 }
 
-/// What became of a message that was pushed.
+/// The result of pushing a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pushed {
     /// It waits to be sent.
     Queued,
-    /// The queue is full; Raft sends again what matters.
+    /// The queue is full. Raft retransmits what it needs.
     Full(Message),
-    /// Nobody is connected: what would be sent later is stale by then.
+    /// The peer is not connected, and the message would be stale by the time it is.
     Down(Message),
 }
 

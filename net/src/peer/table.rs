@@ -10,11 +10,11 @@ use holdfast_consensus::MemberId;
 use holdfast_consensus::handshake::Hello;
 use std::collections::BTreeMap;
 
-/// A peer that presented itself, as last seen.
+/// The latest information about a peer that sent a hello.
 #[derive(Clone, Debug)]
 pub struct Seen {
-    /// What it said of itself. Invariant: once a hello was accepted by the handshake, only another
-    /// accepted one replaces it, and of one member only a hello of the same or a later start.
+    /// Its hello. Invariant: an accepted hello is replaced only by another accepted one and, for
+    /// the same member, only by one from the same or a later boot.
     pub hello: Hello,
     /// Connections with this very member that are up now, in both directions.
     pub connections: usize,

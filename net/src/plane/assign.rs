@@ -88,7 +88,7 @@ pub(crate) async fn run(node: Arc<Node>) {
         match pass(&node, view, &seen.live).await {
             Ok(true) => complete = Some((seen, now)),
             Ok(false) => {}
-            Err(error) => tracing::debug!("a pass over the assignments ended: {error}"),
+            Err(error) => tracing::debug!("a partition assignment pass failed: {error}"),
         }
     }
 }
@@ -174,7 +174,7 @@ async fn pass(node: &Arc<Node>, view: &View, live: &[Owner]) -> Result<bool, Rea
     if planned.is_empty() {
         if !unowned.is_empty() {
             let why = match (live.is_empty(), dead.is_empty()) {
-                (true, _) => "no voter is there",
+                (true, _) => "no voter is available",
                 (false, true) => "all voters drain",
                 (false, false) => {
                     "all voters drain or have dead brokers; see `holdfast broker list`"

@@ -160,11 +160,11 @@ async fn reading<T: Send + 'static>(
     match tokio::task::spawn_blocking(move || read(&view)).await {
         Ok(Ok(found)) => Some(found),
         Ok(Err(why)) => {
-            tracing::debug!("the partitions are looked at later: {why}");
+            tracing::debug!("the partition move check will be retried: {why}");
             None
         }
         Err(why) => {
-            tracing::warn!("a look at the partitions failed: {why}");
+            tracing::warn!("the partition move check failed: {why}");
             None
         }
     }
@@ -188,7 +188,10 @@ async fn pass(node: &Arc<Node>, replica: &ReplicaStatus, mut memory: Memory) -> 
     if scene.wishes.found(live) {
         let found = wishes::change(node, |wishes| _ = wishes.found(live)).await;
         if let Err(why) = found {
-            tracing::debug!("that a lost disk is back is written down later: {}", why.said().1);
+            tracing::debug!(
+                "failed to record that a lost disk is back, will retry: {}",
+                why.said().1
+            );
             return None;
         }
     }
@@ -224,7 +227,7 @@ async fn forget(node: &Node, replica: &ReplicaStatus, scene: &Scene) -> bool {
         })
         .await
     {
-        tracing::debug!("nodes that have left are forgotten later: {}", why.said().1);
+        tracing::debug!("failed to forget nodes that have left, will retry: {}", why.said().1);
     }
     !over.is_empty()
 }

@@ -11,8 +11,9 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The node makes these directories, and removes them when the guard permits it. The broker keeps its records in
-/// them, and ceases to write before it stops the node. Cheap to clone.
+/// The node's partition directories, for a broker in the same process. The node creates them, and
+/// removes them when the guard permits it. The broker stores its records in them and must stop
+/// writing before it stops the node. Cheap to clone.
 #[derive(Clone)]
 pub struct Partitions {
     pub(super) keeper: Arc<NodeKeeper>,
@@ -26,13 +27,13 @@ impl Partitions {
         &self.me
     }
 
-    /// Leases for writers, cursors, and what else takes a permit.
+    /// Returns the partition storage, for write leases, cursors and operations that take a permit.
     #[must_use]
     pub fn plane(&self) -> &Plane<RealDisk> {
         self.keeper.plane()
     }
 
-    /// The copy that this node has of a partition, or is to have when it has moved here.
+    /// Returns the stamp of this node's copy of a partition that it owns or that is moving to it.
     #[must_use]
     pub fn copy_of(&self, row: &Assignment) -> Option<CopyStamp> {
         wanted(row, &self.me).next()
@@ -44,11 +45,11 @@ impl Partitions {
         self.keeper.host().data_dir().join(Place::of(copy).dir())
     }
 
-    /// Says that nobody writes into a copy any more whose partition has moved away, and how many records it holds.
-    /// It goes to the trash if the new owner has as many.
+    /// Reports that a copy whose partition has moved away is no longer written to, and how many
+    /// records it has. It is moved to the trash if the new owner has at least as many.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error.
     pub fn close(&self, copy: &CopyStamp, records: u64) -> io::Result<()> {
         // Whole or not at all: the first digits of a length would let a longer copy go.
         let directory = self.directory(copy);
@@ -65,9 +66,14 @@ impl Partitions {
         self.directory(copy).join(CLOSED).exists()
     }
 
-    /// Asks the guard.
+    /// Requests a permit from the guard.
     ///
     /// # Errors
+    /// [`Keep`], which means that the data must be kept. Try again later.
+    ///
+    /// # Panics
+    /// If called from an async task. It may block on the leader, so call it from a thread.
+    ///
     /// [`Keep`]: keep the data, and ask again later.
     ///
     /// # Panics

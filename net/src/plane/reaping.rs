@@ -37,7 +37,7 @@ pub(crate) async fn run(node: Arc<Node>) {
         // It reads every stamp on the disk, and the threads here serve the peers.
         let round = tokio::task::spawn_blocking(move || {
             if let Err(why) = reaper.round_if_due() {
-                tracing::info!("tombstones stay until the next round: {why}");
+                tracing::info!("tombstone removal is postponed to the next round: {why}");
             }
             reaper
         });
@@ -91,7 +91,9 @@ impl Reaper {
         }
         let Some(through) = self.clearing.look(partitions.plane(), view, applied)? else {
             if let Some(what) = self.clearing.unreadable() {
-                tracing::warn!("this node holds all tombstones up, since it cannot read {what}");
+                tracing::warn!(
+                    "this node blocks all tombstone removal, because it cannot read {what}"
+                );
             }
             return Ok(());
         };
@@ -139,7 +141,10 @@ impl Reaper {
 
     fn commit(&self, command: Bytes) -> Result<Bytes, Failed> {
         let older = |older: holdfast_consensus::capabilities::OlderMember| {
-            format!("{} runs a build that cannot remove them, or was not heard of", older.member)
+            format!(
+                "{} runs a build that cannot remove them, or has not connected yet",
+                older.member
+            )
         };
         self.node.may_propose(&command).map_err(older)?;
         match self.runtime.block_on(self.node.propose(command, WITHIN)) {

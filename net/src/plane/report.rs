@@ -60,7 +60,7 @@ impl Report {
     /// The alarm of the data plane, in words; `None` if there is nothing to tell. It ends by itself.
     pub(crate) fn alarm(&self) -> Option<String> {
         let why = self.trouble.as_ref()?;
-        Some(format!("{why}; the node tries again by itself, and goes on without them until then"))
+        Some(format!("{why}; the node retries automatically and continues without them until then"))
     }
 
     /// For `status`: the first [`LISTED`] kept copies one by one, and counts.

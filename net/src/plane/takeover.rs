@@ -118,11 +118,11 @@ async fn empty_at(node: &Node, owner: &str) -> BTreeSet<u64> {
     let said = match once_as(word, http, Method::GET, ASKED, WITHIN).await {
         Ok(answer) if answer.status.is_success() => answer.json(),
         Ok(answer) => {
-            tracing::debug!("{owner} does not say what it has: {}", answer.status);
+            tracing::debug!("{owner} did not report its partition copies: {}", answer.status);
             return BTreeSet::new();
         }
         Err(error) => {
-            tracing::debug!("{owner} does not say what it has: {error}");
+            tracing::debug!("{owner} did not report its partition copies: {error}");
             return BTreeSet::new();
         }
     };

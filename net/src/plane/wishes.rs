@@ -68,7 +68,10 @@ impl Wishes {
 
     fn parse(text: &[u8]) -> Self {
         serde_json::from_slice(text).unwrap_or_else(|e| {
-            tracing::warn!("the key {KEY} holds nothing that this build understands ({e}); `holdfast node drain` writes it anew");
+            tracing::warn!(
+                "the key {KEY} has a value that this build cannot parse ({e}); `holdfast node \
+                drain` rewrites it"
+            );
             Self::default()
         })
     }

@@ -103,7 +103,7 @@ impl Worker {
         self.node.set_partitions(None);
         self.thread.thread().unpark();
         if self.thread.join().is_err() {
-            tracing::error!("the keeper of the data plane panicked");
+            tracing::error!("the partition reconciler panicked");
         }
     }
 }
@@ -113,8 +113,8 @@ fn warn_of_copy_on_write(node: &Node) {
     let dir = &node.config().data_dir;
     if RealDisk::open(dir).is_ok_and(|disk| disk.copies_on_write()) {
         tracing::warn!(
-            "{} is on a file system that writes changed bytes to a new place: no space can be set aside there, and a \
-             full disk may stop this node; keep some of it free, or use ext4 or XFS",
+            "{} is on a copy-on-write file system: space cannot be reserved there, and a full \
+             disk may stop this node; keep some space free, or use ext4 or XFS",
             dir.display()
         );
     }
@@ -197,11 +197,11 @@ impl Host for NodeHost {
             }
             Event::PutBack(place) => {
                 self.count("put_back");
-                tracing::warn!("put {place} back from the trash: it lives again");
+                tracing::warn!("put {place} back from the trash: it is live again");
             }
             Event::Reaped(place) => {
                 self.count("reaped");
-                tracing::info!("removed {place} from the trash for good");
+                tracing::info!("removed {place} from the trash permanently");
             }
             // It shows in the listing, and the other copies go on.
             Event::Occupied(occupied) => tracing::error!("{occupied}"),
@@ -257,11 +257,11 @@ impl Ended {
         match self {
             Self::Pass(PassError::Plane(error)) => Some(error.to_string()),
             Self::Pass(PassError::Metadata(error)) => {
-                tracing::debug!("a pass over the copies ended: {error}");
+                tracing::debug!("a pass over the partition copies failed: {error}");
                 None
             }
             Self::Read(error) => {
-                tracing::debug!("a pass over the copies ended: {error}");
+                tracing::debug!("a pass over the partition copies failed: {error}");
                 None
             }
         }
@@ -321,7 +321,7 @@ impl Passes {
         };
         if self.report.trouble.is_none() {
             tracing::error!(
-                "the directories of partitions are in trouble: {why}; tried again until it works"
+                "cannot maintain the directories of partitions: {why}; retrying until it succeeds"
             );
         }
         self.report.trouble = Some(why);
@@ -332,7 +332,7 @@ impl Passes {
     fn passed(&mut self) {
         self.again = AGAIN;
         if self.report.trouble.take().is_some() {
-            tracing::info!("the directories of partitions are in order again");
+            tracing::info!("the directories of partitions are healthy again");
         }
         self.publish();
     }
@@ -348,7 +348,7 @@ impl Passes {
         match gate(swept.as_ref().ok().copied(), clock::now().saturating_sub(self.since)) {
             Gate::Open => {
                 tracing::info!(
-                    "swept the data plane: {} trashed, {} kept for other reasons than living",
+                    "swept the data plane: {} trashed, {} kept although not confirmed live",
                     self.report.trashed,
                     self.report.kept.len()
                 );
@@ -357,7 +357,7 @@ impl Passes {
             }
             Gate::OpenUnswept(why) => {
                 tracing::warn!(
-                    "the sweep at the start was skipped: {why}; new copies are made all the same"
+                    "the sweep at the start was skipped: {why}; new copies are still created"
                 );
                 self.gate_open = true;
             }
