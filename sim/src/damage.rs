@@ -149,7 +149,7 @@ pub fn plan<D: Disk>(disk: &D, wishes: &[Wish], seed: u64) -> Result<Vec<Step>, 
                 if *len >= from {
                     let why = format!(
                         "cannot truncate {file} to {len} bytes: the length must be less than \
-                     its {from} bytes"
+                         its {from} bytes"
                     );
                     return Err(DamageError::Nothing(why));
                 }

@@ -6,6 +6,7 @@ use super::ledger::Place;
 use super::meta::Link;
 use super::records::Record;
 use crate::trace::Decision;
+use crate::trace::figure::FROM_TRASH;
 use holdfast_consensus::Micros;
 use holdfast_consensus::job::Call;
 use holdfast_fsm::guard::{Claim, Keep};
@@ -164,7 +165,7 @@ impl Act {
                 "discard an accepted record for {} (incarnation {})",
                 accepted.topic, accepted.incarnation
             ),
-            Self::Reap { name, .. } => format!("permanently remove {name} from the trash"),
+            Self::Reap { name, .. } => format!("permanently remove {name} {FROM_TRASH}"),
         }
     }
 

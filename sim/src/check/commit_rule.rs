@@ -49,7 +49,7 @@ pub fn check(claim: &Claim<'_>, holds: impl Fn(MemberId) -> bool) -> Verdict {
     if through.term != *term {
         return bold(format!(
             "{who}, the leader of term {term}, commits {through} from an earlier term by \
-         counting replicas"
+             counting replicas"
         ));
     }
     // Arithmetic of its own: the product's is what is judged.

@@ -56,7 +56,7 @@ pub(crate) fn source(text: &str, origin: &Origin) -> Result<Source, ExitCode> {
     if origin.scenario.is_some() {
         return Err(senseless(
             "--scenario cannot be used with a tape, which names its own scenario; remove \
-         --scenario",
+             --scenario",
         ));
     }
     let read = std::fs::read_to_string(text).map_err(|e| {

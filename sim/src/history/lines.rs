@@ -75,7 +75,7 @@ pub fn parse(text: &str) -> Result<History, BadLine> {
 }
 
 const FORM: &str = "expected one JSON object per line, such as \
- {\"process\":0,\"type\":\"invoke\",\"f\":\"write\",\"key\":\"x\",\"value\":1}";
+    {\"process\":0,\"type\":\"invoke\",\"f\":\"write\",\"key\":\"x\",\"value\":1}";
 
 impl Reader {
     fn event(&mut self, line: usize, content: &str) -> Result<(), Bad> {

@@ -76,7 +76,7 @@ fn comes_back(driver: &mut ScenarioDriver) -> Verdict {
         R,
         format!(
             "restarts with metadata from index {applied}, but the cluster is at index \
-     {committed}; it receives heartbeats, and its replies are lost"
+             {committed}; its outgoing messages are lost"
         ),
     );
     driver.world.run_for(3 * SECOND)?;
@@ -113,8 +113,7 @@ pub(super) fn stale_cursor(driver: &mut ScenarioDriver) -> Verdict {
     let live = driver.attach(L, "retry", "orders", 20 * SECOND)?;
     driver.until_current(R)?;
     driver.tell(format!(
-        "retry is detached from orders (attachment {dead}) and attached again (attachment \
-         {live})"
+        "retry is detached from orders and reattached: attachment {live} replaces {dead}"
     ));
     let attached = driver.world.now();
     driver.until("the cursor runs", SECOND, |world| world.has_cursor(R, "retry", live))?;
@@ -143,10 +142,7 @@ pub(super) fn discarded_records(driver: &mut ScenarioDriver) -> Verdict {
     driver
         .tell(format!("topic orders is created at index {incarnation}, and n2 owns its partition"));
     let records = driver.produce_all(R, "orders", 20)?;
-    driver.tell(format!(
-        "n1 acknowledges {} for orders and queues them, because it cannot reach n2",
-        count(records)
-    ));
+    driver.tell(format!("n1 acknowledges {} for orders and queues them for n2", count(records)));
     lose_power(driver);
     meanwhile(driver)?;
     comes_back(driver)?;
@@ -168,8 +164,7 @@ pub(super) fn fresh_leader(driver: &mut ScenarioDriver) -> Verdict {
     let live = driver.attach(L, "retry", "orders", 20 * SECOND)?;
     driver.until_current(R)?;
     driver.tell(format!(
-        "retry is detached from orders (attachment {dead}) and attached again (attachment \
-         {live})"
+        "retry is detached from orders and reattached: attachment {live} replaces {dead}"
     ));
     driver.until("the cursor runs", SECOND, |world| world.has_cursor(R, "retry", live))?;
     let records = driver.produce_all(R, "orders", 60)?;
@@ -182,6 +177,7 @@ pub(super) fn fresh_leader(driver: &mut ScenarioDriver) -> Verdict {
     driver.world.rejoin(M);
     driver.world.run_for(300 * MILLI)?;
     driver.world.start(R)?;
+    driver.tell_of(R, "restarts with stale metadata and a complete log");
     driver.until("n1 leads", 10 * SECOND, |world| world.leader() == Some(R))?;
     driver.world.stall_lane(M, Lane::Log);
     let (term, applied) = driver
@@ -192,8 +188,8 @@ pub(super) fn fresh_leader(driver: &mut ScenarioDriver) -> Verdict {
     driver.tell_of(
         R,
         format!(
-            "restarts and wins term {term} with metadata from index {applied}, but the \
-         cluster is at index {committed}; n3's disk stalls, so nothing commits"
+            "wins term {term} with metadata from index {applied}, although index {committed} \
+             is committed; n3's disk stalls, so nothing commits"
         ),
     );
     driver.world.run_for(SECOND)?;

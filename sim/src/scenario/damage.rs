@@ -280,7 +280,7 @@ pub(super) fn scrub(driver: &mut ScenarioDriver) -> Verdict {
     })?;
     driver.tell(
         "without scrubbing, the corruption goes unnoticed: two entries would be missing at \
-     the next startup",
+         the next startup",
     );
     driver.world.scrub_every(SECOND / 10);
     comes_back(driver)?;

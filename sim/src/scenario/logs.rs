@@ -60,7 +60,7 @@ pub(super) fn longer_older_log(driver: &mut ScenarioDriver) -> Verdict {
     driver.world.start(leader)?;
     driver.tell(
         "one of the two nodes that committed it returns and connects to the node with the \
-     longer log",
+         longer log",
     );
     demand(driver, "a leader is elected in a later term", |world| {
         let leader = world.leader().and_then(|leader| world.status(leader));

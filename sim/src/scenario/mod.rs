@@ -64,7 +64,7 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "stale-cursor",
         summary: "a restarted node resets a fan-out cursor to the tail because of an outdated \
-         attachment",
+            attachment",
         loss: true,
         program: broker_losses::stale_cursor,
     },
@@ -239,7 +239,7 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "step-forced-before",
         summary: "after a forced move, a longer copy with different records seems to supersede an \
-         older one",
+            older one",
         loss: true,
         program: steps::forced_before,
     },
@@ -252,7 +252,7 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "step-copy-ahead",
         summary: "the target of an unfinished move stores a copy of a partition that it does not \
-         own yet",
+            own yet",
         loss: true,
         program: steps::copy_ahead,
     },
@@ -337,7 +337,7 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "full-for-long",
         summary: "all disks are full for minutes: writes fail with disk_full, and everything else \
-         works",
+            works",
         loss: false,
         program: space::full_for_long,
     },
@@ -422,7 +422,7 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "grow-and-shrink",
         summary: "a cluster grows from one member to five and back under load, while members are \
-         killed",
+            killed",
         loss: false,
         program: members::grow_and_shrink,
     },
@@ -501,7 +501,7 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "scrub",
         summary: "entries that are never read become corrupt, and only scrubbing finds and repairs \
-         them",
+            them",
         loss: false,
         program: damage::scrub,
     },

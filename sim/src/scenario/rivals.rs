@@ -160,7 +160,7 @@ pub(super) fn older_cluster(driver: &mut ScenarioDriver) -> Verdict {
     driver.world.put_back(&past)?;
     driver.tell(
         "the logs and stores of all nodes are restored from an earlier export; the partition \
-     data remains",
+         data remains",
     );
     serve_again(driver)
 }

@@ -56,7 +56,7 @@ pub(super) fn forced_before(driver: &mut ScenarioDriver) -> Verdict {
     driver.power_cut(R);
     driver.tell(
         "n1 is down for a long time; its partition is reassigned to n3 by force, without its \
-     records",
+         records",
     );
     driver.move_partition(L, &orders(incarnation), None, M)?;
     driver.until_current(M)?;

@@ -146,7 +146,7 @@ pub(super) fn forced_move(driver: &mut ScenarioDriver) -> Verdict {
     driver.power_cut(R);
     driver.tell(
         "n1 is down for a long time; its partition is reassigned to n3 by force, without its \
-     records",
+         records",
     );
     driver.move_partition(L, &orders(incarnation), None, M)?;
     driver.world.start(R)?;

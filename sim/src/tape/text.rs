@@ -123,7 +123,7 @@ impl Tape {
         if first != MAGIC {
             let why = format!(
                 "expected {MAGIC:?}, found {first:?}: this is not a tape, or it has another \
-             format version"
+                 format version"
             );
             return Err(BadTape { line: 1, why });
         }

@@ -14,6 +14,8 @@ pub(crate) const BROKER: &str = "broker";
 pub(crate) const SETUP_DONE: &str = "setup-done";
 /// Kind of the [`What::Life`] event that starts the final check. Later events are not drawn.
 pub(crate) const FINAL_CHECK: &str = "final-check";
+/// Ends the description of a purge of the trash. Such routine decisions are not drawn.
+pub(crate) const FROM_TRASH: &str = "from the trash";
 
 const WIDTH: usize = 750;
 const MARGIN: usize = 14;
@@ -72,6 +74,7 @@ fn rows(recording: &Recording) -> Vec<Row> {
         let (text, tone) = match &item.what {
             What::Story(text) => (text, "plain"),
             _ if n < setup => continue,
+            What::Guard(_, text) if text.contains(FROM_TRASH) => continue,
             What::Life { kind: BROKER, text } => (text, "plain"),
             What::Guard(Decision::Destroys, text) => (text, "bad"),
             What::Guard(Decision::Keeps, text) => (text, "good"),
@@ -190,7 +193,7 @@ pub(super) fn write(recording: &Recording) -> String {
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" \
          width=\"{WIDTH}\" height=\"{height}\" font-family=\"system-ui, sans-serif\" \
-         font-size=\"13.5\" role=\"img\" aria-label=\"{title}\">\n{STYLE}\n\
+             font-size=\"13.5\" role=\"img\" aria-label=\"{title}\">\n{STYLE}\n\
          <rect class=\"ground\" width=\"{WIDTH}\" height=\"{height}\" rx=\"6\"/>\n{body}\n</svg>\n"
     )
 }
@@ -218,13 +221,14 @@ mod tests {
             What::life(SETUP_DONE, ""),
             destroys("discards"),
             What::Timer,
+            What::Guard(Decision::Permits, format!("purges a note {FROM_TRASH}")),
             destroys("discards"),
             What::life(FINAL_CHECK, ""),
             What::life(BROKER, "resumes"),
         ]);
         assert!(svg.contains(">n1 narrates &lt;early&gt;<"), "{svg}");
         assert!(svg.contains(">n1 discards (2 times)<"), "{svg}");
-        for absent in ["prepares", "resumes", "timer", "guard", "234"] {
+        for absent in ["prepares", "purges", "resumes", "timer", "guard", "234"] {
             assert!(!svg.contains(absent), "{absent}: {svg}");
         }
     }

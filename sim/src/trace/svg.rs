@@ -12,8 +12,7 @@ use super::{Copy, Item, Recording, Standing, What, figure, text};
 use holdfast_consensus::event::RoleKind;
 use std::collections::BTreeMap;
 
-/// The row budget of a figure. Narration, deletion decisions and the violation are never omitted to
-/// fit it.
+/// The row budget of a figure. Narration and the violation are never omitted to fit it.
 pub const ROWS: usize = 64;
 
 const LINE: usize = 15;
@@ -216,7 +215,7 @@ impl Picture<'_> {
             self.out.push(format!(
                 "<path d=\"M{x1} {y1}L{x} {y}\" stroke=\"#b3261e\" stroke-dasharray=\"4 3\"/>\
                  <path d=\"M{a} {b}L{c} {d}M{c} {b}L{a} {d}\" stroke=\"#b3261e\" \
-                 stroke-width=\"1.6\"/>"
+                     stroke-width=\"1.6\"/>"
             ));
             return;
         }
@@ -231,11 +230,11 @@ impl Picture<'_> {
         let mut all = vec![format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" \
              font-family=\"system-ui, sans-serif\" font-size=\"11.5\" fill=\"none\" role=\"img\" \
-             aria-label=\"{title}\">\n<defs><marker id=\"head\" markerWidth=\"8\" \
+                 aria-label=\"{title}\">\n<defs><marker id=\"head\" markerWidth=\"8\" \
              markerHeight=\"8\" refX=\"7\" refY=\"3.5\" orient=\"auto\"><path d=\"M0 0L7 3.5L0 7z\" \
-             fill=\"#47698f\"/></marker></defs>\n<rect width=\"{WIDTH}\" height=\"{height}\" \
-             fill=\"#ffffff\"/>\n<text x=\"12\" y=\"19\" font-size=\"13\" font-weight=\"600\" \
-             fill=\"#1d2126\">{title}</text>"
+                 fill=\"#47698f\"/></marker></defs>\n<rect width=\"{WIDTH}\" height=\"{height}\" \
+                 fill=\"#ffffff\"/>\n<text x=\"12\" y=\"19\" font-size=\"13\" font-weight=\"600\" \
+                 fill=\"#1d2126\">{title}</text>"
         )];
         for (node, name) in self.recording.nodes.iter().enumerate() {
             let (x, name) = (self.x(node), escaped(name));

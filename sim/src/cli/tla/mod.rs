@@ -140,7 +140,7 @@ fn joint_phases<'a>(steps: impl Iterator<Item = &'a Step>) -> usize {
 fn sees_lie(tlc: &Tlc, lie: Option<(Vec<Step>, usize)>) -> Unclear<bool> {
     let Some((steps, before)) = lie else {
         say("a second vote in one term: not tested, because no member votes for another in \
-         these runs")?;
+            these runs")?;
         return Ok(true);
     };
     let seen = explain(tlc, "TwoVotes", &steps)?.explained == before;
