@@ -21,7 +21,8 @@ fn edges(schema: &Value) -> Vec<(u64, bool)> {
 }
 
 fn expect(valid: bool, (status, body): (u16, String), request: &str) {
-    let expected: &[u16] = if valid { &[200, 201] } else { &[400, 413] };
+    // A conflict with an earlier request is only detected after validation.
+    let expected: &[u16] = if valid { &[200, 201, 409] } else { &[400, 413] };
     assert!(expected.contains(&status), "{request:.200}: {status} {body:.300}");
 }
 

@@ -94,6 +94,7 @@ const ROLE: &[(&str, &str)] = &[("name", "reader")];
 const ONCE: Header = ("Idempotency-Key", "Retries with the same key are applied only once");
 const IF_MATCH: Header = ("If-Match", "Apply only if the resource still has this `ETag`");
 const IF_NONE_MATCH: Header = ("If-None-Match", "`*`: apply only if the resource does not exist");
+const IF_EXISTS: Header = ("If-Match", "`*`: apply only if the resource exists");
 
 /// The shape of a route.
 pub(super) fn shape(route: &Route) -> Option<Shape> {
@@ -221,6 +222,7 @@ fn of_links(route: &Route) -> Option<Shape> {
         ("PUT", _) => json::<answers::Attached>()
             .created()
             .at(CHILD)
+            .headers(&[IF_NONE_MATCH])
             .query::<kv::DeleteQuery>()
             .takes::<links::NewLink>(r#"{"parent": "payments", "delay_ms": 30000}"#),
         ("DELETE", _) => json::<answers::Detached>().at(CHILD).query::<links::DetachQuery>(),
@@ -281,12 +283,16 @@ fn of_remotes(route: &Route) -> Option<Shape> {
         ("GET", "remotes") => json::<remotes::Remotes>().query::<topics::ReadQuery>(),
         ("GET", "credential") => at(json::<remotes::Credential>()).query::<topics::ReadQuery>(),
         ("POST", "reseal") => written(json::<remotes::Resealed>()),
-        ("PUT", "{name}") => written(json::<remotes::Changed>()).created().takes::<NewRemote>(NEW),
+        ("PUT", "{name}") => written(json::<remotes::Changed>())
+            .created()
+            .headers(&[IF_NONE_MATCH])
+            .takes::<NewRemote>(NEW),
         ("PATCH", "{name}") => written(json::<remotes::Changed>())
             .takes::<RemoteChange>(r#"{"credential": "another"}"#),
         ("DELETE", "{name}") => at(json::<remotes::Changed>()).query::<remotes::RemoveQuery>(),
         ("PUT", "{topic}") => written(json::<remotes::Attached>())
             .created()
+            .headers(&[IF_NONE_MATCH])
             .takes::<NewFeed>(r#"{"parent": "payments"}"#),
         ("PATCH", "{topic}") => written(json::<remotes::Fed>())
             .takes::<FeedChange>(r#"{"attachment": 14, "paused": true}"#),
@@ -323,10 +329,13 @@ fn of_schemas(route: &Route) -> Option<Shape> {
 fn access(route: &Route) -> Option<Shape> {
     let changed = json::<answers::Anything>;
     Some(match (route.method.as_str(), route.path) {
-        ("PUT", "/v1/users/{name}") => changed()
-            .created()
-            .at(USER)
-            .takes::<users::UserBody>(r#"{"password": "correct horse", "administrator": true}"#),
+        ("PUT", "/v1/users/{name}") => {
+            changed()
+                .created()
+                .at(USER)
+                .headers(&[IF_NONE_MATCH])
+                .takes::<users::UserBody>(r#"{"password": "correct horse", "administrator": true}"#)
+        }
         ("PUT", "/v1/users/{name}/password") => {
             changed().at(USER).takes::<users::PasswordBody>(r#"{"password": "correct horse"}"#)
         }
@@ -334,7 +343,10 @@ fn access(route: &Route) -> Option<Shape> {
             changed().at(USER).takes::<users::RolesBody>(r#"{"roles": [], "administrator": true}"#)
         }
         ("PUT", "/v1/roles/{name}") => {
-            changed().at(ROLE).takes::<users::RoleBody>(r#"{"grants": ["read:keys:app/*"]}"#)
+            changed()
+                .at(ROLE)
+                .headers(&[IF_EXISTS, IF_NONE_MATCH])
+                .takes::<users::RoleBody>(r#"{"grants": ["read:keys:app/*"]}"#)
         }
         ("POST", "/v1/tokens") => {
             json::<answers::Made>().created().takes::<users::TokenBody>(r#"{"lasts_s": 3600}"#)
