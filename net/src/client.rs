@@ -165,7 +165,8 @@ pub(crate) fn shown(endpoint: &str) -> Option<String> {
     shown.get(&normalized(endpoint)).or_else(|| shown.get("")).cloned()
 }
 
-fn issuer(endpoint: &str) -> Option<String> {
+/// The cluster that issued the saved token of this endpoint.
+pub(crate) fn issuer(endpoint: &str) -> Option<String> {
     ISSUERS.read().unwrap_or_else(PoisonError::into_inner).get(&normalized(endpoint)).cloned()
 }
 

@@ -122,7 +122,7 @@ fn no_command_waits_for_a_hung_endpoint() {
     // With this timeout, a command that waits for the first endpoint outlasts the test.
     let start = |words: &str| {
         let mut command = binary();
-        command.args(words.split(' ')).args(["--timeout", "3600"]);
+        command.current_dir(dir.path()).args(words.split(' ')).args(["--timeout", "3600"]);
         command.args(["--endpoint", &silent, "--endpoint", &dev.url(0)]);
         Process::start(command)
     };
@@ -132,6 +132,9 @@ fn no_command_waits_for_a_hung_endpoint() {
         "status",
         "topic list",
         "cluster status",
+        "health",
+        "whoami",
+        "export image",
         "bench --clients 1 --seconds 1",
     ];
     let watch = start("kv watch k --from 1");

@@ -1,6 +1,6 @@
 //! `login`, `whoami` and `logout`, and input files as editors save them.
 
-use crate::common::{Dev, binary, eventually, http_with, stderr, stdout};
+use crate::common::{Dev, Process, binary, eventually, http_with, stderr, stdout};
 use crate::endpoints::{Proxy, Writes};
 use crate::users::{done, fed};
 use serde_json::{Value, json};
@@ -52,6 +52,11 @@ fn login_sets_the_default_cluster_and_logout_revokes_the_token() {
     let me = parsed(&fed(home, &["whoami", "--json"], ""));
     assert_eq!((&me["user"], &me["administrator"]), (&json!("alice"), &json!(true)), "{me}");
     assert_eq!(me["endpoints"], json!([url]));
+
+    done(&fed(home, &["kv", "put", "watched", "v"], ""));
+    let mut watch = binary();
+    watch.env("XDG_CONFIG_HOME", home).args(["kv", "watch", "watched", "--from", "1"]);
+    Process::start(watch).wait_for_line("the change", |line| line.contains("put"));
 
     let bob = token(home, "bob", &["read:keys:app/*"]);
     let as_bob = |args: &[&str]| {
@@ -108,6 +113,9 @@ fn a_saved_token_is_not_sent_to_another_cluster() {
             assert_eq!(warned, proxy.url == forward.url, "{words}: {}", stderr(&output));
         }
     }
+    let watch = at(&forward, "kv watch --timeout 2", "");
+    assert_eq!(watch.status.code(), Some(3), "{}", stderr(&watch));
+    assert!(!forward.rules().received.contains(&token));
     assert_eq!(at(&forward, "logout", "").status.code(), Some(1));
     assert_eq!(saved(home)[&forward.url], token);
     ours.stop();

@@ -76,15 +76,20 @@ pub(super) fn is_given(file: Option<&Path>) -> bool {
     file.is_some() || variable(TOKEN).is_some()
 }
 
+/// The token of an endpoint. The caller must check [`client::issuer`] before it sends the token.
+pub(super) fn token_of(endpoint: &str) -> Option<String> {
+    client::shown(endpoint)?.strip_prefix(&bearer("")).map(str::to_owned)
+}
+
 /// The token that may be sent to all these endpoints, if there is one.
 pub(super) async fn token_for(endpoints: &[String]) -> Option<String> {
-    let mut shown = endpoints.iter().map(|endpoint| client::shown(endpoint));
-    let first = shown.next()??;
-    let token = first.strip_prefix(&bearer(""))?;
+    let token = token_of(endpoints.first()?)?;
+    let is_shared = endpoints.iter().all(|endpoint| token_of(endpoint).as_ref() == Some(&token));
     // A connection has no credentials if its node belongs to another cluster than the token.
-    let connections = join_all(endpoints.iter().map(|endpoint| Client::connect(endpoint))).await;
+    let saved = endpoints.iter().filter(|endpoint| client::issuer(endpoint).is_some());
+    let connections = join_all(saved.map(|endpoint| Client::connect(endpoint))).await;
     let accepted = connections.iter().flatten().all(|client| client.shown.is_some());
-    (accepted && shown.all(|other| other.as_ref() == Some(&first))).then(|| token.to_owned())
+    (is_shared && accepted).then_some(token)
 }
 
 /// Sets this process's credentials and default endpoints. An explicit token takes precedence over
