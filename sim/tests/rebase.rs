@@ -106,7 +106,7 @@ fn patches_follow_their_sources_and_conflicts_are_listed() {
     assert_eq!(String::from_utf8_lossy(&told), "2 of 3 patches apply, 2 of them regenerated\n");
     assert_eq!(
         String::from_utf8_lossy(&listed),
-        "clash: conflicts in core/src/quorum.rs (src/rules.rs: no single place for: a > b)\n"
+        "clash: conflicts in core/src/quorum.rs (src/rules.rs: no unique match for: a > b)\n"
     );
 
     let half = repository.read("sim/mutants/half.patch");
