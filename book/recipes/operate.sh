@@ -26,7 +26,7 @@ section 'Stop and start a node'
 stop n3
 is n3 2 unreachable
 start n3
-within 10 curl -fs http://127.0.0.1:7602/readyz
+holdfast health --wait --timeout 30
 
 section 'Move a node'
 stop n3
@@ -142,6 +142,7 @@ within 15 holdfast kv put colour green
 section 'Back up'
 mkdir /backup
 typed
+typed
 mv /backup/*.image /backup/2026-12-22.image
 # shellcheck disable=SC2046 # process ids
 kill $(jobs -p)
@@ -182,6 +183,7 @@ Troubleshooting|
 Cluster problems|
 Frequent leader changes|needs a slow network or disk; see net/scripts/slow_disk.sh
 A member is lagging|the member catches up automatically
+A Raft group is unhealthy|needs a broken group; see net/tests/health.rs
 Replicas have diverged|needs a modified store; see net/tests/states.rs
 `log diff` reports a safety violation|a correct node cannot reach this state
 Storage problems|
@@ -191,6 +193,7 @@ The data directory disappeared|
 Corrupt log entries|needs a corrupt log; see net/tests/damage.rs
 A member is fenced|needs a corrupt log; see net/tests/damage.rs
 Partition directories are not deleted|
+An import was interrupted|needs a killed import; see net/tests/backup.rs
 The cluster already exists without this node|`cluster join` is run above
 A peer belongs to another cluster|needs a second cluster; see net/tests/strangers.rs
 A node stops at an unknown entry type|needs a newer build
