@@ -313,7 +313,12 @@ impl Client {
             Ok(request) => request,
             Err(e) => return Ok(Err(no_answer(e.to_string()))),
         };
-        let (parts, mut body) = match timeout(silence, self.sender.send_request(request)).await {
+        // The connection may still be finishing an earlier response.
+        let sent = async {
+            self.sender.ready().await?;
+            self.sender.send_request(request).await
+        };
+        let (parts, mut body) = match timeout(silence, sent).await {
             Ok(Ok(answer)) => answer.into_parts(),
             Ok(Err(e)) => return Ok(Err(no_answer(e.to_string()))),
             Err(_) => return Ok(Err(silent())),

@@ -45,6 +45,16 @@ pub(super) fn ranked(mut endpoints: Vec<String>) -> Vec<String> {
     endpoints
 }
 
+/// The endpoints with a responsive one first, for commands that manage their own connections.
+pub(super) async fn responsive_first(endpoints: Vec<String>) -> Vec<String> {
+    if endpoints.len() > 1
+        && let Ok(live) = race(&endpoints, HEAD_START, PROBE_TIMEOUT).await
+    {
+        promote(&live.endpoint);
+    }
+    ranked(endpoints)
+}
+
 /// A connection to a node that has just responded.
 pub(super) struct Live {
     pub(super) endpoint: String,
