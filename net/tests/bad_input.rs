@@ -202,7 +202,7 @@ fn a_list_that_names_a_stranger_is_told_so() {
     let both = format!("{own},alpha=127.0.0.1:{}", ports + 2);
     let node = Process::start(serve("beta", &both, ports, dir.path(), &new));
     node.wait_for_line("whom the log does not know", |line| {
-        line.contains("lists alpha, who the log does not know") && line.contains("the log counts")
+        line.contains("lists alpha, which the log does not list") && line.contains("the log counts")
     });
 }
 

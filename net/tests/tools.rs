@@ -102,7 +102,8 @@ fn two_members_are_compared_while_they_run_and_when_they_have_parted() {
     let (a, b) = (one.to_str().expect("UTF-8"), two.to_str().expect("UTF-8"));
     let text = holdfast(&["log", "diff", a, b]);
     assert!(
-        stdout(&text).contains("SAFETY VIOLATION: two different entries of one term"),
+        stdout(&text).contains("SAFETY VIOLATION: index")
+            && stdout(&text).contains("two different entries of the same term"),
         "{}",
         stdout(&text)
     );
