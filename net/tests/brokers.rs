@@ -71,7 +71,7 @@ fn a_lease_has_one_holder_over_an_election_and_passes_on_with_a_higher_number() 
     assert_eq!((status, &refused["code"]), (409, &json!("lease_held")), "{refused}");
     assert_eq!(with_fence(&trio, other, "heartbeat", ("first", &first)), (200, first.clone()));
     assert_eq!(with_fence(&trio, one, "release", ("second", &first)).1["code"], "lease_lost");
-    assert!(stderr(&trio.run(&["broker", "forget", "n3"])).contains("lives"));
+    assert!(stderr(&trio.run(&["broker", "forget", "n3"])).contains("still holds its lease"));
 
     assert_eq!(with_fence(&trio, one, "release", ("first", &first)).0, 200);
     let (_, second) = register(&trio, other, "second", 2000);

@@ -77,6 +77,11 @@ fn acknowledged_writes_outlive_the_cluster_and_a_killed_dev_takes_its_nodes_alon
         assert!(!report[key].is_null(), "{key} in {report}");
     }
     assert!(report["longest_gap_ms"].is_number() && report["errors"].is_number(), "{report}");
+    // On a busy machine one second of load is too few entries for a snapshot.
+    eventually("a snapshot", || {
+        http(dev.http, "PUT", "/v1/kv/filler", b"x");
+        (metric(dev.http, "holdfast_snapshot_index") > 0).then_some(())
+    });
 
     kill(dev.process.pid(), Signal::KILL);
     dev.process.ended();

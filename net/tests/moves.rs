@@ -194,7 +194,7 @@ fn what_a_dead_node_has_is_given_up_on_an_explicit_word_alone_and_kept_there() {
         (copies(dir.path(), "n3", "topics", "orders").len() == 2).then_some(())
     });
     let refused = dev.run(&["node", "drain", "n3", "--lost", "--yes"]);
-    assert!(stderr(&refused).contains("n3 answers"), "{}", stderr(&refused));
+    assert!(stderr(&refused).contains("n3 is reachable"), "{}", stderr(&refused));
     let line = killed(&dev, "n3");
     eventually("the leader misses it", || {
         let nodes = dev.json(&["node", "list", "--json"]);
