@@ -16,7 +16,7 @@ use holdfast_consensus::MemberId;
 use holdfast_fsm::backup::{BackupError, Contents, Verifier};
 use holdfast_fsm::records::TableId;
 use holdfast_log::{HomeError, HomeOptions, LogOptions};
-use hyper::{Method, StatusCode};
+use hyper::StatusCode;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
@@ -25,8 +25,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// How long an endpoint may take to answer a liveness probe, if there is another one to try.
-const ALIVE_WITHIN: Duration = Duration::from_secs(2);
 /// How often progress is reported.
 const TELL_EVERY: Duration = Duration::from_secs(2);
 
@@ -207,14 +205,13 @@ async fn download(args: &ExportArgs) -> Result<Contents, Failure> {
     // An image may be large, so the timeout limits silence and not the whole transfer.
     let silence = args.client.timeout()?;
     let level = if args.local { "local" } else { "linearizable" };
-    let endpoints = args.client.endpoints();
+    let endpoints = super::failover::responsive_first(args.client.endpoints()).await;
     // Each node gets to report its own error before the client gives up on it.
     let within = silence.mul_f64(0.9).as_millis() / endpoints.len().max(1) as u128;
     let mut attempts: VecDeque<_> =
         endpoints.iter().map(|at| (at, !args.without_streams)).collect();
     while let Some((endpoint, streams)) = attempts.pop_front() {
-        let alive = if attempts.is_empty() { silence } else { silence.min(ALIVE_WITHIN) };
-        let mut client = match connect(endpoint, alive).await {
+        let mut client = match Client::connect(endpoint).await {
             Ok(client) => client,
             Err(e @ ClientError::Endpoint(_)) => return Err(Failure::usage(e.to_string())),
             Err(e) => {
@@ -240,13 +237,6 @@ async fn download(args: &ExportArgs) -> Result<Contents, Failure> {
         }
     }
     Err(last)
-}
-
-/// Connects to a node that is responsive.
-async fn connect(endpoint: &str, within: Duration) -> Result<Client, ClientError> {
-    let mut client = Client::connect(endpoint).await?;
-    client.request(Method::GET, "/livez", bytes::Bytes::new(), within).await?;
-    Ok(client)
 }
 
 fn rejected(endpoint: &str, answer: &Answer) -> Failure {
