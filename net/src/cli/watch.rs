@@ -1,11 +1,10 @@
 //! `holdfast kv watch`: prints changes as they happen, and fails over between nodes.
 
-use super::credentials::token_for;
+use super::credentials::token_of;
 use super::data::shown;
 use super::{ClientArgs, Failure, print_line};
-use crate::client::{authority, given_trust};
+use crate::client::{authority, given_trust, issuer};
 use crate::stderr::say;
-use futures_util::future::try_join_all;
 use holdfast_client::watch::{Change, Endpoint, Position, Update, Watch};
 use holdfast_client::{Credentials, Error};
 use serde_json::json;
@@ -17,7 +16,7 @@ pub(super) async fn watch(
     from: Option<u64>,
     after: Option<Position>,
 ) -> Result<(), Failure> {
-    let endpoints = try_join_all(client.endpoints().into_iter().map(endpoint)).await?;
+    let endpoints = client.endpoints().into_iter().map(endpoint).collect::<Result<_, _>>()?;
     let after = after.or(from.map(|from| Position::from(from.saturating_sub(1))));
     let watch = Watch::open(endpoints, prefix, after, client.timeout()?).await;
     let mut watch = watch.map_err(failure)?;
@@ -39,10 +38,10 @@ pub(super) async fn watch(
     }
 }
 
-async fn endpoint(url: String) -> Result<Endpoint, Failure> {
+fn endpoint(url: String) -> Result<Endpoint, Failure> {
     authority(&url).map_err(|e| Failure::usage(e.to_string()))?;
-    let token = token_for(std::slice::from_ref(&url)).await;
-    Endpoint::new(&url, Credentials { tls: given_trust(), token }).map_err(failure)
+    let credentials = Credentials { tls: given_trust(), token: token_of(&url) };
+    Ok(Endpoint::new(&url, credentials).map_err(failure)?.expect_cluster(issuer(&url)))
 }
 
 fn failure(error: Error) -> Failure {

@@ -35,6 +35,8 @@ pub struct Endpoint {
     /// The path prefix of a proxy, or empty.
     path: String,
     token: Option<String>,
+    /// The id of the only cluster that may receive the token.
+    cluster: Option<String>,
 }
 
 impl fmt::Debug for Endpoint {
@@ -96,11 +98,23 @@ impl Endpoint {
                 Tls::new(Files::from_environment()).map_err(|e| Error::Invalid(e.to_string()))?,
             ),
         };
-        Ok(Self { to: Target::new(&url, tls), path: url.path, token: credentials.token })
+        Ok(Self {
+            to: Target::new(&url, tls),
+            path: url.path,
+            token: credentials.token,
+            cluster: None,
+        })
+    }
+
+    /// Checks on every connection that the node belongs to the cluster with this id, before the
+    /// token is sent. Nodes of earlier releases report no id, and are accepted.
+    #[must_use]
+    pub fn expect_cluster(self, cluster: Option<String>) -> Self {
+        Self { cluster, ..self }
     }
 
     pub(super) const fn of(to: Target, token: Option<String>) -> Self {
-        Self { to, path: String::new(), token }
+        Self { to, path: String::new(), token, cluster: None }
     }
 
     /// Sends a watch request and waits for its first event.
@@ -133,6 +147,21 @@ impl Endpoint {
         let (mut sender, connection) = handshake(TokioIo::new(stream)).await?;
         // The task ends when the request or its response is dropped. Its errors reach us through those.
         tokio::spawn(connection);
+        if let Some(expected) = &self.cluster {
+            let probe = Request::get(format!("{}/livez", self.path)).header(HOST, &self.to.at);
+            let (head, body) = sender.send_request(probe.body(Empty::new())?).await?.into_parts();
+            match head.headers.get("holdfast-cluster") {
+                Some(id) if id != expected.as_str() => {
+                    return Err("it is not a member of the cluster that issued the token".into());
+                }
+                None if !head.status.is_success() => {
+                    return Err(format!("/livez returned {}", head.status).into());
+                }
+                _ => {}
+            }
+            Limited::new(body, ERROR_MAX).collect().await?;
+            sender.ready().await?;
+        }
         let mut request =
             Request::get(format!("{}/v1/watch?{query}", self.path)).header(HOST, &self.to.at);
         if let Some(token) = &self.token {
