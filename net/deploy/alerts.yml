@@ -18,7 +18,9 @@ groups:
         annotations:
           summary: 'There is no leader in group {{ $labels.group }} ({{ $labels.group_name }}) of cluster {{ $labels.cluster_id }}. The group accepts no writes.'
       - alert: HoldfastMemberDown
-        expr: avg by (cluster_id, member) (holdfast_member_up) <= 0.5
+        expr: >-
+          avg by (cluster_id, member) (holdfast_member_up) <= 0.5
+          or max by (cluster_id, member) (holdfast_member_silent_seconds) > 10
         for: 1m
         labels: {severity: warning}
         annotations:

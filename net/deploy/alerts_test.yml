@@ -45,6 +45,16 @@ tests:
       - {eval_time: 6m, alertname: HoldfastMemberDown, exp_alerts: [
           {exp_labels: {severity: warning, cluster_id: a, member: n3},
            exp_annotations: {summary: 'Member n3 of cluster a is down or unreachable.'}}]}
+  - name: HoldfastMemberDown for a hung member that keeps its connections
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_member_up{instance="n1",cluster_id="a",member="n3"}', values: '1x9'}
+      - {series: 'holdfast_member_silent_seconds{instance="n1",cluster_id="a",member="n3"}', values: '0x4 60+60x4'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: HoldfastMemberDown, exp_alerts: []}
+      - {eval_time: 6m, alertname: HoldfastMemberDown, exp_alerts: [
+          {exp_labels: {severity: warning, cluster_id: a, member: n3},
+           exp_annotations: {summary: 'Member n3 of cluster a is down or unreachable.'}}]}
   - name: HoldfastClusterDown
     interval: 1m
     input_series:

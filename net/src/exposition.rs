@@ -26,6 +26,7 @@ const FAMILIES: &[(&str, &str, &str)] = &[
     ("holdfast_peer_lag_entries", "gauge", "Replication lag of a member in entries, reported by the leader"),
     ("holdfast_peer_queue_bytes", "gauge", "Bytes queued for a peer"),
     ("holdfast_member_up", "gauge", "1 if the member is this node or is connected to it"),
+    ("holdfast_member_silent_seconds", "gauge", "Time since the member last responded to this leader"),
     ("holdfast_member_below_floor", "gauge", "1 on the leader while the member's build blocks newer entry types"),
     ("holdfast_raft_running", "gauge", "1 if the Raft group runs on this node"),
     ("holdfast_raft_healthy", "gauge", "1 if this node's replica of the Raft group is ready and has disk space"),

@@ -1,6 +1,6 @@
 //! Metrics and log lines that alerts depend on.
 
-use crate::common::{Dev, PATIENCE, binary, eventually, http, http_with, metric};
+use crate::common::{Dev, PATIENCE, binary, eventually, http, http_with, kill, metric};
 use crate::released::Trio;
 use bytes::Bytes;
 use holdfast_consensus::message::Outcome;
@@ -108,6 +108,9 @@ fn no_counter_appears_late_and_a_dead_member_is_reported() {
     let port = trio.port;
     let up = |name: &str| labelled(port, "holdfast_member_up", &format!("member=\"{name}\""));
     eventually("n3 is up", || (up("n3") == Some(1)).then_some(()));
+    kill(trio.node(2).pid(), rustix::process::Signal::STOP);
+    let silent = |node| labelled(port + node, "holdfast_member_silent_seconds", "member=\"n3\"");
+    eventually("the leader reports the hang", || (0..2).find(|node| silent(*node) >= Some(2)));
     trio.kill(2);
     eventually("n3 is down", || (up("n3") == Some(0)).then_some(()));
     assert_eq!(up("n1"), Some(1));

@@ -107,7 +107,9 @@ pub(super) fn render(groups: &[GroupHealth], with_members: bool) -> String {
             let why = replica.reason.as_deref().unwrap_or(&replica.role);
             lines.push(format!("  {}: {why}", replica.node));
         }
-        if group.health == Health::Unavailable && group.name == STREAMS {
+        // Without a metadata leader, the streams are not the first thing to repair.
+        let metadata_works = groups.iter().any(|it| it.group == 0 && it.leader.is_some());
+        if group.health == Health::Unavailable && group.name == STREAMS && metadata_works {
             lines.push(format!(
                 "  Start the members that are down. If a majority is permanently lost, use `holdfast recover`, or \
                  discard all streams with `holdfast stream abandon --group {}`.",

@@ -129,6 +129,18 @@ fn cluster_gauges(node: &Node, groups: &[Replica]) -> String {
         gauge(&mut out, &format!("holdfast_member_up{labels}"), u64::from(up));
         gauge(&mut out, &format!("holdfast_member_below_floor{labels}"), u64::from(below));
     }
+    // A hung member keeps its connections, so only the leader notices it.
+    let leading = published.leads_since.map_or(0, |at| crate::clock::now().saturating_sub(at));
+    let mut silent = BTreeMap::<String, u64>::new();
+    for peer in &status.peers {
+        let micros = peer.silent.unwrap_or(leading);
+        let least = silent.entry(status.membership.name_of(peer.member)).or_insert(micros);
+        *least = micros.min(*least);
+    }
+    for (name, micros) in silent {
+        let series = format!("holdfast_member_silent_seconds{{{cluster},member=\"{name}\"}}");
+        gauge(&mut out, &series, micros / 1_000_000);
+    }
     out
 }
 
