@@ -110,7 +110,7 @@ fn every_order_may_be_given_twice_to_a_follower_and_one_without_a_majority_is_re
     cluster.kill(2);
     is_missed(&cluster, "n3");
     let why = last_words(&cluster.run(1, &["cluster", "leave", "n2", "--timeout", "4"]), 3);
-    assert!(why.contains("no majority") && why.ends_with("silent: n3"), "{why}");
+    assert!(why.contains("no majority") && why.ends_with("unresponsive: n3"), "{why}");
     cluster.start(3, &[]);
     twice(&cluster, &["replace", "n3", "--with", "n4"]);
     assert_eq!(cluster.voters(0), ["n1", "n2", "n4"]);
@@ -157,7 +157,7 @@ fn an_order_that_has_changed_nothing_does_not_say_that_it_has() {
     };
     let told = [said(&["replace", follower]), said(&["join", follower, "--learner"])];
     assert!(
-        told[0].contains("nobody waits to replace it") && told[1].contains("votes"),
+        told[0].contains("nobody waits to replace it") && told[1].contains("already a voter"),
         "{told:?}"
     );
 }

@@ -92,7 +92,7 @@ fn retention_reaches_every_replica_and_a_reader_hears_what_it_has_missed() {
     said(&trio, "append clicks a b c d");
     let read = run(&trio, "read clicks --consumer slow");
     assert_eq!(stdout(&read), "c\nd\n");
-    assert!(stderr(&read).contains("2 events were removed"), "{}", stderr(&read));
+    assert!(stderr(&read).contains("removed 2 events"), "{}", stderr(&read));
     // Nobody writes from here on.
     said(&trio, "alter clicks --retention 500ms");
     for port in trio.port..trio.port + 3 {
