@@ -20,6 +20,10 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_m
 const SHARE_MIN: Duration = Duration::from_secs(1);
 /// With less time left nothing is tried again: a write that is cut short turns a certain refusal into a doubt.
 const WORTH_A_TRY: Duration = Duration::from_millis(100);
+/// A rejected write is not sent again with less time left than this, or than a third of the timeout.
+const WORTH_A_WRITE: Duration = Duration::from_millis(500);
+/// The time that a short request leaves for the node's response to arrive, at most.
+const RESPONSE_MARGIN: Duration = Duration::from_millis(250);
 /// A person who waits for longer is told why.
 const SILENT: Duration = Duration::from_secs(1);
 
@@ -78,12 +82,13 @@ async fn fail_over(
     let until = started + args.timeout()?;
     let left = || until.saturating_duration_since(Instant::now());
     let mut last = Failure::environment("the request timed out");
-    for round in 0.. {
+    'rounds: for round in 0.. {
         for remaining in (1..=endpoints.len()).rev() {
             if left().is_zero() || round > 0 && left() < WORTH_A_TRY {
                 break;
             }
-            let (result, reached) = request.attempt(&endpoints, remaining, (started, until)).await;
+            let attempt = request.attempt(&endpoints, remaining, (started, until)).await;
+            let Some((result, reached)) = attempt else { break 'rounds };
             match result {
                 Ok(answer) if !request.is_open(&answer) => {
                     reached.iter().for_each(|endpoint| failover::promote(endpoint));
@@ -184,6 +189,8 @@ struct Sent<'a> {
     repeatable: bool,
     /// An attempt that may have taken effect, or may yet.
     doubt: Option<Failure>,
+    /// The write was rejected, and so far has certainly had no effect.
+    rejected: bool,
     /// The cluster id that the last probed node reported.
     cluster: Option<String>,
 }
@@ -197,7 +204,7 @@ impl<'a> Sent<'a> {
         let key = if keyed && ask.method != Method::GET { random() } else { None };
         let key = key.map(|(a, b)| format!("\"{a:016x}{b:016x}\""));
         let key = key.and_then(|key| HeaderValue::try_from(key).ok());
-        Self { ask, key, tag, repeatable: false, doubt: None, cluster: None }
+        Self { ask, key, tag, repeatable: false, doubt: None, rejected: false, cluster: None }
     }
 
     fn writes(&self) -> bool {
@@ -218,19 +225,19 @@ impl<'a> Sent<'a> {
     }
 
     /// Sends the request to one responsive node, and returns the result with that node's endpoint.
-    /// `remaining` counts the attempts that this round has left.
+    /// `remaining` counts the attempts that this round has left. Returns `None` if it is too late.
     async fn attempt(
         &mut self,
         endpoints: &[String],
         remaining: usize,
         (started, until): (Instant, Instant),
-    ) -> (Result<Answer, ClientError>, Option<String>) {
+    ) -> Option<(Result<Answer, ClientError>, Option<String>)> {
         let left = || until.saturating_duration_since(Instant::now());
         let within = match endpoints {
             // There is no choice, and a read needs no probe.
             [only] if !self.writes() => {
                 let read = async { self.exchange(&mut Client::connect(only).await?, left()).await };
-                return (read.await, None);
+                return Some((read.await, None));
             }
             [_] => left(),
             // Later attempts wait longer, in case all nodes are slow.
@@ -239,12 +246,18 @@ impl<'a> Sent<'a> {
         // So does the head start, or a nearby node without a quorum would win every race.
         let head_start = HEAD_START.max(started.elapsed() / 4);
         match failover::race(&failover::ranked(endpoints.to_vec()), head_start, within).await {
+            // Checked after the probe, which may have used up the time.
+            Ok(_) if self.rejected && left() < WORTH_A_WRITE.min((until - started) / 3) => None,
             Ok(live) => {
                 let (endpoint, time) =
                     (live.endpoint.clone(), Share::of(left(), remaining, self.writes()));
-                (self.send(live, time).await, Some(endpoint))
+                let result = self.send(live, time).await;
+                self.rejected = self.writes()
+                    && self.doubt.is_none()
+                    && result.as_ref().is_ok_and(is_harmless_refusal);
+                Some((result, Some(endpoint)))
             }
-            Err(e) => (Err(e), None),
+            Err(e) => Some((Err(e), None)),
         }
     }
 
@@ -286,7 +299,7 @@ impl<'a> Sent<'a> {
     async fn exchange(&self, client: &mut Client, left: Duration) -> Result<Answer, ClientError> {
         let ask = &self.ask;
         // The server gives up a little earlier, so that its own words arrive.
-        let server = left.mul_f64(0.9).as_millis().max(1);
+        let server = (left - (left / 10).max(RESPONSE_MARGIN.min(left / 4))).as_millis().max(1);
         let joint = if ask.path.contains('?') { '&' } else { '?' };
         let waits = ["/v1/kv", "/v1/topics", "/v1/txn", "/v1/confirm", "/v1/streams"];
         let path = match waits.iter().any(|path| ask.path.starts_with(path)) {
