@@ -236,7 +236,7 @@ fn a_transaction_says_what_it_did_or_what_is_wrong_with_it() {
             &format!(r#"{{"then": [{get}, {{"delete": {{"key": ""}}}}]}}"#),
         ),
         (400, "else[0]: a time to live", r#"{"else": [{"renew": {"key": "a", "ttl_ms": 0}}]}"#),
-        (400, "then[0]: keys that begin", r#"{"then": [{"get": {"key": "_holdfast/ttl/of/a"}}]}"#),
+        (400, "then[0]: keys that start", r#"{"then": [{"get": {"key": "_holdfast/ttl/of/a"}}]}"#),
     ] {
         let (found, why) = txn(body);
         let message = why["message"].as_str().expect("a message");
