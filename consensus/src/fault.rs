@@ -32,7 +32,7 @@ pub enum Refusal {
     #[error("the command exceeds the maximum entry size")]
     TooLarge,
     /// A quorum confirmed the leader, but its state cannot answer the query.
-    #[error("the leader cannot answer the question from its state now")]
+    #[error("the leader cannot answer the query from its current state")]
     NoAnswer,
     /// Leadership can only be handed to a voter.
     #[error("the target of the leadership transfer is not a voter")]
@@ -41,9 +41,9 @@ pub enum Refusal {
 
 /// The remedy for a member whose files are unusable and cannot be restored. It is a full sentence that follows
 /// the one about restoring the files.
-pub const REPLACEMENT: &str = "If that is not possible, and a majority of the others runs, give its place to an empty \
-     node: move everything but the folder `data` out of its directory, start it, and run `holdfast cluster replace` \
-     with its name";
+pub const REPLACEMENT: &str = "If that is not possible, and a majority of the other members is running, replace this \
+     member with an empty node: move everything but the folder `data` out of its directory, start it, and run \
+     `holdfast cluster replace` with its name";
 
 /// The former name of [`REPLACEMENT`].
 #[deprecated(note = "members can be replaced: use REPLACEMENT")]
@@ -56,7 +56,7 @@ pub const NEVER_OLDER: &str =
 /// A fault of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum LogFault {
-    /// No space was left; nothing of the batch counts.
+    /// No space was left; no part of the batch was stored.
     #[error("no space left for the log: {detail}")]
     Full {
         /// The operation and file.
@@ -76,17 +76,17 @@ pub enum LogFault {
         detail: String,
     },
     /// Entries exist but are corrupt.
-    #[error("log entries {first}..={last} are damaged: {detail}")]
+    #[error("log entries {first}..={last} are corrupt: {detail}")]
     Damaged {
-        /// First damaged index.
+        /// First corrupt index.
         first: Index,
-        /// Last damaged index.
+        /// Last corrupt index.
         last: Index,
         /// File, offset and what was found.
         detail: String,
     },
     /// The log is fenced: it rejects writes and its files stay unchanged.
-    #[error("the log is held and takes no write: {why}")]
+    #[error("the log is fenced and rejects writes: {why}")]
     Held {
         /// What cannot be verified, and the remedy.
         why: String,
@@ -97,7 +97,7 @@ pub enum LogFault {
         /// First index still stored.
         first: Index,
     },
-    /// The directory or a file cannot be used; the message names the thing and the remedy.
+    /// The directory or a file cannot be used; the message names the cause and the remedy.
     #[error("{0}")]
     Refused(String),
 }
@@ -188,7 +188,7 @@ pub enum StopReason {
     /// The log failed and could not be reopened.
     #[error("the log failed and could not be reopened: {0}")]
     Log(LogFault),
-    /// An operator must decide; the text names the thing and the remedy.
+    /// An operator must decide; the text names the cause and the remedy.
     #[error("{0}")]
     NeedsOperator(String),
 }

@@ -588,7 +588,7 @@ fn from_head(head: Head, rest: &mut Bytes) -> Result<Message, FrameError> {
 /// Refuses a question or an answer that no member would send.
 fn bounded(payload: &Bytes, max: usize) -> Result<(), FrameError> {
     if payload.len() > max {
-        return Err(FrameError::Malformed("a question or an answer beyond its bound"));
+        return Err(FrameError::Malformed("a query or response exceeds its size limit"));
     }
     Ok(())
 }

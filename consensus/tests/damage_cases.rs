@@ -195,7 +195,7 @@ fn a_held_member_changes_nothing_and_still_gives_entries_back() {
     pass(&mut world, 5 * SECOND);
     assert_eq!(world.status(damaged).damaged, None, "a held member serves reads for repair");
     assert_eq!(world.leader(), None, "but it votes for nobody");
-    assert!(world.status(held).not_ready.is_some_and(|why| why.contains("held")));
+    assert!(world.status(held).not_ready.is_some_and(|why| why.contains("fenced")));
     world.start(third);
     pass(&mut world, 5 * SECOND);
     assert!(world.leader().is_some());

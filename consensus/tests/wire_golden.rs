@@ -208,7 +208,7 @@ fn questions_and_answers_beyond_their_bounds_neither_encode_nor_decode() {
             Message::ConfirmReply { ticket, result: Ok(said) },
         ]
     };
-    let refused = FrameError::Malformed("a question or an answer beyond its bound");
+    let refused = FrameError::Malformed("a query or response exceeds its size limit");
     for fits in message(CONFIRM_QUESTION_MAX, CONFIRM_ANSWER_MAX) {
         let body = wire::encode_message(&fits).expect("the bound itself is allowed");
         assert_eq!(wire::decode_message(&body), Ok(fits));

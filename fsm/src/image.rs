@@ -1,4 +1,4 @@
-//! A pinned image of the state, streamed while entries go on being applied.
+//! A pinned image of the state, streamed while new entries are applied.
 
 use crate::digest::record_hash;
 use crate::header::{HEADER_KEY, Header};
@@ -51,7 +51,7 @@ impl Image {
         &self.reader
     }
 
-    /// The last entry whose effects it holds.
+    /// The last entry that the image includes.
     #[must_use]
     pub fn applied(&self) -> LogId {
         self.reader.header.last

@@ -15,11 +15,12 @@ use holdfast_command::{Command, Once, OnceAnswer, Ticket};
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{Entry, Micros};
 
-/// An answer is forgotten after this long, in microseconds of log time (24 hours).
+/// The maximum time a response is retained, in microseconds of log time (24 hours).
 pub const KEPT_AT_MOST: Micros = 24 * 3_600_000_000;
-/// No answer is forgotten sooner, in microseconds of log time (one minute), however many there are.
+/// The minimum time a response is retained, however many there are, in microseconds of log time
+/// (one minute).
 pub const KEPT_AT_LEAST: Micros = 60_000_000;
-/// Most answers at a time. One more takes the place of the oldest.
+/// The maximum number of retained responses. A new one evicts the oldest.
 pub const ANSWERS_MAX: u64 = 1 << 17;
 /// Largest value that a kept answer repeats, in bytes.
 const REPEATED_MAX: usize = 256;

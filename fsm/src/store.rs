@@ -515,7 +515,7 @@ impl Reader {
         let header = &self.header;
         if (digest, counts) != (header.digest, header.counts) {
             return Err(StoreFault::Untrusted(format!(
-                "at entry {} its header says digest {:032x} and rows {:?}, its records say {digest:032x} and {:?}",
+                "at entry {} its header has digest {:032x} and rows {:?}, but its records have {digest:032x} and {:?}",
                 header.last, header.digest, header.counts.0, counts.0,
             )));
         }

@@ -151,7 +151,7 @@ fn leads_nowhere(link: &str) {
     let refused =
         entrance::open(disk.clone(), &home_options(), options_of).err().expect("it refuses");
     assert!(
-        refused.1.to_string().contains(&format!("`{link}` is a link to nothing")),
+        refused.1.to_string().contains(&format!("`{link}` is a dangling link")),
         "{}",
         refused.1
     );
@@ -168,7 +168,7 @@ fn a_file_in_the_place_of_a_directory_and_a_directory_in_the_place_of_the_lock_a
         let rest = files.into_iter().filter(|(path, _)| !path.starts_with(&prefix));
         let disk = MemDisk::from_files(rest.chain([(dir.to_owned(), vec![1])]).collect());
         let why = refusal(&disk, &disk, dir);
-        assert!(why.contains(&format!("`{dir}` is no directory")), "{why}");
+        assert!(why.contains(&format!("`{dir}` is not a directory")), "{why}");
         assert!(why.contains("move it out of the data directory"), "{why}");
     }
 }

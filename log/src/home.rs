@@ -93,9 +93,7 @@ pub trait Admit<D: Disk> {
 /// [`HomeError::Disk`] if that cannot be persisted.
 pub fn hold<D: Disk>(disk: &D, why: &str) -> Result<(), HomeError> {
     let written = crate::recovery::hold(disk, why);
-    written.map_err(|e| {
-        HomeError::Disk(format!("failed to record why this member is held (fenced): {e}"))
-    })
+    written.map_err(|e| HomeError::Disk(format!("failed to record why this member is fenced: {e}")))
 }
 
 /// Returns a group's path within the data directory. Group 0 is at the root, `""`.

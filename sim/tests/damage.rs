@@ -157,7 +157,7 @@ fn a_held_member_promises_nothing_and_gives_back_what_others_lost() {
     script.start_all();
     script.run_until_serving().expect("the others lead, with what the held one gives back");
     let status = script.status(held).expect("it runs");
-    assert!(status.held.is_some() && status.not_ready.expect("not ready").contains("held"));
+    assert!(status.held.is_some() && status.not_ready.expect("not ready").contains("fenced"));
     assert_eq!(status.role, RoleKind::Follower);
     write(&mut script, leader, 10);
     script.run_for(2 * SECOND).expect("every property holds");

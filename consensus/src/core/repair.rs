@@ -277,7 +277,7 @@ impl Core {
         if known.iter().any(|hole| hole.index == end && hole.known.is_none()) {
             return shared.stop(StopReason::NeedsOperator(format!(
                 "the last entry {} of the log does not verify, and its checksum is lost: restart \
-                 this member, which is then held until it is replaced",
+                 this member, which is then fenced until it is replaced",
                 shared.log.last(),
             )));
         }
@@ -295,7 +295,7 @@ impl Core {
         let hopeless = shared.only_member() && shared.repair.writing.is_empty();
         if hopeless {
             return shared.stop(StopReason::NeedsOperator(
-                "the log of this cluster's only member is damaged: restart it to see what can be done"
+                "the log of this cluster's only member is corrupt: restart it to see the recovery options"
                     .into(),
             ));
         }

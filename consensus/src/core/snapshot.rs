@@ -66,7 +66,7 @@ impl Core {
             return;
         }
         if meta.last.index <= self.shared.commit() && !self.shared.log.may_hold(meta.last) {
-            let detail = format!("the leader's snapshot ends at {}, not held here", meta.last);
+            let detail = format!("the leader's snapshot ends at {}, not stored here", meta.last);
             let at = meta.last.index;
             return self.shared.stop(StopReason::Diverged { at, detail });
         }

@@ -85,7 +85,7 @@ impl State {
         let other = known.is_some_and(|known| entry.identity() != Ok(known));
         if other || !self.may_hold(entry.id) {
             return Err(LogFault::Refused(format!(
-                "entry {} is not the one that is damaged there",
+                "entry {} does not match the corrupt entry at its index",
                 entry.id
             )));
         }
@@ -450,7 +450,7 @@ impl LogReader for MemoryLogReader {
         if hole == Some(from) {
             let run = (from.0..=to.0).take_while(|at| state.holes.contains_key(&Index(*at)));
             let last = run.last().map_or(from, Index);
-            let detail = "damage was asked for".into();
+            let detail = "injected corruption".into();
             return Err(LogFault::Damaged { first: from, last, detail });
         }
         let end = hole.and_then(|index| state.position(index)).unwrap_or(end);

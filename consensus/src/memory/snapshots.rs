@@ -118,7 +118,7 @@ impl SnapshotStore for MemorySnapshots {
             return Err(StoreFault::Snapshot(format!("no snapshot at {} is published", meta.last)));
         };
         if file.corrupt {
-            return Err(StoreFault::Snapshot(format!("the snapshot at {} is damaged", meta.last)));
+            return Err(StoreFault::Snapshot(format!("the snapshot at {} is corrupt", meta.last)));
         }
         let mut at = 0;
         let mut left = file.chunks.clone();
@@ -126,7 +126,7 @@ impl SnapshotStore for MemorySnapshots {
             at += left.remove(0).len() as u64;
         }
         if at != offset {
-            return Err(StoreFault::Snapshot(format!("{offset} is no chunk boundary")));
+            return Err(StoreFault::Snapshot(format!("{offset} is not a chunk boundary")));
         }
         left.reverse();
         Ok(MemorySnapshotReader { left })

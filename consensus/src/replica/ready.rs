@@ -134,7 +134,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             return Some("the replica has stopped".into());
         }
         if let Some(why) = &self.held {
-            return Some(format!("this member is held: {why}"));
+            return Some(format!("this member is fenced: {why}"));
         }
         if let Some(damage) = self.damage_status() {
             return Some(match damage {

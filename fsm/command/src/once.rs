@@ -69,7 +69,7 @@ impl Once {
             })
             .ok_or_else(|| CodecError::Malformed {
                 what: WHAT,
-                why: "the command in it is none that can be carried out once".to_owned(),
+                why: "the inner command does not support exactly-once execution".to_owned(),
             })?
             .command()?;
         Ok((once, command))

@@ -1,4 +1,4 @@
-//! Whether an image is whole: every checksum, the order of the records, and the digest over all of them.
+//! Verifies an image: every checksum, the order of the records, and the digest over all of them.
 
 use super::BackupError;
 use crate::digest::record_hash;

@@ -1,4 +1,4 @@
-//! The rows of a state in a file, one by one in bounded memory, and what two states differ in.
+//! Iterates over the rows of a state file in bounded memory, and compares two states.
 
 use super::BackupError;
 use super::found::next_frame;
@@ -45,7 +45,8 @@ impl<R: Read> Content<R> {
         let mut bytes = [0; 4];
         self.file.read_exact(&mut bytes)?;
         let number = u32::from_le_bytes(bytes);
-        let absurd = || io::Error::new(io::ErrorKind::InvalidData, "a part of absurd length");
+        let absurd =
+            || io::Error::new(io::ErrorKind::InvalidData, "a section has an invalid length");
         (number <= PART_MAX).then_some(number).ok_or_else(absurd)
     }
 

@@ -1,14 +1,14 @@
-//! What must hold before a member opens its data directory for writing: everything that can be known
-//! without writing is looked at first, so that a start that refuses has changed nothing.
+//! Checks that run before a member opens its data directory for writing. All read-only checks come
+//! first, so a rejected start changes nothing.
 //!
-//! Guarantees: whatever is refused here leaves every byte but the lock file's as it was; and what
-//! `explain-restart` foretells passes through the same questions, in the same order.
+//! Guarantees: a rejection modifies no file except the lock file, and `explain-restart` runs the same
+//! checks in the same order.
 //!
-//! Asked, under the directory's lock: can every file be used by this process; do the directories of
-//! the partitions belong to this node; is the store this cluster's; does it fit the log as it lies
-//! there ([`decide`]); and can anybody give back what is damaged ([`refuse_alone`]). A held log is
-//! compared with nothing: it proves too little. A directory that belongs to nobody yet must not hold
-//! the store or the snapshots of somebody: they outlived a log.
+//! With the directory locked, they verify that this process can use every file, that the partition
+//! directories belong to this node, that the store belongs to this cluster and matches the log
+//! ([`decide`]), and that a peer exists to repair corrupt entries ([`refuse_alone`]). A fenced log is too
+//! unreliable to compare with. A directory without an identity must not contain a store or snapshots,
+//! because that means that their log was lost.
 
 use super::decision::{Plan, Refused, StoreFacts, decide};
 use super::explain::Stage;
@@ -29,11 +29,11 @@ use std::io;
 /// The directories beside the data plane's; `""` is the root.
 const DIRS: [&str; 4] = ["", "log", "snap", STORE_DIR];
 
-/// Asks everything first, then opens the log: what [`super::Directory::open`] does, for whoever needs
-/// no more than the [`Home`]. `store` gives the settings of the store for a cluster and epoch.
+/// Runs all checks, then opens the log. Like [`super::Directory::open`], for callers that need
+/// only the [`Home`]. `store` gives the settings of the store for a cluster and epoch.
 ///
 /// # Errors
-/// The part that refuses, and why. Nothing was changed, unless the disk failed while the log was
+/// The stage that failed, and the reason. Nothing was changed, unless the disk failed while the log was
 /// being opened.
 pub fn open<D: Disk>(
     disk: D,
@@ -43,7 +43,7 @@ pub fn open<D: Disk>(
     admitted(disk, 0, options, store, Partitions::Here).map(|(home, _)| home)
 }
 
-/// As [`open`], with what was found out about the store.
+/// As [`open`], and also returns the result of checking the store.
 pub(super) fn admitted<D: Disk>(
     disk: D,
     group: u64,
@@ -108,7 +108,7 @@ impl<D: Disk> Admit<D> for Preflight {
         // Its old member has gone in part, and the new one is not there yet.
         if disk.is_dir(RECOVERY).is_ok() {
             return Err(format!(
-                "a recovery was cut short here (`{RECOVERY}`): nothing was changed; run `holdfast recover` on this data directory again"
+                "a recovery was interrupted here (`{RECOVERY}`): nothing was changed; run `holdfast recover` on this data directory again"
             ));
         }
         if disk.is_dir(IMPORT).is_ok() {
@@ -148,7 +148,7 @@ impl<D: Disk> Admit<D> for Preflight {
             Ok(facts) => facts,
             Err(OpenError::Disk(StoreFault::Poisoned { detail })) => {
                 let why = format!(
-                    "the store cannot be read: {detail}; nothing was changed; look after that file"
+                    "the store cannot be read: {detail}; nothing was changed; check that file"
                 );
                 return self.refuse(Stage::Store, why);
             }
@@ -195,8 +195,8 @@ fn usable_dir<D: Disk>(disk: &D, dir: &str) -> Result<(), String> {
         // A link may lead to a directory elsewhere.
         Ok(false) if disk.list(dir).is_err() => {
             return Err(format!(
-                "`{dir}` is no directory, and the node needs one there: nothing was changed; move it out of the data \
-                 directory"
+                "`{dir}` is not a directory, but the node needs one there: nothing was changed; move it out of the \
+                 data directory"
             ));
         }
         Err(e) => return Err(unusable(&e)),
@@ -214,7 +214,7 @@ fn usable_file<D: Disk>(disk: &D, path: &str) -> Result<(), String> {
         Ok(true) => "a directory",
         Ok(false) => match disk.permits(path) {
             // It is there, and what it leads to is not.
-            Err(e) if e.kind() == io::ErrorKind::NotFound => "a link to nothing",
+            Err(e) if e.kind() == io::ErrorKind::NotFound => "a dangling link",
             Err(e) => return Err(unusable(&e)),
             Ok(()) => return Ok(()),
         },

@@ -88,7 +88,7 @@ impl DigestWalk {
             return Ok(true);
         }
         Err(StoreFault::Untrusted(format!(
-            "at entry {} its header says digest {:032x} and rows {:?}, its records say {:032x} and {:?}",
+            "at entry {} its header has digest {:032x} and rows {:?}, but its records have {:032x} and {:?}",
             header.last, header.digest, header.counts.0, self.digest, self.counts.0,
         )))
     }

@@ -37,11 +37,11 @@ pub struct RealDisk {
     watch: Option<Arc<dyn Watch>>,
 }
 
-/// Somebody who wants to know how long syncs take. It brings the clock along: there is none here.
+/// An observer of sync durations. It supplies the clock, because this crate has none.
 pub trait Watch: Send + Sync + Debug {
     /// The time now in microseconds.
     fn now(&self) -> u64;
-    /// A sync of the file at this relative path took so long, whether or not it succeeded.
+    /// Reports the duration of a sync of the file at this relative path, whether or not it succeeded.
     fn synced(&self, path: &Path, micros: u64);
 }
 
@@ -61,16 +61,16 @@ impl RealDisk {
         Ok(Self { root: Arc::new(root), standing, watch: None })
     }
 
-    /// The same disk, whose syncs are watched: those of files that are opened through it from now on.
+    /// Returns the same disk with an observer for the syncs of all files that are opened afterwards.
     #[must_use]
     pub fn watched(self, watch: Arc<dyn Watch>) -> Self {
         Self { watch: Some(watch), ..self }
     }
 
-    /// A disk rooted at a directory that is made, with its parents, if it does not exist.
+    /// A disk rooted at a directory that is created, with its parents, if it does not exist.
     ///
     /// # Errors
-    /// What the system says.
+    /// The operating system's error.
     pub fn create(root: impl Into<PathBuf>) -> io::Result<Self> {
         let root = root.into();
         let mut missing = Vec::new();
@@ -102,11 +102,11 @@ impl RealDisk {
     }
 
     /// True if some process holds this lock file (see [`Disk::lock`]), even if the file is gone.
-    /// Nothing is written, and no file is made; the lock is shared for a moment, in which nobody
-    /// could take it.
+    /// Writes and creates nothing. It briefly takes a shared lock, during which no other process
+    /// can acquire the lock.
     ///
     /// # Errors
-    /// What the system says.
+    /// The operating system's error.
     pub fn is_locked(&self, path: &str) -> io::Result<bool> {
         let path = self.path(path)?;
         let dir = File::open(holder(&path)).map_err(|e| named("open", holder(&path), &e))?;
@@ -120,12 +120,12 @@ impl RealDisk {
         match file.try_lock_shared() {
             Ok(()) => Ok(false),
             Err(TryLockError::WouldBlock) => Ok(true),
-            Err(TryLockError::Error(e)) => Err(named("look at the lock", &path, &e)),
+            Err(TryLockError::Error(e)) => Err(named("check the lock", &path, &e)),
         }
     }
 
-    /// True if the file system writes changed bytes to a new place (btrfs, ZFS, bcachefs): then a write to a
-    /// file that has its blocks needs space all the same, and a full disk can surprise the node anywhere.
+    /// True on a copy-on-write file system (btrfs, ZFS, bcachefs). There, overwriting allocated blocks
+    /// needs free space, so any write can fail when the disk is full.
     #[must_use]
     pub fn copies_on_write(&self) -> bool {
         space::copies_on_write(&self.root)
@@ -240,7 +240,7 @@ impl Disk for RealDisk {
 
     fn is_dir(&self, path: &str) -> io::Result<bool> {
         let path = self.path(path)?;
-        let meta = fs::symlink_metadata(&path).map_err(|e| named("look at", &path, &e))?;
+        let meta = fs::symlink_metadata(&path).map_err(|e| named("stat", &path, &e))?;
         Ok(meta.is_dir())
     }
 
@@ -320,16 +320,14 @@ impl RealFile {
         };
         Err(io::Error::new(
             io::ErrorKind::NotFound,
-            format!(
-                "{why} while it was in use: nothing that is written to it now would be found again"
-            ),
+            format!("{why} while it was in use: further writes to it would be lost"),
         ))
     }
 
     fn behind_the_end(&self, offset: u64, len: usize) -> io::Error {
         io::Error::new(
             io::ErrorKind::UnexpectedEof,
-            format!("read {}: {len} bytes at {offset} reach behind the end", self.path.display()),
+            format!("read {}: {len} bytes at {offset} extend past the end", self.path.display()),
         )
     }
 }

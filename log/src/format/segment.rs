@@ -349,7 +349,7 @@ impl<'f, F: DiskFile> Walk<'f, F> {
             return Ok(Step::Unchained(at.offset));
         }
         if opening != (header.kind == Kind::Batch) {
-            return Ok(Step::Bad(at.offset, "a batch does not begin where it must".into()));
+            return Ok(Step::Bad(at.offset, "a batch starts at the wrong offset".into()));
         }
         let offset = at.offset;
         at.offset += header.size();

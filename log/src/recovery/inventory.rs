@@ -142,7 +142,7 @@ pub(crate) fn entry_at<F: DiskFile>(
     at: &EntryAt,
 ) -> Result<Entry, LogFault> {
     let Some(source) = found.segments.get(&at.segment).filter(|_| !at.is_hole()) else {
-        return Err(damaged("log", at.offset, index, index, "a damaged entry cannot be copied"));
+        return Err(damaged("log", at.offset, index, index, "a corrupt entry cannot be copied"));
     };
     let mut record = vec![0; usize::try_from(at.size).unwrap_or(usize::MAX)];
     source.file.read_at(at.offset, &mut record).map_err(|e| unread("read the log", &e))?;

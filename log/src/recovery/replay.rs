@@ -120,7 +120,7 @@ pub(super) fn replay(proof: &Proof, cut: &CopyStart) -> (State, Ends, Option<Str
         });
         if n == 0 {
             if opening.is_none() && header.prev.index > Index(0) {
-                let why = "the oldest segment does not say what came before it";
+                let why = "the oldest segment does not record the preceding log state";
                 stop = Some(held(&link.path, FIRST_BATCH, "P10", why));
             }
             state.begin(header, opening.as_ref().unwrap_or(&Meta::default()));

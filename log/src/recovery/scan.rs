@@ -95,7 +95,7 @@ fn read<F: DiskFile>(found: &Inventory<F>, link: &Link, end: Option<u64>) -> io:
             }
             Step::End(offset) => {
                 raw.end = end.unwrap_or(offset);
-                let why = "the file ends before its successor says";
+                let why = "the file is shorter than the next segment records";
                 raw.unread(offset.max(FIRST_BATCH), raw.end, Bytes::Blank, why.into());
                 return Ok(raw);
             }

@@ -243,7 +243,7 @@ impl State {
                 let from = found.header.id.index;
                 // Older segments that held the entry before may be gone: this one stands alone.
                 if from <= self.base.index && from == header.first {
-                    let lost = "the record that says what came before the segment is lost";
+                    let lost = "the record of the log state before this segment is lost";
                     self.begin(header, opening.ok_or(lost)?);
                 } else {
                     self.truncate(from)?;

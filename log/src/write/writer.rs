@@ -96,7 +96,10 @@ impl<D: Disk> Log<D> {
         for batch in batches {
             let at = next;
             let refuse = |what: String| {
-                LogFault::Refused(format!("persist {}: {what}; the log goes on at {at}", batch.seq))
+                LogFault::Refused(format!(
+                    "persist {}: {what}; the log continues at {at}",
+                    batch.seq
+                ))
             };
             if let Some(from) = batch.truncate_from {
                 if from > next || from <= self.state.base.index {

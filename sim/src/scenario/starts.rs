@@ -59,7 +59,7 @@ fn misfits(own: &Files, older: &Files, other: &Files) -> Result<Vec<Misfit>, Vio
         ("another node's directory", other.clone(), Home, "belongs to node `n2`"),
         ("another cluster's store", mixed(own, &strange, "store/"), Store, "belongs to cluster"),
         ("another's partitions", mixed(own, &strange, "data/"), Partitions, "node `n9`"),
-        ("a file in place of a directory", with("data", b"?"), Home, "`data` is no directory"),
+        ("a file in place of a directory", with("data", b"?"), Home, "`data` is not a directory"),
     ];
     Ok(all.map(|(what, files, by, why)| Misfit { what, files, by, why }).into())
 }

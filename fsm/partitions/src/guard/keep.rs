@@ -41,7 +41,7 @@ reasons! {
     ShuttingDown = "shutting-down":
         "this node is shutting down; it retries after the next start";
     Held = "held":
-        "this member is held (fenced); replace or release it first (`holdfast status` shows the cause)";
+        "this member is fenced; replace or release it first (`holdfast status` shows the cause)";
     Dispute = "dispute":
         "replicas disagree about the state digest; find out which one is wrong first";
     NoIdentity = "no-identity":

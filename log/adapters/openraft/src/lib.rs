@@ -173,7 +173,7 @@ where
             return Err(OpenError::Log(LogFault::Held { why }));
         }
         if let (Some(first), Some(last)) = (found.holes.first(), found.holes.last()) {
-            let detail = "entries are damaged; move the directory aside and add the node again";
+            let detail = "entries are corrupt; move the directory aside and add the node again";
             let (first, last) = (first.index, last.index);
             return Err(OpenError::Log(LogFault::Damaged { first, last, detail: detail.into() }));
         }

@@ -151,7 +151,7 @@ impl<D: Disk> HoldfastStorage<D> {
             return Err(Fault::Log(LogFault::Held { why }));
         }
         if let (Some(first), Some(last)) = (found.holes.first(), found.holes.last()) {
-            let detail = "entries are damaged; move the directory aside and add the node again";
+            let detail = "entries are corrupt; move the directory aside and add the node again";
             let (first, last) = (first.index, last.index);
             return Err(Fault::Log(LogFault::Damaged { first, last, detail: detail.into() }));
         }

@@ -1,5 +1,5 @@
-//! The other way to write: stores through a shared map, made durable by `msync`. Kept to be measured
-//! beside [`RealDisk`] (the book says what came of it); no node uses it, and none should. A store into
+//! An alternative write path: stores through a shared map, made durable by `msync`. It exists only for
+//! benchmarks against [`RealDisk`] (see the book for results). Do not use it in a node. A store into
 //! a page that the device has no space for, or cannot read, kills the process with `SIGBUS`, where a
 //! write returns an error.
 
@@ -12,8 +12,8 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
-/// A [`RealDisk`] on which bytes that a file has already are changed through a map of it. Whatever makes
-/// a file longer is written, since a map ends where its file ended.
+/// A [`RealDisk`] that overwrites existing bytes through a memory map. Writes that extend a file use
+/// ordinary write calls, because a map cannot grow with its file.
 #[derive(Clone, Debug)]
 pub struct MappedDisk(RealDisk);
 
@@ -21,7 +21,7 @@ impl MappedDisk {
     /// As [`RealDisk::create`].
     ///
     /// # Errors
-    /// What the system says.
+    /// The operating system's error.
     pub fn create(root: impl Into<PathBuf>) -> io::Result<Self> {
         RealDisk::create(root).map(Self)
     }

@@ -16,7 +16,7 @@ pub(super) struct Standing {
 impl Standing {
     /// What stands at a path now.
     pub(super) fn of(path: &Path) -> io::Result<Self> {
-        Self::now(path).map_err(|e| named("look at", path, &e))
+        Self::now(path).map_err(|e| named("stat", path, &e))
     }
 
     fn now(path: &Path) -> io::Result<Self> {
