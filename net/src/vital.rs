@@ -15,7 +15,7 @@ pub(crate) fn vital(
         if let Err(end) = task.await
             && end.is_panic()
         {
-            say(format_args!("a panic in the {name} stops this node; nothing false was told"));
+            say(format_args!("panic in the {name}; aborting to avoid serving incorrect results"));
             std::process::abort();
         }
     })

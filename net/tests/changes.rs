@@ -400,7 +400,7 @@ fn a_directory_from_an_older_copy_is_recognised_and_one_that_was_moved_is_not_he
     let said = eventually("it says so", || {
         let port = cluster.port + 2;
         let (status, why) = listens(port).then(|| http(port, "GET", "/readyz", b""))?;
-        (status == 503 && why.contains("held")).then_some(why)
+        (status == 503 && why.contains("fenced")).then_some(why)
     });
     assert!(said.contains("others remember more") && said.contains("cluster replace"), "{said}");
     assert!(said.contains("but the folder `data`"), "no advice costs the records: {said}");
@@ -436,7 +436,7 @@ fn leadership_goes_to_a_preferred_member_and_returns_after_its_restart() {
     let mut cluster = Cluster::of_one(dir.path());
     cluster.grow_to_three();
     let endpoint = format!("http://127.0.0.1:{}", cluster.port);
-    for (names, why) in [("n9", "is no member"), ("", "names nobody")] {
+    for (names, why) in [("n9", "is not a member"), ("", "names no member")] {
         let slip =
             holdfast(&["cluster", "rules", "--prefer-leaders", names, "--endpoint", &endpoint]);
         assert!(!slip.status.success() && stderr(&slip).contains(why), "{}", stderr(&slip));

@@ -146,7 +146,7 @@ fn what_rots_while_a_node_runs_is_found_by_its_scrub_and_given_back() {
     rot(&data, &hit);
     second.wait_for_line("a line of the scrub", |line| {
         let index = hit[0]["index"].as_u64().expect("an index");
-        line.contains(&format!("the scrub found entries i{index} to i{index} damaged"))
+        line.contains(&format!("the scrub found entries i{index} to i{index} corrupt"))
     });
     eventually("both are back", || {
         let back = metric(dev.http + 1, "holdfast_repaired_entries_total") == 2;
@@ -179,7 +179,7 @@ fn a_lone_voter_goes_on_when_its_scrub_finds_what_nobody_can_give_back() {
         (metric(dev.http, "holdfast_log_scrub_damaged_total") == 1).then_some(())
     });
     let log = std::fs::read_to_string(dir.path().join("n1.log")).expect("a log");
-    assert!(log.contains("the only voter: it goes on"), "{log}");
+    assert!(log.contains("the only voter: it keeps running"), "{log}");
     assert_eq!(http(dev.http, "PUT", "/v1/kv/after", b"x").0, 200);
     assert_eq!(http(dev.http, "GET", "/v1/kv/k1", b"").1.as_bytes(), value);
     dev.stop();
@@ -209,9 +209,9 @@ fn a_node_whose_log_proves_too_little_is_held_and_changes_nothing() {
     assert_eq!(status["healthy"], false, "{status}");
     assert_eq!(metric(dev.http + 2, "holdfast_held"), 1);
     let (ready, why) = http(dev.http + 2, "GET", "/readyz", b"");
-    assert!(ready == 503 && why.contains("this member is held"), "{why}");
+    assert!(ready == 503 && why.contains("this member is fenced"), "{why}");
     held.wait_for_line("a line with the remedy", |line| {
-        line.contains("this member is held") && line.contains("holdfast log verify")
+        line.contains("this member is fenced") && line.contains("holdfast log verify")
     });
     eventually("the others serve", || {
         local(dev.http)?;
@@ -223,7 +223,7 @@ fn a_node_whose_log_proves_too_little_is_held_and_changes_nothing() {
     for (method, path) in [("GET", "/v1/kv/after?level=linearizable"), ("PUT", "/v1/kv/after")] {
         let (status, body) = http(dev.http + 2, method, path, b"y");
         assert!(status == 503 && body.contains("\"code\":\"not_ready\""), "{method}: {body}");
-        assert!(body.contains("this member is held") && body.contains("ask another"), "{body}");
+        assert!(body.contains("this member is fenced") && body.contains("ask another"), "{body}");
         assert!(body.contains("\"may_commit\":false"), "{body}");
     }
     kill(held.pid(), Signal::TERM);

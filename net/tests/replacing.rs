@@ -79,7 +79,7 @@ fn half_way_through_a_replacement_no_command_takes_one_namesake_for_the_other() 
         assert!(why.contains(id(&old)) && why.contains(id(&new)), "{verb}: {why}");
     }
     assert!(said.contains("entries behind"), "{said}");
-    assert!(said.contains("voters n1, n2, n3; learners n3. The same command goes on"), "{said}");
+    assert!(said.contains("voters n1, n2, n3; learners n3. Run the same command again"), "{said}");
     kill(cluster.node(3).pid(), Signal::CONT);
     eventually("it answers", || (member(&cluster, "n3", "learner")["behind"] == 0).then_some(()));
     // Only one of the two can be meant now.
@@ -157,7 +157,7 @@ fn an_order_that_has_changed_nothing_does_not_say_that_it_has() {
     };
     let told = [said(&["replace", follower]), said(&["join", follower, "--learner"])];
     assert!(
-        told[0].contains("nobody waits to replace it") && told[1].contains("already a voter"),
+        told[0].contains("no node is waiting to replace it") && told[1].contains("already a voter"),
         "{told:?}"
     );
 }

@@ -32,7 +32,7 @@ impl HostPort {
             return Err(format!("{text:?} has a blank in it; write HOST:PORT"));
         }
         if text.contains('/') {
-            return Err(format!("{text:?} has a path; write HOST:PORT and nothing behind it"));
+            return Err(format!("{text:?} has a path; write HOST:PORT and nothing after it"));
         }
         // Without brackets the last part is the port if an address stands before it, as in fd00::2:7700.
         let bare = text.rsplit_once(':').and_then(|(host, port)| {

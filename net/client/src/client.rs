@@ -367,7 +367,7 @@ impl Client {
                 let age = age_ms.map(|age| Duration::from_millis(age.into()));
                 Ok(Reading { found, applied, age })
             }
-            _ => Err(Error::Invalid("the node answered a read with something else".into())),
+            _ => Err(Error::Invalid("the node sent an unexpected response to a read".into())),
         }
     }
 
@@ -390,9 +390,9 @@ impl Client {
         match said {
             Said::Written { index, answer } => match Answer::decode(&answer) {
                 Ok(answer) => Ok((Written { index, answer }, doubt)),
-                Err(e) => Err(Error::Unknown(format!("entry {index} was answered strangely: {e}"))),
+                Err(e) => Err(Error::Unknown(format!("invalid response for entry {index}: {e}"))),
             },
-            _ => Err(Error::Unknown("the node answered a write with something else".into())),
+            _ => Err(Error::Unknown("the node sent an unexpected response to a write".into())),
         }
     }
 
@@ -564,7 +564,7 @@ pub(crate) fn refused(answer: &Answer) -> Error {
             ("wrong_incarnation", format!("the topic now has incarnation {current}"))
         }
         Answer::Invalid(rule) => ("invalid_argument", rule.to_string()),
-        other => ("internal", format!("unexpected answer {other:?}")),
+        other => ("internal", format!("unexpected response {other:?}")),
     };
     Error::Refused { code: code.to_owned(), message }
 }

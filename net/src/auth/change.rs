@@ -90,7 +90,7 @@ async fn put<T: Serialize>(
     match propose(node, &command, None).await?.1 {
         Answer::KvStored => Ok(true),
         Answer::CasMissed { .. } => Ok(false),
-        other => Err(ApiError::internal(format!("unexpected answer {other:?}"))),
+        other => Err(ApiError::internal(format!("unexpected response {other:?}"))),
     }
 }
 

@@ -130,7 +130,7 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
             (name, "leave", String::new(), "has left the cluster")
         }
         ClusterCommand::Forget { name, .. } => {
-            (name, "forget", String::new(), "is no member any more")
+            (name, "forget", String::new(), "is no longer a member")
         }
         ClusterCommand::Replace { name, with, .. } => {
             let with = with.as_ref().map(|with| format!("&with={}", escape(with)));
@@ -189,7 +189,7 @@ fn otherwise(
             Some(format!("{name} is already a voter, and stays one"))
         }
         Leave { .. } | Forget { .. } | Replace { .. } if idle => Some(if role(name).is_some() {
-            format!("{name} is there, and nobody waits to replace it")
+            format!("{name} is running, and no node is waiting to replace it")
         } else {
             no_member(name, members)
         }),
@@ -261,7 +261,7 @@ fn what_stands(why: &str, said: &Value) -> String {
         return format!("not done.{stands} Refused: {why}");
     }
     format!(
-        "not done yet: {why}.{stands} The same command goes on from there (--timeout changes how long it waits)"
+        "not done yet: {why}.{stands} Run the same command again to continue (--timeout changes how long it waits)"
     )
 }
 

@@ -199,10 +199,10 @@ pub(super) enum KvCommand {
     },
     /// Print changes as they happen, until interrupted
     Watch {
-        /// Only of keys that begin with this text
+        /// Only keys that start with this prefix
         #[arg(default_value = "")]
         prefix: String,
-        /// Begin with the entry of this index, and not with the next change
+        /// Start at the entry with this index instead of the next change
         #[arg(long, value_name = "INDEX")]
         from: Option<u64>,
         /// Resume after this position, as printed by --json; fails if the cluster was recovered or imported since

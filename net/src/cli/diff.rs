@@ -252,7 +252,7 @@ fn heads(sides: [(&Path, &Side); 2]) -> Vec<Vec<String>> {
     row("damage", &|_, side| {
         let (places, holes) = (side.report.damage.len(), side.report.holes.len());
         match &side.report.fault {
-            Some(_) => "held or refused: see `holdfast log verify`".to_owned(),
+            Some(_) => "fenced or rejected: see `holdfast log verify`".to_owned(),
             None if places + holes == 0 => "none".to_owned(),
             None => format!("{places} places, {holes} entries missing"),
         }

@@ -65,7 +65,7 @@ pub(super) fn run(args: &ExplainArgs) -> Result<(), Failure> {
     match &told.end {
         End::Refused { why, .. } => Err(Failure::check(format!("a start would refuse: {why}"))),
         End::Runs { plan: Plan::Look { held }, .. } => {
-            Err(Failure::check(format!("the member would be held: {held}")))
+            Err(Failure::check(format!("the member would be fenced: {held}")))
         }
         End::Runs { .. } | End::Waits => Ok(()),
     }

@@ -88,7 +88,7 @@ pub(super) fn damage_text(report: &Report) -> Option<String> {
     };
     let more = report.damage.len() - 1;
     Some(format!(
-        "damaged at {} offset {} (row {}): {}{}; {holes}",
+        "corrupt at {} offset {} (row {}): {}{}; {holes}",
         first.file,
         first.offset,
         first.row,

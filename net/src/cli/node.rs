@@ -149,7 +149,7 @@ pub(super) fn is_agreed() -> Result<bool, Failure> {
         let why = "cannot ask for confirmation without a terminal: --yes executes the plan, and --plan only shows it";
         return Err(Failure::usage(why));
     }
-    let unread = |e: io::Error| Failure::environment(format!("cannot read the answer: {e}"));
+    let unread = |e: io::Error| Failure::environment(format!("cannot read the response: {e}"));
     let mut line = String::new();
     io::stderr().write_all(b"Continue? [y/N] ").map_err(unread)?;
     io::stdin().lock().read_line(&mut line).map_err(unread)?;

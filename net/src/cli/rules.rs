@@ -103,7 +103,7 @@ async fn members_in<'a>(list: &'a str, client: &ClientArgs) -> Result<Vec<&'a st
     let known = |name| match members.contains(&name) {
         true => Ok(()),
         false => Err(Failure::check(format!(
-            "--prefer-leaders: {name:?} is no member; choose from {}, or give `none`",
+            "--prefer-leaders: {name:?} is not a member; choose from {}, or give `none`",
             members.join(", ")
         ))),
     };
@@ -111,7 +111,7 @@ async fn members_in<'a>(list: &'a str, client: &ClientArgs) -> Result<Vec<&'a st
         list.split([',', ' ']).map(str::trim).filter(|name| !name.is_empty()).collect();
     if names.is_empty() {
         return Err(Failure::usage(
-            "--prefer-leaders names nobody; use `none` to remove the preference",
+            "--prefer-leaders names no member; use `none` to remove the preference",
         ));
     }
     names.iter().copied().try_for_each(known)?;
@@ -179,11 +179,11 @@ fn described(rules: &Rules) -> String {
         Some(seconds) => format!("takes its place once it was silent for {seconds} s"),
     };
     let reads = match rules.lease_reads_ms {
-        None => "asks the others before it answers a linearizable read".to_owned(),
-        Some(length) => format!("answers linearizable reads alone, by a lease of {length} ms"),
+        None => "contacts a quorum before it serves a linearizable read".to_owned(),
+        Some(length) => format!("serves linearizable reads locally, with a lease of {length} ms"),
     };
     let leads = match rules.prefer_leaders.as_slice() {
-        [] => "stays with whoever is elected".to_owned(),
+        [] => "stays with the elected member".to_owned(),
         names => format!("goes to {}", names.join(" or ")),
     };
     let tombstones = match rules.keep_tombstones_ms.0 {

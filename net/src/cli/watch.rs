@@ -65,7 +65,7 @@ fn line(index: u64, change: &Change) -> String {
         Change::Put { key, value } => {
             let value = match std::str::from_utf8(value) {
                 Ok(_) => shown(value, false),
-                Err(_) => format!("{} bytes that are no text", value.len()),
+                Err(_) => format!("{} bytes of binary data", value.len()),
             };
             format!("{index} put {} {value}", shown(key, false))
         }
@@ -82,7 +82,7 @@ mod tests {
     fn a_change_is_one_line_without_control_characters() {
         let put = |value: &'static [u8]| Change::Put { key: "a".into(), value: value.into() };
         assert_eq!(line(7, &put(b"x\n\x1b")), "7 put a x\\n\\u{1b}");
-        assert_eq!(line(8, &put(b"\xff\0")), "8 put a 2 bytes that are no text");
+        assert_eq!(line(8, &put(b"\xff\0")), "8 put a 2 bytes of binary data");
         assert_eq!(line(9, &Change::Delete { key: "a".into() }), "9 delete a");
     }
 }

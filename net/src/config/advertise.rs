@@ -46,7 +46,7 @@ impl Places<'_> {
             let (url, known) = self.at_the_peer_address(&url);
             notes.push(Note::warning(match known {
                 true => format!(
-                    "{KEY}: {given} leads nowhere for others; they are told {url}, with the host of this node's peer \
+                    "{KEY}: {given} is not reachable by others; advertising {url}, with the host of this node's peer \
                      address. Give the URL that others use"
                 ),
                 false => Self::nowhere(&url),
@@ -68,7 +68,7 @@ impl Places<'_> {
         let (url, known) = self.at_the_peer_address(&url);
         let note = match known {
             true => Note::info(format!(
-                "others are told that the HTTP API is at {url}: http_addr is {}, so the host is that of this node's \
+                "the HTTP API is advertised at {url}: http_addr is {}, so the host is that of this node's \
                  peer address; {KEY} changes it",
                 self.http
             )),
@@ -88,7 +88,7 @@ impl Places<'_> {
 
     fn nowhere(url: &BaseUrl) -> String {
         format!(
-            "others are told that the HTTP API is at {url}, which leads nowhere, so `status` will call this node \
+            "the HTTP API is advertised at {url}, which others cannot reach, so `status` will call this node \
              unreachable; set {KEY} to the URL that others use, as in {}://10.0.0.1:{}",
             if url.tls { "https" } else { "http" },
             url.at.port
@@ -100,7 +100,7 @@ impl Places<'_> {
         let (elsewhere, _) = self.others.iter().find(|(_, at)| !at.is_loopback())?;
         url.at.is_loopback().then(|| {
             Note::warning(format!(
-                "others are told that the HTTP API is at {url}, which only this machine reaches, and {elsewhere} is \
+                "the HTTP API is advertised at {url}, which only this machine reaches, and {elsewhere} is \
                  elsewhere: `status` there will call this node unreachable. Set http_addr to an address that others \
                  reach, as in 0.0.0.0:{}, or {KEY} to the URL of a proxy",
                 url.at.port
@@ -113,7 +113,7 @@ impl Places<'_> {
 fn check_url(key: &str, whose: &str, url: &str) -> Result<BaseUrl, ConfigError> {
     BaseUrl::parse(url).ok_or_else(|| {
         let problem = format!(
-            "{whose}{url:?} is no base URL; give http://HOST:PORT or https://HOST:PORT, or leave it out"
+            "{whose}{url:?} is not a valid base URL; give http://HOST:PORT or https://HOST:PORT, or leave it out"
         );
         wrong(key, problem)
     })
@@ -129,7 +129,7 @@ pub(super) fn check_hint(member: &MemberEntry) -> Result<Option<Note>, ConfigErr
     let url = check_url(KEY, &format!("{}: http ", member.name), text)?;
     Ok(url.at.is_any().then(|| {
         Note::warning(format!(
-            "{KEY}: {}: http {text} leads nowhere; give the URL that others use, or leave it out",
+            "{KEY}: {}: http {text} is not reachable; give the URL that others use, or leave it out",
             member.name
         ))
     }))

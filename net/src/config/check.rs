@@ -231,7 +231,7 @@ impl Checked {
             return Err(wrong(
                 "peer_token_file",
                 format!(
-                    "is missing, and peer_addr {peer} is not a loopback address: anybody who reaches it could vote; give a file with a token, or certificates ([tls]), or pass --insecure-peers"
+                    "is missing, and peer_addr {peer} is not a loopback address: any host that reaches it could vote; give a file with a token, or certificates ([tls]), or pass --insecure-peers"
                 ),
             ));
         }

@@ -109,7 +109,8 @@ fn stamp(body: ConfirmBody, held: &StateSummary) -> Result<Stamp, ApiError> {
     let kind = kind.ok_or_else(|| {
         ApiError::invalid(format!("kind: {:?} is not topic, attachment or move", body.kind))
     })?;
-    let bad = |key: &str, text: &str| ApiError::invalid(format!("{key}: {text:?} is no hex id"));
+    let bad =
+        |key: &str, text: &str| ApiError::invalid(format!("{key}: {text:?} is not a valid hex id"));
     let cluster = match &body.cluster {
         None => held.cluster,
         Some(text) if text.starts_with('+') => return Err(bad("cluster", text)),
@@ -139,7 +140,7 @@ fn judge(
                 .with("may_commit", false));
         }
         Outcome::Committed { .. } | Outcome::Ready { .. } => {
-            return Err(ApiError::internal("a question was answered with something else"));
+            return Err(ApiError::internal("unexpected response to a query"));
         }
     };
     let verdict = question.verdict(said).map_err(|keep| kept(&keep))?;

@@ -137,13 +137,13 @@ impl ApiError {
             .with("may_commit", true),
             Outcome::Unknown(refusal) => Self::refused(&refusal, write, published),
             Outcome::Committed { at, .. } => {
-                Self::internal(format!("entry {at} answered a call that writes nothing"))
+                Self::internal(format!("unexpected write result (entry {at}) for a read-only call"))
             }
             Outcome::Ready { applied, .. } => {
-                Self::internal(format!("a read at {applied} answered a write"))
+                Self::internal(format!("unexpected read result (at {applied}) for a write"))
             }
             Outcome::Confirmed(confirmation) => Self::internal(format!(
-                "an answer read at {} answered another call",
+                "unexpected query result (at {}) for another call",
                 confirmation.index
             )),
         }
@@ -205,7 +205,7 @@ fn unavailable(refusal: &Refusal, write: bool, published: &Published) -> String 
     let leads = replica.is_some_and(|r| r.role == RoleKind::Leader);
     let why = match (published.disk_full(), leader) {
         _ if replica.is_some_and(|r| r.held.is_some()) => {
-            "this member is held (fenced; `holdfast status` shows why): ask another node".to_owned()
+            "this member is fenced (`holdfast status` shows why): ask another node".to_owned()
         }
         (Some(full), Some(leader)) => format!(
             "{leader} is the leader, but this node cannot follow: {full}; ask another node meanwhile"
@@ -325,7 +325,7 @@ mod tests {
         let cases: [(Change, &str); 4] = [
             (|_| {}, "n1 is the leader, but did not respond"),
             (|r| r.no_space = Some("0 bytes".into()), "the disk is full: 0 bytes; free some space"),
-            (|r| r.held = Some("row P8".into()), "this member is held"),
+            (|r| r.held = Some("row P8".into()), "this member is fenced"),
             (|r| r.role = RoleKind::Leader, "this node is the leader, but no quorum"),
         ];
         for (change, expected) in cases {

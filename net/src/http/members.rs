@@ -308,7 +308,7 @@ async fn lead(node: &Node, name: &str, within: Duration) -> Result<Response, Api
             Outcome::Ready { .. } | Outcome::Committed { .. } => {}
             Outcome::NotCommitted(Refusal::DiskFull) => {
                 let why = format!(
-                    "{name} is low on disk space, and would hand leadership back at once: free some there first"
+                    "{name} is low on disk space, and would hand leadership back immediately: free some there first"
                 );
                 let full = ApiError::new(StatusCode::INSUFFICIENT_STORAGE, "disk_full", why);
                 return Err(full.with("may_commit", false));

@@ -182,7 +182,7 @@ fn why_out(published: &Published) -> Option<String> {
         Phase::Running | Phase::Stopping | Phase::Stopped(_) => {}
     }
     let held = published.replica.as_ref()?.held.as_ref()?;
-    Some(format!("this member is held: {held}; ask another node"))
+    Some(format!("this member is fenced: {held}; ask another node"))
 }
 
 /// The view to read from, fresh enough for `level` and not older than this if an age is given, and its age.
@@ -251,7 +251,7 @@ fn number_header(name: &'static str, value: u64) -> (HeaderName, HeaderValue) {
 fn unexpected(answer: &Answer) -> ApiError {
     match answer {
         Answer::Invalid(rule) => ApiError::broken(*rule),
-        other => ApiError::internal(format!("unexpected answer {other:?}")),
+        other => ApiError::internal(format!("unexpected response {other:?}")),
     }
 }
 

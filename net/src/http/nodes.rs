@@ -123,7 +123,7 @@ impl Look {
         let owned = self.scene.owned_by(name);
         if !self.members.contains(name) && owned == 0 && !self.scene.wishes.drains(name) {
             let members = self.members.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-            let why = format!("{name} is no member and owns nothing; the members are {members}");
+            let why = format!("{name} is not a member and owns nothing; the members are {members}");
             return Err(ApiError::new(StatusCode::NOT_FOUND, "not_found", why));
         }
         let all_answer = self.answers(name) && self.away(name).next().is_none();

@@ -176,7 +176,7 @@ async fn propose_once(
     let (at, result) = submit(node, bytes, timeout_ms).await?;
     match OnceAnswer::decode(&result) {
         Ok(answer) => first_answer(at, answer),
-        Err(e) => Err(ApiError::internal(format!("undecodable answer of entry {at}: {e}"))),
+        Err(e) => Err(ApiError::internal(format!("undecodable response for entry {at}: {e}"))),
     }
 }
 
@@ -185,7 +185,7 @@ pub(super) fn first_answer(at: LogId, answer: OnceAnswer) -> Result<(LogId, Answ
     let (at, answer) = settled(at, answer)?;
     match Answer::decode(&answer) {
         Ok(answer) => Ok((at, answer)),
-        Err(e) => Err(ApiError::internal(format!("undecodable answer of entry {at}: {e}"))),
+        Err(e) => Err(ApiError::internal(format!("undecodable response for entry {at}: {e}"))),
     }
 }
 
@@ -210,7 +210,7 @@ pub(super) fn settled(at: LogId, answer: OnceAnswer) -> Result<(LogId, Bytes), A
              or without an Idempotency-Key",
         )
         .with("may_commit", false)),
-        other => Err(ApiError::internal(format!("unexpected answer {other:?}"))),
+        other => Err(ApiError::internal(format!("unexpected response {other:?}"))),
     }
 }
 

@@ -300,7 +300,7 @@ async fn begin(node: &Node, row: &Assignment, query: &MoveQuery) -> Result<bool,
                 let members = &replica.membership;
                 return Err(match members.voters.iter().any(|v| members.name_of(*v) == query.to) {
                     true => unavailable(format!("{} does not answer now", query.to)),
-                    false => refused(format!("{} is no voter", query.to)),
+                    false => refused(format!("{} is not a voter", query.to)),
                 });
             };
             let view = node.view().ok_or_else(ApiError::busy)?;

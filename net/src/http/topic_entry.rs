@@ -175,7 +175,7 @@ fn decoded(at: LogId, answer: OnceAnswer) -> Result<(LogId, TopicAnswer), ApiErr
 }
 
 fn undecodable(at: LogId, why: &str) -> ApiError {
-    ApiError::internal(format!("undecodable answer of entry {at}: {why}"))
+    ApiError::internal(format!("undecodable response for entry {at}: {why}"))
 }
 
 fn altered(topic: &WholeTopic) -> ApiError {
@@ -213,6 +213,6 @@ pub(super) fn refused(name: &str, answer: TopicAnswer) -> ApiError {
             ),
         )
         .with("partitions", partitions),
-        other => ApiError::internal(format!("unexpected answer {other:?}")),
+        other => ApiError::internal(format!("unexpected response {other:?}")),
     }
 }

@@ -261,7 +261,7 @@ pub(super) async fn propose(
         .map_err(|e| ApiError::invalid(e.to_string()))?;
     let (at, reply) = submit(node, bytes, timeout_ms).await?;
     let answer = OnceAnswer::decode(&reply)
-        .map_err(|e| ApiError::internal(format!("undecodable answer of entry {at}: {e}")))?;
+        .map_err(|e| ApiError::internal(format!("undecodable response for entry {at}: {e}")))?;
     first_answer(at, answer)
 }
 
@@ -271,8 +271,8 @@ fn first_answer(at: LogId, answer: OnceAnswer) -> Result<(LogId, bool, Vec<Outco
     match TransactionAnswer::decode(&answer) {
         Ok(TransactionAnswer::Done { held, outcomes }) => Ok((at, held, outcomes)),
         Ok(TransactionAnswer::Invalid(rule)) => Err(broken(rule)),
-        Ok(other) => Err(ApiError::internal(format!("unexpected answer {other:?}"))),
-        Err(e) => Err(ApiError::internal(format!("undecodable answer of entry {at}: {e}"))),
+        Ok(other) => Err(ApiError::internal(format!("unexpected response {other:?}"))),
+        Err(e) => Err(ApiError::internal(format!("undecodable response for entry {at}: {e}"))),
     }
 }
 
@@ -290,7 +290,7 @@ pub(super) async fn txn(
     };
     // A list would be read as the fields in their order.
     if !body.trim_ascii_start().starts_with(b"{") {
-        return Err(wrong(&"it is no object"));
+        return Err(wrong(&"it is not an object"));
     }
     let asked: Txn = serde_json::from_slice(&body).map_err(|e| wrong(&e))?;
     let transaction = asked.read()?;

@@ -160,7 +160,7 @@ fn failure(event: &Event, said: &Said) -> Option<String> {
             format!("reopened the store at {applied} after a fault: {fault}")
         }
         Event::Headroom { low: true } => {
-            "the disk is full; free some space, this node goes on by itself".to_owned()
+            "the disk is full; free some space and this node resumes automatically".to_owned()
         }
         _ => return None,
     })
@@ -184,7 +184,7 @@ fn storage(event: &Event, name: &dyn Fn(&MemberId) -> String, metrics: &Metrics,
         Event::Repaired { count, left } => {
             metrics.repaired.fetch_add(*count as u64, Ordering::Relaxed);
             let what = if *count == 1 { "entry is" } else { "entries are" };
-            tracing::warn!("{count} damaged {what} back; {left} left");
+            tracing::warn!("{count} corrupt {what} repaired; {left} left");
         }
         Event::Compacted { first } => {
             tracing::debug!("the log now starts at {first}");

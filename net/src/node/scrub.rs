@@ -139,10 +139,10 @@ impl Pace {
             self.metrics.scrub_damaged.fetch_add(1, Ordering::Relaxed);
             match finding.entries {
                 Some((first, last)) => tracing::error!(
-                    "the scrub found entries {first} to {last} damaged in {file} from offset {offset} on: {why}"
+                    "the scrub found entries {first} to {last} corrupt in {file} from offset {offset}: {why}"
                 ),
                 None => tracing::warn!(
-                    "the scrub found {file} damaged at offset {offset}: {why}. No entry is \
+                    "the scrub found {file} corrupt at offset {offset}: {why}. No entry is \
                      lost; the next start decides how to handle it (run `holdfast log verify` \
                      to check now)"
                 ),
@@ -158,7 +158,7 @@ impl Pace {
         if finding.news {
             tracing::error!(
                 "no other copy of these entries exists, because this node is the only voter: \
-                 it goes on as long as it does not need to read them, but it cannot restart \
+                 it keeps running as long as it does not need to read them, but it cannot restart \
                  unless a snapshot covers them by then. Back up its data now and check the \
                  disk"
             );

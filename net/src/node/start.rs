@@ -245,7 +245,7 @@ pub fn start_within(
         .spawn(move || {
             let end = core.run(peer_listener, inputs);
             if ending.send(end).is_err() {
-                tracing::debug!("nobody waits for the end of the core loop");
+                tracing::debug!("no task is waiting for the core loop to end");
             }
         })
         .map_err(NodeError::Thread)?;
@@ -526,7 +526,7 @@ pub(crate) fn plan_text(plan: &Plan) -> String {
             format!("the store is restored from the snapshot through {snapshot}")
         }
         Plan::Look { held } => format!(
-            "this member is held: {held}. It is fenced: it neither votes nor acknowledges, \
+            "this member is fenced: {held}. It neither votes nor acknowledges, \
              does not modify its log or store, and serves its readable entries to peers"
         ),
         Plan::SetAside { why } => format!("the store is set aside and rebuilt: {why}"),

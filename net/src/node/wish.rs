@@ -44,7 +44,7 @@ pub enum MembershipRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Unfulfilled {
     /// No member has the name.
-    #[error("{name} is no member; the members are {members}")]
+    #[error("{name} is not a member; the members are {members}")]
     NoMember {
         /// The name.
         name: String,

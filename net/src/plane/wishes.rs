@@ -122,7 +122,7 @@ pub(crate) async fn change(node: &Node, change: impl Fn(&mut Wishes)) -> Result<
         match propose(node, &command, None).await?.1 {
             Answer::KvStored => return Ok(()),
             Answer::CasMissed { .. } => {}
-            other => return Err(ApiError::internal(format!("unexpected answer {other:?}"))),
+            other => return Err(ApiError::internal(format!("unexpected response {other:?}"))),
         }
     }
     Err(ApiError::busy())

@@ -240,7 +240,7 @@ impl Outgoing {
                 };
                 self.item(*id, kind, *within_ms, &[most, &codec::encode("query", query)?])?;
             }
-            Ask::Unknown => return Err(FrameError::Malformed("a request that says nothing")),
+            Ask::Unknown => return Err(FrameError::Malformed("an empty request")),
         }
         Ok(())
     }
@@ -307,7 +307,7 @@ impl Outgoing {
 
 /// Takes the next item off a body: number, kind, time and rest.
 fn next(body: &mut Bytes) -> Result<Option<(u32, u8, u32, Bytes)>, FrameError> {
-    const SHORT: FrameError = FrameError::Malformed("an item ends before its length says so");
+    const SHORT: FrameError = FrameError::Malformed("an item is shorter than its declared length");
     if body.is_empty() {
         return Ok(None);
     }

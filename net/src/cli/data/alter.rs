@@ -124,7 +124,7 @@ pub(super) async fn alter(args: AlterArgs) -> Result<(), Failure> {
         args.remove_label.iter().for_each(|key| labels[key] = Value::Null);
     }
     if fields.is_empty() {
-        return Err(Failure::usage("say what is to be different, as in --partitions 12"));
+        return Err(Failure::usage("specify a change, such as --partitions 12"));
     }
     let path = format!("/v1/topics/{}", escape(&args.name));
     let body = Bytes::from(Value::from(fields).to_string());

@@ -80,7 +80,7 @@ pub(super) async fn separate(client: &ClientArgs, child: &str, dry: bool) -> Res
             &json!({ "child": child, "parent": parent, "moves": said, "done": !dry }).to_string(),
         );
     } else if !dry || moves.is_empty() {
-        print_line(&format!("no partition of {child} lies beside that of {parent}"));
+        print_line(&format!("no partition of {child} shares a node with that of {parent}"));
     }
     Ok(())
 }

@@ -80,7 +80,7 @@ impl<'a> Way<'a> {
         let group = reading(&view, free).await??;
         match self.in_metadata(&StreamCommand::Place { group, instead_of }).await? {
             StreamAnswer::Placed { group } => Ok(group),
-            other => Err(ApiError::internal(format!("unexpected answer {other:?}"))),
+            other => Err(ApiError::internal(format!("unexpected response {other:?}"))),
         }
     }
 
@@ -157,7 +157,7 @@ fn failed(group: &Group<RealStore>, outcome: Outcome, writes: bool) -> ApiError 
 }
 
 fn decoded(at: LogId, result: &[u8]) -> Result<(LogId, StreamAnswer), ApiError> {
-    let strange = |e| ApiError::internal(format!("undecodable answer of entry {at}: {e}"));
+    let strange = |e| ApiError::internal(format!("undecodable response for entry {at}: {e}"));
     let (at, answer) = settled(at, OnceAnswer::decode(result).map_err(strange)?)?;
     Ok((at, StreamAnswer::decode(&answer).map_err(strange)?))
 }
@@ -199,6 +199,6 @@ pub(super) fn done(name: &str, answer: StreamAnswer) -> Result<(u64, u64), ApiEr
                 .with("version", current)
         }
         StreamAnswer::Invalid(rule) => broken(rule),
-        other => ApiError::internal(format!("unexpected answer {other:?}")),
+        other => ApiError::internal(format!("unexpected response {other:?}")),
     })
 }
