@@ -1,5 +1,6 @@
-//! A cluster of one member that begins with a state from elsewhere.
+//! Bootstraps a single-member cluster from an existing state.
 
+use super::restamp::restamp;
 use super::{BackupError, Checker};
 use crate::header::Header;
 use crate::snapshot::{FRAME_HEAD, Parser, Part, frame_length, header_frame};
@@ -82,7 +83,7 @@ pub(super) fn bootstrap<D: Disk>(
     mut rest: impl FnMut() -> Result<Option<Bytes>, BackupError>,
 ) -> Result<Header, BackupError> {
     let mut home = Home::open_group(disk, group, options)?;
-    let header = relabelled(&first, beginning, home.identity().member, &options.name)?;
+    let mut header = relabelled(&first, beginning, home.identity().member, &options.name)?;
     let frame = header_frame(&header)
         .ok_or_else(|| BackupError::Image("its header is too large".to_owned()))?;
     let files = home.log().snapshots();
@@ -95,7 +96,7 @@ pub(super) fn bootstrap<D: Disk>(
     }
     // A member never begins with a part of a state.
     checker.finish()?;
-    let snapshot = files.publish(file)?;
+    let snapshot = restamp(&files, files.publish(file)?, &mut header)?;
     home.found_on(beginning.cluster, beginning.epoch, &snapshot)?;
     Ok(header)
 }

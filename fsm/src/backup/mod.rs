@@ -15,6 +15,7 @@ mod archive;
 mod check;
 mod found;
 mod last;
+mod restamp;
 mod rows;
 
 pub use archive::{Contents, Destination, StreamContents, Verifier, restore};
