@@ -1,4 +1,4 @@
-//! The metastore: entries in, state and answers out, on one redb file.
+//! The metadata state machine, which applies entries to one redb file.
 
 mod compacting;
 mod saving;
@@ -85,9 +85,8 @@ impl<D: Disk> Drop for Metastore<D> {
 }
 
 impl<D: Disk> Metastore<D> {
-    /// Opens the store of a replica, making an empty one if there is none. Leftovers of a restore
-    /// or of a creation that did not finish are removed. A store that must not be used is
-    /// refused with every byte as it was.
+    /// Opens a replica's store, or creates an empty one. Removes leftovers of an unfinished restore
+    /// or creation. An unusable store is rejected without being modified.
     ///
     /// # Errors
     /// [`OpenError`].
@@ -123,12 +122,11 @@ impl<D: Disk> Metastore<D> {
         Ok(machine)
     }
 
-    /// Opens the store of a member that is held: it is read where it can be, nothing of it or
-    /// beside it is ever written, and where there is none that can be used an empty one in memory
-    /// stands for it.
+    /// Opens a fenced member's store read-only. Nothing is written to it or next to it. If there is
+    /// no usable store, an empty in-memory one is used.
     ///
     /// # Errors
-    /// [`OpenError`] if a stranger's store is there, or if it cannot be read.
+    /// [`OpenError`] if the store belongs to another cluster or cannot be read.
     pub fn look(disk: D, options: StoreOptions) -> Result<Self, OpenError> {
         let found = match store_exists(&disk)? {
             true => Some(match distrusted(&disk)? {
@@ -166,8 +164,8 @@ impl<D: Disk> Metastore<D> {
         })
     }
 
-    /// What a store holds, if there is one, without writing a byte: for the restart decision and
-    /// for forensics.
+    /// Describes the store, if there is one, without writing. Used for the startup decision and for
+    /// forensics.
     ///
     /// # Errors
     /// [`OpenError`] if it must not be used.
@@ -181,7 +179,7 @@ impl<D: Disk> Metastore<D> {
         }
     }
 
-    /// From now on it takes entry types above this one for unknown, as an older build does.
+    /// Treats entry types above this one as unknown, to imitate an older build.
     pub fn act_as(&mut self, newest_type: u16) {
         self.newest_type = newest_type.min(kind::NEWEST);
     }
@@ -341,7 +339,8 @@ impl<D: Disk> Metastore<D> {
         let weight = (rows, entries.weight() as u64);
         let free = || self.on_store(|_, store| store.free());
         let admitted = reserve.admit(weight, file, free);
-        if matches!(admitted, Err(StoreFault::Full { .. })) {
+        if let Err(fault @ StoreFault::Full { .. }) = &admitted {
+            self.release_copy(&store, fault);
             self.free_what_is_kept()?;
         }
         self.refused = admitted.is_err();

@@ -5,7 +5,7 @@ use crate::common::*;
 use holdfast_consensus::rng::SplitMix64;
 use holdfast_consensus::traits::{SnapshotSource, StateMachine};
 use holdfast_consensus::{Entries, Index};
-use holdfast_fsm::{Command, Compaction, Metastore, Trust};
+use holdfast_fsm::{Command, Compaction, Metastore, StoreOptions, Trust};
 use holdfast_log::MemDisk;
 use holdfast_log::mem_disk::{KeepAll, LoseAll, Op, PowerLoss, RandomLoss};
 use std::sync::mpsc::{Receiver, channel};
@@ -154,4 +154,21 @@ fn deletes_from_before_a_restart_are_found_by_the_next_snapshot() {
     snapshot(&mut machine);
     finish(&mut machine, &all);
     assert!(file_bytes(&machine) <= before / 2, "{before} to {}", file_bytes(&machine));
+}
+
+#[test]
+fn an_unfinished_copy_is_removed_when_the_store_runs_out_of_space() {
+    let (disk, all) = (MemDisk::new(), history());
+    let options = StoreOptions { reserve: true, ..options() };
+    let mut machine = Metastore::open(disk.clone(), options).unwrap();
+    feed(&mut machine, &all.take(DELETED), 64);
+    machine.checkpoint().unwrap();
+    assert!(disk.files().contains_key("store/new.redb"), "the copy is unfinished");
+    disk.set_budget(Some(disk.used()));
+    let large = "v".repeat(60_000);
+    let rejected = (DELETED as u64 + 1..2000).any(|index| {
+        let entry = command(index, None, &put(&format!("large{index}"), &large));
+        machine.apply(&run(vec![entry]), &mut Vec::new()).is_err()
+    });
+    assert!(rejected && !disk.files().contains_key("store/new.redb"));
 }

@@ -84,14 +84,20 @@ impl<D: Disk> Metastore<D> {
             None if !self.compacting.is_due(live, &self.options) => return Ok(false),
             None => match self.create_copy() {
                 Ok(copy) => copy,
-                Err(fault) => return self.postpone(live, fault),
+                Err(fault) => {
+                    self.postpone(live, fault);
+                    return Ok(false);
+                }
             },
         };
         let slice = copy.read(live, (self.options.cache_bytes / SLICE_SHARE).max(1))?;
         match self.advance(copy, slice) {
             Ok(None) => Ok(false),
             Ok(Some(compact)) => self.switch(live, compact).map(|()| true),
-            Err(fault) => self.postpone(live, fault),
+            Err(fault) => {
+                self.postpone(live, fault);
+                Ok(false)
+            }
         }
     }
 
@@ -101,6 +107,13 @@ impl<D: Disk> Metastore<D> {
         match self.compacting.copy.take() {
             Some(_) => remove(&self.disk, NEW_FILE),
             None => Ok(()),
+        }
+    }
+
+    /// The store rejects entries for lack of space. No checkpoint will advance the copy, so its space is returned.
+    pub(super) fn release_copy(&mut self, live: &Store, fault: &StoreFault) {
+        if self.compacting.copy.take().is_some() {
+            self.postpone(live, fault.clone());
         }
     }
 
@@ -145,12 +158,11 @@ impl<D: Disk> Metastore<D> {
         Ok(())
     }
 
-    fn postpone(&mut self, live: &Store, fault: StoreFault) -> Result<bool, StoreFault> {
+    fn postpone(&mut self, live: &Store, fault: StoreFault) {
         (self.compacting.vacated, self.compacting.pause) = (live.gate().len(), RETRY_AFTER);
         self.compacting.report(Compaction::Failed(fault));
         if let Err(fault) = remove(&self.disk, NEW_FILE) {
             self.compacting.report(Compaction::Failed(fault));
         }
-        Ok(false)
     }
 }
