@@ -9,6 +9,7 @@ use crate::node::Node;
 use futures_util::future::join_all;
 use holdfast_consensus::{MemberId, Membership};
 use hyper::Method;
+use serde_json::Value;
 use std::time::{Duration, Instant};
 
 const LOCAL_STATUS: &str = "/v1/status?scope=local";
@@ -24,6 +25,17 @@ enum Report {
     Missing,
     /// The node is neither connected nor reachable.
     Down,
+}
+
+impl Report {
+    /// A replica that lags or lacks disk space is unhealthy, but if it knows a leader, its group has a quorum.
+    const fn of(is_healthy: bool, knows_leader: bool) -> Self {
+        if is_healthy || knows_leader { Self::Healthy } else { Self::Unavailable }
+    }
+
+    fn of_status(replica: &Value) -> Option<Self> {
+        Some(Self::of(replica["healthy"].as_bool()?, replica["leader"].is_string()))
+    }
 }
 
 /// The result of a poll.
@@ -71,10 +83,12 @@ pub(super) async fn poll(node: &Node, nodes: &Membership, group: u64) -> Verdict
 }
 
 async fn report(node: &Node, member: MemberId, group: u64) -> Report {
-    let of = |healthy| if healthy { Report::Healthy } else { Report::Unavailable };
     if member == node.member() {
         let statuses = node.groups().statuses();
-        return of(statuses.iter().any(|it| it.group == group && it.not_ready().is_none()));
+        let own = statuses.iter().find(|it| it.group == group);
+        return own.map_or(Report::Unavailable, |it| {
+            Report::of(it.not_ready().is_none(), it.leader().is_some())
+        });
     }
     let Some(peer) = node.peers().acquaintances().remove(&member) else { return Report::Down };
     let silent = if peer.connections > 0 { Report::Missing } else { Report::Down };
@@ -90,13 +104,22 @@ async fn report(node: &Node, member: MemberId, group: u64) -> Report {
         return Report::Unavailable;
     }
     let mut groups = status["groups"].as_array().into_iter().flatten();
-    groups.find(|it| it["group"] == group).and_then(|it| it["healthy"].as_bool()).map_or(silent, of)
+    groups.find(|it| it["group"] == group).and_then(Report::of_status).unwrap_or(silent)
 }
 
 #[cfg(test)]
 mod tests {
     use super::Report::{Down, Healthy, Missing, Unavailable};
     use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn an_unhealthy_replica_that_knows_a_leader_does_not_confirm_a_loss() {
+        let full = json!({ "healthy": false, "leader": "n2", "reason": "the disk is full" });
+        assert_eq!(Report::of_status(&full), Some(Healthy));
+        let leaderless = json!({ "healthy": false, "leader": null });
+        assert_eq!(Report::of_status(&leaderless), Some(Unavailable));
+    }
 
     #[test]
     fn a_group_is_lost_only_if_a_majority_and_every_connected_node_confirm_it() {
