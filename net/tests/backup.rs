@@ -269,3 +269,77 @@ fn a_second_node_restored_from_the_same_cluster_does_not_start() {
     }
     must(&trio, "kv put a b");
 }
+
+#[test]
+fn recover_does_not_take_a_full_disk_for_lost_streams() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = founded(dir.path(), &[]);
+    said(&trio, "create orders");
+    let event = format!(r#"{{"events":[{{"value":"{}"}}]}}"#, "v".repeat(60_000));
+    for _ in 0..80 {
+        eventually("an append", || {
+            let path = "/v1/streams/orders/events";
+            (crate::common::http(trio.port, "POST", path, event.as_bytes()).0 == 200).then_some(())
+        });
+    }
+    trio.stop_all();
+    // The store of the streams must be rebuilt from the log, and only the metadata fits below the limit.
+    let data = trio.data(0);
+    fs::remove_dir_all(data.join("groups/1000/store")).expect("removed");
+    let recover = ["recover", text(&data), "--others-are-lost", "--accept-loss"];
+    let mut limited = std::process::Command::new("sh");
+    limited.args(["-c", "trap '' XFSZ; ulimit -f 4096; exec \"$0\" \"$@\""]);
+    let failed = limited.arg(binary().get_program()).args(recover).output().expect("it runs");
+    assert_eq!(failed.status.code(), Some(3), "{}{}", stdout(&failed), stderr(&failed));
+    assert!(!done(&holdfast(&recover)).contains("without its streams"));
+    trio.start(0, binary(), &[]);
+    must(&trio, "stream describe orders");
+}
+
+#[test]
+fn export_does_not_fall_back_to_an_old_node_after_an_upgraded_one_has_failed() {
+    let Some(old) = crate::released::Release::R01fa7c2.program() else { return };
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = founded(dir.path(), &[]);
+    said(&trio, "create orders");
+    trio.stop_all();
+    fs::write(trio.data(0).join("groups/1000/identity"), "?").expect("written");
+    trio.start(0, binary(), &[]);
+    trio.start(1, crate::released::command(&old), &[]);
+    (0..2).for_each(|node| trio.ready(node));
+    let image = dir.path().join("image");
+    let mut export = binary();
+    export.args(trio.args(&["export", text(&image), "--timeout", "6"]));
+    let failed = export.output().expect("it runs");
+    assert!(!failed.status.success() && !image.exists(), "{}", stderr(&failed));
+}
+
+#[test]
+fn imported_topics_get_partition_directories_and_can_be_deleted() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut trio, image) = (founded(dir.path(), &[]), dir.path().join("image"));
+    must(&trio, "topic create orders --partitions 3");
+    must(&trio, &format!("export {}", text(&image)));
+    for node in 0..3 {
+        trio.kill(node);
+        fs::remove_dir_all(trio.data(node)).expect("removed");
+    }
+    done(&holdfast(&["import", text(&image), "--name", "n1", "--data-dir", text(&trio.data(0))]));
+    trio.start_all();
+    for words in ["cluster join n2", "cluster join n3"] {
+        must(&trio, words);
+    }
+    for node in ["n1", "n2", "n3"] {
+        must(&trio, &format!("node drain {node} --lost --yes"));
+        must(&trio, &format!("node resume {node}"));
+    }
+    let directories = || {
+        let of =
+            |node| fs::read_dir(trio.data(node).join("data/topics")).map_or(0, Iterator::count);
+        (0..3).map(of).sum::<usize>()
+    };
+    eventually("one directory for each partition", || (directories() == 3).then_some(()));
+    must(&trio, "health --wait");
+    must(&trio, "topic delete orders");
+    eventually("the guard lets them go", || (directories() == 0).then_some(()));
+}

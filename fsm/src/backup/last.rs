@@ -4,9 +4,9 @@ use super::BackupError;
 use crate::image::Image;
 use crate::metastore::Metastore;
 use crate::startup::decision::Plan;
-use crate::startup::open::{Started, start};
+use crate::startup::open::{StartError, Started, start};
 use crate::startup::{Directory, Partitions, StoreSettings};
-use crate::store::StoreOptions;
+use crate::store::{OpenError, StoreOptions};
 use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::reconcile::Next;
 use holdfast_consensus::traits::{
@@ -72,7 +72,7 @@ pub fn last_state_of<D: Disk>(
         let home = Home::open_group(disk.clone(), group, options)?;
         let Identity { cluster, epoch, .. } = *home.identity();
         let settings = StoreOptions { group, ..settings(cluster, epoch) };
-        start(home, disk, settings).map_err(|why| refused(why.to_string()))?
+        start(home, disk, settings).map_err(not_started)?
     } else {
         let partitions = if group == 0 { Partitions::Here } else { Partitions::Elsewhere };
         let directory = Directory::open_group(disk, group, options, settings, partitions);
@@ -101,6 +101,14 @@ pub fn last_state_of<D: Disk>(
     // What a snapshot or the store holds was committed, also where no watermark says so.
     let committed = recovered.commit.max(store.applied().durable.index);
     Ok(LastState { identity, image, last, committed, lost, membership, held, lock, _store: store })
+}
+
+/// A disk error keeps its type: unlike a rejected directory, it may be gone at the next attempt.
+fn not_started(error: StartError) -> BackupError {
+    match error {
+        StartError::Open(OpenError::Disk(fault)) => BackupError::Store(fault),
+        other => BackupError::Refused(other.to_string()),
+    }
 }
 
 fn install<D: Disk>(log: &Log<D>, store: &mut Metastore<D>) -> Result<(), BackupError> {

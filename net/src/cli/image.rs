@@ -210,7 +210,12 @@ async fn download(args: &ExportArgs) -> Result<Contents, Failure> {
     let within = silence.mul_f64(0.9).as_millis() / endpoints.len().max(1) as u128;
     let mut attempts: VecDeque<_> =
         endpoints.iter().map(|at| (at, !args.without_streams)).collect();
+    // Once a node that can export streams has failed, an image without them must not pass for a backup.
+    let mut needs_streams = false;
     while let Some((endpoint, streams)) = attempts.pop_front() {
+        if needs_streams && !streams {
+            continue;
+        }
         let mut client = match Client::connect(endpoint).await {
             Ok(client) => client,
             Err(e @ ClientError::Endpoint(_)) => return Err(Failure::usage(e.to_string())),
@@ -230,11 +235,13 @@ async fn download(args: &ExportArgs) -> Result<Contents, Failure> {
             // An earlier release, which cannot export streams. It is the last resort.
             Ok(Some(answer)) if streams && answer.status == StatusCode::BAD_REQUEST => {
                 attempts.push_back((endpoint, false));
+                continue;
             }
             Ok(Some(answer)) => last = rejected(endpoint, &answer),
             Err(e) if written.can_restart() => last = Failure::environment(e.to_string()),
             Err(e) => return Err(Failure::environment(format!("{e}; the output is incomplete"))),
         }
+        needs_streams |= streams;
     }
     Err(last)
 }

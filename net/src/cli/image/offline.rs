@@ -3,10 +3,11 @@
 use super::{Failure, failed, home, owned};
 use crate::group::{record_key, was_bootstrapped};
 use crate::stderr::say;
+use holdfast_consensus::fault::StoreFault;
 use holdfast_fsm::StoreOptions;
-use holdfast_fsm::backup::{LastState, last_state_of};
+use holdfast_fsm::backup::{BackupError, LastState, last_state_of};
 use holdfast_log::home::group_dir;
-use holdfast_log::{IdentityState, RealDisk, inspect};
+use holdfast_log::{HomeError, IdentityState, RealDisk, inspect};
 use std::path::Path;
 
 pub(in crate::cli) type State = LastState<RealDisk>;
@@ -17,6 +18,15 @@ pub(in crate::cli) fn state(
     group: u64,
     accept_loss: bool,
 ) -> Result<State, Failure> {
+    open(data_dir, group, accept_loss)?.map_err(failed)
+}
+
+/// The outer error is a directory without a member. The inner one is a member whose state cannot be read.
+fn open(
+    data_dir: &Path,
+    group: u64,
+    accept_loss: bool,
+) -> Result<Result<State, BackupError>, Failure> {
     let dir = if group == 0 { data_dir.to_owned() } else { data_dir.join(group_dir(group)) };
     owned(&dir)?;
     let unread = |e: &dyn std::fmt::Display| {
@@ -29,8 +39,17 @@ pub(in crate::cli) fn state(
     let identity = identity.ok_or_else(|| {
         Failure::check(format!("{} holds no member of a cluster, and no state", dir.display()))
     })?;
-    last_state_of(disk, group, &home(identity.name)?, StoreOptions::new, accept_loss)
-        .map_err(failed)
+    Ok(last_state_of(disk, group, &home(identity.name)?, StoreOptions::new, accept_loss))
+}
+
+/// True if the disk failed or is full, so that the stored state may be intact.
+const fn is_disk_error(error: &BackupError) -> bool {
+    matches!(
+        error,
+        BackupError::Store(StoreFault::Full { .. } | StoreFault::Poisoned { .. })
+            | BackupError::Log(_)
+            | BackupError::Home(HomeError::Disk(_) | HomeError::Log(_))
+    )
 }
 
 /// The streams group of a stopped node.
@@ -58,7 +77,19 @@ pub(in crate::cli) fn streams(
     if !is_formed && !was_bootstrapped(record.as_deref(), cluster) {
         return Ok(None);
     }
-    let state = state(data_dir, group, accept_loss).and_then(|state| {
+    let opened = open(data_dir, group, accept_loss);
+    // Accepting a loss must not discard streams that the next attempt could read.
+    if accept_loss
+        && let Ok(Err(error)) = &opened
+        && is_disk_error(error)
+    {
+        return Err(Failure::environment(format!(
+            "the streams (group {group}) cannot be read: {error}. Free space or repair the disk, and try again. To \
+             continue without the streams, move {} out of the data directory",
+            data_dir.join(group_dir(group)).display()
+        )));
+    }
+    let state = opened.and_then(|state| state.map_err(failed)).and_then(|state| {
         if state.identity.cluster != cluster {
             return Err(Failure::check("its directory belongs to another cluster"));
         }
