@@ -63,7 +63,7 @@ impl InFlight {
     }
 
     #[track_caller]
-    fn is_rejected(self) {
+    fn assert_rejected(self) {
         let status = self.status();
         assert!([401, 403, 503].contains(&status), "{status}");
     }
@@ -168,7 +168,7 @@ fn a_node_that_missed_the_first_administrator_rejects_anonymous_callers_after_a_
     ];
     let requests = requests.map(|(method, path)| InFlight::send(port, None, method, path, ""));
     restart_the_others(&mut trio);
-    requests.into_iter().for_each(InFlight::is_rejected);
+    requests.into_iter().for_each(InFlight::assert_rejected);
     assert_absent(&trio, &alice, "anonymous");
 }
 
@@ -191,7 +191,7 @@ fn a_restarted_node_accepts_no_token_that_was_revoked_while_it_was_down() {
     let path = "/v1/kv/http?timeout_ms=60000";
     let by_http = InFlight::send(port, Some(&bearer(&bob)), "PUT", path, "x");
     restart_the_others(&mut trio);
-    by_http.is_rejected();
+    by_http.assert_rejected();
     let written = runtime.block_on(by_binary).expect("no panic");
     assert!(matches!(&written, Err(Error::Refused { code, .. }) if code == "unauthorized"));
     assert_absent(&trio, &alice, "http");
@@ -256,7 +256,7 @@ fn a_lagging_node_gives_a_demoted_administrator_nothing_new() {
             }
             requests
         });
-        requests.into_iter().for_each(InFlight::is_rejected);
+        requests.into_iter().for_each(InFlight::assert_rejected);
     }
     assert_absent(&trio, &alice, "late");
 }

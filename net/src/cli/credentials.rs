@@ -81,15 +81,20 @@ pub(super) fn token_of(endpoint: &str) -> Option<String> {
     client::shown(endpoint)?.strip_prefix(&bearer("")).map(str::to_owned)
 }
 
-/// The token that may be sent to all these endpoints, if there is one.
-pub(super) async fn token_for(endpoints: &[String]) -> Option<String> {
+/// The endpoints' common token, and those of the endpoints that may receive it. A saved token goes only to nodes whose
+/// cluster could be checked. There is none if any of them belongs to another cluster.
+pub(super) async fn token_for(endpoints: &[String]) -> Option<(String, Vec<String>)> {
     let token = token_of(endpoints.first()?)?;
-    let is_shared = endpoints.iter().all(|endpoint| token_of(endpoint).as_ref() == Some(&token));
-    // A connection has no credentials if its node belongs to another cluster than the token.
-    let saved = endpoints.iter().filter(|endpoint| client::issuer(endpoint).is_some());
-    let connections = join_all(saved.map(|endpoint| Client::connect(endpoint))).await;
-    let accepted = connections.iter().flatten().all(|client| client.shown.is_some());
-    (is_shared && accepted).then_some(token)
+    let check = async |endpoint: &String| match client::issuer(endpoint) {
+        _ if token_of(endpoint).as_ref() != Some(&token) => Some(false),
+        None => Some(true),
+        // A connection has no credentials if its node belongs to another cluster than the token.
+        Some(_) => Client::connect(endpoint).await.ok().map(|client| client.shown.is_some()),
+    };
+    let checked = join_all(endpoints.iter().map(check)).await;
+    let verified = endpoints.iter().zip(&checked).filter(|(_, checked)| **checked == Some(true));
+    let verified: Vec<_> = verified.map(|(endpoint, _)| endpoint.clone()).collect();
+    (!verified.is_empty() && !checked.contains(&Some(false))).then_some((token, verified))
 }
 
 /// Sets this process's credentials and default endpoints. An explicit token takes precedence over

@@ -152,7 +152,10 @@ impl Endpoint {
             let (head, body) = sender.send_request(probe.body(Empty::new())?).await?.into_parts();
             match head.headers.get("holdfast-cluster") {
                 Some(id) if id != expected.as_str() => {
-                    return Err("it is not a member of the cluster that issued the token".into());
+                    return Err(
+                        "it is not a member of the cluster that issued the token; log in again"
+                            .into(),
+                    );
                 }
                 None if !head.status.is_success() => {
                     return Err(format!("/livez returned {}", head.status).into());

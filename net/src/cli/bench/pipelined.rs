@@ -21,8 +21,9 @@ impl Pipeline {
         timeout: Duration,
     ) -> Result<Vec<Self>, Failure> {
         let options = Options { timeout, name: "holdfast bench".to_owned() };
-        let credentials =
-            Credentials { tls: crate::client::given_trust(), token: token_for(endpoints).await };
+        let (token, verified) = token_for(endpoints).await.unzip();
+        let endpoints = verified.as_deref().unwrap_or(endpoints);
+        let credentials = Credentials { tls: crate::client::given_trust(), token };
         let pipeline = |_| {
             let client = Client::with_credentials(endpoints, options.clone(), credentials.clone());
             let client = client.map_err(|e| Failure::usage(e.to_string()))?;
