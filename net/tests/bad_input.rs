@@ -202,7 +202,8 @@ fn a_list_that_names_a_stranger_is_told_so() {
     let both = format!("{own},alpha=127.0.0.1:{}", ports + 2);
     let node = Process::start(serve("beta", &both, ports, dir.path(), &new));
     node.wait_for_line("whom the log does not know", |line| {
-        line.contains("lists alpha, which the log does not list") && line.contains("the log counts")
+        line.contains("lists alpha, which the log does not list")
+            && line.contains("take precedence")
     });
 }
 
@@ -319,4 +320,14 @@ fn a_damaged_log_is_reported_with_the_identity_of_what_is_missing() {
     let dump = holdfast(&["log", "dump", data]);
     assert_eq!(dump.status.code(), Some(1), "damage is a failed check: {}", stderr(&dump));
     assert!(common::stdout(&dump).lines().any(|line| line.starts_with('!')), "it is marked");
+}
+
+#[test]
+fn import_of_a_compressed_file_suggests_a_pipe_into_import() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let paths = ["state.gz", "data"].map(|name| dir.path().join(name));
+    let [file, data] = paths.each_ref().map(|path| path.to_str().expect("UTF-8"));
+    std::fs::write(file, b"\x1f\x8b\x08").expect("written");
+    let output = holdfast(&["import", file, "--name", "n1", "--data-dir", data]);
+    assert!(stderr(&output).contains("holdfast import -"), "{}", stderr(&output));
 }

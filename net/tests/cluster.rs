@@ -113,7 +113,7 @@ fn a_leader_that_is_asked_to_stop_hands_leadership_over_first() {
     let (name, pid, _) = dev.leader();
     let term = dev.status()["term"].as_u64().expect("a term");
     kill(pid, Signal::TERM);
-    dev.process.wait_for_line("its end", |line| line.contains(&format!("{name} has ended")));
+    dev.process.wait_for_line("its end", |line| line.contains(&format!("{name} exited")));
     let log = std::fs::read_to_string(dir.path().join(format!("{name}.log"))).expect("a log");
     let to = log.split("hands leadership to ").nth(1).and_then(|rest| rest.lines().next());
     let to = to.unwrap_or_else(|| panic!("no handover in {log}")).trim();
@@ -215,9 +215,9 @@ fn an_empty_node_started_with_existing_waits_and_says_so() {
     command.args(["--initial-members", &format!("n1=127.0.0.1:{}", base + 1)]);
     command.arg("--data-dir").arg(dir.path().join("n1"));
     let mut node = Process::start(command);
-    node.wait_for_line("a log line", |line| line.contains("waits for a cluster to take it in"));
+    node.wait_for_line("a log line", |line| line.contains("waiting to join a cluster"));
     let (status, body) = http(base, "GET", "/readyz", b"");
-    assert!(status == 503 && body.contains("waits for a cluster"), "{status} {body}");
+    assert!(status == 503 && body.contains("waiting to join a cluster"), "{status} {body}");
     let (status, body) = http(base, "GET", "/v1/kv/a", b"");
     assert!(status == 503 && body.contains("not_ready"), "{status} {body}");
     let (_, body) = http(base, "GET", "/v1/status", b"");

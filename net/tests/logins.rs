@@ -158,3 +158,18 @@ fn input_may_have_a_byte_order_mark_and_crlf_but_values_stay_exact() {
     }
     dev.stop();
 }
+
+#[test]
+fn whoami_shows_full_access_and_a_wrong_data_dir_is_named() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let home = dir.path();
+    let dev = Dev::start(&home.join("dev"), 1, &[]);
+    let url = dev.url(0);
+    let text = done(&fed(home, &["whoami", "--endpoint", &url], ""));
+    assert!(text.contains("full access"), "{text}");
+    let parent = home.join("dev");
+    let parent = parent.to_str().expect("UTF-8");
+    let output = fed(home, &["user", "list", "--data-dir", parent, "--endpoint", &url], "");
+    assert!(stderr(&output).contains("is not the data directory of"), "{}", stderr(&output));
+    dev.stop();
+}

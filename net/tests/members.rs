@@ -111,7 +111,7 @@ fn once_a_cluster_has_formed_the_list_may_be_left_out() {
     three.takes_writes(1);
     three.takes_writes(0);
     three.node(0).wait_for_line("it says so, by name and key", |line| {
-        line.contains("initial_members differs") && line.contains("leaves out n3")
+        line.contains("initial_members differs") && line.contains("omits n3")
     });
     // Nobody has a list: they remember where they met.
     (0..2).for_each(|node| three.stop(node));

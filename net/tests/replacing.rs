@@ -155,6 +155,9 @@ fn an_order_that_has_changed_nothing_does_not_say_that_it_has() {
         assert!(output.status.success(), "{order:?}: {}", stderr(&output));
         stdout(&output)
     };
+    assert!(create(&cluster, "spread").iter().any(|row| row["node"] == follower));
+    let live = cluster.run(0, &["cluster", "replace", follower, "--timeout", "60"]);
+    assert!(live.status.success() && !stderr(&live).contains("--lost"), "{}", stderr(&live));
     let told = [said(&["replace", follower]), said(&["join", follower, "--learner"])];
     assert!(
         told[0].contains("no node is waiting to replace it") && told[1].contains("already a voter"),
@@ -246,8 +249,7 @@ fn partitions_do_not_move_because_of_a_replacement_and_the_operator_hears_what_i
         eventually("the list tells what is stranded", || {
             let listed = String::from_utf8(cluster.run(1, &["node", "list"]).stdout).ok()?;
             let n3 = listed.lines().find(|line| line.starts_with("n3"))?;
-            let told =
-                if keeps_data { n3.ends_with("ok") } else { n3.contains("has lost the disk") };
+            let told = if keeps_data { n3.ends_with("ok") } else { n3.contains("disk lost") };
             told.then_some(())
         });
     }

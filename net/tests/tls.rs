@@ -316,7 +316,7 @@ fn a_cluster_moves_to_tls_one_node_at_a_time() {
                 before.ended();
             } else {
                 dev.process.wait_for_line("it has ended", |line| {
-                    line.starts_with(&format!("n{} has ended", node + 1))
+                    line.starts_with(&format!("n{} exited", node + 1))
                 });
             }
             let again = start_again(dir, node + 1, &flags(node + 1, plaintext));

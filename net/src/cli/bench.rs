@@ -53,7 +53,7 @@ enum Protocol {
 #[derive(Args)]
 pub(super) struct BenchArgs {
     /// Base URL of a node. Repeat the flag or separate URLs with commas
-    /// [default: those of the last `holdfast login`, or else of `holdfast dev`]
+    /// [default: the endpoints of the last login, or the dev cluster]
     #[arg(long = "endpoint", value_name = "URL", env = "HOLDFAST_ENDPOINT")]
     endpoints: Vec<String>,
     /// Number of clients, each with one request in flight
@@ -93,7 +93,7 @@ pub(super) struct BenchArgs {
     #[arg(long)]
     pub(super) json: bool,
     /// Timeout of one request, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 10.0)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 10.0, value_parser = super::span::seconds)]
     timeout: f64,
     #[command(flatten)]
     pub(super) tls: TlsArgs,
@@ -197,6 +197,7 @@ impl Tally {
 
 pub(super) async fn run(args: BenchArgs) -> Result<(), Failure> {
     credentials::load(None, &args.endpoints)?;
+    endpoints::reject_plural(&args.endpoints)?;
     let endpoints = endpoints::checked(&args.endpoints)?;
     if let Some(file) = &args.check {
         return check::run(file, &endpoints, args.json).await;

@@ -43,14 +43,14 @@ pub(super) enum ClusterCommand {
     },
     /// Promote a learner to voter
     Promote {
-        /// Its name or member id
+        /// Name or id of the member
         name: String,
         #[command(flatten)]
         client: ClientArgs,
     },
     /// Remove a running member. It transfers leadership and stops
     Leave {
-        /// Its name or member id
+        /// Name or id of the member
         name: String,
         /// Do not ask for confirmation if the member still owns partitions
         #[arg(long)]
@@ -60,7 +60,7 @@ pub(super) enum ClusterCommand {
     },
     /// Remove a member that is permanently lost
     Forget {
-        /// Its name or member id
+        /// Name or id of the member
         name: String,
         #[command(flatten)]
         client: ClientArgs,
@@ -77,7 +77,7 @@ pub(super) enum ClusterCommand {
     },
     /// Transfer leadership to a member
     Transfer {
-        /// Its name or member id
+        /// Name or id of the member
         name: String,
         #[command(flatten)]
         client: ClientArgs,
@@ -120,12 +120,10 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
         ClusterCommand::Open { by } => return strangers(by, Strangers::Allowed).await,
         ClusterCommand::Close { by } => return strangers(by, Strangers::Refused).await,
         ClusterCommand::Join { name, learner: true, .. } => {
-            (name, "join", "&learner=true".to_owned(), "follows")
+            (name, "join", "&learner=true".to_owned(), "is a learner")
         }
-        ClusterCommand::Join { name, .. } => {
-            (name, "join", String::new(), "is a member, and votes")
-        }
-        ClusterCommand::Promote { name, .. } => (name, "promote", String::new(), "votes"),
+        ClusterCommand::Join { name, .. } => (name, "join", String::new(), "joined as a voter"),
+        ClusterCommand::Promote { name, .. } => (name, "promote", String::new(), "is a voter"),
         ClusterCommand::Leave { name, .. } => {
             (name, "leave", String::new(), "has left the cluster")
         }
@@ -134,9 +132,9 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
         }
         ClusterCommand::Replace { name, with, .. } => {
             let with = with.as_ref().map(|with| format!("&with={}", escape(with)));
-            (name, "replace", with.unwrap_or_default(), "is replaced")
+            (name, "replace", with.unwrap_or_default(), "was replaced")
         }
-        ClusterCommand::Transfer { name, .. } => (name, "lead", String::new(), "leads"),
+        ClusterCommand::Transfer { name, .. } => (name, "lead", String::new(), "is the leader"),
     };
     check_name("NAME", name).map_err(|e| Failure::usage(e.to_string()))?;
     let path =
@@ -145,7 +143,11 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
         "lead" => None,
         _ => glance(&client, "/v1/members", "members").await,
     };
-    if let Some(warning) = warning(&command, name, before.as_deref().unwrap_or_default()).await {
+    let listed = before.as_deref().unwrap_or_default();
+    let mut advice = warning(&command, name, listed).await;
+    // A connected member may be healthy, so advice on its lost disk waits until it has been replaced.
+    let is_connected = listed.iter().any(|m| is_called(m, name) && m["connected"] == true);
+    if let Some(warning) = advice.take_if(|_| verb != "replace" || !is_connected) {
         say(warning);
         // Scripts are not asked. After it has left, a member can no longer be drained.
         let asks = matches!(command, ClusterCommand::Leave { yes: false, .. }) && !client.json;
@@ -159,15 +161,18 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
     // A later leader does not know what an earlier one has changed.
     let is_same = before.map_or(!waited, |before| ids(&before) == ids(&members));
     let idle = is_same && said["changed"] == false;
+    if let Some(advice) = advice.filter(|_| !idle) {
+        say(advice);
+    }
     if idle && said["unknown_member"] == true {
         return Err(Failure::check(format!("nothing was changed: {}", no_member(name, &members))));
     }
-    if client.json {
-        print_line(&String::from_utf8_lossy(&answer.body));
-        return Ok(());
-    }
-    let instead = otherwise(&command, name, &members, idle);
-    print_line(&instead.unwrap_or_else(|| format!("{name} {done}")));
+    print_line(&match client.json {
+        true => String::from_utf8_lossy(&answer.body).into_owned(),
+        false => {
+            otherwise(&command, name, &members, idle).unwrap_or_else(|| format!("{name} {done}"))
+        }
+    });
     Ok(())
 }
 
@@ -195,11 +200,12 @@ fn otherwise(
         }),
         Replace { with, .. } => {
             let new = with.as_deref().unwrap_or(name);
-            (role(new) == Some("learner")).then(|| {
-                format!(
-                    "{name} is replaced; {new} has no vote until `holdfast cluster promote {new}`"
-                )
-            })
+            if role(new) == Some("learner") {
+                return Some(format!(
+                    "{name} was replaced; {new} has no vote until `holdfast cluster promote {new}`"
+                ));
+            }
+            (new != name).then(|| format!("{name} was replaced by {new}"))
         }
         _ => None,
     }
@@ -239,7 +245,7 @@ async fn warning(command: &ClusterCommand, word: &str, members: &[Value]) -> Opt
     );
     let fate = match command {
         Replace { with, .. } if with.as_ref().is_none_or(|with| with == name) => {
-            format!("stay with its folder `data`; unless the new node has that, {lost}")
+            format!("are stored in its `data` directory. If that was lost, {lost}")
         }
         // The name stays, and what it owns.
         Leave { .. } | Forget { .. } if is_shared => return None,
@@ -255,10 +261,10 @@ async fn warning(command: &ClusterCommand, word: &str, members: &[Value]) -> Opt
 
 /// The last words on a change of the members whose time is up. No further step begins unless somebody asks.
 fn what_stands(why: &str, said: &Value) -> String {
-    let stands = said["stands"].as_str().map(|stands| format!(" There are {stands}."));
+    let stands = said["stands"].as_str().map(|stands| format!(" Current members: {stands}."));
     let stands = stands.unwrap_or_default();
     if said["refused"] == true {
-        return format!("not done.{stands} Refused: {why}");
+        return format!("timed out: {why}.{stands}");
     }
     format!(
         "not done yet: {why}.{stands} Run the same command again to continue (--timeout changes how long it waits)"

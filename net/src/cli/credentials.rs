@@ -39,10 +39,13 @@ impl OwnerArgs {
         let dir = self.data_dir.clone().or_else(|| named().filter(|_| !given));
         let Some(dir) = dir else { return Ok(self.client.clone()) };
         let note = Note::read(&dir).map_err(|e| {
-            Failure::environment(format!(
-                "--data-dir {}: {e}; a node of this version must run on it, and the command must run as its user",
-                dir.display()
-            ))
+            let dir = dir.display();
+            Failure::environment(match e.kind() {
+                io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => format!(
+                    "--data-dir {dir} is not the data directory of a running node of this version"
+                ),
+                _ => format!("--data-dir {dir}: {e}; run the command as the user of the node"),
+            })
         })?;
         note.use_certificates().map_err(Failure::environment)?;
         client::show(BTreeMap::from([(String::new(), bearer(&note.secret))]));

@@ -187,7 +187,7 @@ pub(super) enum KvCommand {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Delete a key
+    /// Delete a key, or all keys with a prefix
     Delete {
         /// The key
         key: String,

@@ -423,7 +423,7 @@ async fn stay(nodes: &[Spawned], ends: &mut mpsc::UnboundedReceiver<Ended>) {
                 let Some(ended) = ended else { return };
                 let node = &nodes[ended.node];
                 let how = describe(&ended.status);
-                print_line(&format!("{} has ended ({how}); to start it again, run:", node.name));
+                print_line(&format!("{} exited ({how}); to start it again, run:", node.name));
                 print_line(&node.restart);
             }
         }

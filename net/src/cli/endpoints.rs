@@ -50,6 +50,20 @@ pub(super) fn checked(flags: &[String]) -> Result<Vec<String>, Failure> {
     Ok(endpoints)
 }
 
+/// Rejects `HOLDFAST_ENDPOINTS` if no endpoint is given otherwise: the command would go to another cluster.
+pub(super) fn reject_plural(flags: &[String]) -> Result<(), Failure> {
+    check_plural(select(flags).1, variable("HOLDFAST_ENDPOINTS").is_some())
+}
+
+fn check_plural(source: Source, is_set: bool) -> Result<(), Failure> {
+    if is_set && matches!(source, Source::Login | Source::Dev) {
+        return Err(Failure::usage(format!(
+            "HOLDFAST_ENDPOINTS is not supported: set {VARIABLE} (without the S), or pass --endpoint"
+        )));
+    }
+    Ok(())
+}
+
 fn choose(flags: &[String], variable: Option<&str>, login: Option<&str>) -> (Vec<String>, Source) {
     let (list, source) = match (variable, login) {
         _ if !flags.is_empty() => (flags.join(","), Source::Flag),
@@ -68,4 +82,20 @@ fn choose(flags: &[String], variable: Option<&str>, login: Option<&str>) -> (Vec
         endpoints.push(list);
     }
     (endpoints, source)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_plural_variable_is_rejected_unless_endpoints_are_given() {
+        for source in [Source::Login, Source::Dev] {
+            let failure = check_plural(source, true).expect_err("a usage error");
+            assert!(failure.status == 2 && failure.message.contains("set HOLDFAST_ENDPOINT "));
+            assert!(check_plural(source, false).is_ok());
+        }
+        assert!(check_plural(Source::Flag, true).is_ok());
+        assert!(check_plural(Source::Variable, true).is_ok());
+    }
 }

@@ -83,8 +83,9 @@ pub(super) struct Input {
 }
 
 impl Input {
-    /// `-` means standard input. `what` labels the progress reports.
-    pub(super) fn open(file: &Path, what: &'static str) -> Result<Self, Failure> {
+    /// `-` means standard input. `what` labels the progress reports. `verb` is the command that
+    /// is suggested for a compressed file.
+    pub(super) fn open(file: &Path, what: &'static str, verb: &str) -> Result<Self, Failure> {
         let (name, source): (String, Box<dyn Read>) = if file == Path::new("-") {
             if io::stdin().is_terminal() {
                 return Err(Failure::usage("pipe an image into standard input, or name a file"));
@@ -98,7 +99,8 @@ impl Input {
         let start = reader.fill_buf().map_err(|e| unwritten(Path::new(&name), &e))?;
         let magics: [&[u8]; 4] = [b"\x1f\x8b", b"\x28\xb5\x2f\xfd", b"\xfd7zXZ", b"BZh"];
         if magics.iter().any(|magic| start.starts_with(magic)) {
-            let remedy = "decompress it, or pipe it in, as in `zcat FILE | holdfast verify -`";
+            let remedy =
+                format!("decompress it, or pipe it in, as in `zcat FILE | holdfast {verb} -`");
             return Err(Failure::check(format!("{name} is compressed: {remedy}")));
         }
         Ok(Self { name, reader: Box::new(reader), progress: Progress::new(what) })
@@ -256,7 +258,7 @@ fn rejected(endpoint: &str, answer: &Answer) -> Failure {
 }
 
 pub(super) fn verify(args: &ImageArgs) -> Result<(), Failure> {
-    let mut image = Input::open(&args.file, "checked")?;
+    let mut image = Input::open(&args.file, "checked", "verify")?;
     let contents = image.verify().map_err(|error| image.failed(error))?;
     report(&image.name, &contents, args.json);
     warn_of_streams(&contents);

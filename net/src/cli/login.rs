@@ -94,9 +94,16 @@ pub(super) async fn whoami(client: ClientArgs) -> Result<(), Failure> {
         Value::Null => "anonymous (authentication is off)".to_owned(),
         _ => text(&me["user"]),
     };
+    let administrator = if me["administrator"] == true {
+        "yes"
+    } else if grants.iter().any(|grant| grant == "admin:cluster") {
+        "full access, except for managing users"
+    } else {
+        "no"
+    };
     let rows = [
         ("user", user),
-        ("administrator", if me["administrator"] == true { "yes" } else { "no" }.to_owned()),
+        ("administrator", administrator.to_owned()),
         ("grants", if grants.is_empty() { "none".to_owned() } else { grants.join(" ") }),
         ("cluster", text(&me["cluster"])),
         ("endpoints", format!("{} (from {})", endpoints.join(","), source.name())),

@@ -198,14 +198,14 @@ const DEV_ENDPOINTS: [&str; 3] =
 #[derive(Args, Clone, Debug)]
 struct ClientArgs {
     /// Base URL of a node. Repeat the flag or separate URLs with commas to fail over between nodes
-    /// [default: those of the last `holdfast login`, or else of `holdfast dev`]
+    /// [default: the endpoints of the last login, or the dev cluster]
     #[arg(long = "endpoint", value_name = "URL", env = "HOLDFAST_ENDPOINT")]
     endpoints: Vec<String>,
     /// Print only JSON on standard output
     #[arg(long)]
     json: bool,
-    /// Fail after this many seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 10.0)]
+    /// Fail after this many seconds, or after a time with a unit, such as 500ms
+    #[arg(long, value_name = "SECONDS", default_value_t = 10.0, value_parser = span::seconds)]
     timeout: f64,
     #[command(flatten)]
     tls: tls::TlsArgs,
@@ -351,6 +351,7 @@ fn run(command: Command) -> Result<(), Failure> {
     command.tls().map_or(Ok(()), tls::TlsArgs::apply)?;
     // Only client commands: a node authenticates as a member, not as the user who started it.
     if let Some(client) = command.client() {
+        endpoints::reject_plural(&client.endpoints)?;
         credentials::load(client.token_file.as_deref(), &client.endpoints)?;
     }
     match command {

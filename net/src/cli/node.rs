@@ -33,7 +33,7 @@ pub(super) enum NodeCommand {
     },
     /// Move all partitions off a node, and give it no new ones
     Drain {
-        /// Its name
+        /// Name of the node
         name: String,
         #[command(flatten)]
         plan: PlanArgs,
@@ -43,9 +43,9 @@ pub(super) enum NodeCommand {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Stop draining a node, so that it gets partitions again
+    /// Stop draining a node, so that it can receive partitions again
     Resume {
-        /// Its name
+        /// Name of the node
         name: String,
         #[command(flatten)]
         client: ClientArgs,
@@ -76,7 +76,7 @@ pub(super) async fn node(command: NodeCommand) -> Result<(), Failure> {
         NodeCommand::Drain { name, plan, lost, client } => {
             let path = format!("/v1/nodes/{}/drain?lost={lost}", escape(&name));
             let done = format!(
-                "{name} owns no partitions and gets no new ones; `holdfast node resume {name}` ends that"
+                "{name} is drained; run `holdfast node resume {name}` to let it receive partitions"
             );
             let idle = |said: &Value| match (said["partitions"].as_u64(), &said["answers"]) {
                 (Some(0) | None, _) => format!("{name} owns no partitions"),
@@ -104,8 +104,10 @@ pub(super) async fn node(command: NodeCommand) -> Result<(), Failure> {
             let said = answer.json();
             print_line(&match (client.json, said["changed"] == true) {
                 (true, _) => said.to_string(),
-                (false, true) => format!("{name} gets partitions again"),
-                (false, false) => format!("{name} does not drain"),
+                (false, true) => format!(
+                    "{name} can receive partitions again; run `holdfast node rebalance` to move some to it"
+                ),
+                (false, false) => format!("{name} is not being drained"),
             });
             Ok(())
         }
@@ -189,16 +191,16 @@ async fn list(client: &ClientArgs) -> Result<(), Failure> {
     let heading = ["NAME", "PARTITIONS", "LEAVING", "COMING", "STATE"].map(str::to_owned).to_vec();
     let row = |row: &Value| {
         let state = match (&row["member"], &row["answers"], &row["draining"]) {
-            (Value::Bool(false), ..) => "no member",
+            (Value::Bool(false), ..) => "not a member",
             (_, Value::Bool(false), _) => "does not answer",
-            (.., Value::Bool(true)) => "drains",
+            (.., Value::Bool(true)) => "draining",
             _ if row["broker_dead"] == true => "its broker is dead",
             _ => "ok",
         };
         let state = match row["stranded"].as_u64().filter(|_| row["answers"] == true) {
             None | Some(0) => state.to_owned(),
             Some(count) => {
-                format!("has lost the disk with {count} of them; see `node drain --lost`")
+                format!("disk lost (partitions: {count}); see `node drain --lost`")
             }
         };
         let numbers = ["partitions", "leaving", "coming"].map(|key| row[key].to_string());
@@ -208,7 +210,7 @@ async fn list(client: &ClientArgs) -> Result<(), Failure> {
     let rows = said["nodes"].as_array().into_iter().flatten().map(row);
     print_line(&table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>()));
     if said["rebalancing"] == true {
-        say("partitions move towards an even spread");
+        say("a rebalance is in progress");
     }
     Ok(())
 }

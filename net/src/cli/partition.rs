@@ -120,7 +120,7 @@ pub(super) async fn partition(command: PartitionCommand) -> Result<(), Failure> 
             print_line(&match (client.json, said["changed"] == true) {
                 (true, _) => said.to_string(),
                 (false, true) => format!("{topic}/{partition} stays with {owner}"),
-                (false, false) => format!("{topic}/{partition} does not move; {owner} owns it"),
+                (false, false) => format!("{topic}/{partition} is not moving; {owner} owns it"),
             });
         }
     }

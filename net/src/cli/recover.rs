@@ -93,7 +93,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
         identity.state == IdentityState::Formed && identity.epoch == account.epoch
     });
     if !is_new {
-        let image = Input::open(&dir.join(IMAGE), "restored")?;
+        let image = Input::open(&dir.join(IMAGE), "restored", "verify")?;
         set_aside(dir, account.streams.as_ref()).map_err(|e| undone(dir, &e))?;
         restore(image, dir, &account.name, (None, account.epoch))?;
     }

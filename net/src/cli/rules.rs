@@ -187,7 +187,7 @@ fn described(rules: &Rules) -> String {
         names => format!("goes to {}", names.join(" or ")),
     };
     let tombstones = match rules.keep_tombstones_ms.0 {
-        None => "stay for ever".to_owned(),
+        None => "stay forever".to_owned(),
         Some(ms) => format!("stay for at least {}", in_words(ms)),
     };
     format!(
@@ -213,7 +213,7 @@ mod tests {
         assert!(["7", "0s", "999ms", "never", ""].into_iter().all(|bad| kept(bad).is_err()));
         let told = |text| described(&serde_json::from_str(text).expect("rules"));
         assert!(told("{}").ends_with("at least 7 days"));
-        assert!(told(r#"{"keep_tombstones_ms":null}"#).ends_with("for ever"));
+        assert!(told(r#"{"keep_tombstones_ms":null}"#).ends_with("forever"));
     }
 
     #[test]

@@ -25,6 +25,11 @@ pub(super) fn millis(text: &str) -> Result<u64, String> {
     text.parse().or_else(|_| span(text).map(whole))
 }
 
+/// The same in seconds. A bare number means seconds, and may have a fraction.
+pub(super) fn seconds(text: &str) -> Result<f64, String> {
+    text.parse::<f64>().or_else(|_| span(text).map(|time| time.as_secs_f64()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -33,6 +38,12 @@ mod tests {
     fn milliseconds_need_no_unit() {
         assert_eq!(["500", "500ms", "2s"].map(millis), [Ok(500), Ok(500), Ok(2000)]);
         assert!(millis("-1").is_err_and(|why| why.contains("500ms")));
+    }
+
+    #[test]
+    fn seconds_need_no_unit() {
+        assert_eq!(["5", "0.5", "5s", "500ms"].map(seconds), [Ok(5.0), Ok(0.5), Ok(5.0), Ok(0.5)]);
+        assert!(seconds("soon").is_err_and(|why| why.contains("500ms")));
     }
 
     #[test]

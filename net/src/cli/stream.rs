@@ -18,7 +18,7 @@ pub(super) struct Of {
     /// Name of the stream
     #[arg(value_parser = name)]
     name: String,
-    /// Only if it is this incarnation, as `describe` shows it, and not a recreated stream
+    /// Fail unless the stream has this incarnation (see `describe`)
     #[arg(long, value_name = "N")]
     incarnation: Option<u64>,
     #[command(flatten)]
@@ -42,7 +42,7 @@ pub(super) struct SettingsArgs {
 pub(super) enum StreamCommand {
     /// Create a stream
     Create {
-        /// Its name
+        /// Name of the stream
         #[arg(value_parser = name)]
         name: String,
         #[command(flatten)]
@@ -61,7 +61,7 @@ pub(super) enum StreamCommand {
     List(ClientArgs),
     /// Show a stream and the positions of its consumers
     Describe {
-        /// Its name
+        /// Name of the stream
         #[arg(value_parser = name)]
         name: String,
         #[command(flatten)]
@@ -90,7 +90,7 @@ pub(super) enum StreamCommand {
     Forget {
         #[command(flatten)]
         of: Of,
-        /// Its name
+        /// Name of the consumer
         #[arg(value_parser = name)]
         consumer: String,
     },

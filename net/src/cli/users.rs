@@ -17,7 +17,7 @@ pub(super) const DAY_S: u64 = 24 * 3600;
 pub(super) enum UserCommand {
     /// Create a user; the password is prompted for, or read from standard input
     Add {
-        /// Its name
+        /// Name of the user
         name: String,
         /// Assign a role; may be repeated
         #[arg(long = "role", value_name = "ROLE")]
@@ -39,7 +39,7 @@ pub(super) enum UserCommand {
     },
     /// Replace the roles of a user
     Roles {
-        /// Its name
+        /// Name of the user
         name: String,
         /// Assign a role; may be repeated
         #[arg(long = "role", value_name = "ROLE", required_unless_present_any = ["admin", "none"])]
@@ -62,7 +62,7 @@ pub(super) enum UserCommand {
     },
     /// Remove a user and revoke its tokens
     Remove {
-        /// Its name
+        /// Name of the user
         name: String,
         #[command(flatten)]
         by: OwnerArgs,
@@ -73,7 +73,7 @@ pub(super) enum UserCommand {
 pub(super) enum RoleCommand {
     /// Create a role, or replace its grants
     Set {
-        /// Its name
+        /// Name of the role
         name: String,
         /// `read`, `write` or `admin`, then `:keys:KEY`, `:topics:TOPIC`, `:streams:STREAM` or `:cluster`. A
         /// trailing * matches any suffix, as in `write:keys:app/*`. May be repeated
@@ -89,7 +89,7 @@ pub(super) enum RoleCommand {
     },
     /// Remove a role that no user has
     Remove {
-        /// Its name
+        /// Name of the role
         name: String,
         #[command(flatten)]
         by: OwnerArgs,

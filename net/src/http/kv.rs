@@ -93,7 +93,7 @@ fn not_found(key: &str) -> ApiError {
     ApiError::new(
         StatusCode::NOT_FOUND,
         "key_not_found",
-        format!("there is no key {key} in the state that this node has applied"),
+        format!("key {key} not found in this node's applied state"),
     )
 }
 

@@ -166,7 +166,7 @@ impl Look {
             ));
         }
         let partitions = partitions(owned);
-        Some(format!("{owned} {partitions} to leave {name}{}", self.first(|row| row == name)))
+        Some(format!("{owned} {partitions} remaining on {name}{}", self.first(|row| row == name)))
     }
 
     /// Names one partition that moves, so that somebody can look at it if it lasts.
@@ -176,7 +176,7 @@ impl Look {
             String::new,
             |(row, to)| {
                 let (topic, partition) = (&row.topic.name, row.partition);
-                format!("; {topic}/{partition} is on its way to {}", to.owner.node)
+                format!("; moving {topic}/{partition} to {}", to.owner.node)
             },
         )
     }
@@ -339,7 +339,7 @@ pub(super) async fn rebalance(
     let left = |look: &Look| {
         let is_done = is_even(look) && look.scene.moving.is_empty() && !look.scene.wishes.rebalance;
         let (moving, first) = (look.scene.moving.len(), look.first(|_| true));
-        (!is_done).then(|| format!("partitions on their way to an even spread: {moving}{first}"))
+        (!is_done).then(|| format!("rebalancing; moves in progress: {moving}{first}"))
     };
     if !is_even(&Look::take(&node).await?) {
         wishes::change(&node, |wishes| wishes.rebalance = true).await?;
@@ -363,7 +363,7 @@ mod tests {
         assert!(look.check("n3", true).is_ok());
         assert_eq!(look.lost("n3", true), [old.volume.to_string()].into());
         look.scene = scene(rows, &[("n3", &[&old])]);
-        assert!(look.left("n3").is_some_and(|why| why.contains("2 partitions to leave n3")));
+        assert!(look.left("n3").is_some_and(|why| why.contains("2 partitions remaining on n3")));
         assert_eq!(look.scene.drained(&look.live, 9).len(), 2);
         look.live = vec![n1, old, new];
         assert!(look.check("n3", true).is_err(), "all of its disks answer");

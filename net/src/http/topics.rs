@@ -271,7 +271,7 @@ pub(super) fn not_found(name: &str) -> ApiError {
     ApiError::new(
         StatusCode::NOT_FOUND,
         "topic_not_found",
-        format!("there is no topic {name} in the state that this node has applied"),
+        format!("topic {name} not found in this node's applied state"),
     )
 }
 

@@ -118,7 +118,7 @@ fn present(node: &Node, (cluster, epoch): (ClusterId, u64), membership: Membersh
 
 fn waiting_text(config: &Config, missing: &[String]) -> String {
     if config.forming().is_empty() {
-        return "this node is empty and waits for a cluster to take it in (`holdfast cluster join`); if it had data before, stop it and put its directory back; to form a new cluster, start every member with cluster_state = \"new\"".to_owned();
+        return "this node is empty and is waiting to join a cluster (`holdfast cluster join`); if it had data before, stop it and put its directory back; to form a new cluster, start every member with cluster_state = \"new\"".to_owned();
     }
     let founder = config.members.first().map_or("", |m| m.name.as_str());
     if missing.is_empty() {

@@ -37,11 +37,9 @@ pub(super) fn difference(
     }
     for name in names.iter().filter(|name| **name != me && !listed.contains(name)) {
         parts.push(match known.iter().find(|at| at.name == **name) {
-            Some(at) => format!("it leaves out {name}, who was last at {}", at.address),
+            Some(at) => format!("it omits {name}, last seen at {}", at.address),
             None => {
-                format!(
-                    "it leaves out {name}, whose address is unknown until it connects to this node"
-                )
+                format!("it omits {name}, whose address is unknown until it connects to this node")
             }
         });
     }
@@ -49,7 +47,7 @@ pub(super) fn difference(
         return None;
     }
     Some(format!(
-        "initial_members differs from the members in the log, {}, and the log counts: {}",
+        "initial_members differs from the members in the log ({}), which take precedence: {}",
         names.join(", "),
         parts.join("; ")
     ))
@@ -70,12 +68,11 @@ mod tests {
         let said = |listed: &[&str]| difference(listed, "n1", &three(), &known);
         assert_eq!(said(&["n3", "n1", "n2"]), None);
         let left_out = said(&[]).expect("it lists nobody");
-        for part in ["initial_members", "n2, who was last at 10.0.0.2:7700", "leaves out n3, whose"]
-        {
+        for part in ["initial_members", "n2, last seen at 10.0.0.2:7700", "omits n3, whose"] {
             assert!(left_out.contains(part), "{part}: {left_out}");
         }
         let more = said(&["n1", "n2", "n3", "n4"]).expect("it lists one too many");
-        assert!(more.contains("lists n4") && !more.contains("leaves out"), "{more}");
+        assert!(more.contains("lists n4") && !more.contains("omits"), "{more}");
         // Nothing to compare with yet, and a node alone that needs no list.
         assert_eq!(difference(&["n1"], "n1", &Membership::default(), &[]), None);
         let alone = Membership::of_voters([(MemberId(1), "n1".into())]);

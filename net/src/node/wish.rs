@@ -290,7 +290,9 @@ fn is_id(word: &str) -> bool {
 /// The member of this name or id. Of two with one name it is the one that votes: the other is to take its place.
 pub(crate) fn senior(word: &str, from: &Membership) -> Result<MemberId, Unfulfilled> {
     senior_of(&meant(word, from), from).ok_or_else(|| {
-        let members = from.names.values().map(String::as_str).collect::<Vec<_>>().join(", ");
+        let mut names: Vec<_> = from.names.values().map(String::as_str).collect();
+        names.sort_unstable();
+        let members = names.join(", ");
         Unfulfilled::NoMember { name: word.to_owned(), members }
     })
 }
@@ -317,7 +319,7 @@ fn namesakes(name: &str, from: &Membership) -> Unfulfilled {
 /// What is said before the only voter gets a second one.
 pub(crate) fn second_voter(name: &str) -> String {
     format!(
-        "once {name} votes there are two voters, and the loss of either blocks the cluster: add a third one soon"
+        "with {name} the cluster will have two voters and cannot tolerate the loss of either; add a third"
     )
 }
 

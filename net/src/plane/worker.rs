@@ -348,7 +348,7 @@ impl Passes {
         match gate(swept.as_ref().ok().copied(), clock::now().saturating_sub(self.since)) {
             Gate::Open => {
                 tracing::info!(
-                    "swept the data plane: {} trashed, {} kept although not confirmed live",
+                    "checked partition directories: {} moved to trash, {} kept unconfirmed",
                     self.report.trashed,
                     self.report.kept.len()
                 );

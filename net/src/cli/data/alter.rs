@@ -94,7 +94,7 @@ pub(in super::super) fn time(text: &str) -> Result<Kept, String> {
 
 /// The same time in the largest unit that it is a whole number of.
 pub(in super::super) fn kept(ms: &Value) -> String {
-    let Some(ms) = ms.as_u64() else { return "for ever".to_owned() };
+    let Some(ms) = ms.as_u64() else { return "forever".to_owned() };
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s")];
     let whole = units.into_iter().find(|(unit, _)| ms > 0 && ms.is_multiple_of(*unit));
     whole.map_or_else(|| format!("{ms} ms"), |(unit, name)| format!("{} {name}", ms / unit))
@@ -169,6 +169,6 @@ mod tests {
         for (ms, text) in cases {
             assert_eq!(kept(&ms), text);
         }
-        assert_eq!(kept(&Value::Null), "for ever");
+        assert_eq!(kept(&Value::Null), "forever");
     }
 }

@@ -40,7 +40,7 @@ pub(in crate::cli) struct ImportArgs {
 
 pub(in crate::cli) fn import(args: &ImportArgs) -> Result<(), Failure> {
     check_name("--name", &args.name).map_err(|e| Failure::usage(e.to_string()))?;
-    let (image, dir) = (Input::open(&args.file, "imported")?, args.data_dir.as_path());
+    let (image, dir) = (Input::open(&args.file, "imported", "import")?, args.data_dir.as_path());
     let cluster = ClusterId(u128::from(random()?) << 64 | u128::from(random()?));
     let (epoch, existed) = (random()?, dir.exists());
     RealDisk::create(dir).map_err(|e| unwritten(dir, &e))?;
@@ -118,7 +118,7 @@ fn claim(dir: &Path) -> Result<File, Failure> {
             if !is_leftover && name != IMPORT && name != "lost+found" {
                 let dir = dir.display();
                 return Err(Failure::check(format!(
-                    "{dir} is not empty: it contains {name}; nothing was changed"
+                    "{dir} is not empty: it contains `{name}`; nothing was changed. Choose an empty directory"
                 )));
             }
         }
