@@ -20,8 +20,8 @@ use tokio::sync::watch;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Pause before a group is opened again that has stopped, or was refused.
 const AGAIN: Duration = Duration::from_secs(5);
-/// A new leader goes on from the log time of the last entry. While events wait for their age, no more than this is lost
-/// by that.
+/// While events wait to expire, an idle leader writes an entry this often. A node that restarts counts log time from
+/// its last entry, so this bounds the time that a restart can lose.
 const ENTRY_EVERY: Micros = 60_000_000;
 /// How long a trim may take before the next look.
 const WITHIN: Duration = Duration::from_secs(5);

@@ -163,11 +163,9 @@ fn a_member_that_lost_its_group_is_taken_in_under_another_id() {
 }
 
 /// The process that the next test kills: it adds to the tallies of two groups, and says what was acknowledged.
-#[test]
-fn adds_until_it_is_killed() {
-    let Some(root) = std::env::var_os(DIR) else { return };
+fn add_until_killed(root: &std::ffi::OsStr) {
     run(async {
-        let nodes = start(Path::new(&root)).await.expect("three nodes");
+        let nodes = start(Path::new(root)).await.expect("three nodes");
         let (ones, twos) = tokio::join!(open_all(&nodes, 1), open_all(&nodes, 2));
         let (ones, twos) = (ones.expect("group 1"), twos.expect("group 2"));
         for turn in 0.. {
@@ -190,11 +188,19 @@ fn acknowledged(process: &Process) -> Option<(u64, u64)> {
 
 #[test]
 fn what_two_groups_acknowledged_outlives_kill_9() {
+    // The test runs itself as the process that it kills.
+    if let Some(root) = std::env::var_os(DIR) {
+        return add_until_killed(&root);
+    }
     let root = tempfile::tempdir().expect("a directory");
     let (mut one, mut two) = (0, 0);
     for _ in 0..2 {
         let mut command = Command::new(std::env::current_exe().expect("this program"));
-        command.args(["groups::adds_until_it_is_killed", "--exact", "--nocapture"]);
+        command.args([
+            "groups::what_two_groups_acknowledged_outlives_kill_9",
+            "--exact",
+            "--nocapture",
+        ]);
         command.env(DIR, root.path());
         let process = Process::start(command);
         let (first, second) = eventually("both groups work", || {
