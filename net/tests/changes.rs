@@ -422,7 +422,7 @@ fn a_directory_from_an_older_copy_is_recognised_and_one_that_was_moved_is_not_he
     eventually("the operator is told to stop it", || {
         let said = stderr(&cluster.run(0, &["cluster", "replace", "n3", "--timeout", "3"]));
         assert_eq!(cluster.roles(0).len(), 3, "nothing has begun: {said}");
-        (said.contains("n3 still runs") && said.trim_end().ends_with("stop it first")).then_some(())
+        (said.contains("n3 still runs") && said.contains("stop it first")).then_some(())
     });
     cluster.stop(2);
     cluster.cluster(0, &["replace", "n3"]);

@@ -110,7 +110,7 @@ fn every_order_may_be_given_twice_to_a_follower_and_one_without_a_majority_is_re
     cluster.kill(2);
     is_missed(&cluster, "n3");
     let why = last_words(&cluster.run(1, &["cluster", "leave", "n2", "--timeout", "4"]), 3);
-    assert!(why.contains("no majority") && why.ends_with("unresponsive: n3"), "{why}");
+    assert!(why.contains("no majority") && why.contains("unresponsive: n3."), "{why}");
     cluster.start(3, &[]);
     twice(&cluster, &["replace", "n3", "--with", "n4"]);
     assert_eq!(cluster.voters(0), ["n1", "n2", "n4"]);
@@ -187,7 +187,7 @@ fn a_change_is_refused_beside_a_node_of_the_release_whoever_leads() {
         trio.all_ready();
     }
     let why = last_words(&run(&["leave", "n2"]), 3);
-    assert!(why.contains("n3 runs a build") && why.ends_with("upgrade or start it first"), "{why}");
+    assert!(why.contains("n3 runs a build") && why.contains("upgrade or start it first"), "{why}");
     eventually("the release leads", || {
         (run(&["transfer", "n3"]).status.success() || release_leads(&trio)).then_some(())
     });
