@@ -94,8 +94,13 @@ closed() { curl -s "$(url_of "$1")/readyz" | grep -q 'no space left for the stor
 put() { # put NAME KEY: the status of a write, its body in $dir/answer
   curl -s -o "$dir/answer" -w '%{http_code}' -X PUT --data-binary x "$(url_of "$1")/v1/kv/$2?timeout_ms=3000"
 }
-refused() { # refused NAME: a write is refused by name
-  [ "$(put "$1" refused)" = 507 ] && grep -q '"code":"disk_full"' "$dir/answer"
+# A follower that is too full to apply entries cannot authorize a write, and sends the client to another node.
+refused() { # refused NAME: a write is rejected, and the response names the full disk
+  case $(put "$1" refused) in
+    507) grep -q '"code":"disk_full"' "$dir/answer" ;;
+    503) grep -q '"may_commit":false.*this node cannot follow: the disk is full' "$dir/answer" ;;
+    *) return 1 ;;
+  esac
 }
 deleted() { # deleted NAME KEY
   [ "$(curl -s -o "$dir/answer" -w '%{http_code}' -X DELETE "$(url_of "$1")/v1/kv/$2?timeout_ms=3000")" = 200 ]
@@ -163,7 +168,7 @@ others=$(echo n1 n2 n3 | tr ' ' '\n' | grep -v "$first")
 second=$(leader)
 fill "$second"
 for n in n1 n2 n3; do until_true 30 "a write through $n is refused" refused $n; done
-say "a majority is full: 507 through every node: $(cat "$dir/answer")"
+say "a majority is full: every node rejects writes: $(cat "$dir/answer")"
 told=$("$bin" kv put refused x "${endpoints[@]}" 2>&1 >/dev/null) && fail 'the command took the write'
 say "the command says: $told"
 for n in $others; do until_true 20 'a linearizable read is answered' reads "$n" '?level=linearizable'; done
@@ -216,8 +221,7 @@ kill -TERM $bench; wait $bench; bench=
 say "bench: $(cat "$dir/bench.json")"
 "$bin" bench "${endpoints[@]}" --check "$dir/acked" || fail 'acknowledged writes are missing'
 agree() {
-  [ "$("$bin" status --json "${endpoints[@]}" | tr ',{' '\n\n' |
-    sed -n 's/^"\(applied\|digest\)":\(.*\)/\1 \2/p' | sort | uniq -c | awk '$1 == 3' | wc -l)" = 2 ]
+  [ "$("$bin" status "${endpoints[@]}" | awk '$1 ~ /^n[123]$/ && $9 != "-" { print $4, $9 }' | uniq -c | awk '{ print $1 }')" = 3 ]
 }
 until_true 30 'the members agree' agree
 "$bin" status "${endpoints[@]}"

@@ -117,11 +117,11 @@ for url in "${urls[@]}"; do count_installs "$url"; done
 # Equal applied index and digest on all three, once the last entries have arrived everywhere.
 same=
 for _ in $(seq 100); do
-  same=$(status | tr ',{' '\n\n' | sed -n 's/^"\(applied\|digest\)":\(.*\)/\1 \2/p' | sort | uniq -c | awk '$1 == 3' | wc -l)
-  [ "$same" = 2 ] && break
+  same=$("$bin" status "${endpoints[@]}" | awk '$1 ~ /^n[123]$/ && $9 != "-" { print $4, $9 }' | uniq -c | awk '{ print $1 }')
+  [ "$same" = 3 ] && break
   sleep 0.1
 done
 "$bin" status "${endpoints[@]}"
-[ "$same" = 2 ] || fail "the members do not agree on applied index and digest"
+[ "$same" = 3 ] || fail "the members do not agree on applied index and digest"
 [ "$installs" -gt 0 ] || fail "no snapshot was installed: the rounds were too short"
 echo "kill9: $rounds rounds, $(cat "$dir/acked" "$dir/swapped" | wc -l) recorded writes, $installs snapshots installed, nothing lost, nothing twice"
