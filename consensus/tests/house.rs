@@ -38,14 +38,19 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
     ("fsm/partitions", &["consensus", "disk"]),
     ("fsm/command", &["consensus", "partitions"]),
     ("fsm", &["consensus", "log", "command", "partitions"]),
+    ("fsm/controller", &["consensus", "fsm", "partitions"]),
+    ("fsm/durable", &["consensus", "disk", "log"]),
+    ("net/socket", &[]),
+    // Runs any state machine, so it must not know the metadata store.
+    ("net/host", &["consensus", "log", "durable", "socket"]),
     ("net/explain", &["log", "fsm"]),
-    ("net/client", &["consensus", "command"]),
+    ("net/client", &["consensus", "command", "socket"]),
     // Starts nodes as processes, and knows nothing of their insides.
     ("net/chaos", &["consensus", "client", "sim"]),
     // An example of a program that embeds a node.
     ("net/broker", &["consensus", "fsm", "partitions", "net"]),
-    ("net", &["consensus", "log", "fsm", "partitions", "explain", "client"]),
-    ("sim", &["consensus", "log", "fsm"]),
+    ("net", &["consensus", "log", "fsm", "partitions", "controller", "explain", "client", "host"]),
+    ("sim", &["consensus", "log", "fsm", "controller"]),
     ("fuzz", &["consensus", "log", "fsm"]),
 ];
 /// Packages with a workspace of their own: their sources keep the rules, their manifests cannot

@@ -1,0 +1,2 @@
+//! Addresses, TLS and streams that Holdfast hosts and clients share.
+#![forbid(unsafe_code)]
