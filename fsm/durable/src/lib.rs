@@ -1,2 +1,100 @@
 //! Turns a plain in-memory type into a durable Holdfast state machine.
+//!
+//! Implement [`App`] for your state: name a command type and a reply type, and write one `apply`
+//! function. [`Durable`] then implements
+//! [`StateMachine`](holdfast_consensus::traits::StateMachine) for it, with checkpoints, snapshots
+//! and crash recovery. `holdfast-host` runs it in a cluster.
+//!
+//! # Example
+//!
+//! This example does by hand what a host does: it applies a committed entry, writes a checkpoint,
+//! and recovers from a power failure.
+//!
+//! ```
+//! use holdfast_consensus::traits::StateMachine;
+//! use holdfast_consensus::{Body, Entries, Entry, LogId};
+//! use holdfast_disk::{MemDisk, mem_disk::LoseAll};
+//! use holdfast_durable::{App, Durable, decode_reply, encode};
+//!
+//! #[derive(Default, serde::Serialize, serde::Deserialize)]
+//! struct Counter(u64);
+//!
+//! impl App for Counter {
+//!     type Command = u64;
+//!     type Reply = u64;
+//!
+//!     fn apply(&mut self, amount: u64) -> u64 {
+//!         self.0 = self.0.saturating_add(amount);
+//!         self.0
+//!     }
+//! }
+//!
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let disk = MemDisk::new();
+//! let mut machine = Durable::<Counter, _>::open(disk.clone())?;
+//!
+//! let body = Body::Command(encode::<Counter>(&42, 1)?);
+//! let entries = Entries::new(vec![Entry { id: LogId::new(1, 1), time: 0, body }]);
+//! let mut replies = Vec::new();
+//! machine.apply(&entries.ok_or("entries out of order")?, &mut replies)?;
+//! assert_eq!(decode_reply::<Counter>(&replies[0].1)?, 42);
+//! machine.checkpoint()?;
+//!
+//! let machine = Durable::<Counter, _>::open(disk.crash(&mut LoseAll))?;
+//! assert_eq!(machine.view().read(|counter| counter.0), 42);
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # Limits
+//!
+//! - **Every checkpoint writes the entire state.** By default the replica takes one 5 seconds after
+//!   a write, or after 8 MiB of commands. Commands wait while the state is serialized, but reads do
+//!   not. Another thread then reads the bytes back, writes them and syncs them. Allow memory for
+//!   two copies of the state plus its serialized form, and as much again during a snapshot.
+//! - **The encoding is [postcard](https://postcard.jamesmunns.com), which stores no field names.**
+//!   You may append variants to an enum. Any other change to a stored type needs a new variant, so
+//!   make the state an enum of versions if you expect it to change.
+//! - **`#[serde(untagged)]`, `tag`, `flatten` and `skip_serializing_if` are not supported.**
+//!   Commands, checkpoints and snapshots are read back before they are used, and fail with an error
+//!   if that is impossible.
+//! - **A command that this build cannot decode stops the replica.** Upgrade every member before you
+//!   propose a new variant.
+//! - **The digest covers the applied entries, not the state.** A `HashMap` therefore causes no
+//!   false mismatch, but replicas do not detect an `apply` that is not deterministic.
 #![forbid(unsafe_code)]
+
+mod checkpoint;
+mod encoding;
+mod entry;
+mod machine;
+pub mod registry;
+mod snapshot;
+mod state;
+#[cfg(test)]
+mod tests;
+mod view;
+
+pub use entry::{decode_reply, encode};
+pub use holdfast_consensus::codec::CodecError;
+pub use machine::Durable;
+pub use snapshot::{Image, Restore};
+pub use view::{Poisoned, View};
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// The replicated state of an application. Every replica starts from [`Default::default`].
+pub trait App: Default + Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// A request to change the state.
+    type Command: Serialize + DeserializeOwned;
+    /// The response to a command.
+    type Reply: Serialize + DeserializeOwned;
+
+    /// Applies a committed command.
+    ///
+    /// It must be deterministic: no clock, randomness or I/O, and no change that depends on the
+    /// iteration order of a `HashMap`. Reject an invalid command with a reply. A panic stops every
+    /// replica, and recurs after a restart until you deploy a fix.
+    fn apply(&mut self, command: Self::Command) -> Self::Reply;
+}

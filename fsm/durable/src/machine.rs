@@ -1,0 +1,201 @@
+//! The [`StateMachine`] implementation.
+
+use crate::entry::Operation;
+use crate::state::State;
+use crate::{App, Image, Poisoned, Restore, View, checkpoint};
+use bytes::Bytes;
+use holdfast_consensus::Entries;
+use holdfast_consensus::codec::CodecError;
+use holdfast_consensus::fault::StoreFault;
+use holdfast_consensus::traits::{Applied, StateMachine};
+use holdfast_consensus::types::{Body, Entry, Index, LogId, SnapshotMeta};
+use holdfast_disk::Disk;
+use std::thread::{self, JoinHandle};
+
+/// A state machine that keeps an [`App`] in memory and checkpoints it to one file.
+///
+/// A checkpoint needs free space for a second copy of that file. If it fails, the previous
+/// checkpoint and the state in memory stay intact, and the replica retries.
+pub struct Durable<A: App, D: Disk> {
+    disk: D,
+    view: View<A>,
+    /// The last entry of the newest checkpoint that is known to be durable.
+    durable: LogId,
+    skipped: u64,
+    /// The checkpoint in progress. Invariant: at most one thread writes the file at a time.
+    writer: Option<JoinHandle<Result<LogId, StoreFault>>>,
+    /// True from a failed write until the next successful one.
+    write_failed: bool,
+}
+
+impl From<Poisoned> for StoreFault {
+    fn from(poisoned: Poisoned) -> Self {
+        Self::Poisoned { detail: poisoned.to_string() }
+    }
+}
+
+fn unstorable(error: CodecError) -> StoreFault {
+    StoreFault::Poisoned { detail: format!("cannot write a checkpoint: {error}") }
+}
+
+impl<A: App, D: Disk> Durable<A, D> {
+    /// Opens the state machine at its last checkpoint. `disk` is the group's directory, and the
+    /// checkpoint is `store/checkpoint` in it. The caller must hold the directory's lock.
+    ///
+    /// # Errors
+    /// [`StoreFault::Untrusted`] if the checkpoint is corrupt or was written by an incompatible
+    /// build, or if `A` uses a serde feature that is not supported. The message names the remedy.
+    /// Otherwise a disk fault.
+    pub fn open(disk: D) -> Result<Self, StoreFault> {
+        // Report an unsupported type now rather than at the first checkpoint, where possible.
+        let initial = State::<A>::default().serialize();
+        initial
+            .and_then(|bytes| State::<A>::verify(&bytes))
+            .map_err(|error| StoreFault::Untrusted(error.to_string()))?;
+        let state = checkpoint::load(&disk)?;
+        let durable = state.metadata.applied;
+        let view = View::new(state);
+        Ok(Self { disk, view, durable, skipped: 0, writer: None, write_failed: false })
+    }
+
+    #[cfg(test)]
+    pub(crate) const fn disk(&self) -> &D {
+        &self.disk
+    }
+
+    /// Serializes the state, and returns the remaining work of a checkpoint, which needs no lock.
+    fn prepare_checkpoint(
+        &self,
+    ) -> Result<impl FnOnce() -> Result<LogId, StoreFault> + Send + use<A, D>, StoreFault> {
+        let state = self.view.lock()?;
+        let (last, bytes, disk) = (state.metadata.applied, state.serialize(), self.disk.clone());
+        Ok(move || {
+            let bytes = bytes.map_err(unstorable)?;
+            State::<A>::verify(&bytes).map_err(unstorable)?;
+            checkpoint::store(&disk, &bytes).map(|()| last)
+        })
+    }
+
+    fn record_write(&mut self, result: Result<LogId, StoreFault>) -> Result<(), StoreFault> {
+        self.write_failed = result.is_err();
+        self.durable = result?;
+        Ok(())
+    }
+
+    /// Waits for the checkpoint in progress, if there is one.
+    fn join_writer(&mut self) -> Result<(), StoreFault> {
+        let Some(writer) = self.writer.take() else { return Ok(()) };
+        let panicked = || StoreFault::Poisoned { detail: "the checkpoint thread panicked".into() };
+        self.record_write(writer.join().unwrap_or_else(|_| Err(panicked())))
+    }
+
+    /// Collects the result of the checkpoint in progress, if it has finished.
+    fn poll_writer(&mut self) -> Result<(), StoreFault> {
+        match self.writer.as_ref().is_some_and(JoinHandle::is_finished) {
+            true => self.join_writer(),
+            false => Ok(()),
+        }
+    }
+}
+
+impl<A: App, D: Disk> StateMachine for Durable<A, D> {
+    type View = View<A>;
+    type Image = Image;
+    type Restore = Restore;
+
+    fn applied(&self) -> Applied {
+        let (last, digest) = self.view.metadata(|metadata| (metadata.applied, metadata.digest));
+        Applied { last, durable: self.durable, digest, skipped: self.skipped }
+    }
+
+    fn view(&self) -> View<A> {
+        self.view.clone()
+    }
+
+    fn apply(
+        &mut self,
+        entries: &Entries,
+        replies: &mut Vec<(Index, Bytes)>,
+    ) -> Result<Applied, StoreFault> {
+        self.poll_writer()?;
+        let last = self.applied().last;
+        let new = entries.starting_at(last.index.next());
+        if let Some(first) = new.first().filter(|first| first.index != last.index.next()) {
+            return Err(StoreFault::Untrusted(format!("entry {first} does not follow {last}")));
+        }
+        // Decode first, so that a batch with an unknown command has no effect.
+        let decode = |entry: &Entry| match &entry.body {
+            Body::Command(bytes) => Operation::<A>::decode(entry.id.index, bytes).map(Some),
+            Body::Blank | Body::Membership(_) => Ok(None),
+        };
+        let operations = new.iter().map(decode).collect::<Result<Vec<_>, _>>()?;
+        let mut state = self.view.lock_mut()?;
+        for (entry, operation) in new.iter().zip(operations) {
+            replies.extend(state.apply(entry, operation).map(|result| (entry.id.index, result)));
+        }
+        drop(state);
+        self.skipped += (entries.len() - new.len()) as u64;
+        Ok(self.applied())
+    }
+
+    fn checkpoint(&mut self) -> Result<Applied, StoreFault> {
+        self.join_writer()?;
+        let write = self.prepare_checkpoint()?;
+        self.record_write(write())?;
+        Ok(self.applied())
+    }
+
+    fn begin_checkpoint(&mut self) -> Result<Applied, StoreFault> {
+        if self.writer.is_some() {
+            self.poll_writer()?;
+        } else if self.durable != self.applied().last {
+            let write = self.prepare_checkpoint()?;
+            match thread::Builder::new().name("checkpoint".into()).spawn(write) {
+                Ok(writer) => self.writer = Some(writer),
+                // The process is out of threads. A blocking checkpoint is slower but equally safe.
+                Err(_) => return self.checkpoint(),
+            }
+        }
+        Ok(self.applied())
+    }
+
+    fn pin(&mut self) -> Result<(SnapshotMeta, Image), StoreFault> {
+        let state = self.view.lock()?;
+        Ok((state.metadata.snapshot_meta(), Image::of(&state)?))
+    }
+
+    fn restore(&mut self, meta: &SnapshotMeta) -> Result<Restore, StoreFault> {
+        Restore::new(meta)
+    }
+
+    fn adopt(&mut self, restored: Restore) -> Result<Applied, StoreFault> {
+        self.join_writer()?;
+        if restored.meta.last.index > self.applied().last.index {
+            let state = restored.load()?;
+            let stored = checkpoint::store(&self.disk, &restored.content);
+            self.record_write(stored.map(|()| restored.meta.last))?;
+            self.view.replace(state);
+        }
+        Ok(self.applied())
+    }
+
+    fn reopen(&mut self) -> Result<Applied, StoreFault> {
+        self.join_writer()?;
+        // A failed write does not harm the state in memory, and the next checkpoint starts a new
+        // file. Keeping the state means that readers never see it move backwards.
+        if !self.write_failed || self.view.lock().is_err() {
+            let state = checkpoint::load(&self.disk)?;
+            self.durable = state.metadata.applied;
+            self.view.replace(state);
+        }
+        Ok(self.applied())
+    }
+}
+
+impl<A: App, D: Disk> Drop for Durable<A, D> {
+    /// Waits for the checkpoint in progress, which must not write after the directory is unlocked.
+    /// Its result does not matter: the log still holds every entry after the previous checkpoint.
+    fn drop(&mut self) {
+        drop(self.join_writer());
+    }
+}
