@@ -86,6 +86,7 @@ pub mod comparison;
 pub mod conformance;
 pub mod core;
 pub mod damage;
+pub mod duty;
 pub mod entries;
 pub mod event;
 pub mod fault;

@@ -55,7 +55,7 @@ pub(crate) async fn start(root: &Path) -> Result<Vec<Running>, Box<dyn Error>> {
             cluster_state: Some(ClusterState::New),
             ..Settings::default()
         };
-        Ok(node::start(settings.validate()?, listener)?)
+        Ok(node::Node::builder(settings.validate()?).start(listener)?)
     };
     members.iter().zip(listeners).map(start).collect()
 }

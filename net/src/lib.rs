@@ -1,9 +1,8 @@
-//! The Holdfast node: the host that runs a replica on real sockets, threads, files and clocks. The
-//! crate also contains the HTTP API and the `holdfast` command line.
+//! The Holdfast node: the metadata store on a host from `holdfast-host`, with its HTTP API and the `holdfast` command
+//! line.
 //!
-//! The node performs the effects of the replica driver from `holdfast-consensus`, which the
-//! simulator also runs. Some safety decisions are made in this crate, including the startup
-//! rollback check, clone detection, persisting the lease duration, and access control.
+//! Depend on this crate to run the metadata store inside your program. To replicate only your own state machine, use
+//! `holdfast-host`, which is much smaller.
 //!
 //! # Example
 //!
@@ -28,7 +27,7 @@
 //!         cluster_state: Some(ClusterState::New),
 //!         ..Settings::default()
 //!     };
-//!     let running = holdfast_net::node::start(settings.validate()?, listener)?;
+//!     let running = holdfast_net::node::Node::builder(settings.validate()?).start(listener)?;
 //!     let node = &running.node;
 //!     let ready = async {
 //!         while node.published().not_ready().is_some() {
@@ -56,18 +55,13 @@
 pub(crate) mod auth;
 pub mod cli;
 pub mod client;
-pub mod clock;
 pub mod config;
-pub mod exposition;
 pub mod group;
 mod health;
 pub mod http;
-pub mod metrics;
 pub mod node;
-pub mod peer;
 mod plane;
 mod remotes;
-mod said;
 mod schema;
 pub mod stderr;
 mod streams;
@@ -75,10 +69,18 @@ mod supervisor;
 
 pub mod tls;
 mod traces;
-mod vital;
 
 pub(crate) use holdfast_client::address;
+pub use holdfast_host::{clock, exposition, metrics, peer};
 pub use schema::schema_worker;
+
+mod said {
+    pub(crate) use holdfast_host::internal::Said;
+}
+
+mod vital {
+    pub(crate) use holdfast_host::internal::vital;
+}
 
 /// Threads for sockets, those of clients and of peers; the core loop and the lanes have their own.
 const IO_THREADS: usize = 4;

@@ -4,14 +4,14 @@
 //! lines breaks, and the disk that they go to fills up (often the very one that the node's data are
 //! on): then a line is lost, and counted. The macros of the standard library would panic instead.
 
+use crate::metrics::LOST_LOG_LINES as LOST;
 use serde_json::json;
 use std::fmt;
 use std::io::{self, Write};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
-static LOST: AtomicU64 = AtomicU64::new(0);
 /// True if whoever collects the lines takes each of them for a JSON object.
 static JSON: AtomicBool = AtomicBool::new(false);
 

@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     fn published(phase: Phase) -> Arc<Published> {
-        Arc::new(Published { phase, replica: None, caught_up: false, leads_since: None })
+        Arc::new(Published::of(phase, None, false))
     }
 
     #[test]

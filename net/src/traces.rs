@@ -13,6 +13,7 @@ use collector::Collector;
 use holdfast_consensus::Micros;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
+use holdfast_host::internal::Steps;
 use hyper::{HeaderMap, Method, StatusCode};
 use opentelemetry::propagation::TextMapPropagator;
 use opentelemetry::trace::{
@@ -152,19 +153,6 @@ impl Followed {
         span.end();
         answer
     }
-}
-
-/// When a call came how far, as its replica saw it.
-#[derive(Copy, Clone, Debug)]
-pub(crate) struct Steps {
-    /// The core loop took it.
-    pub(crate) taken: Micros,
-    /// Its entry was durable here.
-    pub(crate) durable: Option<Micros>,
-    /// Its entry was committed.
-    pub(crate) committed: Option<Micros>,
-    /// It was answered.
-    pub(crate) answered: Micros,
 }
 
 /// A call of the replica on behalf of a request that is followed.

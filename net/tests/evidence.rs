@@ -67,7 +67,7 @@ fn start_one(root: &Path, members: &[MemberEntry], node: usize, listener: TcpLis
         initial_members: Some(members.to_vec()),
         ..Settings::default()
     };
-    node::start(settings.validate().expect("sound"), listener).expect("it starts")
+    node::Node::builder(settings.validate().expect("sound")).start(listener).expect("it starts")
 }
 
 /// A transport without a node, which dials these and nobody else.

@@ -205,7 +205,7 @@ fn an_undecodable_entry_is_logged_counted_and_skipped_by_every_member() {
     crate::groups::run(async {
         let listener = tokio::net::TcpListener::bind(peer(2)).await.expect("the port is free");
         let config = settings.validate().expect("valid settings");
-        let running = holdfast_net::node::start(config, listener).expect("n3 starts");
+        let running = holdfast_net::node::Node::builder(config).start(listener).expect("n3 starts");
         while running.node.published().not_ready().is_some() {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }

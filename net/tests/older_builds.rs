@@ -327,7 +327,7 @@ async fn an_entry_that_an_older_member_could_not_apply_is_not_proposed() {
         ..Settings::default()
     };
     let config = settings.validate().expect("a good configuration");
-    let running = node::start(config, peer_listener).expect("the node starts");
+    let running = node::Node::builder(config).start(peer_listener).expect("the node starts");
     let node = &running.node;
     // n1 founds the cluster with n2, which never votes.
     until("a cluster of two", || {

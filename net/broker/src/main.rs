@@ -102,7 +102,7 @@ async fn run(args: Args) -> Result<(), Failed> {
     let peers = bind("--peer-addr", config.peer_addr).await?;
     let asked = asked_to_stop(args.stop_with_stdin)?;
 
-    let running = node::start(config, peers)?;
+    let running = node::Node::builder(config).start(peers)?;
     let node = Arc::clone(&running.node);
     let (_serves, ends) = oneshot::channel();
     tokio::spawn(Server::of(api, &node, node.config().http_connections).run(ends));

@@ -12,7 +12,6 @@
 //! then, and take effect exactly once.
 #![forbid(unsafe_code)]
 
-pub mod address;
 mod client;
 mod endpoint;
 mod lease;
@@ -23,14 +22,13 @@ pub mod locking;
 pub mod protocol;
 mod routes;
 mod session;
-pub mod stream;
-pub mod tls;
 mod transaction;
 pub mod watch;
 
 pub use client::{Client, Credentials, Options, Reading};
 pub use holdfast_command::transaction::{Compare, Operation, Outcome, Transaction};
 pub use holdfast_command::{Answer, Command, CreateTopic, Current, DeleteTopic, Rule};
+pub use holdfast_socket::{address, stream, tls};
 pub use lock::{Lock, LockLost};
 pub use protocol::{Found, Level, Member, Partition, Query, Topic, Value};
 pub use session::Session;

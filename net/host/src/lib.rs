@@ -1,2 +1,100 @@
-//! A production host for any Holdfast state machine: transport, bootstrap, membership and Raft groups.
+//! A production host for any Holdfast state machine.
+//!
+//! The host runs a Raft replica on real sockets, threads and files. It provides the transport with optional TLS,
+//! bootstrap, membership changes, leadership transfer, snapshots, linearizable reads and additional Raft groups. It
+//! has no client protocol: your program serves its own.
+//!
+//! Implement [`App`] for a plain in-memory type, or [`StateMachine`] to manage storage yourself. Then start a [`Host`]
+//! with a [`Builder`].
+//!
+//! # Example
+//!
+//! A replicated counter in a cluster of one:
+//!
+//! ```
+//! use holdfast_host::{App, Builder};
+//! use std::time::Duration;
+//!
+//! #[derive(Default, serde::Serialize, serde::Deserialize)]
+//! struct Counter(u64);
+//!
+//! impl App for Counter {
+//!     type Command = u32;
+//!     type Reply = u64;
+//!
+//!     fn apply(&mut self, amount: u32) -> u64 {
+//!         self.0 = self.0.saturating_add(amount.into());
+//!         self.0
+//!     }
+//! }
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let (dir, timeout) = (tempfile::tempdir()?, Duration::from_secs(30));
+//!     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+//!     let host = Builder::new("n1", dir.path())
+//!         .initial_members([("n1", listener.local_addr()?)])
+//!         .bootstrap(true)
+//!         .start_app::<Counter>(listener)
+//!         .await?;
+//!     host.ready().await?;
+//!     assert_eq!(host.execute(&40, timeout).await?, 40);
+//!     assert_eq!(host.read(|counter| counter.0, timeout).await?, 40);
+//!     Ok(host.stop().await?)
+//! }
+//! ```
+//!
+//! Items that are hidden from this documentation connect the host to `holdfast-net`. They may change in any release.
 #![forbid(unsafe_code)]
+
+mod app;
+mod builder;
+pub mod clock;
+pub mod config;
+mod error;
+pub mod exposition;
+pub mod group;
+mod host;
+mod host_core;
+mod membership;
+pub mod metrics;
+pub mod peer;
+mod registry;
+mod runner;
+mod said;
+mod startup;
+pub mod tls;
+mod vital;
+
+pub use app::{AppMachine, CallError};
+pub use builder::Builder;
+pub use error::HostError;
+pub use group::{Group, GroupError, GroupStatus};
+pub use holdfast_consensus::duty::membership::{
+    MembershipBlocker, MembershipOutcome, MembershipRequest, Unfulfilled,
+};
+pub use holdfast_consensus::fault::Refusal;
+pub use holdfast_consensus::message::Outcome;
+pub use holdfast_consensus::traits::StateMachine;
+pub use holdfast_durable::App;
+pub use holdfast_log::RealDisk;
+pub use host::Host;
+pub use host_core::AsHost;
+pub use runner::state::{Phase, Published};
+
+/// What `holdfast-net` needs to run the metadata store on a host.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::group::running::Groups;
+    pub use crate::host_core::{HostCore, Remedies, Settings};
+    pub use crate::membership::{MemberBuild, describe};
+    pub use crate::registry::{Pending, Registry};
+    pub use crate::runner::handle::{Handle, NumberedCall};
+    pub use crate::runner::milestones::Steps;
+    pub use crate::runner::reply::Outbox;
+    pub use crate::runner::state::State;
+    pub use crate::runner::{RealLog, Stopped};
+    pub use crate::said::Said;
+    pub use crate::startup::{Directory, Running, Startup};
+    pub use crate::vital::vital;
+}

@@ -7,7 +7,7 @@ use crate::IO_THREADS;
 use crate::client;
 use crate::config::{Checked, Config, LogFormat};
 use crate::http;
-use crate::node::{self, Node, Running};
+use crate::node::{Node, Running};
 use crate::stderr::{Lines, say, speak_json, speaks_json};
 use crate::supervisor::Supervisor;
 use crate::traces;
@@ -135,14 +135,15 @@ async fn serve(
     report(&config, &http);
     let traces = traces::start(&traced, &name).map_err(Failure::environment)?;
     let http_connections = config.http_connections;
-    let running = node::start_within(config, security, peer, newest_type, lag)
+    let running = Node::builder(config)
+        .security(security)
+        .newest_entry_type(newest_type)
+        .ready_lag(lag)
+        .remote_key_file(keys)
+        .start(peer)
         .map_err(|e| Failure::environment(e.to_string()))?;
     starting.abort();
     let node = Arc::clone(&running.node);
-    let twice = |file: PathBuf| {
-        Failure::usage(format!("{} cannot be used: a key file is already set", file.display()))
-    };
-    keys.map_or(Ok(()), |file| node.seal_remotes_with(file)).map_err(twice)?;
     tokio::spawn(supervisor.clone().attend(Arc::clone(&node)));
     let servers = serve_http(http, &node, http_connections);
     let end = until_stopped(running, &name, stop, supervisor).await;

@@ -1,11 +1,12 @@
 //! Checks a configuration as a whole.
 
 use super::advertise::{Places, check_hint};
-use super::limits::{Timing, at_least, scrub_mib_per_s, segment_bytes};
+use super::limits::{at_least, scrub_mib_per_s, segment_bytes};
 use super::tables::{ReadyTable, Tables};
 use super::text::read_text;
 use super::{
-    ClusterState, Config, ConfigError, File, MemberEntry, Note, Settings, level, path, wrong,
+    ClusterState, Config, ConfigError, File, MemberEntry, Note, Settings, Timing, check_name,
+    level, path, wrong,
 };
 use crate::address::{BaseUrl, HostPort};
 use crate::peer::auth::Token;
@@ -261,19 +262,6 @@ fn listeners(
         return Err(wrong("http_addr", format!("{problem}; give one of them another port")));
     }
     Ok((http, peer))
-}
-
-pub(crate) fn check_name(key: &str, name: &str) -> Result<(), ConfigError> {
-    let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-    if name.is_empty() || name.len() > 64 || !name.chars().all(good) {
-        return Err(wrong(
-            key,
-            format!(
-                "{name:?} is not a valid node name; use 1 to 64 letters, digits, dots, - and _"
-            ),
-        ));
-    }
-    Ok(())
 }
 
 /// A member's name, and where it is.

@@ -29,6 +29,28 @@ const LEVELS: [(&str, &[&str]); 6] = [
 /// Libraries whose lines somebody may ask for by a bare name.
 const LIBRARIES: [&str; 6] = ["axum", "hyper", "hyper_util", "mio", "redb", "tokio"];
 
+/// Log targets of earlier releases, each with a target that has some of its code now.
+const MOVED: [(&str, &str); 7] = [
+    ("holdfast_net", "holdfast_host"),
+    ("holdfast_net::peer", "holdfast_host::peer"),
+    ("holdfast_net::tls", "holdfast_host::tls"),
+    ("holdfast_net::group", "holdfast_host::group"),
+    ("holdfast_net::node", "holdfast_host::runner"),
+    ("holdfast_net::node", "holdfast_host::startup"),
+    ("holdfast_net::node", "holdfast_host::membership"),
+];
+
+/// The directives that give moved code the level of this one, so that existing filters keep working.
+fn for_moved_code(directive: &str) -> impl Iterator<Item = String> {
+    MOVED.into_iter().filter_map(move |(old, new)| {
+        let rest = directive.strip_prefix(old)?;
+        // Only these modules kept the names of their submodules.
+        let is_submodule =
+            rest.starts_with("::") && (old.ends_with("peer") || old.ends_with("tls"));
+        (rest.is_empty() || rest.starts_with('=') || is_submodule).then(|| format!("{new}{rest}"))
+    })
+}
+
 fn level(word: &str) -> Option<&'static str> {
     let word = word.to_ascii_lowercase();
     let named =
@@ -57,6 +79,10 @@ pub(super) fn directives(text: &str) -> (String, Vec<Note>) {
             ))),
         }
     }
+    let target = |directive: &str| directive.split('=').next().map(str::to_owned);
+    let mut moved: Vec<_> = others.iter().flat_map(|it| for_moved_code(it)).collect();
+    moved.retain(|new| others.iter().all(|given| target(given) != target(new)));
+    others.append(&mut moved);
     // Whoever asks for one module alone still has to hear of what goes wrong elsewhere.
     let floor = if others.is_empty() || !notes.is_empty() { "info" } else { "warn" };
     others.insert(0, general.unwrap_or(floor).to_owned());
@@ -81,10 +107,16 @@ mod tests {
             ("information", "info"),
             ("off", "off"),
             ("debug,hyper=warning", "debug,hyper=warn"),
-            ("info, holdfast_net::peer=trace", "info,holdfast_net::peer=trace"),
+            (
+                "info, holdfast_net::peer=trace",
+                "info,holdfast_net::peer=trace,holdfast_host::peer=trace",
+            ),
+            ("holdfast_net::peer::dial", "warn,holdfast_net::peer::dial,holdfast_host::peer::dial"),
+            ("holdfast_net=info,holdfast_host=debug", "warn,holdfast_net=info,holdfast_host=debug"),
+            ("holdfast_net::http=debug", "warn,holdfast_net::http=debug"),
             ("holdfast_log", "warn,holdfast_log"),
             ("hyper=debug", "warn,hyper=debug"),
-            ("off,holdfast_net=error", "off,holdfast_net=error"),
+            ("off,holdfast_net=error", "off,holdfast_net=error,holdfast_host=error"),
             ("info,[call{id=7}]=debug", "info,[call{id=7}]=debug"),
         ] {
             let (found, notes) = directives(text);

@@ -10,20 +10,17 @@ pub(crate) mod environment;
 mod file;
 mod level;
 mod limits;
-pub(crate) mod path;
 mod settings;
 pub(crate) mod tables;
 pub(crate) mod text;
 
-pub(crate) use check::{Checked, check_name};
+pub(crate) use check::Checked;
 pub(crate) use file::File;
-pub use limits::Timing;
+pub use holdfast_host::config::{ClientCerts, ConfigError, Plaintext, Ports, Timing, TlsTable};
+pub(crate) use holdfast_host::config::{check_name, path, wrong};
 pub(crate) use settings::KEYS;
 pub use settings::Settings;
-pub use tables::{
-    ClientCerts, Plaintext, Ports, ReadyTable, RemotesTable, Tables, TlsTable, TracesTable,
-    UpgradeTable,
-};
+pub use tables::{ReadyTable, RemotesTable, Tables, TracesTable, UpgradeTable};
 
 use crate::peer::PeerAddress;
 use crate::peer::auth::Token;
@@ -33,21 +30,6 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
-use thiserror::Error;
-
-/// A complaint about one key.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{key}: {problem}")]
-pub struct ConfigError {
-    /// The key as it stands in the file.
-    pub key: String,
-    /// What is wrong and what to do, in one sentence.
-    pub problem: String,
-}
-
-pub(crate) fn wrong(key: &str, problem: impl Into<String>) -> ConfigError {
-    ConfigError { key: key.to_owned(), problem: problem.into() }
-}
 
 /// What somebody should know about a configuration that is good enough to start with.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,10 +5,10 @@
 //! struct here, a field of [`Tables`], and a line in `tables!`.
 
 use super::limits::at_least;
-use super::{ConfigError, path, wrong};
+use super::{ConfigError, TlsTable, path, wrong};
 use crate::node::levels::TYPE_OF_FIRST_RELEASE;
 use crate::remotes::seal::Keys;
-use clap::{Args, ValueEnum};
+use clap::Args;
 use holdfast_consensus::replica::Lag;
 use holdfast_fsm::command::kind;
 use serde::de::{Error, MapAccess};
@@ -163,62 +163,6 @@ impl UpgradeTable {
     }
 }
 
-/// `[tls]`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Args)]
-#[serde(deny_unknown_fields, default)]
-#[non_exhaustive]
-pub struct TlsTable {
-    /// This node's certificate, followed by any intermediates (PEM)
-    #[arg(id = "tls_cert", long = "tls-cert", env = "HOLDFAST_TLS_CERT", value_name = "FILE")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub cert: Option<PathBuf>,
-    /// Private key of that certificate (PEM)
-    #[arg(id = "tls_key", long = "tls-key", env = "HOLDFAST_TLS_KEY", value_name = "FILE")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub key: Option<PathBuf>,
-    /// One or more CA certificates for verifying members (PEM)
-    #[arg(id = "tls_ca", long = "tls-ca", env = "HOLDFAST_TLS_CA", value_name = "FILE")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub ca: Option<PathBuf>,
-    /// Additional CA certificates, for verifying clients only (PEM)
-    #[arg(
-        id = "tls_client_ca",
-        long = "tls-client-ca",
-        env = "HOLDFAST_TLS_CLIENT_CA",
-        value_name = "FILE"
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub client_ca: Option<PathBuf>,
-    /// Whether clients must present a certificate [default: none]
-    #[arg(
-        id = "tls_client_certs",
-        long = "tls-client-certs",
-        env = "HOLDFAST_TLS_CLIENT_CERTS",
-        ignore_case = true
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub client_certs: Option<ClientCerts>,
-    /// Which ports use TLS [default: all]
-    #[arg(id = "tls_ports", long = "tls-ports", env = "HOLDFAST_TLS_PORTS", ignore_case = true)]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub ports: Option<Ports>,
-    /// Plaintext on TLS ports: `accept` only while migrating a cluster to TLS [default: refuse]
-    #[arg(
-        id = "tls_plaintext",
-        long = "tls-plaintext",
-        env = "HOLDFAST_TLS_PLAINTEXT",
-        ignore_case = true
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub plaintext: Option<Plaintext>,
-}
-
-impl TlsTable {
-    fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-}
-
 /// `[traces]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Args)]
 #[serde(deny_unknown_fields, default)]
@@ -250,45 +194,8 @@ impl TracesTable {
     }
 }
 
-/// Whether clients authenticate with a certificate.
-#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
-#[serde(rename_all = "lowercase")]
-pub enum ClientCerts {
-    /// No certificate is requested.
-    #[default]
-    None,
-    /// A certificate is verified if the client presents one.
-    Optional,
-    /// Every client needs a valid certificate.
-    Required,
-}
-
-/// Which ports speak TLS.
-#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
-#[serde(rename_all = "lowercase")]
-pub enum Ports {
-    /// Both.
-    #[default]
-    All,
-    /// Only the peer port, for example behind a proxy that terminates TLS.
-    Peers,
-    /// Only the HTTP port.
-    Http,
-}
-
-/// How a TLS port treats plaintext connections.
-#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
-#[serde(rename_all = "lowercase")]
-pub enum Plaintext {
-    /// Reject them.
-    #[default]
-    Refuse,
-    /// Accept them, and fall back to plaintext for peers without TLS.
-    Accept,
-}
-
 macro_rules! tables {
-    ($($table:ident $kind:ident: $($key:ident)*;)*) => {
+    ($($table:ident: $($key:ident)*;)*) => {
         /// Every table with its keys, as they stand in the file.
         pub(crate) const TABLES: &[(&str, &[&str])] =
             &[$((stringify!($table), &[$(stringify!($key)),*])),*];
@@ -296,8 +203,9 @@ macro_rules! tables {
         impl Tables {
             /// These tables, overridden by what `over` has.
             #[must_use]
-            pub fn overlaid(self, over: Self) -> Self {
-                Self { $($table: $kind { $($key: over.$table.$key.or(self.$table.$key)),* }),* }
+            pub fn overlaid(mut self, over: Self) -> Self {
+                $($(self.$table.$key = over.$table.$key.or(self.$table.$key);)*)*
+                self
             }
 
             /// Takes the value of a table that a file has.
@@ -317,11 +225,11 @@ macro_rules! tables {
 }
 
 tables!(
-    tls TlsTable: cert key ca client_ca client_certs ports plaintext;
-    traces TracesTable: endpoint one_in;
-    upgrade UpgradeTable: entry_types;
-    ready ReadyTable: lag_entries lag_ms;
-    remotes RemotesTable: key_file;
+    tls: cert key ca client_ca client_certs ports plaintext;
+    traces: endpoint one_in;
+    upgrade: entry_types;
+    ready: lag_entries lag_ms;
+    remotes: key_file;
 );
 
 /// Table and key behind the name that a variable or flag has for them: `tls_cert`.

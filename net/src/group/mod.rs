@@ -1,279 +1,40 @@
 //! Additional Raft groups: your own state machine, replicated by the nodes of the metadata group.
 //!
-//! Group 0 is the metadata group, which every node runs. Any other number names a group that a program opens
-//! with [`Group::open`], on each node that is to take part. Its members are the nodes that group 0 has; it
-//! elects its own leader, and has a log, a member id and a directory of its own (`groups/NUMBER`).
-//!
-//! **Bootstrap.** Each group has a record in one key of group 0, which is written only by compare-and-set. A node
-//! first creates its directory with a random, durable member id, and then adds that id to the record. Once all voters
-//! of group 0 are listed, one of them writes the initial configuration into the record. Only one such write can win,
-//! and each member that it names appends it as the first entry of its log.
-//!
-//! **Membership.** A membership change of the cluster is done once every group that is open on the leader has
-//! followed it. A voter is removed only if each of those groups keeps its quorum.
-//!
-//! **One process.** The groups share clock, connections and threads. A group is a task; its jobs run on the threads
-//! that the runtime keeps for blocking work, so that the logs of several groups are synced side by side, and a
-//! group that is idle has no thread. Group 0 keeps the threads that it always had.
+//! Pass a [`Node`] to [`Group::open`]. [`holdfast_host::group`] describes how groups bootstrap and follow the members of
+//! the cluster.
 
-pub(crate) mod departure;
-pub(crate) mod follow;
-mod founding;
-mod handle;
-mod probation;
 pub(crate) mod registered;
 mod registry;
-mod runtime;
-mod scrub;
-mod start;
-mod survey;
-mod tend;
 
-pub(crate) use founding::{is_bootstrapped, is_taken, record_key, was_bootstrapped};
-pub(crate) use registry::Groups;
-pub(crate) use start::open_store;
+pub(crate) use holdfast_host::group::was_bootstrapped;
+pub use holdfast_host::{Group, GroupError, GroupStatus};
+pub(crate) use registry::{StoreRegistry, is_taken, record_key};
 
-use crate::clock;
-use crate::node::{Node, RealLog};
-use bytes::Bytes;
-use handle::Handle;
-use holdfast_consensus::Index;
-use holdfast_consensus::event::RoleKind;
-use holdfast_consensus::fault::StopReason;
-use holdfast_consensus::job::Call;
-use holdfast_consensus::message::Outcome;
-use holdfast_consensus::replica::{Replica, ReplicaStatus};
-use holdfast_consensus::traits::StateMachine;
-use holdfast_log::{Home, HomeError, RealDisk};
-use runtime::Input;
-use std::fmt::Display;
-use std::io;
+use crate::node::{Node, RealStore, plan_text, prepare_store};
+use holdfast_fsm::{Started, StoreOptions};
+use holdfast_log::{Home, Identity, RealDisk};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use thiserror::Error;
 
-/// Why a group does not run on this node.
-#[derive(Debug, Error)]
-#[non_exhaustive]
-pub enum GroupError {
-    /// Group 0 has its own state machine.
-    #[error("group 0 is the metadata group, which every node runs: give this one another number")]
-    Zero,
-    /// It runs already.
-    #[error("group {0} is already open on this node: keep the handle that the first call returned")]
-    Open(u64),
-    /// The node has stopped, or stops.
-    #[error("the node is stopping, and group {0} with it")]
-    Stopping(u64),
-    /// The node itself is fenced.
-    #[error("this node is fenced, so none of its groups may vote: {0}")]
-    Held(String),
-    /// The directory cannot be made.
-    #[error("directory {dir} of the group: {error}")]
-    Disk {
-        /// The directory.
-        dir: String,
-        /// Why.
-        error: io::Error,
-    },
-    /// The directory cannot be used.
-    #[error("directory {dir} of the group: {error}")]
-    Home {
-        /// The directory.
-        dir: String,
-        /// Why, with the remedy.
-        error: HomeError,
-    },
-    /// The directory belongs to another cluster.
-    #[error(
-        "directory {dir} belongs to cluster {theirs}, this node to {ours}: nothing was changed; put back the directory \
-         that belongs here, or move this one away"
-    )]
-    Foreign {
-        /// The directory.
-        dir: String,
-        /// Its cluster.
-        theirs: String,
-        /// That of the node.
-        ours: String,
-    },
-    /// The state machine was not opened.
-    #[error("the state machine of group {group} cannot be opened: {why}")]
-    Machine {
-        /// The group.
-        group: u64,
-        /// What it said.
-        why: String,
-    },
-    /// Log and state machine do not make a replica.
-    #[error("{0}")]
-    Replica(StopReason),
-    /// The system gives no randomness.
-    #[error("no random numbers from the system: {0}")]
-    Random(io::Error),
-    /// A thread panicked while the group was opened.
-    #[error("a panic while group {0} was opened; the log has the message")]
-    Panicked(u64),
+/// False only if the group is known to have no data yet. Call it after a read barrier.
+pub(crate) async fn is_bootstrapped(node: &Node, group: u64) -> bool {
+    holdfast_host::group::is_bootstrapped(node.host(), group).await
 }
 
-/// The latest status of a group on this node.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct GroupStatus {
-    /// Its number.
-    pub group: u64,
-    /// Its replica here.
-    pub replica: ReplicaStatus,
-    /// Why it has stopped on this node, if it has.
-    pub stopped: Option<String>,
-    /// Its configuration is committed, and no joint one.
-    is_settled: bool,
-    /// It has been ready since it was opened.
-    has_caught_up: bool,
-}
-
-impl GroupStatus {
-    fn of<M: StateMachine>(group: u64, replica: &Replica<RealLog, M>) -> Self {
-        let (at, membership) = replica.core().membership();
-        let is_settled = membership.outgoing.is_empty() && at <= replica.core().commit();
-        let replica = replica.status(clock::now());
-        let has_caught_up = replica.not_ready.is_none();
-        Self { group, replica, stopped: None, is_settled, has_caught_up }
-    }
-
-    /// Why nothing may be read here, however old. Without a leader reads go on where they had begun.
-    pub(crate) fn serves_no_reads(&self) -> Option<&str> {
-        self.not_ready().filter(|_| self.stopped.is_some() || !self.has_caught_up)
-    }
-
-    /// True if this node leads the group.
-    #[must_use]
-    pub fn leads(&self) -> bool {
-        self.stopped.is_none() && self.replica.role == RoleKind::Leader
-    }
-
-    /// Name of the node that leads it, where known.
-    #[must_use]
-    pub fn leader(&self) -> Option<String> {
-        let leader = self.replica.leader.filter(|_| self.stopped.is_none())?;
-        Some(self.replica.membership.name_of(leader))
-    }
-
-    /// `None` if local reads may be served and calls are likely to succeed; else why not.
-    #[must_use]
-    pub fn not_ready(&self) -> Option<&str> {
-        self.stopped.as_deref().or(self.replica.not_ready.as_deref())
-    }
-}
-
-/// A group on this node. It runs until the node stops or [`Group::stop`] is called, even if every handle is
-/// dropped; a clone is another handle.
-pub struct Group<M: StateMachine> {
-    number: u64,
-    node: Arc<Node>,
-    view: M::View,
-    handle: Handle,
-}
-
-impl<M: StateMachine> Clone for Group<M> {
-    fn clone(&self) -> Self {
-        Self {
-            number: self.number,
-            node: Arc::clone(&self.node),
-            view: self.view.clone(),
-            handle: self.handle.clone(),
-        }
-    }
-}
-
-impl<M: StateMachine> Group<M> {
-    /// Runs group `number` on this node. `machine` opens its state machine; it gets the directory of the group, in
-    /// which the names `lock`, `identity`, `formed`, `held`, `log` and `snap` are taken.
-    ///
-    /// The first call returns once all voters of the metadata group have called it and the group is bootstrapped. A
-    /// node that joins later does not wait for them. After a restart the call asks the other nodes, for at most an
-    /// election timeout, what this member had acknowledged. If its directory has less, the member is fenced, and its
-    /// status reports that. Drop the future to cancel the call.
-    ///
-    /// # Errors
-    /// [`GroupError`]; a directory that cannot be used is left unchanged.
-    pub async fn open<E: Display>(
-        node: &Arc<Node>,
-        number: u64,
-        machine: impl FnOnce(&RealDisk) -> Result<M, E> + Send + 'static,
-    ) -> Result<Self, GroupError> {
-        let parts = |home: Home<RealDisk>, disk: &RealDisk| {
-            let (lock, _, log) = home.into_parts();
-            machine(disk).map(|machine| (lock, log, machine))
-        };
-        start::start(node, number, parts).await
-    }
-
-    /// Its number.
-    #[must_use]
-    pub const fn number(&self) -> u64 {
-        self.number
-    }
-
-    /// Local reads. For a linearizable one, wait for [`Group::barrier`] first.
-    #[must_use]
-    pub const fn view(&self) -> &M::View {
-        &self.view
-    }
-
-    /// Its latest status on this node.
-    #[must_use]
-    pub fn status(&self) -> Arc<GroupStatus> {
-        Arc::clone(&self.handle.status.borrow())
-    }
-
-    /// Name of the node that leads it, where known.
-    #[must_use]
-    pub fn leader(&self) -> Option<String> {
-        self.status().leader()
-    }
-
-    /// Waits until this node may serve the group: a leader is known, and what was acknowledged before is applied.
-    pub async fn ready(&self) {
-        let mut status = self.handle.status.clone();
-        // A group that has ended says so in its status, and answers each call.
-        status.wait_for(|s| s.stopped.is_some() || s.not_ready().is_none()).await.ok();
-    }
-
-    /// Appends a command, here or at the leader, and waits until it is applied here.
-    pub async fn propose(&self, command: Bytes, within: Duration) -> Outcome {
-        self.call(Call::Propose { command }, within).await
-    }
-
-    /// The same of a command whose bytes occur nowhere else: its outcome is known after a change of leaders too.
-    pub(crate) async fn propose_unique(&self, command: Bytes, within: Duration) -> Outcome {
-        self.call(Call::ProposeUnique { command }, within).await
-    }
-
-    /// Waits for an entry behind this one; false if none was applied until then, or the group has stopped.
-    pub(crate) async fn applies_beyond(&self, index: Index, until: Instant) -> bool {
-        let mut status = self.handle.status.clone();
-        let news = status.wait_for(|s| s.stopped.is_some() || s.replica.applied.last.index > index);
-        let left = until.saturating_duration_since(Instant::now());
-        !left.is_zero()
-            && matches!(tokio::time::timeout(left, news).await, Ok(Ok(s)) if s.stopped.is_none())
-    }
-
-    /// Waits until this node has applied everything that was committed in this group before the call.
-    pub async fn barrier(&self, within: Duration) -> Outcome {
-        self.call(Call::Barrier, within).await
-    }
-
-    /// Any call of the replica driver.
-    pub async fn call(&self, call: Call, within: Duration) -> Outcome {
-        self.handle.call(call, within).await
-    }
-
-    /// Stops the group on this node in an orderly way, and waits until it has; the other members continue without it.
-    /// [`Group::open`] starts it again.
-    pub async fn stop(&self) {
-        if self.handle.inputs.send(Input::Stop).is_ok() {
-            self.node.groups().without(self.number).await;
-        }
-    }
+/// Runs a group with a store like that of the metadata group, which is set aside and rebuilt as that would be.
+pub(crate) async fn open_store(
+    node: &Arc<Node>,
+    group: u64,
+) -> Result<Group<RealStore>, GroupError> {
+    let metrics = Arc::clone(node.metrics());
+    let open = move |home: Home<RealDisk>, disk: &RealDisk| {
+        let Identity { cluster, epoch, .. } = *home.identity();
+        let options = StoreOptions { group, ..StoreOptions::new(cluster, epoch) };
+        let started = holdfast_fsm::start(home, disk.clone(), options);
+        let Started { lock, log, mut store, plan, .. } = started.map_err(|e| e.to_string())?;
+        tracing::info!(group, "group {group}: {}", plan_text(&plan));
+        prepare_store(&mut store, group, &metrics)
+            .map_err(|e| format!("cannot start a thread: {e}"))?;
+        Ok::<_, String>((lock, log, store))
+    };
+    holdfast_host::group::start(node.host(), group, open).await
 }

@@ -1,9 +1,9 @@
 //! The groups that the metadata group has on record for this node, whether or not they run.
 
-use super::founding::read;
 use crate::node::Node;
 use holdfast_fsm::view::LIST_MAX;
 use holdfast_fsm::{ReadError, View};
+use holdfast_host::group::has_joined;
 
 /// The prefix of the keys that hold the records of groups.
 const RECORDS: &[u8] = b"_holdfast/groups/";
@@ -16,8 +16,7 @@ pub(crate) async fn custom_groups(node: &Node) -> Result<Vec<u64>, String> {
     let numbers = tokio::task::spawn_blocking(move || numbers(&view)).await;
     let mut joined = Vec::new();
     for group in numbers.map_err(|e| e.to_string())?.map_err(|e| e.to_string())? {
-        let record = read(node, group).await.ok_or("the store cannot be read")?.record;
-        if record.founded.is_some() && record.here.contains_key(&node.config().name) {
+        if has_joined(node.host(), group).await.ok_or("the store cannot be read")? {
             joined.push(group);
         }
     }

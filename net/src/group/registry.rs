@@ -1,79 +1,87 @@
-//! Which groups a node runs beside group 0.
+//! Keeps the records of additional groups under reserved keys of the metadata store.
 
-use super::handle::Handle;
-use super::{GroupError, GroupStatus};
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
-use tokio::sync::watch;
+use crate::node::Node;
+use crate::node::rules::replace_key;
+use bytes::Bytes;
+use holdfast_consensus::{MemberId, Membership};
+use holdfast_fsm::{ReadError, View};
+use holdfast_host::internal::{Pending, Registry};
+use std::sync::Weak;
 
-/// How long the end of a node waits for its groups: they hand leadership over and write their ends down.
-const END_WITHIN: Duration = Duration::from_secs(5);
-
-/// The groups of a node, by number; without a handle while they are being opened.
-#[derive(Debug, Default)]
-pub(crate) struct Groups {
-    open: watch::Sender<BTreeMap<u64, Option<Handle>>>,
-    stopping: watch::Sender<bool>,
+/// The key of a group's record.
+pub(crate) fn record_key(group: u64) -> String {
+    format!("_holdfast/groups/{group}")
 }
 
-impl Groups {
-    /// Takes the number of a group that is to run.
-    pub(super) fn enter(&self, group: u64) -> Result<(), GroupError> {
-        if *self.stopping.borrow() {
-            return Err(GroupError::Stopping(group));
-        }
-        let is_free = |open: &mut BTreeMap<_, _>| {
-            let free = !open.contains_key(&group);
-            open.entry(group).or_insert(None);
-            free
+/// True if some node has ever begun to take part in a group of this number.
+pub(crate) fn is_taken(view: &View, group: u64) -> Result<bool, ReadError> {
+    Ok(view.kv_get(record_key(group).as_bytes())?.value.is_some())
+}
+
+/// The host's access to the metadata store of a node.
+pub(crate) struct StoreRegistry(pub(crate) Weak<Node>);
+
+impl StoreRegistry {
+    fn read<T>(&self, read: impl FnOnce(&View) -> Result<T, ReadError>) -> Result<T, String> {
+        let node = self.0.upgrade();
+        let view = node.as_ref().and_then(|node| node.view()).ok_or("the store is not open")?;
+        read(view).map_err(|e| e.to_string())
+    }
+}
+
+impl Registry for StoreRegistry {
+    fn record(&self, group: u64) -> Result<Option<Bytes>, String> {
+        self.read(|view| Ok(view.kv_get(record_key(group).as_bytes())?.value.map(|row| row.value)))
+    }
+
+    fn members(&self) -> Result<Membership, String> {
+        self.read(|view| Ok(view.held()?.membership))
+    }
+
+    fn changes(&self) -> Option<u64> {
+        self.read(|view| Ok(view.reserved_changes())).ok()
+    }
+
+    fn replace(&self, group: u64, expected: Option<Bytes>, value: Vec<u8>) -> Pending<'_, bool> {
+        Box::pin(async move {
+            let Some(node) = self.0.upgrade() else { return false };
+            replace_key(&node, record_key(group), expected, value).await
+        })
+    }
+
+    fn required_group(&self) -> Result<Option<u64>, String> {
+        self.read(|view| Ok(view.stream_group()?.value))
+    }
+
+    fn explain_required(&self, group: u64, why: Option<String>) -> String {
+        let not_running = || {
+            let node = self.0.upgrade()?;
+            let why = node
+                .streams()
+                .missing(&[])
+                .map_or_else(|| "it is starting".to_owned(), |(_, why)| why);
+            Some(format!(
+                "group {group} is not running on {} ({why}); repair it there, or move leadership with `holdfast \
+                 cluster transfer`",
+                node.config().name
+            ))
         };
-        if self.open.send_if_modified(is_free) { Ok(()) } else { Err(GroupError::Open(group)) }
+        format!(
+            "{}. If the group has permanently lost its quorum, `holdfast stream abandon --group {group}` discards all \
+             streams",
+            why.or_else(not_running).unwrap_or_else(|| "the node has stopped".to_owned())
+        )
     }
 
-    /// Registers a group that has started.
-    pub(super) fn runs(&self, group: u64, handle: Handle) {
-        self.open.send_modify(|open| drop(open.insert(group, Some(handle))));
+    fn used_type(&self) -> Result<u16, String> {
+        self.read(View::newest_type)
     }
 
-    /// The handle of a group, if it is running.
-    pub(super) fn handle(&self, group: u64) -> Option<Handle> {
-        self.open.borrow().get(&group)?.clone()
-    }
-
-    pub(super) fn leave(&self, group: u64) {
-        self.open.send_modify(|open| drop(open.remove(&group)));
-    }
-
-    /// Waits until the group does not run.
-    pub(super) async fn without(&self, group: u64) {
-        // The sender lives in `self`.
-        self.open.subscribe().wait_for(|open| !open.contains_key(&group)).await.ok();
-    }
-
-    /// True once the node stops.
-    pub(super) fn stopping(&self) -> watch::Receiver<bool> {
-        self.stopping.subscribe()
-    }
-
-    /// What each group last said of itself.
-    pub(crate) fn statuses(&self) -> Vec<Arc<GroupStatus>> {
-        let open = self.open.borrow();
-        open.values().flatten().map(|handle| Arc::clone(&handle.status.borrow())).collect()
-    }
-
-    /// Asks all of them to stop.
-    pub(crate) fn stop(&self) {
-        self.stopping.send_replace(true);
-    }
-
-    /// Waits until all of them have, but not for ever: what they did not write down they find at the next start.
-    pub(crate) async fn ended(&self) {
-        let mut open = self.open.subscribe();
-        if tokio::time::timeout(END_WITHIN, open.wait_for(BTreeMap::is_empty)).await.is_err() {
-            tracing::warn!(
-                "a group did not stop within {END_WITHIN:?}; its next start takes longer"
-            );
-        }
+    fn removing<'a>(&'a self, member: MemberId, name: &'a str) -> Pending<'a, ()> {
+        Box::pin(async move {
+            if let Some(node) = self.0.upgrade() {
+                node.note_former(member, name).await;
+            }
+        })
     }
 }

@@ -301,12 +301,7 @@ mod tests {
             held: None,
         };
         change(&mut replica);
-        Published {
-            phase: Phase::Running,
-            replica: Some(replica),
-            caught_up: true,
-            leads_since: None,
-        }
+        Published::of(Phase::Running, Some(replica), true)
     }
 
     type Change = fn(&mut ReplicaStatus);

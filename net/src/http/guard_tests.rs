@@ -51,7 +51,7 @@ impl Alone {
         let config = Config { token, ..settings.validate().expect("valid") };
         let listener =
             || async { TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port") };
-        let running = node::start(config, listener().await).expect("started");
+        let running = node::Node::builder(config).start(listener().await).expect("started");
         let node = Arc::clone(&running.node);
         let listener = listener().await;
         let endpoint = format!("http://{}", listener.local_addr().expect("bound"));

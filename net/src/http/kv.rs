@@ -362,7 +362,8 @@ async fn put_if(
         };
         let (before, found) = reading(&view, read).await??;
         if let Some(before) = before {
-            node.metrics().stored_response(&before);
+            node.metrics()
+                .stored_response(matches!(before, holdfast_fsm::OnceAnswer::Before { .. }));
             return manner.first_answer(before);
         }
         let held = found.value.map(|held| held.value);

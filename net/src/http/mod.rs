@@ -278,8 +278,7 @@ mod tests {
 
     #[test]
     fn whoever_cannot_take_a_call_says_so_at_once() {
-        let published =
-            |phase| Published { phase, replica: None, caught_up: false, leads_since: None };
+        let published = |phase| Published::of(phase, None, false);
         let why = why_out(&published(Phase::Starting)).expect("refused");
         assert!(why.contains("opening its files"), "{why}");
         assert!(why_out(&published(Phase::Waiting("n2".into()))).is_some());

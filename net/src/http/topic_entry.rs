@@ -109,7 +109,7 @@ async fn newest(
     };
     let (before, found) = reading(&view, read).await??;
     if let Some(before) = before {
-        node.metrics().stored_response(&before);
+        node.metrics().stored_response(matches!(before, holdfast_fsm::OnceAnswer::Before { .. }));
         return Ok(Newest::Answered(before));
     }
     let topic = found.value.filter(|topic| may(topic, caller, access));

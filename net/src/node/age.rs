@@ -5,9 +5,8 @@
 //! reads would pass no barrier, so it passes one for all of them now and then, while they come.
 
 use super::Node;
-use super::state::Phase;
+use super::Phase;
 use crate::clock::{Latest, Moment};
-use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -72,7 +71,7 @@ pub(super) async fn run(node: Arc<Node>) {
         if is_due && takes_calls {
             let begun = Moment::now();
             // No client waits for it, so it is not among the times of their calls.
-            let outcome = node.call_timed(0, Call::Barrier, WITHIN, false).await;
+            let outcome = node.host.primary.background_barrier(WITHIN).await;
             node.note_barrier(begun, &outcome);
         }
     }

@@ -5,7 +5,7 @@
 //! at least that late, so the leader never proposes an expiry in vain.
 
 use super::Node;
-use super::state::Phase;
+use super::Phase;
 use crate::clock;
 use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::message::Outcome;

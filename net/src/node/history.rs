@@ -1,6 +1,6 @@
 //! Past changes, read from the log. Every node has them, also after a restart, and watchers cost writers nothing.
 
-use super::state::{Phase, State};
+use super::Phase;
 use super::{Node, RealLog};
 use bytes::Bytes;
 use holdfast_consensus::fault::LogFault;
@@ -12,6 +12,7 @@ use holdfast_fsm::expire::Expire;
 use holdfast_fsm::topics::{TopicChange, TopicCommand};
 use holdfast_fsm::transaction::{Operation, Transaction};
 use holdfast_fsm::{Command, CreateTopic, Effects, Once, ReadError, View};
+use holdfast_host::internal::State;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Follows the rule for lease reads: what this member promises leaders, and what is written down of it first.
 
+use super::Node;
+use super::Phase;
 use super::rules::Rules;
-use super::state::Phase;
-use super::{Input, Node};
 use holdfast_consensus::Micros;
 use holdfast_log::disk::Disk;
 use holdfast_log::promise;
@@ -65,7 +65,7 @@ pub(super) async fn run<D: Disk>(node: Arc<Node>, disk: D) {
         let Ok((next, change)) = looked.await else { return };
         promised = next;
         match change {
-            Ok(Some(length)) if node.inbox.send(Input::Promise(length)).is_err() => return,
+            Ok(Some(length)) if !node.host.primary.grant_leases(length) => return,
             Ok(_) => {}
             Err(e) => tracing::warn!(
                 "failed to persist the lease duration, so this member grants no lease: {e}"

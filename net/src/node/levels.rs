@@ -1,26 +1,21 @@
 //! Which entry types each member knows. While a cluster is upgraded its members run different builds, and a type may
 //! be used once all of them know it: whoever does not would stop at its entry.
 //!
-//! The last handshake of each member counts, and is [remembered](super::remembered) across restarts. Otherwise a
+//! The last handshake of each member counts, and is remembered across restarts. Otherwise a
 //! restarted majority could use no new type while another member is down.
 
 use super::Node;
 use crate::clock;
+use holdfast_consensus::Micros;
 use holdfast_consensus::capabilities::OlderMember;
-use holdfast_consensus::{MemberId, Micros};
 use holdfast_fsm::command::kind;
 pub(crate) use holdfast_fsm::levels::TYPE_OF_FIRST_RELEASE;
 use holdfast_fsm::levels::{may_use, to_be_known};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Pause between two lines about a member that holds others up.
 const SAID_EVERY: Micros = 60_000_000;
-
-/// The build and the newest entry type of members, from the last handshake with each.
-pub(super) type Builds = BTreeMap<MemberId, (String, u16)>;
 
 /// The entry types of this node, and what was said of them.
 #[derive(Debug)]
@@ -31,31 +26,12 @@ pub(super) struct Levels {
     told: AtomicU16,
     /// When it was last said that a member holds others up; zero for never.
     said_at: AtomicU64,
-    /// Includes those from before this node started.
-    builds: Mutex<Builds>,
 }
 
 impl Levels {
     pub(super) fn new(newest: u16) -> Self {
         let newest = newest.min(kind::NEWEST);
-        Self {
-            newest,
-            told: AtomicU16::new(TYPE_OF_FIRST_RELEASE),
-            said_at: AtomicU64::new(0),
-            builds: Mutex::default(),
-        }
-    }
-
-    fn builds(&self) -> MutexGuard<'_, Builds> {
-        self.builds.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Adds the builds that an earlier process stored. A handshake of this process takes precedence.
-    pub(super) fn recall(&self, stored: &Builds) {
-        let mut builds = self.builds();
-        for (member, build) in stored {
-            builds.entry(*member).or_insert_with(|| build.clone());
-        }
+        Self { newest, told: AtomicU16::new(TYPE_OF_FIRST_RELEASE), said_at: AtomicU64::new(0) }
     }
 
     /// True if this is the first entry of its type that leaves this node.
@@ -73,7 +49,6 @@ impl Levels {
 /// What a member runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Level {
-    member: MemberId,
     pub(crate) name: String,
     /// Its build and the newest entry type that it knows; `None` if this node has never connected to it.
     pub(crate) runs: Option<(String, u16)>,
@@ -98,28 +73,8 @@ impl Level {
 impl Node {
     /// What each member runs, in the order of their names: this one too, and those whose removal is not committed.
     pub(crate) fn levels(&self) -> Vec<Level> {
-        // Locked first, so that an older handshake cannot overwrite a newer one.
-        let mut builds = self.levels.builds();
-        let (published, seen, me) = (self.published(), self.peers.seen(), self.peers.me());
-        let leaving = self.state.leaving();
-        let members = published.replica.iter().flat_map(|replica| &replica.membership.names);
-        let members = members.chain(&leaving);
-        let level = |(member, name): (&MemberId, &String)| {
-            let hello = match *member == me.member {
-                true => Some(&me),
-                false => seen.get(name).map(|seen| &seen.hello).filter(|h| h.member == *member),
-            };
-            builds.extend(hello.map(|hello| (*member, (hello.build.clone(), hello.newest_type))));
-            Level { member: *member, name: name.clone(), runs: builds.get(member).cloned() }
-        };
-        let mut levels: Vec<_> = members.map(level).collect();
-        levels.sort_by(|a, b| a.name.cmp(&b.name));
-        levels
-    }
-
-    /// The known builds of the current members.
-    pub(super) fn builds(&self) -> Builds {
-        self.levels().into_iter().filter_map(|level| Some((level.member, level.runs?))).collect()
+        let builds = self.host.member_builds().into_iter();
+        builds.map(|it| Level { name: it.name, runs: it.runs }).collect()
     }
 
     /// The newest entry type that the store has applied.
@@ -137,7 +92,7 @@ impl Node {
         let members: Vec<_> =
             levels.iter().map(|it| (it.name.as_str(), Some(it.newest()))).collect();
         let may = may_use(kind, &self.config.name, &members);
-        self.metrics.unsupported.fetch_add(u64::from(may.is_err()), Ordering::Relaxed);
+        self.metrics().unsupported.fetch_add(u64::from(may.is_err()), Ordering::Relaxed);
         match &may {
             Ok(()) if self.levels.is_first(kind) => tracing::info!(
                 "entries of type {kind} are used from now on, because every member supports them; older builds can \
@@ -193,7 +148,7 @@ mod tests {
 
     #[test]
     fn who_was_not_heard_of_may_run_the_first_release() {
-        let away = Level { member: MemberId(2), name: "n2".to_owned(), runs: None };
+        let away = Level { name: "n2".to_owned(), runs: None };
         assert_eq!(away.newest(), TYPE_OF_FIRST_RELEASE);
         assert!(away.told().starts_with("n2 (version unknown"));
     }

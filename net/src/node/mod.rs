@@ -1,178 +1,101 @@
-//! A running node: the core loop, its worker lanes, its peers, and the handle that the HTTP API
-//! uses.
+//! A running node: the metadata store on a host, and the handle that the client protocols use.
 
 mod age;
-mod compared;
+mod builder;
+mod error;
 mod expiry;
-mod forming;
+mod former;
 mod history;
-mod inbox;
-mod lanes;
 mod lease;
-mod leaving;
 pub(crate) mod levels;
-mod members;
-mod milestones;
-pub(crate) mod observe;
 mod preferred;
 mod private;
-mod probation;
-mod reach;
-mod remembered;
-mod reply;
 pub(crate) mod restored;
 pub(crate) mod rules;
-mod runtime;
-pub(crate) mod scrub;
 mod start;
-mod state;
+mod store;
 mod tend;
 mod walk;
-mod wish;
 
 pub use crate::plane::partitions::Partitions;
+pub use builder::{NodeBuilder, Running};
+#[expect(deprecated, reason = "the former functions stay public")]
+pub use builder::{start, start_as, start_with, start_within};
+pub use error::NodeError;
 pub(crate) use history::{Change, History, Missing, Page};
-pub(crate) use lanes::write_behind;
+pub(crate) use holdfast_consensus::duty::membership::{
+    resolve as senior, second_voter_warning as second_voter,
+};
 #[deprecated(note = "renamed to `MembershipBlocker`")]
-pub use members::MembershipBlocker as Hindrance;
+pub use holdfast_host::MembershipBlocker as Hindrance;
 #[deprecated(note = "renamed to `MembershipOutcome`")]
-pub use members::MembershipOutcome as Fulfilment;
-pub use members::{MembershipBlocker, MembershipOutcome};
-pub(crate) use runtime::bounce;
-pub use start::{NodeError, Running, start, start_as, start_with, start_within};
-pub(crate) use start::{close, plan_text, replica_config};
-pub use state::{Phase, Published};
+pub use holdfast_host::MembershipOutcome as Fulfilment;
 #[deprecated(note = "renamed to `MembershipRequest`")]
-pub use wish::MembershipRequest as Wish;
-pub use wish::{MembershipRequest, Unfulfilled};
-pub(crate) use wish::{second_voter, senior};
+pub use holdfast_host::MembershipRequest as Wish;
+pub(crate) use holdfast_host::internal::{NumberedCall, Outbox, RealLog};
+pub use holdfast_host::{
+    MembershipBlocker, MembershipOutcome, MembershipRequest, Phase, Published, Unfulfilled,
+};
+pub(crate) use store::{plan_text, prepare_store};
 
 use crate::auth::Auth;
-use crate::clock::{self, Moment};
+use crate::clock::Moment;
 use crate::config::Config;
-use crate::group::Groups;
 use crate::metrics::Metrics;
-use crate::peer::{PeerEvent, Peers};
+use crate::peer::Peers;
 use crate::plane::report::Report;
 use crate::streams::Streams;
 use crate::tls::Security;
 use crate::traces;
 use bytes::Bytes;
 use holdfast_consensus::Micros;
-use holdfast_consensus::fault::{LogFault, Refusal};
-use holdfast_consensus::job::{Call, Done};
+use holdfast_consensus::fault::Refusal;
+use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
-use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::types::MemberId;
 use holdfast_fsm::{Metastore, View};
-use holdfast_log::{Log, RealDisk};
-pub(crate) use reply::Outbox;
-use reply::Reply;
-use state::State;
+use holdfast_host::AsHost;
+use holdfast_host::internal::{Groups, HostCore, describe};
+use holdfast_log::RealDisk;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::Notify;
 
-/// The log of a real node.
-pub(crate) type RealLog = Log<RealDisk>;
 /// The state machine of a real node.
 pub(crate) type RealStore = Metastore<RealDisk>;
 
-/// Bytes of calls that wait for the core loop or for their outcome; beyond it callers get `Busy`.
-const CALL_BYTES: usize = 64 << 20;
-/// The same for calls of connections on which many are under way; beyond it nothing more is read there.
-const BURST_BYTES: usize = 32 << 20;
-/// What a call is charged with beside its command.
-const CALL_OVERHEAD: usize = 256;
-/// How much longer than its deadline a call is waited for: the replica answers at the deadline.
-const GRACE: Duration = Duration::from_millis(1500);
-
-/// Something for the core loop.
-pub(crate) enum Input {
-    /// From the transport.
-    Peer(PeerEvent),
-    /// From a client.
-    Call(Box<ClientCall>),
-    /// From a lane.
-    Done(Box<Done<RealLog, RealStore>>),
-    /// From the scrub of the log: entries that do not verify any more.
-    Damaged(LogFault),
-    /// A change of the members is wanted.
-    Members(Box<members::Asked>),
-    /// Promise leaders so much from now on.
-    Promise(Micros),
-    /// Stop in an orderly way.
-    Stop,
-}
-
-/// A client's call on its way to the replica.
-pub(crate) struct ClientCall {
-    call: Call,
-    deadline: Micros,
-    reply: Reply,
-    /// When it came.
-    called: Micros,
-    /// Somebody else measures how long it takes.
-    measured: bool,
-    permit: OwnedSemaphorePermit,
-}
-
-/// A call of a connection on which many are under way.
-pub(crate) struct NumberedCall {
-    /// Comes back with the outcome.
-    pub(crate) number: u64,
-    pub(crate) call: Call,
-    pub(crate) within: Duration,
-}
-
-impl NumberedCall {
-    fn bytes(&self) -> usize {
-        match &self.call {
-            Call::Propose { command } | Call::ProposeUnique { command } => command.len(),
-            Call::Confirm { question } => question.len(),
-            Call::Barrier | Call::Transfer { .. } => 0,
-        }
-    }
-}
-
 /// The handle of a running node, shared by everything that serves clients.
 pub struct Node {
+    host: Arc<HostCore>,
     config: Config,
-    security: Option<Arc<Security>>,
     auth: Auth,
-    metrics: Arc<Metrics>,
-    peers: Peers,
-    state: Arc<State>,
-    view: Arc<OnceLock<View>>,
+    view: OnceLock<View>,
     history: OnceLock<Arc<History>>,
-    inbox: inbox::Sender,
-    calls: Arc<Semaphore>,
-    /// The same for calls that come in bursts: who waits for room takes all that is given back, and must not
-    /// take it from those who do not wait.
-    bursts: Arc<Semaphore>,
-    /// Random for each start, so that request ids are unique across members and restarts.
-    request_prefix: u64,
-    requests: AtomicU64,
     report: RwLock<Arc<Report>>,
     partitions: RwLock<Option<Partitions>>,
     /// The file with the keys for the credentials of remotes.
     remote_keys: OnceLock<PathBuf>,
     currency: age::Currency,
     log_clock: expiry::LogClock,
-    /// Told when somebody asks the node to stop.
+    /// Notified when the node is asked to stop.
     stopping: Notify,
-    /// Those beside group 0.
-    groups: Groups,
     streams: Streams,
     /// Which entry types are used.
     levels: levels::Levels,
-    /// What somebody wants of the members.
-    wished: members::Wished,
+}
+
+impl AsHost for Node {
+    fn core(&self) -> &Arc<HostCore> {
+        &self.host
+    }
 }
 
 impl Node {
+    pub(crate) const fn host(&self) -> &Arc<HostCore> {
+        &self.host
+    }
+
     pub(crate) const fn streams(&self) -> &Streams {
         &self.streams
     }
@@ -186,7 +109,7 @@ impl Node {
     /// Returns its certificates, or `None` if it does not use TLS.
     #[must_use]
     pub fn security(&self) -> Option<&Arc<Security>> {
-        self.security.as_ref()
+        self.host.settings.security.as_ref()
     }
 
     /// Who may do what.
@@ -197,30 +120,30 @@ impl Node {
     /// This member; zero while the data directory is being opened.
     #[must_use]
     pub fn member(&self) -> MemberId {
-        self.peers.me().member
+        self.host.peers.me().member
     }
 
     /// The counters.
     #[must_use]
     pub fn metrics(&self) -> &Arc<Metrics> {
-        &self.metrics
+        &self.host.metrics
     }
 
     /// The transport.
     #[must_use]
     pub fn peers(&self) -> &Peers {
-        &self.peers
+        &self.host.peers
     }
 
     /// The groups beside group 0.
-    pub(crate) const fn groups(&self) -> &Groups {
-        &self.groups
+    pub(crate) fn groups(&self) -> &Groups {
+        &self.host.groups
     }
 
     /// Returns the node's last published status, without waiting for the core loop.
     #[must_use]
     pub fn published(&self) -> Arc<Published> {
-        self.state.get()
+        self.host.primary.state.get()
     }
 
     /// Local reads, once the store is open.
@@ -270,15 +193,13 @@ impl Node {
     /// Returns a request id that is unique in the cluster.
     #[must_use]
     pub fn request_id(&self) -> u128 {
-        let count = self.requests.fetch_add(1, Ordering::Relaxed);
-        u128::from(self.request_prefix) << 64 | u128::from(count)
+        self.host.request_id()
     }
 
     /// Returns a number that is unique to each query from this process.
     #[must_use]
     pub fn nonce(&self) -> u64 {
-        // A process asks fewer questions than would make two of its nonces meet.
-        self.request_prefix.wrapping_add(self.requests.fetch_add(1, Ordering::Relaxed))
+        self.host.nonce()
     }
 
     /// Proposes a command, forwarding it to the leader if needed, and waits until it is applied
@@ -289,113 +210,79 @@ impl Node {
         if self.may_propose(&command).is_err() {
             return Outcome::NotCommitted(Refusal::Busy);
         }
-        self.call(command.len(), Call::ProposeUnique { command }, within).await
+        self.call(Call::ProposeUnique { command }, within).await
     }
 
     /// Waits until this replica has applied everything that was committed before the call.
     pub async fn barrier(&self, within: Duration) -> Outcome {
         let begun = Moment::now();
-        let outcome = self.call(0, Call::Barrier, within).await;
+        let outcome = self.call(Call::Barrier, within).await;
         self.note_barrier(begun, &outcome);
         outcome
     }
 
     /// Transfers leadership to this member, if this node is the leader.
     pub async fn transfer(&self, to: MemberId, within: Duration) -> Outcome {
-        self.call(0, Call::Transfer { to }, within).await
+        self.call(Call::Transfer { to }, within).await
     }
 
     /// Sends a query about the state to a confirmed leader ([`Call::Confirm`]). Any outcome other
     /// than [`Outcome::Confirmed`] means "unknown".
     pub async fn confirm(&self, question: Bytes, within: Duration) -> Outcome {
-        self.call(question.len(), Call::Confirm { question }, within).await
+        self.call(Call::Confirm { question }, within).await
     }
 
-    async fn call(&self, bytes: usize, call: Call, within: Duration) -> Outcome {
-        self.call_timed(bytes, call, within, true).await
-    }
-
-    /// `timed` if it is to be among the times of calls.
-    async fn call_timed(&self, bytes: usize, call: Call, within: Duration, timed: bool) -> Outcome {
-        let begun = clock::now();
-        let weight = u32::try_from(bytes + CALL_OVERHEAD).unwrap_or(u32::MAX);
-        let Ok(permit) = Arc::clone(&self.calls).try_acquire_many_owned(weight) else {
-            self.metrics.dropped("calls_full");
-            return Outcome::NotCommitted(Refusal::Busy);
-        };
-        let is_write = matches!(call, Call::Propose { .. } | Call::ProposeUnique { .. });
-        let (reply, outcome) = oneshot::channel();
-        let micros = u64::try_from(within.as_micros()).unwrap_or(u64::MAX);
-        let deadline = begun.saturating_add(micros);
-        let followed = traces::call(&call);
-        let steps = followed.as_ref().map(|followed| Arc::clone(&followed.steps));
-        let reply = Reply::new(reply).noting(steps);
-        let call =
-            Box::new(ClientCall { call, deadline, reply, called: begun, measured: true, permit });
-        self.metrics.inbox_depth.fetch_add(1, Ordering::Relaxed);
-        if self.inbox.send(Input::Call(call)).is_err() {
-            return Outcome::NotCommitted(Refusal::Stopping);
-        }
-        let outcome = match tokio::time::timeout(within.saturating_add(GRACE), outcome).await {
-            Ok(Ok(outcome)) => outcome,
-            // The core loop ended early, with the call in its hands.
-            Ok(Err(_)) => Outcome::Unknown(Refusal::Stopping),
-            Err(_) => Outcome::Unknown(Refusal::Deadline),
-        };
-        if let Some(followed) = followed {
-            followed.end(&outcome);
-        }
-        if timed {
-            self.metrics.calls.note(clock::now().saturating_sub(begun));
-        }
-        let late = matches!(
-            outcome,
-            Outcome::Unknown(Refusal::Deadline) | Outcome::NotCommitted(Refusal::Deadline)
-        );
-        if is_write && late {
-            self.metrics.write_timeouts.fetch_add(1, Ordering::Relaxed);
+    async fn call(&self, call: Call, within: Duration) -> Outcome {
+        let traced = traces::call(&call);
+        let steps = traced.as_ref().map(|traced| Arc::clone(&traced.steps));
+        let outcome = self.host.primary.call(call, within, steps).await;
+        if let Some(traced) = traced {
+            traced.end(&outcome);
         }
         outcome
     }
 
-    /// Takes calls of a connection that came at `begun`, in their order, as soon as there is room for them;
-    /// `outbox` gets the outcome of each, with its number.
+    /// Submits the calls of a connection that arrived at `begun`, in order. `outbox` receives their outcomes.
     pub(crate) async fn call_all(
         &self,
         begun: Micros,
         calls: Vec<NumberedCall>,
         outbox: &Arc<Outbox>,
     ) {
-        let weight = |call: &NumberedCall| call.bytes() + CALL_OVERHEAD;
-        let whole = u32::try_from(calls.iter().map(weight).sum::<usize>());
-        let whole = whole.expect("a frame is far smaller");
-        let longest = calls.iter().map(|call| call.within).max().unwrap_or_default();
-        let room = Arc::clone(&self.bursts).acquire_many_owned(whole);
-        let Ok(Ok(mut room)) = tokio::time::timeout(longest, room).await else {
-            self.metrics.dropped("calls_full");
-            let busy = || Outcome::NotCommitted(Refusal::Busy);
-            return calls.iter().for_each(|call| outbox.tell(call.number, busy()));
-        };
-        let calls = calls.into_iter().map(|numbered| {
-            let permit = room.split(weight(&numbered)).expect("this is a part of the whole");
-            let NumberedCall { number, call, within } = numbered;
-            let micros = u64::try_from(within.as_micros()).unwrap_or(u64::MAX);
-            let deadline = begun.saturating_add(micros);
-            let reply = Reply::to(Arc::clone(outbox), number);
-            let (called, measured) = (begun, false);
-            Input::Call(Box::new(ClientCall { call, deadline, reply, called, measured, permit }))
-        });
-        let calls: Vec<_> = calls.collect();
-        self.metrics.inbox_depth.fetch_add(calls.len() as u64, Ordering::Relaxed);
-        self.inbox.send_calls(calls);
+        self.host.primary.call_all(begun, calls, outbox).await;
+    }
+
+    /// Changes the members step by step until the request is fulfilled or the time is up. It is fulfilled once the
+    /// streams group and every group that is open on this node have followed.
+    ///
+    /// A step that has started is completed by whichever node leads, but no further step starts. The request is
+    /// idempotent: repeat it to continue.
+    pub async fn fulfil(&self, wish: MembershipRequest, within: Duration) -> MembershipOutcome {
+        self.fulfil_explained(wish, within).await.0
+    }
+
+    /// Like [`Node::fulfil`]. If the request waits for another group, also returns which one and why.
+    pub(crate) async fn fulfil_explained(
+        &self,
+        request: MembershipRequest,
+        within: Duration,
+    ) -> (MembershipOutcome, Option<String>) {
+        self.host.change_members(request, within).await
+    }
+
+    /// Lists the voters and learners.
+    pub(crate) fn members_told(&self) -> Option<String> {
+        self.published().replica.as_ref().map(|replica| describe(&replica.membership))
+    }
+
+    /// Describes a divergence between the replicas that no majority settles.
+    pub(crate) fn dispute(&self) -> Option<String> {
+        self.host.primary.state.dispute()
     }
 
     /// Starts a graceful shutdown. [`Running::join`] returns when it is complete.
     pub fn stop(&self) {
-        self.groups.stop();
         self.stopping.notify_one();
-        if self.inbox.send(Input::Stop).is_err() {
-            tracing::debug!("the core loop has already ended");
-        }
+        self.host.stop();
     }
 }

@@ -54,11 +54,11 @@ pub(super) fn check(node: &Node) -> Result<(), NodeError> {
     let source: Source = match fs::read(dir.join(FILE)) {
         // With a corrupt marker, every foreign peer counts.
         Ok(text) => serde_json::from_slice(&text)
-            .unwrap_or_else(|_| Source { cluster: node.peers.me().cluster, epoch: 0 }),
+            .unwrap_or_else(|_| Source { cluster: node.peers().me().cluster, epoch: 0 }),
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(e) => return Err(failed(e)),
     };
-    let refusals = node.peers.probe_listed(source.cluster);
+    let refusals = node.peers().probe_listed(source.cluster);
     if let Some(rival) = refusals.iter().find_map(|refusal| source.rival(refusal)) {
         let me = &node.config.name;
         return Err(NodeError::Stopped(StopReason::NeedsOperator(format!(

@@ -4,16 +4,17 @@
 //! Level-triggered: each look goes by the members and nodes that there are, so a change that one leader began
 //! goes on under the next. What the rules do not allow waits for an operator, also if one has begun it.
 
-use super::members::MembershipOutcome;
+use super::MembershipOutcome;
+use super::Node;
+use super::Phase;
 use super::preferred::Preference;
 use super::rules::{Joining, LastReplaced, REPLACED_KEY, Replaced, Rules, replace_key};
-use super::state::Phase;
-use super::wish::{MembershipRequest, senior};
-use super::{Node, ReplicaStatus};
+use super::{MembershipRequest, senior};
 use crate::said::Said;
 use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::Outcome;
+use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::{ClusterId, LogId, MemberId, Membership, Term};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -169,13 +170,13 @@ fn task(
     if !membership.outgoing.is_empty() {
         return None;
     }
-    let me = node.peers.me();
+    let me = node.peers().me();
     // Also one that was about to be taken in when the leader changed, which knows the cluster and nothing else.
     let is_empty = |hello: &Hello| {
         let knows_nothing = hello.membership.names.is_empty() && hello.durable == LogId::default();
         hello.cluster == ClusterId::default() || hello.cluster == me.cluster && knows_nothing
     };
-    let met = node.peers.acquaintances();
+    let met = node.peers().acquaintances();
     let waits = met.iter().filter(|(member, met)| {
         met.connections > 0 && !membership.names.contains_key(member) && is_empty(&met.hello)
     });

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::config::Settings;
-use crate::node::{Running, start};
+use crate::node::Running;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use tokio::net::TcpListener;
@@ -35,7 +35,9 @@ impl Machine {
         let settings: Settings = toml::from_str(&text).expect("settings");
         let home = tempfile::tempdir_in(dir).expect("a directory").keep();
         let config = Settings { data_dir: Some(home), ..settings }.validate().expect("valid");
-        let running = runtime.block_on(async { start(config, listener) }).expect("started");
+        let running = runtime
+            .block_on(async { crate::node::Node::builder(config).start(listener) })
+            .expect("started");
         Self { running, peer, runtime }
     }
 
@@ -94,7 +96,7 @@ fn a_lost_member_is_replaced_by_itself_and_a_second_one_within_the_hour_only_on_
     });
     let rules = Rules { replace_after_s: Some(SILENCE.as_secs()), ..Rules::default() };
     let waits = |machine: &Machine| {
-        let met = n1.running.node.peers.acquaintances();
+        let met = n1.running.node.peers().acquaintances();
         met.get(&machine.member()).filter(|met| met.connections > 0).map(drop)
     };
 

@@ -152,7 +152,7 @@ impl<'a> Way<'a> {
 
 fn failed(group: &Group<RealStore>, outcome: Outcome, writes: bool) -> ApiError {
     let replica = Some(group.status().replica.clone());
-    let seen = Published { phase: Phase::Running, replica, caught_up: true, leads_since: None };
+    let seen = Published::of(Phase::Running, replica, true);
     ApiError::from_outcome(outcome, writes, &seen).with("group", group.number())
 }
 

@@ -1,0 +1,102 @@
+//! The results of a membership request.
+
+use super::Unfulfilled;
+use crate::change::ChangeRefusal;
+use crate::replica::ReplicaStatus;
+use crate::{Index, MemberId, Membership, Micros};
+use thiserror::Error;
+
+/// What blocks a membership request.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum MembershipBlocker {
+    /// The request itself cannot be fulfilled.
+    #[error(transparent)]
+    Wish(#[from] Unfulfilled),
+    /// The leader rejects the next step.
+    #[error(transparent)]
+    Change(#[from] ChangeRefusal),
+    /// A change is in progress, in the metadata group or in another one.
+    #[error("a membership change is in progress")]
+    UnderWay,
+    /// The learner that is to vote still fetches the log.
+    #[error("{name} has not caught up with the log yet: it is {entries} entries behind{note}")]
+    Behind {
+        /// Its name.
+        name: String,
+        /// Entries of the leader's log that it is not known to hold.
+        entries: u64,
+        /// Why that number may stand still, as the end of the sentence; else empty.
+        note: &'static str,
+    },
+}
+
+impl MembershipBlocker {
+    /// True if the condition can clear on its own, or when a node is started or stopped.
+    #[must_use]
+    pub fn may_pass(&self) -> bool {
+        match self {
+            Self::Wish(why) => why.may_pass(),
+            Self::UnderWay | Self::Behind { .. } => true,
+            Self::Change(why) => matches!(
+                why,
+                ChangeRefusal::JustElected
+                    | ChangeRefusal::UnderWay { .. }
+                    | ChangeRefusal::Behind { .. }
+                    | ChangeRefusal::NoMajority { .. }
+                    | ChangeRefusal::OlderMember { .. }
+            ),
+        }
+    }
+
+    /// True if the next step is rejected and not just pending: an operator must start, stop or upgrade a node.
+    #[must_use]
+    pub fn is_refusal(&self) -> bool {
+        !matches!(
+            self,
+            Self::UnderWay
+                | Self::Behind { .. }
+                | Self::Wish(Unfulfilled::Unsure { .. })
+                | Self::Change(ChangeRefusal::JustElected | ChangeRefusal::UnderWay { .. })
+        )
+    }
+
+    /// Converts a rejection of the change to `next`. If a learner lags, this adds by how much.
+    pub(super) fn of(
+        why: ChangeRefusal,
+        next: &Membership,
+        leader: &ReplicaStatus,
+        patience: Micros,
+    ) -> Self {
+        let ChangeRefusal::Behind { member: name } = &why else { return why.into() };
+        let mut learners = leader.peers.iter().filter(|p| !leader.membership.is_voter(p.member));
+        let Some(peer) = learners.find(|peer| next.is_voter(peer.member)) else {
+            return why.into();
+        };
+        let note = match (peer.silent, peer.state) {
+            (None, _) => ", and has yet to answer",
+            (Some(silent), _) if silent > patience => ", and does not answer",
+            (_, "snapshot") => ", and gets a snapshot",
+            _ => "",
+        };
+        let entries = leader.last.index.0.saturating_sub(peer.match_index.0);
+        Self::Behind { name: name.clone(), entries, note }
+    }
+}
+
+/// The outcome of a membership request at its deadline.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MembershipOutcome {
+    /// It is fulfilled by the configuration of this entry, which is committed.
+    Done {
+        /// The entry.
+        at: Index,
+        /// False if it was so already.
+        changed: bool,
+    },
+    /// It is waiting for this. Repeat the request to continue.
+    Waits(MembershipBlocker),
+    /// It is rejected.
+    Refused(MembershipBlocker),
+    /// This node is not the leader. Holds the leader, if known.
+    NotLeader(Option<MemberId>),
+}

@@ -1,0 +1,251 @@
+//! Validates the settings of a host and starts it.
+
+use crate::app::{AppMachine, AppRegistry};
+use crate::config::{ConfigError, Timing, TlsTable, at_least, check_name, wrong};
+use crate::error::HostError;
+use crate::host::Host;
+use crate::host_core::{HostCore, Remedies, Settings};
+use crate::peer::auth::Token;
+use crate::peer::{PeerAddress, is_loopback};
+use crate::startup::plain;
+use crate::tls::Security;
+use holdfast_consensus::replica::Lag;
+use holdfast_consensus::traits::StateMachine;
+use holdfast_durable::{App, Durable};
+use holdfast_log::RealDisk;
+use holdfast_socket::address::HostPort;
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+
+const MEMBERS: &str = "initial_members";
+
+const REMEDIES: Remedies = Remedies {
+    waiting_to_join: "this member is empty and is waiting for the leader to add it (`MembershipRequest::Join`); to \
+        create a new cluster, start every initial member with `bootstrap(true)`",
+    replace_fenced: "start it with an empty directory, and make a `MembershipRequest::Replace` on the leader",
+};
+
+/// Configures and starts a [`Host`].
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Builder {
+    name: String,
+    data_dir: PathBuf,
+    members: Vec<PeerAddress>,
+    bootstrap: bool,
+    token: Option<Token>,
+    tls: TlsTable,
+    insecure_peers: bool,
+    timing: Option<Timing>,
+    snapshot_entries: Option<u64>,
+}
+
+impl Builder {
+    /// A member with this name, which keeps its log and state in `data_dir`.
+    pub fn new(name: impl Into<String>, data_dir: impl Into<PathBuf>) -> Self {
+        Self {
+            name: name.into(),
+            data_dir: data_dir.into(),
+            members: Vec::new(),
+            bootstrap: false,
+            token: None,
+            tls: TlsTable::default(),
+            insecure_peers: false,
+            timing: None,
+            snapshot_entries: None,
+        }
+    }
+
+    /// The names and `HOST:PORT` peer addresses of the members. To bootstrap, give every member the same list. To join,
+    /// list at least one existing member. After that the configuration in the log takes precedence, and this list only
+    /// supplies addresses.
+    pub fn initial_members(
+        mut self,
+        members: impl IntoIterator<Item = (impl Display, impl Display)>,
+    ) -> Self {
+        let members = members.into_iter().map(|(name, address)| PeerAddress {
+            name: name.to_string().trim().to_owned(),
+            address: address.to_string().trim().to_owned(),
+        });
+        self.members = members.collect();
+        self
+    }
+
+    /// Whether an empty directory creates a cluster with the other initial members. By default it waits until a leader
+    /// adds it. This has no effect on a directory that already belongs to a cluster.
+    pub fn bootstrap(self, bootstrap: bool) -> Self {
+        Self { bootstrap, ..self }
+    }
+
+    /// A secret that peers must prove to know. It does not encrypt their traffic.
+    pub fn peer_token(self, token: Token) -> Self {
+        Self { token: Some(token), ..self }
+    }
+
+    /// Mutual TLS between the members, from PEM files. The files are reloaded when they change. The certificate must be
+    /// valid for the host in this member's address.
+    pub fn tls(
+        self,
+        ca: impl Into<PathBuf>,
+        cert: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+    ) -> Self {
+        let (ca, cert, key) = (Some(ca.into()), Some(cert.into()), Some(key.into()));
+        Self { tls: TlsTable { ca, cert, key, ..TlsTable::default() }, ..self }
+    }
+
+    /// Allows a listener beyond loopback without a token or TLS. Anybody who reaches it can then act as a member.
+    pub fn insecure_peers(self, insecure_peers: bool) -> Self {
+        Self { insecure_peers, ..self }
+    }
+
+    /// The heartbeat interval and the election timeout. [`Timing::new`] has the defaults.
+    pub fn timing(self, timing: Timing) -> Self {
+        Self { timing: Some(timing), ..self }
+    }
+
+    /// The number of entries between two snapshots, 8192 by default. The log keeps as many before the last snapshot.
+    pub fn snapshot_entries(self, entries: u64) -> Self {
+        Self { snapshot_entries: Some(entries), ..self }
+    }
+
+    /// Starts a host that replicates a plain in-memory type. See [`Builder::start`].
+    ///
+    /// # Errors
+    /// As [`Builder::start`].
+    pub async fn start_app<A: App>(
+        self,
+        listener: TcpListener,
+    ) -> Result<Host<AppMachine<A>>, HostError> {
+        let open = |disk: &RealDisk| Durable::open(disk.clone());
+        plain::start(self.validate(&listener)?, listener, open, AppRegistry::install).await
+    }
+
+    /// Starts a host whose peers connect to `listener`. It returns once the directory and the state machine are open;
+    /// [`Host::ready`] waits for the cluster.
+    ///
+    /// `open` gets the locked data directory, and should keep its files under `store/` there.
+    ///
+    /// # Errors
+    /// [`HostError`] if a setting is invalid, or the directory or the state machine cannot be opened.
+    pub async fn start<M: StateMachine, E: Display>(
+        self,
+        listener: TcpListener,
+        open: impl FnOnce(&RealDisk) -> Result<M, E> + Send + 'static,
+    ) -> Result<Host<M>, HostError> {
+        let without_registry = |_: &Arc<HostCore>, _: &M::View| {};
+        plain::start(self.validate(&listener)?, listener, open, without_registry).await
+    }
+
+    fn validate(self, listener: &TcpListener) -> Result<Settings, ConfigError> {
+        check_name("name", &self.name)?;
+        if self.data_dir.as_os_str().is_empty() {
+            return Err(wrong("data_dir", "is empty; give this member's data directory"));
+        }
+        self.check_members()?;
+        let address = listener.local_addr().map_err(|e| wrong("listener", e.to_string()))?;
+        let security = Security::of(&self.tls)?.map(Arc::new);
+        self.check_access(address, security.is_some())?;
+        let given = |get: fn(Timing) -> u64| self.timing.map(get);
+        let (min, max) = (given(|it| it.election_min_ms), given(|it| it.election_max_ms));
+        let timing = Timing::new(given(|it| it.heartbeat_ms), min, max)?;
+        let snapshot_entries = at_least("snapshot_entries", self.snapshot_entries, 8192, 1)?;
+        let bootstrap = self.members.iter().filter(|_| self.bootstrap).map(|at| at.name.clone());
+        Ok(Settings {
+            bootstrap: bootstrap.collect(),
+            name: self.name,
+            data_dir: self.data_dir,
+            members: self.members,
+            peer_addr: address.to_string(),
+            api: String::new(),
+            token: self.token,
+            security,
+            reload_on_sighup: false,
+            timing,
+            snapshot_entries,
+            kept_entries: snapshot_entries,
+            segment_bytes: 16 << 20,
+            scrub_mib_per_s: 4,
+            write_timeout: Duration::from_secs(10),
+            newest_type: 0,
+            lag: Lag::default(),
+            remedies: REMEDIES,
+        })
+    }
+
+    fn check_members(&self) -> Result<(), ConfigError> {
+        for (position, PeerAddress { name, address }) in self.members.iter().enumerate() {
+            check_name(MEMBERS, name)?;
+            HostPort::parse(address).map_err(|why| wrong(MEMBERS, format!("{name}: {why}")))?;
+            let same = |other: &&PeerAddress| other.name == *name || other.address == *address;
+            if let Some(other) = self.members[..position].iter().find(same) {
+                let problem = format!(
+                    "{} and {name} have the same name or address; list each member once",
+                    other.name
+                );
+                return Err(wrong(MEMBERS, problem));
+            }
+        }
+        if self.bootstrap && self.members.iter().all(|member| member.name != self.name) {
+            let problem = format!(
+                "does not list {}; add it, or turn bootstrap off to join a cluster",
+                self.name
+            );
+            return Err(wrong(MEMBERS, problem));
+        }
+        Ok(())
+    }
+
+    /// Access control fails closed.
+    fn check_access(&self, address: SocketAddr, has_tls: bool) -> Result<(), ConfigError> {
+        if is_loopback(&address) || has_tls || self.token.is_some() || self.insecure_peers {
+            return Ok(());
+        }
+        let problem = format!(
+            "is missing, and {address} is not a loopback address, so any host that reaches it could vote; set \
+             `peer_token`, `tls` or `insecure_peers`"
+        );
+        Err(wrong("peer_token", problem))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_invalid_setting_is_rejected_by_name() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let new = || Builder::new("n1", "data");
+        let timing = Timing { heartbeat_ms: 200, election_min_ms: 100, election_max_ms: 300 };
+        for (builder, key) in [
+            (Builder::new("n 1", "data"), "name"),
+            (Builder::new("n1", ""), "data_dir"),
+            (new().initial_members([("n1", "no-port")]), MEMBERS),
+            (new().initial_members([("n1", "a:1"), ("n1", "a:2")]), MEMBERS),
+            (new().initial_members([("n1", "a:1"), ("n2", "a:1")]), MEMBERS),
+            (new().initial_members([("n2", "a:1")]).bootstrap(true), MEMBERS),
+            (new().timing(timing), "election_min_ms"),
+            (new().snapshot_entries(0), "snapshot_entries"),
+            (new().tls("none.pem", "none.pem", "none.key"), "tls"),
+        ] {
+            assert_eq!(builder.validate(&listener).expect_err(key).key, key);
+        }
+        let padded = new().initial_members([(" n1", "a:1 ")]).bootstrap(true);
+        assert_eq!(padded.validate(&listener).expect("valid").bootstrap, ["n1"]);
+    }
+
+    #[test]
+    fn a_listener_beyond_loopback_needs_authentication() {
+        let (new, public) = (|| Builder::new("n1", "data"), SocketAddr::from(([0, 0, 0, 0], 7700)));
+        assert!(new().check_access(public, false).is_err());
+        let token = Token::parse(&"x".repeat(32)).expect("long enough");
+        assert_eq!(new().peer_token(token).check_access(public, false), Ok(()));
+        assert_eq!(new().insecure_peers(true).check_access(public, false), Ok(()));
+        assert_eq!(new().check_access(public, true), Ok(()));
+    }
+}

@@ -1,0 +1,124 @@
+//! The clock and the randomness of the real world. Nothing else in the workspace reads either.
+
+use holdfast_consensus::Micros;
+use rustix::time::{ClockId, clock_gettime};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// Microseconds of `CLOCK_BOOTTIME`: never goes back and counts suspend, so that a machine that slept
+/// cannot believe in an old lease or an old contact. It does not count the pause of a virtual machine.
+#[must_use]
+pub fn now() -> Micros {
+    let t = clock_gettime(ClockId::Boottime);
+    let seconds = u64::try_from(t.tv_sec).unwrap_or(0);
+    let nanos = u64::try_from(t.tv_nsec).unwrap_or(0);
+    seconds * 1_000_000 + nanos / 1_000
+}
+
+/// A point in time by two clocks. After the pause of a virtual machine only the wall clock is set right.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct Moment {
+    boot: Micros,
+    /// Since 1970.
+    wall: Micros,
+}
+
+impl Moment {
+    #[doc(hidden)]
+    pub fn now() -> Self {
+        let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        Self { boot: now(), wall: u64::try_from(wall.as_micros()).unwrap_or(u64::MAX) }
+    }
+
+    /// The longer of the two times since an earlier moment. A wall clock that was set back says nothing.
+    #[doc(hidden)]
+    pub fn since(self, earlier: Self) -> Duration {
+        let boot = self.boot.saturating_sub(earlier.boot);
+        Duration::from_micros(boot.max(self.wall.saturating_sub(earlier.wall)))
+    }
+}
+
+/// The latest of the moments that were noted, without a lock. Its two halves may be those of two such moments:
+/// the time since is then that of the older one at most, and that of the newer one at least.
+#[derive(Debug, Default)]
+#[doc(hidden)]
+pub struct Latest {
+    /// Zero until the first one.
+    boot: AtomicU64,
+    wall: AtomicU64,
+}
+
+impl Latest {
+    #[doc(hidden)]
+    pub fn note(&self, moment: Moment) {
+        // The wall clock may have been set back, so the other one says which is later.
+        if moment.boot > self.boot.load(Ordering::Acquire) {
+            self.wall.store(moment.wall, Ordering::Release);
+            self.boot.fetch_max(moment.boot, Ordering::AcqRel);
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn get(&self) -> Option<Moment> {
+        let boot = self.boot.load(Ordering::Acquire);
+        (boot != 0).then(|| Moment { boot, wall: self.wall.load(Ordering::Acquire) })
+    }
+}
+
+/// Milliseconds since 1970 by the wall clock: only ever stamped into commands for people to read,
+/// never compared.
+#[must_use]
+pub fn wall_millis() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Fills `into` with random bytes from the system.
+///
+/// # Errors
+/// What the system says.
+pub fn fill_random(into: &mut [u8]) -> std::io::Result<()> {
+    let mut done = 0;
+    while done < into.len() {
+        done += rustix::rand::getrandom(&mut into[done..], rustix::rand::GetRandomFlags::empty())?;
+    }
+    Ok(())
+}
+
+/// 64 random bits from the system.
+///
+/// # Errors
+/// What the system says.
+pub fn random_u64() -> std::io::Result<u64> {
+    let mut bytes = [0; 8];
+    fill_random(&mut bytes)?;
+    Ok(u64::from_le_bytes(bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn at(boot: u64, wall: u64) -> Moment {
+        Moment { boot: boot * 1_000_000, wall: wall * 1_000_000 }
+    }
+
+    #[test]
+    fn the_latest_moment_is_that_of_the_clock_that_never_goes_back() {
+        let latest = Latest::default();
+        assert_eq!(latest.get(), None);
+        latest.note(at(10, 100));
+        latest.note(at(9, 99));
+        assert_eq!(latest.get(), Some(at(10, 100)), "one that began earlier has ended later");
+        latest.note(at(11, 40));
+        assert_eq!(latest.get(), Some(at(11, 40)), "set back");
+    }
+
+    #[test]
+    fn a_pause_that_only_the_wall_clock_has_seen_counts() {
+        let seconds = Duration::from_secs;
+        assert_eq!(at(11, 700).since(at(10, 100)), seconds(600));
+        assert_eq!(at(15, 40).since(at(10, 100)), seconds(5), "set back");
+    }
+}

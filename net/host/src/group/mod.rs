@@ -1,0 +1,286 @@
+//! Additional Raft groups on a host.
+//!
+//! Group 0 is the group that every host runs; on a node of the metadata store it is the metadata group. Any other
+//! number names a group that a program opens with [`Group::open`], on each host that is to take part. It has the members
+//! of group 0, but its own leader, log, member ids and directory (`groups/NUMBER`).
+//!
+//! **Bootstrap.** Each group has a record in group 0, which is written only by compare-and-set. A host first creates
+//! its directory with a random, durable member id, and then adds that id to the record. Once all voters of group 0 are
+//! listed, one of them writes the initial configuration into the record. Only one such write can win, and each member
+//! that it names appends it as the first entry of its log.
+//!
+//! **Membership.** A membership change of the cluster is done once every group that is open on the leader has
+//! followed it. A voter is removed only if each of those groups keeps its quorum.
+//!
+//! **Threads.** The groups share the connections of group 0. Each is a task whose jobs run on the runtime's blocking
+//! pool. So the logs of several groups are synced in parallel, and an idle group has no thread.
+
+pub(crate) mod departure;
+pub(crate) mod follow;
+pub(crate) mod probation;
+mod reconcile;
+mod record;
+pub(crate) mod running;
+mod start;
+mod survey;
+
+#[doc(hidden)]
+pub use record::{has_joined, is_bootstrapped, was_bootstrapped};
+#[doc(hidden)]
+pub use start::start;
+
+use crate::host_core::{AsHost, HostCore};
+use crate::runner::handle::Handle;
+use crate::runner::inbox::Input;
+use crate::runner::state::{Phase, Published};
+use bytes::Bytes;
+use holdfast_consensus::Index;
+use holdfast_consensus::event::RoleKind;
+use holdfast_consensus::fault::StopReason;
+use holdfast_consensus::job::Call;
+use holdfast_consensus::message::Outcome;
+use holdfast_consensus::replica::ReplicaStatus;
+use holdfast_consensus::traits::StateMachine;
+use holdfast_log::{Home, HomeError, RealDisk};
+use std::fmt::Display;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use thiserror::Error;
+
+/// Why a group does not run on this node.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum GroupError {
+    /// Group 0 has its own state machine.
+    #[error("group 0 is the metadata group, which every node runs: give this one another number")]
+    Zero,
+    /// The state machine of group 0 cannot store the records of other groups.
+    #[error("additional groups need a host that was started with `Builder::start_app`")]
+    NoRegistry,
+    /// It runs already.
+    #[error("group {0} is already open on this node: keep the handle that the first call returned")]
+    Open(u64),
+    /// The node has stopped, or stops.
+    #[error("the node is stopping, and group {0} with it")]
+    Stopping(u64),
+    /// The node itself is fenced.
+    #[error("this node is fenced, so none of its groups may vote: {0}")]
+    Held(String),
+    /// The directory cannot be made.
+    #[error("directory {dir} of the group: {error}")]
+    Disk {
+        /// The directory.
+        dir: String,
+        /// Why.
+        error: io::Error,
+    },
+    /// The directory cannot be used.
+    #[error("directory {dir} of the group: {error}")]
+    Home {
+        /// The directory.
+        dir: String,
+        /// Why, with the remedy.
+        error: HomeError,
+    },
+    /// The directory belongs to another cluster.
+    #[error(
+        "directory {dir} belongs to cluster {theirs}, this node to {ours}: nothing was changed; put back the directory \
+         that belongs here, or move this one away"
+    )]
+    Foreign {
+        /// The directory.
+        dir: String,
+        /// Its cluster.
+        theirs: String,
+        /// That of the node.
+        ours: String,
+    },
+    /// The state machine was not opened.
+    #[error("the state machine of group {group} cannot be opened: {why}")]
+    Machine {
+        /// The group.
+        group: u64,
+        /// What it said.
+        why: String,
+    },
+    /// Log and state machine do not make a replica.
+    #[error("{0}")]
+    Replica(StopReason),
+    /// The system gives no randomness.
+    #[error("no random numbers from the system: {0}")]
+    Random(io::Error),
+    /// A thread panicked while the group was opened.
+    #[error("a panic while group {0} was opened; the log has the message")]
+    Panicked(u64),
+}
+
+/// The latest status of a group on this node.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct GroupStatus {
+    /// Its number.
+    pub group: u64,
+    /// Its replica here.
+    pub replica: ReplicaStatus,
+    /// Why it has stopped on this node, if it has.
+    pub stopped: Option<String>,
+    /// It has been ready since it was opened.
+    has_caught_up: bool,
+}
+
+impl GroupStatus {
+    fn of(group: u64, handle: &Handle) -> Self {
+        let published = handle.state.get();
+        let replica = published.replica.clone().expect("a group publishes before it is registered");
+        let stopped = match &published.phase {
+            Phase::Stopped(why) => Some(why.clone()),
+            _ => None,
+        };
+        Self { group, replica, stopped, has_caught_up: published.caught_up }
+    }
+
+    /// Why not even stale reads are served. A replica that has caught up once serves them without a leader.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn serves_no_reads(&self) -> Option<&str> {
+        self.not_ready().filter(|_| self.stopped.is_some() || !self.has_caught_up)
+    }
+
+    /// True if this node leads the group.
+    #[must_use]
+    pub fn leads(&self) -> bool {
+        self.stopped.is_none() && self.replica.role == RoleKind::Leader
+    }
+
+    /// Name of the node that leads it, where known.
+    #[must_use]
+    pub fn leader(&self) -> Option<String> {
+        let leader = self.replica.leader.filter(|_| self.stopped.is_none())?;
+        Some(self.replica.membership.name_of(leader))
+    }
+
+    /// `None` if local reads may be served and calls are likely to succeed; else why not.
+    #[must_use]
+    pub fn not_ready(&self) -> Option<&str> {
+        self.stopped.as_deref().or(self.replica.not_ready.as_deref())
+    }
+}
+
+/// A group on this node. It runs until the node stops or [`Group::stop`] is called, even if every handle is
+/// dropped; a clone is another handle.
+pub struct Group<M: StateMachine> {
+    number: u64,
+    pub(crate) host: Arc<HostCore>,
+    view: M::View,
+    pub(crate) handle: Handle,
+}
+
+impl<M: StateMachine> Clone for Group<M> {
+    fn clone(&self) -> Self {
+        Self {
+            number: self.number,
+            host: Arc::clone(&self.host),
+            view: self.view.clone(),
+            handle: self.handle.clone(),
+        }
+    }
+}
+
+impl<M: StateMachine> Group<M> {
+    /// Runs group `number` on this node. `machine` opens its state machine; it gets the directory of the group, in
+    /// which the names `lock`, `identity`, `formed`, `held`, `log` and `snap` are taken.
+    ///
+    /// The first call returns once all voters of group 0 have called it and the group is bootstrapped. A
+    /// node that joins later does not wait for them. After a restart the call asks the other nodes, for at most an
+    /// election timeout, what this member had acknowledged. If its directory has less, the member is fenced, and its
+    /// status reports that. Drop the future to cancel the call.
+    ///
+    /// # Errors
+    /// [`GroupError`]; a directory that cannot be used is left unchanged.
+    pub async fn open<E: Display>(
+        host: &impl AsHost,
+        number: u64,
+        machine: impl FnOnce(&RealDisk) -> Result<M, E> + Send + 'static,
+    ) -> Result<Self, GroupError> {
+        let parts = |home: Home<RealDisk>, disk: &RealDisk| {
+            let (lock, _, log) = home.into_parts();
+            machine(disk).map(|machine| (lock, log, machine))
+        };
+        start(host.core(), number, parts).await
+    }
+
+    /// Its number.
+    #[must_use]
+    pub const fn number(&self) -> u64 {
+        self.number
+    }
+
+    /// Local reads. For a linearizable one, wait for [`Group::barrier`] first.
+    #[must_use]
+    pub const fn view(&self) -> &M::View {
+        &self.view
+    }
+
+    /// Its latest status on this node.
+    #[must_use]
+    pub fn status(&self) -> Arc<GroupStatus> {
+        Arc::new(GroupStatus::of(self.number, &self.handle))
+    }
+
+    /// Name of the node that leads it, where known.
+    #[must_use]
+    pub fn leader(&self) -> Option<String> {
+        self.status().leader()
+    }
+
+    /// Waits until this node may serve the group: a leader is known, and what was acknowledged before is applied.
+    pub async fn ready(&self) {
+        // A group that has stopped says so in its status, and rejects each call.
+        let is_ready =
+            |it: &Published| it.replica.as_ref().is_some_and(|it| it.not_ready.is_none());
+        self.handle
+            .state
+            .wait_for(|it| matches!(it.phase, Phase::Stopped(_)) || is_ready(it))
+            .await;
+    }
+
+    /// Appends a command, here or at the leader, and waits until it is applied here.
+    pub async fn propose(&self, command: Bytes, within: Duration) -> Outcome {
+        self.call(Call::Propose { command }, within).await
+    }
+
+    /// Like [`Group::propose`], for a command whose bytes are unique. Its outcome is known even after a leader change.
+    pub async fn propose_unique(&self, command: Bytes, within: Duration) -> Outcome {
+        self.call(Call::ProposeUnique { command }, within).await
+    }
+
+    /// Waits until an entry after this one is applied. Returns false if the time is up or the group has stopped.
+    #[doc(hidden)]
+    pub async fn applies_beyond(&self, index: Index, until: Instant) -> bool {
+        let has_stopped = |it: &Published| matches!(it.phase, Phase::Stopped(_));
+        let is_beyond =
+            |it: &Published| it.replica.as_ref().is_some_and(|it| it.applied.last.index > index);
+        let next = self.handle.state.wait_for(|it| has_stopped(it) || is_beyond(it));
+        let left = until.saturating_duration_since(Instant::now());
+        !left.is_zero() && tokio::time::timeout(left, next).await.is_ok_and(|it| !has_stopped(&it))
+    }
+
+    /// Waits until this node has applied everything that was committed in this group before the call.
+    pub async fn barrier(&self, within: Duration) -> Outcome {
+        self.call(Call::Barrier, within).await
+    }
+
+    /// Any call of the replica driver.
+    pub async fn call(&self, call: Call, within: Duration) -> Outcome {
+        self.handle.call(call, within, None).await
+    }
+
+    /// Stops the group on this node in an orderly way, and waits until it has; the other members continue without it.
+    /// [`Group::open`] starts it again.
+    pub async fn stop(&self) {
+        if self.handle.send(Input::Stop) {
+            self.host.groups.without(self.number).await;
+        }
+    }
+}

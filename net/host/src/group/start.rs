@@ -1,0 +1,270 @@
+//! Opens an additional group: its directory, its bootstrap and its replica.
+
+use super::probation::{self, Account};
+use super::record::{Current, Founded, Here, fresh_epoch, read_current, replace};
+use super::{Group, GroupError, reconcile};
+use crate::clock;
+use crate::error::HostError;
+use crate::host_core::HostCore;
+use crate::peer::groups::{Place, Port};
+use crate::runner::handle::Handle;
+use crate::runner::inbox::{Inbox, Input, inbox};
+use crate::runner::lanes::Workers;
+use crate::runner::link::Link;
+use crate::runner::state::Phase;
+use crate::runner::{Opened, RealLog, Runner};
+use crate::said::Said;
+use holdfast_consensus::ClusterId;
+use holdfast_consensus::replica::Replica;
+use holdfast_consensus::traits::{LogStore, StateMachine};
+use holdfast_log::home::group_dir;
+use holdfast_log::{Home, HomeError, HomeOptions, Identity, RealDisk};
+use std::fmt::Display;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+
+/// The pause between two checks while a group waits to start.
+const POLL_EVERY: Duration = Duration::from_millis(50);
+/// Bytes of calls to one group that may be unanswered.
+const CALL_BYTES: usize = 32 << 20;
+
+/// Reserves the number of a group while it is being opened or runs. Dropping it also closes the group's port.
+struct Reservation {
+    host: Arc<HostCore>,
+    group: u64,
+    port: Option<Arc<Port>>,
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        if let Some(port) = &self.port {
+            self.host.peers.close_port(port);
+        }
+        self.host.groups.release(self.group);
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    group: u64,
+    work: impl FnOnce() -> Result<T, GroupError> + Send + 'static,
+) -> Result<T, GroupError> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.unwrap_or(Err(GroupError::Panicked(group)))
+}
+
+/// The lock of a directory.
+type Lock = Box<dyn Send + Sync>;
+
+/// Opens a group. `storage` returns the lock of its directory, its log and its state machine.
+pub async fn start<M: StateMachine, E: Display>(
+    host: &Arc<HostCore>,
+    group: u64,
+    storage: impl FnOnce(Home<RealDisk>, &RealDisk) -> Result<(Lock, RealLog, M), E> + Send + 'static,
+) -> Result<Group<M>, GroupError> {
+    if group == 0 {
+        return Err(GroupError::Zero);
+    }
+    host.registry().ok_or(GroupError::NoRegistry)?;
+    host.groups.reserve(group)?;
+    let mut reservation = Reservation { host: Arc::clone(host), group, port: None };
+    host_runs(host, group).await?;
+    let dir = host.settings.data_dir.join(group_dir(group));
+    let (path, options) = (dir.clone(), host.settings.home().map_err(GroupError::Random)?);
+    let (disk, home) = blocking(group, move || open_home(&path, group, &options)).await?;
+    let (mut home, place) = enter(host, group, &dir, home).await?;
+    let account = Account::of(host, group, &home.log().recovered());
+    let (config, seed) =
+        (host.settings.replica(place.member), clock::random_u64().map_err(GroupError::Random)?);
+    let (opened, lock, disk) = blocking(group, move || {
+        let why = |e: E| GroupError::Machine { group, why: e.to_string() };
+        let (lock, mut log, mut machine) = storage(home, &disk).map_err(why)?;
+        let replica = Replica::open(config, seed, &mut log, &mut machine, clock::now());
+        Ok((Opened { replica: replica.map_err(GroupError::Replica)?, log, machine }, lock, disk))
+    })
+    .await?;
+    let (sender, inbox) = inbox();
+    // Each group has counters of its own, so that its latencies do not distort those of group 0.
+    let handle = Handle::new(sender, Arc::default(), CALL_BYTES);
+    let to_loop = handle.clone();
+    let port = Port::new(
+        place,
+        Arc::new(move |event| {
+            to_loop.send(Input::Peer(event));
+        }),
+    );
+    reservation.port = Some(Arc::clone(&port));
+    host.peers.open_port(&port);
+    let (view, link) =
+        (opened.machine.view(), Link::additional(Arc::clone(host), group, port, account));
+    let workers = Workers::Pool(tokio::runtime::Handle::current());
+    let runner = Runner::start(opened, link, handle.clone(), workers);
+    host.groups.register(group, &handle);
+    tokio::spawn(reconcile::run(Arc::clone(host), place, handle.clone()));
+    tokio::spawn(run(runner, inbox, handle.clone(), (disk, lock), reservation));
+    Ok(Group { number: group, host: Arc::clone(host), view, handle })
+}
+
+/// Runs the replica and closes its storage. The lock is released before the number, so the group can be opened again.
+async fn run<M: StateMachine>(
+    runner: Runner<M>,
+    inbox: Inbox,
+    handle: Handle,
+    (disk, lock): (RealDisk, Lock),
+    reservation: Reservation,
+) {
+    let (mut stopped, group) = (runner.run_async(inbox).await, reservation.group);
+    stopped.join_scrubber().await;
+    let closed = tokio::task::spawn_blocking(move || {
+        let closed = stopped.close(&disk);
+        drop(lock);
+        closed
+    });
+    let why = match closed.await.unwrap_or(Err(HostError::Panicked)) {
+        Ok(()) => "it was asked to stop".to_owned(),
+        Err(error) => {
+            if let HostError::Stopped(reason) = &error {
+                reservation.host.report_stop(group, reason);
+            }
+            tracing::error!(group, "group {group} stops: {error}");
+            error.to_string()
+        }
+    };
+    handle.state.update(|p| p.phase = Phase::Stopped(why));
+}
+
+/// Joins the group, or checks an existing member for a rollback.
+async fn enter(
+    host: &HostCore,
+    group: u64,
+    dir: &Path,
+    home: Home<RealDisk>,
+) -> Result<(Home<RealDisk>, Place), GroupError> {
+    // A new member has promised nothing.
+    let was_member = home.is_formed();
+    let mut home = if was_member { home } else { form(host, group, dir, home).await? };
+    let place = place(host, group, dir, home.identity())?;
+    let recovered = home.log().recovered();
+    if was_member && let Some(why) = probation::serve(host, place, &recovered).await {
+        tracing::error!(group, "this member of group {group} is fenced: {why}");
+        let dir = dir.to_path_buf();
+        let hold = move || home.hold(&why).map(|()| (home, place)).map_err(|e| of_home(&dir, e));
+        return blocking(group, hold).await;
+    }
+    Ok((home, place))
+}
+
+/// Waits until group 0 runs here: a fenced host takes part in no group.
+async fn host_runs(host: &HostCore, group: u64) -> Result<(), GroupError> {
+    let mut stopping = host.groups.stopping();
+    loop {
+        let published = host.primary.state.get();
+        match (&published.phase, &published.replica) {
+            (Phase::Stopping | Phase::Stopped(_), _) => return Err(GroupError::Stopping(group)),
+            (Phase::Running, Some(replica)) => match &replica.held {
+                Some(why) => return Err(GroupError::Held(why.clone())),
+                None => return Ok(()),
+            },
+            _ => pause(&mut stopping, group).await?,
+        }
+    }
+}
+
+async fn pause(stopping: &mut watch::Receiver<bool>, group: u64) -> Result<(), GroupError> {
+    match tokio::time::timeout(POLL_EVERY, stopping.wait_for(|stopping| *stopping)).await {
+        Ok(_) => Err(GroupError::Stopping(group)),
+        Err(_) => Ok(()),
+    }
+}
+
+fn shown(dir: &Path) -> String {
+    dir.display().to_string()
+}
+
+fn open_home(
+    dir: &Path,
+    group: u64,
+    options: &HomeOptions,
+) -> Result<(RealDisk, Home<RealDisk>), GroupError> {
+    let disk =
+        RealDisk::create(dir).map_err(|error| GroupError::Disk { dir: shown(dir), error })?;
+    let home = Home::open_group(disk.clone(), group, options).map_err(|e| of_home(dir, e))?;
+    Ok((disk, home))
+}
+
+fn of_home(dir: &Path, error: HomeError) -> GroupError {
+    GroupError::Home { dir: shown(dir), error }
+}
+
+/// Who this member is, if its directory belongs to the cluster of its node.
+fn place(
+    host: &HostCore,
+    group: u64,
+    dir: &Path,
+    identity: &Identity,
+) -> Result<Place, GroupError> {
+    let Identity { member, cluster, epoch, .. } = *identity;
+    let ours = host.peers.me().cluster;
+    if cluster != ours {
+        let (theirs, ours) = (cluster.to_string(), ours.to_string());
+        return Err(GroupError::Foreign { dir: shown(dir), theirs, ours });
+    }
+    Ok(Place { cluster, epoch, group, member })
+}
+
+/// Bootstraps or joins the group. The member id is durable in the directory before anybody
+/// hears of it.
+async fn form(
+    host: &HostCore,
+    group: u64,
+    dir: &Path,
+    mut home: Home<RealDisk>,
+) -> Result<Home<RealDisk>, GroupError> {
+    let me = host.peers.me();
+    let here = Here { node: me.member.0, member: home.identity().member.0 };
+    let (said, mut stopping) = (Said::default(), host.groups.stopping());
+    loop {
+        let until = Instant::now() + host.settings.write_timeout;
+        if let Some(Current { known, nodes }) = read_current(host, group, until).await {
+            let announced = known.record.here.get(&me.name) == Some(&here);
+            if let Some(founded) = known.record.founded.clone().filter(|_| announced) {
+                let dir = dir.to_path_buf();
+                return blocking(group, move || {
+                    let formed = found(&mut home, me.cluster, &founded);
+                    formed.map(|()| home).map_err(|e| of_home(&dir, e))
+                })
+                .await;
+            }
+            let epoch = fresh_epoch().map_err(GroupError::Random)?;
+            let next = known.record.joined((&me.name, here), &nodes, epoch);
+            let missing = next.missing(&nodes).join(", ");
+            if !missing.is_empty() && said.is_news("missing", &missing) {
+                tracing::info!(group, "waiting for {missing} to bootstrap group {group}");
+            }
+            if next != known.record && replace(host, group, known, &next).await {
+                continue;
+            }
+        }
+        pause(&mut stopping, group).await?;
+    }
+}
+
+/// A first member writes the first configuration into its log, so that each of them can lead. Any other one has no
+/// configuration until the group takes it in.
+fn found(
+    home: &mut Home<RealDisk>,
+    cluster: ClusterId,
+    founded: &Founded,
+) -> Result<(), HomeError> {
+    let membership = founded.membership();
+    match membership.is_voter(home.identity().member) {
+        true => home.found(cluster, founded.epoch, membership),
+        false => {
+            tracing::warn!(
+                "this member of an additional group is empty, and waits for the group's leader to add it"
+            );
+            home.adopt(cluster, founded.epoch)
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! What all Raft groups of one host share.
+
+use crate::clock;
+use crate::config::Timing;
+use crate::error::HostError;
+use crate::group::running::Groups;
+use crate::membership::Builds;
+use crate::metrics::Metrics;
+use crate::peer::auth::Token;
+use crate::peer::{PeerAddress, Peers};
+use crate::registry::Registry;
+use crate::runner::handle::Handle;
+use crate::runner::inbox::Input;
+use crate::tls::Security;
+use holdfast_consensus::MemberId;
+use holdfast_consensus::duty::membership::PendingRequests;
+use holdfast_consensus::fault::StopReason;
+use holdfast_consensus::replica::{Lag, ReplicaConfig};
+use holdfast_log::{HomeOptions, LogOptions};
+use std::io;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+/// Something that runs Raft groups: a [`Host`](crate::Host), or a node of `holdfast-net`.
+pub trait AsHost: Sync {
+    #[doc(hidden)]
+    fn core(&self) -> &Arc<HostCore>;
+}
+
+impl<T: AsHost + Send> AsHost for Arc<T> {
+    fn core(&self) -> &Arc<HostCore> {
+        T::core(self)
+    }
+}
+
+impl<T: AsHost> AsHost for &T {
+    fn core(&self) -> &Arc<HostCore> {
+        T::core(self)
+    }
+}
+
+/// The validated settings of a host.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// The name of this member.
+    pub name: String,
+    /// Its data directory.
+    pub data_dir: PathBuf,
+    /// The initial members.
+    pub members: Vec<PeerAddress>,
+    /// The names that bootstrap a cluster. Empty if an empty directory waits to join one.
+    pub bootstrap: Vec<String>,
+    /// The address of the peer listener.
+    pub peer_addr: String,
+    /// The address of the client API, which peers are told.
+    pub api: String,
+    /// The shared peer token.
+    pub token: Option<Token>,
+    /// The certificates.
+    pub security: Option<Arc<Security>>,
+    /// Whether SIGHUP reloads the certificates. This changes the signal handling of the process.
+    pub reload_on_sighup: bool,
+    /// Heartbeats and elections.
+    pub timing: Timing,
+    /// Entries between snapshots.
+    pub snapshot_entries: u64,
+    /// Entries that stay in the log after a snapshot.
+    pub kept_entries: u64,
+    /// The size of a log segment.
+    pub segment_bytes: u64,
+    /// The rate of the log scrubber; zero turns it off.
+    pub scrub_mib_per_s: u64,
+    /// The timeout of the host's own reads and writes.
+    pub write_timeout: Duration,
+    /// The newest entry type that this member announces.
+    pub newest_type: u16,
+    /// How far group 0 may lag and still be ready.
+    pub lag: Lag,
+    /// What messages tell the operator to do.
+    pub remedies: Remedies,
+}
+
+/// The parts of messages that depend on how the program is operated.
+#[derive(Copy, Clone, Debug)]
+pub struct Remedies {
+    /// The status of an empty member that does not bootstrap.
+    pub waiting_to_join: &'static str,
+    /// How to replace a fenced member, as the end of a sentence.
+    pub replace_fenced: &'static str,
+}
+
+impl Settings {
+    /// The replica settings for a member of any group.
+    #[must_use]
+    pub fn replica(&self, member: MemberId) -> ReplicaConfig {
+        let mut replica = ReplicaConfig::new(member);
+        replica.core.heartbeat = self.timing.heartbeat_ms * 1000;
+        replica.core.election_min = self.timing.election_min_ms * 1000;
+        replica.core.election_max = self.timing.election_max_ms * 1000;
+        replica.snapshot_entries = self.snapshot_entries;
+        replica.kept_entries = self.kept_entries;
+        replica
+    }
+
+    /// The options to open the directory of any group, with a random member id in case it is new.
+    pub fn home(&self) -> io::Result<HomeOptions> {
+        // Zero means "no member".
+        let fresh_member = MemberId(clock::random_u64()?.max(1));
+        let log = LogOptions { segment_bytes: self.segment_bytes };
+        Ok(HomeOptions { name: self.name.clone(), fresh_member, log })
+    }
+}
+
+/// The part of a host that does not depend on its state machines.
+pub struct HostCore {
+    /// The settings.
+    pub settings: Settings,
+    /// The counters of the transport and of group 0.
+    pub metrics: Arc<Metrics>,
+    /// The transport.
+    pub peers: Peers,
+    /// Group 0, whose members are the members of the cluster.
+    pub primary: Handle,
+    /// The additional groups.
+    pub groups: Groups,
+    registry: OnceLock<Arc<dyn Registry>>,
+    pub(crate) pending: Mutex<PendingRequests>,
+    /// Includes the builds that an earlier process stored.
+    pub(crate) builds: Mutex<Builds>,
+    /// Random for each start, so that request ids are unique across members and restarts.
+    request_prefix: u64,
+    requests: AtomicU64,
+}
+
+impl HostCore {
+    pub(crate) fn new(
+        settings: Settings,
+        peers: Peers,
+        primary: Handle,
+        builds: Builds,
+    ) -> Result<Self, HostError> {
+        Ok(Self {
+            settings,
+            metrics: Arc::clone(&primary.metrics),
+            peers,
+            primary,
+            groups: Groups::default(),
+            registry: OnceLock::new(),
+            pending: Mutex::default(),
+            builds: Mutex::new(builds),
+            request_prefix: clock::random_u64().map_err(HostError::Random)?,
+            requests: AtomicU64::new(0),
+        })
+    }
+
+    /// Sets the registry. Call it once, before the replica starts.
+    pub fn set_registry(&self, registry: impl Registry) {
+        assert!(self.registry.set(Arc::new(registry)).is_ok(), "a host has one registry");
+    }
+
+    pub(crate) fn registry(&self) -> Option<&Arc<dyn Registry>> {
+        self.registry.get()
+    }
+
+    /// Reads the registry on a blocking thread. Without a registry the result is the default.
+    pub(crate) async fn read_registry<T: Default + Send + 'static>(
+        &self,
+        read: impl FnOnce(&dyn Registry) -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
+        let Some(registry) = self.registry().cloned() else { return Ok(T::default()) };
+        tokio::task::spawn_blocking(move || read(&*registry)).await.map_err(|e| e.to_string())?
+    }
+
+    /// Returns a request id that is unique in the cluster.
+    #[must_use]
+    pub fn request_id(&self) -> u128 {
+        let count = self.requests.fetch_add(1, Ordering::Relaxed);
+        u128::from(self.request_prefix) << 64 | u128::from(count)
+    }
+
+    /// Returns a number that is unique to each query from this process.
+    #[must_use]
+    pub fn nonce(&self) -> u64 {
+        self.request_prefix.wrapping_add(self.requests.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Starts a graceful shutdown of all groups. A second call ends group 0 without waiting for its handover.
+    pub fn stop(&self) {
+        self.groups.stop();
+        self.primary.send(Input::Stop);
+    }
+
+    /// Counts and logs a replica that stopped at an entry type which this build does not support.
+    pub fn report_stop(&self, group: u64, reason: &StopReason) {
+        let StopReason::UnknownEntryType { at, kind } = reason else { return };
+        self.metrics.unsupported.fetch_add(1, Ordering::Relaxed);
+        let me = self.peers.me();
+        tracing::error!(
+            group,
+            index = at.0,
+            entry_type = *kind,
+            build = me.build.as_str(),
+            newest_type = me.newest_type,
+            "cannot apply a committed entry: this build does not support its type"
+        );
+    }
+}

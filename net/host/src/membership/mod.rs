@@ -1,0 +1,221 @@
+//! Drives a membership request on the leader, and coordinates it with the additional groups.
+
+mod builds;
+
+pub(crate) use builds::Builds;
+pub use builds::MemberBuild;
+
+use crate::clock;
+use crate::group::departure::Departure;
+use crate::group::follow;
+use crate::host_core::HostCore;
+use crate::runner::inbox::Input;
+use holdfast_consensus::change::ChangeRefusal;
+use holdfast_consensus::duty::membership::{
+    Attempt, MembershipBlocker, MembershipOutcome, MembershipRequest, PendingRequests, Progress,
+    Removal,
+};
+use holdfast_consensus::{Index, MemberId, Membership};
+use std::sync::{MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use tokio::sync::oneshot;
+
+/// The pause between two attempts.
+const RETRY_EVERY: Duration = Duration::from_millis(20);
+/// How far past its deadline a request may wait for the other groups.
+const GROUPS_GRACE: Duration = Duration::from_millis(500);
+
+/// An attempt on its way to the event loop.
+pub(crate) struct Asked {
+    pub(crate) attempt: Attempt,
+    reply: oneshot::Sender<Result<Stage, MembershipBlocker>>,
+}
+
+impl Asked {
+    /// Responds that this member is not the leader.
+    pub(crate) fn not_leader(self) {
+        self.answer(Err(ChangeRefusal::NotLeader { hint: None }.into()));
+    }
+
+    pub(crate) fn answer(self, answer: Result<Stage, MembershipBlocker>) {
+        if self.reply.send(answer).is_err() {
+            tracing::debug!("the caller of a membership request has left");
+        }
+    }
+}
+
+/// The result of an attempt.
+#[derive(Debug)]
+pub(crate) enum Stage {
+    /// The committed configuration at this index fulfils the request.
+    Fulfilled(Index),
+    /// A change has started. Holds the member that the request removes in the end.
+    Started(Option<MemberId>),
+    /// The next step removes a member, and has to be cleared with the other groups first.
+    Clear(Box<Removal>),
+}
+
+impl HostCore {
+    /// Changes the members step by step until all groups have followed or the time is up. If the request waits for
+    /// another group, this also returns which one and why.
+    pub async fn change_members(
+        &self,
+        request: MembershipRequest,
+        within: Duration,
+    ) -> (MembershipOutcome, Option<String>) {
+        let until = Instant::now() + within;
+        let mut progress = self.pending().resume(&request, clock::now());
+        loop {
+            let (outcome, detail) =
+                match self.advance(&request, &mut progress, until + GROUPS_GRACE).await {
+                    Ok(outcome) => (outcome, None),
+                    Err(why) => (MembershipOutcome::Waits(MembershipBlocker::UnderWay), Some(why)),
+                };
+            if !matches!(outcome, MembershipOutcome::Waits(_)) {
+                self.pending().finish(&request);
+                return (outcome, None);
+            }
+            self.pending().save(&request, progress, clock::now());
+            if Instant::now() + RETRY_EVERY >= until {
+                return (outcome, detail);
+            }
+            tokio::time::sleep(RETRY_EVERY).await;
+        }
+    }
+
+    fn pending(&self) -> MutexGuard<'_, PendingRequests> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Tries the next step. The error says which other group the request waits for.
+    async fn advance(
+        &self,
+        request: &MembershipRequest,
+        progress: &mut Progress,
+        until: Instant,
+    ) -> Result<MembershipOutcome, String> {
+        let used_type = self.confirmed_type(request, until).await?;
+        let attempt = |progress, cleared| {
+            self.attempt(Attempt { request: request.clone(), progress, used_type, cleared })
+        };
+        let mut stage = attempt(*progress, None).await;
+        if let Some(Ok(Stage::Clear(removal))) = stage {
+            self.clear(request, progress, &removal, until).await?;
+            stage = attempt(*progress, Some(*removal)).await;
+        }
+        let changed = progress.has_changed();
+        let under_way = MembershipOutcome::Waits(MembershipBlocker::UnderWay);
+        Ok(match stage {
+            Some(Ok(Stage::Fulfilled(at))) => {
+                follow::check(self, request.newcomer(), until).await?;
+                // The check included a barrier, so a deposed leader knows of its successor by now.
+                match attempt(*progress, None).await {
+                    Some(Ok(Stage::Fulfilled(same))) if same == at => {
+                        MembershipOutcome::Done { at, changed }
+                    }
+                    _ => under_way,
+                }
+            }
+            Some(Ok(Stage::Started(removes))) => {
+                progress.started(removes);
+                under_way
+            }
+            // The members changed while the removal was being cleared.
+            Some(Ok(Stage::Clear(_))) => under_way,
+            Some(Err(MembershipBlocker::Change(ChangeRefusal::NotLeader { hint }))) => {
+                match self.own_removal(request) {
+                    Some(Some(at)) => MembershipOutcome::Done { at, changed: true },
+                    // This member has led its own removal, and is about to learn that it is complete.
+                    Some(None) if changed => under_way,
+                    _ => MembershipOutcome::NotLeader(hint),
+                }
+            }
+            Some(Err(why)) if why.may_pass() => MembershipOutcome::Waits(why),
+            Some(Err(why)) => MembershipOutcome::Refused(why),
+            None => match self.own_removal(request).flatten() {
+                Some(at) => MembershipOutcome::Done { at, changed: true },
+                None => MembershipOutcome::NotLeader(None),
+            },
+        })
+    }
+
+    /// Returns `None` if the event loop has ended.
+    async fn attempt(&self, attempt: Attempt) -> Option<Result<Stage, MembershipBlocker>> {
+        let (reply, answer) = oneshot::channel();
+        self.primary.send(Input::Request(Box::new(Asked { attempt, reply })));
+        answer.await.ok()
+    }
+
+    /// Succeeds if no other group needs the member that is to be removed.
+    async fn clear(
+        &self,
+        request: &MembershipRequest,
+        progress: &mut Progress,
+        Removal { member, from, to }: &Removal,
+        until: Instant,
+    ) -> Result<(), String> {
+        let name = from.name_of(*member);
+        // This comes first, because the verdict of the groups must be fresh when the removal starts.
+        if let Some(registry) = self.registry()
+            && tokio::time::timeout(GROUPS_GRACE, registry.removing(*member, &name)).await.is_err()
+        {
+            tracing::debug!("the removal of {name} was not recorded in time");
+        }
+        if !from.is_voter(*member) {
+            return Ok(());
+        }
+        let has_turn = self.pending().take_turn(request, progress, clock::now());
+        let is_lost = request.removes_lost_member();
+        let departure = Departure { voter: *member, next: to, is_lost, has_turn };
+        let prepared = tokio::time::timeout_at(until.into(), departure.prepare(self, until)).await;
+        prepared.unwrap_or_else(|_| Err(format!("no quorum confirmed in time that {name} can go")))
+    }
+
+    /// The newest entry type that the cluster has used, which a new member must understand. A new leader may not have
+    /// applied that entry yet, so this reads after a barrier.
+    async fn confirmed_type(
+        &self,
+        request: &MembershipRequest,
+        until: Instant,
+    ) -> Result<u16, String> {
+        let published = self.primary.state.get();
+        let Some(replica) = published.replica.as_ref().filter(|_| request.newcomer().is_some())
+        else {
+            return Ok(0);
+        };
+        if replica.leader == Some(replica.member) {
+            self.catch_up(until).await?;
+        }
+        let used = self.read_registry(|registry| registry.used_type()).await;
+        used.map_err(|e| format!("the store cannot be read: {e}"))
+    }
+
+    /// Returns `Some` if the request removes this member. It holds the index of the removal once that is known here.
+    fn own_removal(&self, request: &MembershipRequest) -> Option<Option<Index>> {
+        let is_me = |name: &String| {
+            *name == self.settings.name || *name == self.peers.me().member.to_string()
+        };
+        let is_own =
+            matches!(request, MembershipRequest::Leave { name, lost: false } if is_me(name));
+        is_own.then(|| self.peers.removal().map(|(at, _)| at))
+    }
+}
+
+/// Lists the voters and learners, sorted by name.
+#[must_use]
+pub fn describe(membership: &Membership) -> String {
+    let names = |members: &[MemberId]| {
+        let mut names: Vec<_> = members.iter().map(|m| membership.name_of(*m)).collect();
+        names.sort_unstable();
+        names.join(", ")
+    };
+    let mut text = format!("voters {}", names(&membership.voters));
+    for (what, members) in
+        [("until all know that, also", &membership.outgoing), ("learners", &membership.learners)]
+    {
+        if !members.is_empty() {
+            text.push_str(&format!("; {what} {}", names(members)));
+        }
+    }
+    text
+}

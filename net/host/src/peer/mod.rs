@@ -1,0 +1,502 @@
+//! The peer transport: framed, checksummed, bounded and authenticated.
+//!
+//! Every node opens two connections to each peer, one per priority class, so that votes and
+//! heartbeats never wait for snapshots or batches of entries. Messages flow only from dialler to
+//! listener, and responses use the connections that the other side dials. A node dials the members
+//! of its current configuration, or `initial_members` until it has one. Addresses are only hints.
+//! They are resolved on every dial, and only the handshake establishes a peer's identity.
+
+mod address;
+pub mod auth;
+mod dial;
+pub mod envelope;
+pub mod fault;
+pub mod frames;
+pub(crate) mod groups;
+mod in_groups;
+mod listen;
+mod members;
+pub mod pace;
+mod presence;
+mod probe;
+pub mod queue;
+pub(crate) mod reach;
+mod remote;
+mod resolve;
+#[cfg(test)]
+mod samples;
+mod session;
+mod socket;
+mod table;
+mod twins;
+
+pub use holdfast_consensus::duty::membership::KnownPeer;
+pub use members::Configured;
+#[cfg(test)]
+pub(crate) use members::tests::acquaintance;
+/// The former name of [`KnownPeer`].
+#[deprecated(note = "renamed to `KnownPeer`")]
+pub type Acquaintance = KnownPeer;
+pub use table::Seen;
+
+use crate::clock;
+use crate::metrics::Metrics;
+use crate::said::Said;
+use crate::tls::Security;
+use crate::vital::vital;
+use auth::Token;
+use fault::PeerFault;
+use holdfast_consensus::capabilities::Capabilities;
+use holdfast_consensus::handshake::Hello;
+use holdfast_consensus::message::{Message, SendLane};
+use holdfast_consensus::testimony::{PeerRecord, PeerRecords, acknowledged};
+use holdfast_consensus::wire::Introduction;
+use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership};
+use members::Acquaintances;
+use pace::Pace;
+use queue::Pushed;
+use remote::Peer;
+use session::Papers;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use table::Table;
+use tokio::net::TcpListener;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+
+/// Most peers. A member without a configuration dials back whoever belongs to its cluster.
+const PEERS_MAX: usize = 256;
+/// Bytes of received messages that the core loop has not taken yet, for each lane; beyond it
+/// the connections are not read, which pushes back on the senders.
+const INBOX_BYTES: usize = 64 << 20;
+
+/// An event from the transport to the node.
+pub enum PeerEvent {
+    /// A peer sent its hello on a new connection.
+    Hello(Box<Hello>),
+    /// The last connection with a peer of this name ended.
+    Gone(String),
+    /// A message from an admitted member.
+    Message {
+        /// The sender.
+        from: MemberId,
+        /// The message.
+        message: Box<Message>,
+        /// Its share of the inbox; dropped when the message has been taken.
+        permit: OwnedSemaphorePermit,
+    },
+    /// A queued message for this member that was never sent.
+    Undelivered(MemberId, Box<Message>),
+    /// A peer's host refused a reconnect after a connection ended.
+    Reset(MemberId),
+}
+
+/// Where [`PeerEvent`]s go. Called from many tasks; must not block.
+pub type Deliver = Arc<dyn Fn(PeerEvent) + Send + Sync>;
+
+/// A peer as configured.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PeerAddress {
+    /// Its node name.
+    pub name: String,
+    /// Host and port of its peer listener.
+    pub address: String,
+}
+
+/// The transport's initial settings.
+#[derive(Clone, Debug, Default)]
+pub struct Setup {
+    /// `initial_members`.
+    pub listed: Vec<PeerAddress>,
+    /// Peer addresses remembered from earlier starts.
+    pub remembered: Vec<PeerAddress>,
+    /// This node's addresses in order of preference, which it sends to the peers it dials.
+    pub mine: Vec<String>,
+    /// The shared peer token.
+    pub token: Option<Token>,
+    /// Deadlines.
+    pub pace: Pace,
+    /// Certificates; `None` in plain text.
+    pub security: Option<Arc<Security>>,
+}
+
+/// What all connections share.
+struct Shared {
+    /// What this node says of itself, and where the configuration stands that it names.
+    me: RwLock<(Hello, Configured)>,
+    /// Rises when connections must introduce themselves again.
+    generation: watch::Sender<u64>,
+    /// Rises when another configuration is in force, or committed.
+    news: watch::Sender<u64>,
+    /// Who leads, as far as this node knows; zero for nobody.
+    leader: AtomicU64,
+    /// Rises when a peer is found to have moved.
+    moves: watch::Sender<u64>,
+    /// Why this node is no member any more, once a peer has proved it.
+    removal: OnceLock<(Index, String)>,
+    acquaintances: RwLock<Acquaintances>,
+    /// What this node remembers of others.
+    witness: Mutex<PeerRecords>,
+    /// What others remember of this node, until the core loop has taken it.
+    told: Mutex<Vec<PeerRecord>>,
+    /// The highest entry that this process has named to anybody as one that it holds.
+    highest: Mutex<LogId>,
+    /// What this node remembers of the members of further groups.
+    in_groups: in_groups::InGroups,
+    /// The random number of this process.
+    process: u64,
+    processes: twins::Processes,
+    /// True once nobody takes what is received any more.
+    deaf: watch::Sender<bool>,
+    /// True once the host has stopped. No peer is dialled after that.
+    closed: watch::Sender<bool>,
+    setup: Setup,
+    peers: RwLock<BTreeMap<String, Arc<Peer>>>,
+    routes: RwLock<BTreeMap<MemberId, Arc<Peer>>>,
+    seen: RwLock<Table>,
+    groups: groups::Ports,
+    inbox: [Arc<Semaphore>; 2],
+    deliver: Deliver,
+    metrics: Arc<Metrics>,
+    said: Said,
+    runtime: Handle,
+}
+
+impl Shared {
+    fn card(&self) -> (Hello, Configured) {
+        self.me.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn me(&self) -> Hello {
+        self.card().0
+    }
+
+    fn witness(&self) -> MutexGuard<'_, PeerRecords> {
+        self.witness.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn highest(&self) -> MutexGuard<'_, LogId> {
+        self.highest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Others are about to hear that this member holds that entry.
+    fn names(&self, entry: LogId) {
+        let mut highest = self.highest();
+        *highest = entry.max(*highest);
+    }
+
+    fn papers(&self) -> Papers<'_> {
+        let (me, configured) = self.card();
+        let others = self.last_known().into_iter().map(|at| (at.name, at.address)).collect();
+        let said = Introduction {
+            understands: Capabilities::THIS_BUILD,
+            addresses: self.setup.mine.clone(),
+            others,
+            settled: if configured.committed { configured.at } else { Index(0) },
+            testimonies: self.witness().all().copied().collect(),
+            process: self.process,
+            in_groups: self.in_groups.all(),
+        };
+        Papers { token: self.setup.token.as_ref(), me, said }
+    }
+
+    /// Where each peer was last met, or is said to be.
+    fn last_known(&self) -> Vec<PeerAddress> {
+        let peers = self.peers().into_iter().filter(|peer| *peer.wanted.borrow());
+        let known = |peer: Arc<Peer>| {
+            let address = peer.at().last_known().cloned()?;
+            Some(PeerAddress { name: peer.name.clone(), address })
+        };
+        peers.filter_map(known).collect()
+    }
+
+    fn inbox(&self, lane: SendLane) -> &Arc<Semaphore> {
+        match lane {
+            SendLane::Urgent => &self.inbox[0],
+            SendLane::Bulk => &self.inbox[1],
+        }
+    }
+
+    fn peers(&self) -> Vec<Arc<Peer>> {
+        let peers = self.peers.read().unwrap_or_else(PoisonError::into_inner);
+        peers.values().map(Arc::clone).collect()
+    }
+
+    fn peer(&self, name: &str) -> Option<Arc<Peer>> {
+        let peers = self.peers.read().unwrap_or_else(PoisonError::into_inner);
+        peers.get(name).map(Arc::clone)
+    }
+
+    /// Says why a connection with `subject` did not come about, at first and then ever more seldom, and
+    /// counts it.
+    fn complain(&self, subject: &str, fault: &PeerFault) {
+        self.count(fault);
+        self.complain_of(subject, &format!(": {fault}"), fault.remedy());
+    }
+
+    fn count(&self, fault: &PeerFault) {
+        if let Some(reason) = fault.reason() {
+            self.metrics.peer_rejected(reason);
+        }
+    }
+
+    fn complain_of(&self, subject: &str, text: &str, remedy: &str) {
+        if self.said.is_due(subject, text) {
+            tracing::warn!(peer = subject, "no connection with peer {subject}{text}{remedy}");
+        }
+    }
+}
+
+/// The transport of one node. Cheap to clone.
+#[derive(Clone)]
+pub struct Peers {
+    shared: Arc<Shared>,
+}
+
+impl Peers {
+    /// Starts listening on `listener` and dialling `peers`, presenting `me`. Must be called
+    /// inside a tokio runtime; tasks end with the runtime.
+    #[must_use]
+    pub fn start(
+        listener: TcpListener,
+        me: Hello,
+        peers: Vec<PeerAddress>,
+        token: Option<Token>,
+        metrics: Arc<Metrics>,
+        deliver: Deliver,
+    ) -> Self {
+        let setup = Setup { listed: peers, token, ..Setup::default() };
+        Self::start_with(listener, me, setup, metrics, deliver)
+    }
+
+    /// Like [`Peers::start`], with all settings.
+    #[must_use]
+    pub fn start_with(
+        listener: TcpListener,
+        me: Hello,
+        setup: Setup,
+        metrics: Arc<Metrics>,
+        deliver: Deliver,
+    ) -> Self {
+        let peers = Self::new(me, setup, metrics, deliver);
+        peers.begin(listener);
+        peers
+    }
+
+    /// Creates a transport that does not listen or dial until [`Peers::begin`]. Call it inside a
+    /// tokio runtime.
+    #[must_use]
+    pub fn new(me: Hello, setup: Setup, metrics: Arc<Metrics>, deliver: Deliver) -> Self {
+        let process = clock::random_u64().unwrap_or_else(|e| {
+            tracing::warn!(
+                "cannot generate the random process id that peers use to detect clones: {e}"
+            );
+            0
+        });
+        let shared = Shared {
+            me: RwLock::new((me, Configured::default())),
+            generation: watch::Sender::new(0),
+            news: watch::Sender::new(0),
+            leader: AtomicU64::new(0),
+            moves: watch::Sender::new(0),
+            removal: OnceLock::new(),
+            acquaintances: RwLock::default(),
+            witness: Mutex::default(),
+            told: Mutex::default(),
+            highest: Mutex::default(),
+            in_groups: in_groups::InGroups::default(),
+            process,
+            processes: twins::Processes::default(),
+            deaf: watch::Sender::new(false),
+            closed: watch::Sender::new(false),
+            setup,
+            peers: RwLock::default(),
+            routes: RwLock::default(),
+            seen: RwLock::default(),
+            groups: groups::Ports::default(),
+            inbox: [Arc::new(Semaphore::new(INBOX_BYTES)), Arc::new(Semaphore::new(INBOX_BYTES))],
+            deliver,
+            metrics,
+            said: Said::default(),
+            runtime: Handle::current(),
+        };
+        Self { shared: Arc::new(shared) }
+    }
+
+    /// Listens and dials from now on.
+    pub fn begin(&self, listener: TcpListener) {
+        let shared = &self.shared;
+        let entered = shared.runtime.enter();
+        vital("peer listener", listen::accept_loop(Arc::clone(shared), listener));
+        drop(entered);
+        shared.dial_members(&shared.me().membership);
+    }
+
+    /// Sets the current configuration. Only its members are dialled.
+    pub fn follow(&self, membership: &Membership) {
+        self.shared.witness().keep_only(&membership.members());
+        self.shared.dial_members(membership);
+    }
+
+    /// Closes all incoming connections and accepts no more. Peers then learn immediately that this
+    /// node is gone, and forward their requests elsewhere.
+    pub fn hang_up(&self) {
+        self.shared.deaf.send_replace(true);
+    }
+
+    /// Closes all connections and stops dialling.
+    pub(crate) fn close(&self) {
+        self.hang_up();
+        self.shared.closed.send_replace(true);
+    }
+
+    /// Describes the peers that have been unreachable for a while, with name, address and system
+    /// error.
+    #[must_use]
+    pub fn missed(&self) -> Vec<String> {
+        let peers = self.shared.peers().into_iter().filter(|peer| *peer.wanted.borrow());
+        peers.filter_map(|peer| Some(format!("{}{}", peer.name, peer.why_missed()?))).collect()
+    }
+
+    /// Returns each peer's last known or reported address.
+    #[must_use]
+    pub fn last_known(&self) -> Vec<PeerAddress> {
+        self.shared.last_known()
+    }
+
+    /// Queues a message. A message that cannot be queued is counted and returned, and will never be
+    /// sent.
+    ///
+    /// # Errors
+    /// The message, if the queue is full or the peer is not connected.
+    pub fn send(&self, to: MemberId, message: Message, lane: SendLane) -> Result<(), Box<Message>> {
+        if let Some(entry) = acknowledged(&message) {
+            self.shared.names(entry);
+        }
+        let routes = self.shared.routes.read().unwrap_or_else(PoisonError::into_inner);
+        let pushed = match routes.get(&to) {
+            Some(peer) => peer.outbox(lane).push(message),
+            None => Pushed::Down(message),
+        };
+        let (reason, message) = match pushed {
+            Pushed::Queued => return Ok(()),
+            Pushed::Full(message) => ("peer_queue_full", message),
+            Pushed::Down(message) => ("peer_down", message),
+        };
+        self.shared.metrics.dropped(reason);
+        Err(Box::new(message))
+    }
+
+    /// Changes the hello that this node sends on new connections. With `again`, existing
+    /// connections are closed so that every peer receives it immediately.
+    pub fn present(&self, again: bool, change: impl FnOnce(&mut Hello)) {
+        change(&mut self.shared.me.write().unwrap_or_else(PoisonError::into_inner).0);
+        if again {
+            self.shared.generation.send_modify(|generation| *generation += 1);
+        }
+    }
+
+    /// Like [`Peers::present`], for a member whose configuration has the status `configured`. If
+    /// that has changed, connections to the affected peers are closed so that they receive it
+    /// immediately.
+    pub fn present_member(&self, configured: Configured, change: impl FnOnce(&mut Hello)) {
+        let mut me = self.shared.me.write().unwrap_or_else(PoisonError::into_inner);
+        change(&mut me.0);
+        self.shared.names(me.0.durable);
+        let is_news = me.1 != configured;
+        me.1 = configured;
+        drop(me);
+        if is_news {
+            self.shared.judge_again();
+            self.shared.news.send_modify(|news| *news += 1);
+        }
+    }
+
+    /// Sets the current leader, or `None` if it is unknown.
+    pub fn led_by(&self, leader: Option<MemberId>) {
+        self.shared.leader.store(leader.unwrap_or_default().0, Ordering::Relaxed);
+    }
+
+    /// Updates the sender's peer record from a message.
+    pub fn witness(&self, me: MemberId, from: MemberId, message: &Message) {
+        // Calls and their answers are most of what comes, and promise nothing.
+        if !message.is_call() && !matches!(message, Message::ForwardReply { .. }) {
+            let met = self.shared.acquaintances.read().unwrap_or_else(PoisonError::into_inner);
+            // Whoever sends has presented this start before.
+            let Some(boot) = met.boot(from) else { return };
+            drop(met);
+            self.shared.witness().heard(me, (from, boot), message);
+        }
+    }
+
+    /// Goes on with what was remembered in an earlier start.
+    pub(crate) fn remember(&self, testimonies: &[PeerRecord]) {
+        let mut witness = self.shared.witness();
+        testimonies.iter().for_each(|testimony| witness.learn(testimony));
+    }
+
+    /// Returns this node's peer records.
+    #[must_use]
+    pub fn memories(&self) -> Vec<PeerRecord> {
+        self.shared.witness().all().copied().collect()
+    }
+
+    /// Takes the records about this node that peers have sent since the last call.
+    #[must_use]
+    pub fn told(&self) -> Vec<PeerRecord> {
+        std::mem::take(&mut *self.shared.told.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// The highest entry that this process has named to anybody as one that it holds.
+    pub(crate) fn highest(&self) -> LogId {
+        *self.shared.highest()
+    }
+
+    /// Returns the entry that removed this node and a description, once a peer has shown that it
+    /// was removed.
+    #[must_use]
+    pub fn removal(&self) -> Option<(Index, &str)> {
+        self.shared.removal.get().map(|(at, why)| (*at, why.as_str()))
+    }
+
+    /// Returns the known peers: members seen since startup, and non-members while they are
+    /// connected.
+    #[must_use]
+    pub fn acquaintances(&self) -> BTreeMap<MemberId, KnownPeer> {
+        self.shared.acquaintances.read().unwrap_or_else(PoisonError::into_inner).all()
+    }
+
+    /// Returns this node's hello.
+    #[must_use]
+    pub fn me(&self) -> Hello {
+        self.shared.me()
+    }
+
+    /// Returns every peer that has sent a hello since startup, by name. See [`Seen`].
+    #[must_use]
+    pub fn seen(&self) -> BTreeMap<String, Seen> {
+        self.shared.seen.read().unwrap_or_else(PoisonError::into_inner).all()
+    }
+
+    /// Bytes that wait to be sent, by peer name: urgent, bulk.
+    #[must_use]
+    pub fn queued(&self) -> Vec<(String, usize, usize)> {
+        let bytes = |peer: &Peer, lane| peer.outbox(lane).bytes();
+        let queued = |peer: Arc<Peer>| {
+            (peer.name.clone(), bytes(&peer, SendLane::Urgent), bytes(&peer, SendLane::Bulk))
+        };
+        self.shared.peers().into_iter().map(queued).collect()
+    }
+}
+
+/// True if only this machine can reach a listener at `address`.
+#[must_use]
+pub fn is_loopback(address: &SocketAddr) -> bool {
+    address.ip().is_loopback()
+}
+
+fn has_cluster(hello: &Hello) -> bool {
+    hello.cluster != ClusterId::default()
+}

@@ -1,0 +1,45 @@
+//! What the host needs from the state machine of group 0 to run additional groups and to change members.
+
+use bytes::Bytes;
+use holdfast_consensus::{MemberId, Membership};
+use std::pin::Pin;
+
+/// The future of a [`Registry`] method.
+pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Stores one record per additional group in group 0. Reads are local and may block; the host runs a read barrier
+/// first where it needs one.
+pub trait Registry: Send + Sync + 'static {
+    /// The record of a group.
+    fn record(&self, group: u64) -> Result<Option<Bytes>, String>;
+
+    /// The configuration of group 0 that the state machine has applied.
+    fn members(&self) -> Result<Membership, String>;
+
+    /// A number that changes whenever a record may have. This must not block.
+    fn changes(&self) -> Option<u64>;
+
+    /// Replaces a record if it still has the expected value. Returns true if it certainly did.
+    fn replace(&self, group: u64, expected: Option<Bytes>, value: Vec<u8>) -> Pending<'_, bool>;
+
+    /// The group that every member runs, if there is one. A membership change waits for it even if it is not open on
+    /// the leader.
+    fn required_group(&self) -> Result<Option<u64>, String> {
+        Ok(None)
+    }
+
+    /// Explains why the required group is unavailable. `why` is `None` if it is not open on this host.
+    fn explain_required(&self, _group: u64, why: Option<String>) -> String {
+        why.unwrap_or_default()
+    }
+
+    /// The newest entry type that the state machine has applied.
+    fn used_type(&self) -> Result<u16, String> {
+        Ok(0)
+    }
+
+    /// Called before a member is removed.
+    fn removing<'a>(&'a self, _member: MemberId, _name: &'a str) -> Pending<'a, ()> {
+        Box::pin(async {})
+    }
+}

@@ -1,0 +1,367 @@
+//! The event loop. It owns the replica of one Raft group, feeds it inputs and performs its effects.
+//!
+//! Group 0 runs the loop on a dedicated thread, and each additional group runs it as a task.
+
+mod divergence;
+pub(crate) mod handle;
+pub(crate) mod inbox;
+pub(crate) mod lanes;
+pub(crate) mod link;
+pub(crate) mod milestones;
+mod observe;
+mod reconfigure;
+pub(crate) mod reply;
+mod scrub;
+pub(crate) mod state;
+mod stop;
+
+pub use stop::Stopped;
+
+use crate::clock;
+use crate::peer::{PeerEvent, reach};
+use crate::said::Said;
+use handle::{ClientCall, Handle};
+use holdfast_consensus::duty::handover::Handover;
+use holdfast_consensus::event::{Event, RoleKind};
+use holdfast_consensus::fault::{Refusal, StopReason};
+use holdfast_consensus::job::{Done, ReplicaEffect, ReplicaInput};
+use holdfast_consensus::message::{Message, Outcome};
+use holdfast_consensus::replica::Replica;
+use holdfast_consensus::traits::{LogStore, StateMachine};
+use holdfast_consensus::{Membership, Micros, Ticket};
+use holdfast_log::{Log, RealDisk};
+use inbox::{Inbox, Input};
+use lanes::{Lanes, Workers, panicked};
+use link::{Link, bounce};
+use milestones::{Came, Milestones};
+use reply::{Outbox, Reply};
+use state::Phase;
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::JoinHandle;
+
+/// A log on real files.
+pub type RealLog = Log<RealDisk>;
+
+/// The most calls in one step, so that protocol messages are handled in between.
+const CALLS: usize = 256;
+/// The longest time that a changed status stays unpublished.
+const PUBLISH_WITHIN: Micros = 5_000;
+/// How often an idle replica publishes its status.
+const REFRESH: Micros = 1_000_000;
+/// The longest sleep, so that a clock jump after a suspend is noticed.
+const NAP: Duration = Duration::from_secs(1);
+
+/// A call that waits for its outcome.
+struct Waiting {
+    reply: Reply,
+    came: Came,
+    is_batched: bool,
+    _permit: OwnedSemaphorePermit,
+}
+
+/// A replica with its storage, before its first input.
+pub(crate) struct Opened<M: StateMachine> {
+    pub(crate) replica: Replica<RealLog, M>,
+    pub(crate) log: RealLog,
+    pub(crate) machine: M,
+}
+
+/// The state of the loop.
+pub(crate) struct Runner<M: StateMachine> {
+    replica: Replica<RealLog, M>,
+    lanes: Lanes<M>,
+    link: Link,
+    handle: Handle,
+    scrubber: JoinHandle<()>,
+    waiting: BTreeMap<Ticket, Waiting>,
+    milestones: Milestones,
+    next_ticket: Ticket,
+    /// The time of the current step.
+    now: Micros,
+    /// The inputs of the next step.
+    burst: Vec<ReplicaInput<RealLog, M>>,
+    effects: Vec<ReplicaEffect<RealLog, M>>,
+    /// Connections that have new outcomes and have not been woken yet.
+    to_wake: Vec<Arc<Outbox>>,
+    /// Member names for log lines.
+    names: Membership,
+    has_been_ready: bool,
+    leads_since: Option<Micros>,
+    said: Said,
+    stopped: Option<StopReason>,
+    /// Why the member must be fenced when the loop ends.
+    rolled_back: Option<String>,
+    /// The loop itself panicked, so the replica must not be called again.
+    is_poisoned: bool,
+    handover: Option<Handover>,
+    /// When to publish the status, if it has changed.
+    publish_at: Option<Micros>,
+    published_at: Micros,
+}
+
+impl<M: StateMachine> Runner<M> {
+    /// Takes the first step and publishes the status. Call it inside a tokio runtime.
+    pub(crate) fn start(opened: Opened<M>, link: Link, handle: Handle, workers: Workers) -> Self {
+        let Opened { replica, log, machine } = opened;
+        // The boot number makes tickets unique across restarts, so a late response cannot match a new call.
+        let next_ticket = Ticket((log.recovered().boot << 40) + 1);
+        let scrubber =
+            tokio::spawn(scrub::run(log.reader().scrub(), Arc::clone(&link.host), handle.clone()));
+        let lanes =
+            Lanes::new((log, machine), workers, handle.inbox.clone(), Arc::clone(&handle.metrics));
+        let mut runner = Self {
+            names: replica.core().membership().1.clone(),
+            replica,
+            lanes,
+            link,
+            handle,
+            scrubber,
+            waiting: BTreeMap::new(),
+            milestones: Milestones::default(),
+            next_ticket,
+            now: clock::now(),
+            burst: Vec::new(),
+            effects: Vec::new(),
+            to_wake: Vec::new(),
+            has_been_ready: false,
+            leads_since: None,
+            said: Said::default(),
+            stopped: None,
+            rolled_back: None,
+            is_poisoned: false,
+            handover: None,
+            publish_at: None,
+            published_at: 0,
+        };
+        runner.link.configured(&runner.names);
+        runner.check_for_rollback();
+        runner.burst.push(ReplicaInput::Wake);
+        runner.step();
+        // Invariant: a running replica has published whether it is fenced. Otherwise tasks would write to its directory.
+        runner.publish();
+        runner.handle.state.update(|p| p.phase = Phase::Running);
+        runner
+    }
+
+    /// Runs on this thread until the replica stops.
+    pub(crate) fn run(mut self, inbox: Inbox) -> Stopped<M> {
+        let mut inputs = Vec::new();
+        while let Some(nap) = self.turn(&mut inputs) {
+            inbox.take(&mut inputs, CALLS, nap);
+        }
+        self.finish(inbox)
+    }
+
+    /// Runs as a task until the replica stops.
+    pub(crate) async fn run_async(mut self, inbox: Inbox) -> Stopped<M> {
+        let mut inputs = Vec::new();
+        while let Some(nap) = self.turn(&mut inputs) {
+            inbox.wait(nap).await;
+            inbox.take(&mut inputs, CALLS, Duration::ZERO);
+        }
+        self.finish(inbox)
+    }
+
+    /// Handles the inputs and the timers. Returns how long to wait for more, or `None` if the loop ends.
+    fn turn(&mut self, inputs: &mut Vec<Input>) -> Option<Duration> {
+        catch_unwind(AssertUnwindSafe(|| self.advance(inputs))).unwrap_or_else(|payload| {
+            self.is_poisoned = true;
+            self.fail(panicked("the event loop", &*payload));
+            None
+        })
+    }
+
+    fn advance(&mut self, inputs: &mut Vec<Input>) -> Option<Duration> {
+        self.now = clock::now();
+        // The deletion guard asks when the leader was last heard, so the status must stay fresh without traffic.
+        let is_stale = inputs.is_empty() && self.now >= self.published_at + REFRESH;
+        for input in inputs.drain(..) {
+            if !self.take(input) {
+                return None;
+            }
+        }
+        self.step();
+        self.now = clock::now();
+        if is_stale || self.replica.next_deadline().is_some_and(|at| at <= self.now) {
+            self.burst.push(ReplicaInput::Wake);
+            self.step();
+        }
+        self.hand_over();
+        if self.is_over() {
+            return None;
+        }
+        if is_stale || self.publish_at.is_some_and(|at| at <= self.now) {
+            self.publish();
+        }
+        let handover =
+            self.handover.as_ref().map(|it| it.due_at().unwrap_or(Micros::MAX).min(it.deadline()));
+        let wake_at =
+            [self.replica.next_deadline(), self.publish_at, handover].into_iter().flatten().min();
+        Some(wake_at.map_or(NAP, |at| Duration::from_micros(at.saturating_sub(self.now)).min(NAP)))
+    }
+
+    /// Adds an input to the next step. Returns false if the loop must end immediately.
+    fn take(&mut self, input: Input) -> bool {
+        match input {
+            Input::Peer(PeerEvent::Message { from, message, permit }) => {
+                drop(permit);
+                self.link.received(from, &message);
+                self.burst.push(ReplicaInput::Message { from, message: *message });
+            }
+            Input::Peer(PeerEvent::Undelivered(to, message)) => {
+                self.burst.extend(bounce(to, *message))
+            }
+            Input::Peer(PeerEvent::Reset(peer)) => self.burst.push(ReplicaInput::PeerReset(peer)),
+            Input::Peer(PeerEvent::Hello(_)) => self.check_for_rollback(),
+            Input::Peer(PeerEvent::Gone(_)) => {}
+            Input::Done(done) => {
+                let done =
+                    done.downcast::<Done<RealLog, M>>().expect("only the lanes send results");
+                self.burst.push(ReplicaInput::Done(*done));
+            }
+            Input::Corrupt(fault) => self.burst.push(ReplicaInput::Damaged(fault)),
+            Input::Call(call) => self.call(*call),
+            Input::Request(asked) => self.advance_request(*asked),
+            Input::Reconcile(goal) => self.reconcile(&goal),
+            Input::Lease(duration) => self.replica.promise(duration),
+            Input::Fail(why) => self.fail(why),
+            Input::Stop => return self.stop_gracefully(),
+        }
+        true
+    }
+
+    fn call(&mut self, call: ClientCall) {
+        let ClientCall { call, deadline, reply, called, is_batched, permit } = call;
+        self.handle.metrics.inbox_depth.fetch_sub(1, Ordering::Relaxed);
+        if self.is_stopping() {
+            if !reply.refuse(Refusal::Stopping) {
+                self.handle.metrics.event("caller_left");
+            }
+            return;
+        }
+        let (ticket, came) = (self.ticket(), Came { called, taken: self.now });
+        self.waiting
+            .insert(ticket, Waiting { reply: reply.taken(), came, is_batched, _permit: permit });
+        self.burst.push(ReplicaInput::Call { ticket, call, deadline });
+    }
+
+    fn ticket(&mut self) -> Ticket {
+        let next = self.next_ticket.next();
+        std::mem::replace(&mut self.next_ticket, next)
+    }
+
+    /// Passes the collected inputs to the replica. Invariant: a replica that has stopped gets no further input.
+    fn step(&mut self) {
+        // A call that bounces waits in the replica before it is sent again, so this ends.
+        while !self.burst.is_empty() && self.stopped.is_none() {
+            self.replica.burst(self.now, &mut self.burst, &mut self.effects);
+            self.perform();
+        }
+        self.burst.clear();
+    }
+
+    /// Performs the effects that the replica has produced.
+    fn perform(&mut self) {
+        let mut effects = std::mem::take(&mut self.effects);
+        if !effects.is_empty() {
+            self.publish_at.get_or_insert(self.now + PUBLISH_WITHIN);
+        }
+        for effect in effects.drain(..) {
+            match effect {
+                ReplicaEffect::Send { to, message, lane } => {
+                    if matches!(message, Message::Forward { .. }) {
+                        self.handle.metrics.forwarded.fetch_add(1, Ordering::Relaxed);
+                    }
+                    self.burst.extend(self.link.send(to, message, lane));
+                }
+                ReplicaEffect::Run(job) => self.lanes.run(job),
+                ReplicaEffect::Answer { ticket, outcome } => self.answer(ticket, outcome),
+                ReplicaEffect::Observe(event) => self.observe(&event),
+                ReplicaEffect::Stop(reason) => self.stopped = Some(reason),
+            }
+        }
+        self.effects = effects;
+        self.to_wake.drain(..).for_each(|connection| connection.wake());
+    }
+
+    fn answer(&mut self, ticket: Ticket, outcome: Outcome) {
+        let Some(waiting) = self.waiting.remove(&ticket) else {
+            return self.transfer_completed(ticket, &outcome);
+        };
+        if !self.has_been_ready {
+            // The caller may read from this replica as soon as it has its outcome.
+            self.publish();
+        }
+        let metrics = &self.handle.metrics;
+        if waiting.is_batched {
+            metrics.calls.note(self.now.saturating_sub(waiting.came.called));
+        }
+        if let Outcome::Committed { at, .. } = &outcome {
+            waiting.reply.note(self.milestones.answered(
+                at.index,
+                waiting.came,
+                self.now,
+                &metrics.writes,
+            ));
+        }
+        if !waiting.reply.answer(outcome, &mut self.to_wake) {
+            metrics.event("caller_left");
+        }
+    }
+
+    fn observe(&mut self, event: &Event) {
+        self.milestones.note(event, self.now);
+        let host = &self.link.host;
+        match event {
+            Event::Membership { .. } => {
+                self.names = self.replica.core().membership().1.clone();
+                self.link.configured(&self.names);
+            }
+            Event::Leader { leader: Some(leader), .. } => {
+                self.said.over(observe::NO_QUORUM);
+                if !self.names.names.contains_key(leader) {
+                    // A member that has just joined has no configuration yet, but the handshakes have the names.
+                    let seen = host.peers.seen().into_iter();
+                    self.names.names.extend(seen.map(|(name, seen)| (seen.hello.member, name)));
+                }
+            }
+            Event::Role { role, .. } => {
+                self.leads_since = (*role == RoleKind::Leader).then_some(self.now)
+            }
+            _ => {}
+        }
+        if matches!(event, Event::Membership { .. } | Event::Leader { .. } | Event::Role { .. }) {
+            self.publish_at = Some(0);
+        }
+        let missed = || reach::missed(&host.peers.missed());
+        match self.link.group {
+            0 => observe::report(event, &self.names, &host.metrics, &self.said, &missed),
+            group => observe::report_in(group, event, &host.metrics, &self.said),
+        }
+    }
+
+    fn publish(&mut self) {
+        (self.publish_at, self.published_at) = (None, self.now);
+        let mut status = self.replica.status(self.now);
+        if let Some(why) = status.not_ready.as_mut().filter(|_| status.leader.is_none()) {
+            why.push_str(&reach::missed(&self.link.host.peers.missed()));
+        }
+        let core = self.replica.core();
+        self.handle.metrics.leased.store(core.leased(self.now).is_some().into(), Ordering::Relaxed);
+        self.handle.state.set_leaving(core.leaving());
+        self.report_divergence();
+        self.link.present(&self.replica, &status);
+        self.has_been_ready |= status.not_ready.is_none();
+        self.handle.state.update(|p| {
+            p.is_settled =
+                status.membership.outgoing.is_empty() && core.membership().0 <= status.commit;
+            (p.caught_up, p.leads_since, p.replica) =
+                (self.has_been_ready, self.leads_since, Some(status));
+        });
+    }
+}

@@ -1,0 +1,78 @@
+//! Starts configuration changes on the event loop.
+
+use super::Runner;
+use crate::membership::{Asked, Stage};
+use holdfast_consensus::capabilities::Capabilities;
+use holdfast_consensus::change::{Change, ChangeRefusal, next_step};
+use holdfast_consensus::duty::membership::{Attempt, Leader, MembershipBlocker, Plan};
+use holdfast_consensus::traits::StateMachine;
+use holdfast_consensus::{Membership, Micros};
+
+/// How long the replica tracks a change. The change completes even after that.
+const CHANGE_WITHIN: Micros = 60_000_000;
+/// The rate-limit key of the warning about two voters.
+const SECOND_VOTER: &str = "second voter";
+
+impl<M: StateMachine> Runner<M> {
+    /// Takes the next step of a membership request.
+    pub(super) fn advance_request(&mut self, asked: Asked) {
+        self.step();
+        if self.is_stopping() {
+            return asked.not_leader();
+        }
+        let stage = self.attempt(&asked.attempt);
+        asked.answer(stage);
+    }
+
+    fn attempt(&mut self, attempt: &Attempt) -> Result<Stage, MembershipBlocker> {
+        let (host, status) = (&self.link.host, self.replica.status(self.now));
+        let leader = Leader {
+            status: &status,
+            configured_at: self.replica.core().membership().0,
+            cluster: host.peers.me().cluster,
+            peers: host.peers.acquaintances(),
+            led_for: self.leads_since.map_or(0, |since| self.now.saturating_sub(since)),
+            election_max_ms: host.settings.timing.election_max_ms,
+        };
+        match leader.plan(self.now, attempt)? {
+            Plan::Fulfilled(at) => {
+                self.said.over(SECOND_VOTER);
+                Ok(Stage::Fulfilled(at))
+            }
+            Plan::Clear(removal) => Ok(Stage::Clear(removal)),
+            Plan::Start { change, removes, warning } => {
+                if let Some(warning) = warning.filter(|text| self.said.is_news(SECOND_VOTER, text))
+                {
+                    tracing::warn!("{warning}");
+                }
+                self.start_change(&change).map_err(|why| leader.rejected(why, &change))?;
+                Ok(Stage::Started(removes))
+            }
+        }
+    }
+
+    /// Takes one step towards this configuration, if this replica leads and no other change is in progress.
+    pub(super) fn reconcile(&mut self, goal: &Membership) {
+        self.step();
+        if self.is_stopping() {
+            return;
+        }
+        let from = self.replica.core().membership().1;
+        let to = next_step(from, goal);
+        // Every build that runs additional groups supports membership changes.
+        let members = [from.members(), to.members()].concat().into_iter();
+        let understands = members.map(|member| (member, Capabilities::THIS_BUILD)).collect();
+        if let Err(why) = self.start_change(&Change { to, understands }) {
+            tracing::debug!(group = self.link.group, "the members cannot change now: {why}");
+        }
+    }
+
+    /// Nobody waits for the outcome, because it shows in the configuration.
+    fn start_change(&mut self, change: &Change) -> Result<(), ChangeRefusal> {
+        let (ticket, deadline) = (self.ticket(), self.now + CHANGE_WITHIN);
+        let started = self.replica.change(self.now, ticket, change, deadline, &mut self.effects);
+        self.perform();
+        self.publish_at = Some(0);
+        started
+    }
+}

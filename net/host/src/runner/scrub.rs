@@ -1,0 +1,130 @@
+//! Scrubs the sealed segments of a log in the background, and reports corrupt entries to the replica.
+//!
+//! Startup has verified every byte, so the first pass begins a little later. Passes are far apart, because data decays
+//! over months.
+
+use super::handle::Handle;
+use super::inbox::Input;
+use super::state::Published;
+use crate::host_core::HostCore;
+use crate::metrics::Metrics;
+use holdfast_consensus::Membership;
+use holdfast_consensus::fault::LogFault;
+use holdfast_log::{Finding, RealDisk, Scrub};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Bytes of one step; the pause after it sets the rate.
+const STEP_BYTES: u64 = 1 << 20;
+/// From the start to the first pass.
+const FIRST_AFTER: Duration = Duration::from_secs(10);
+/// From the end of a pass to the next.
+const NEXT_AFTER: Duration = Duration::from_secs(3600);
+/// From one look for a sealed segment to the next, while there is none.
+const LOOK_EVERY: Duration = Duration::from_secs(10);
+
+/// Runs until the replica stops, unless scrubbing is turned off.
+pub(super) async fn run(mut scrub: Scrub<RealDisk>, host: Arc<HostCore>, group: Handle) {
+    let Some(mut pace) = Pace::of(&host) else { return };
+    let mut pause = FIRST_AFTER;
+    while tokio::time::timeout(pause, group.state.wait_for(Published::is_ending)).await.is_err() {
+        let members = group.state.get().replica.as_ref().map(|replica| replica.membership.clone());
+        let step = tokio::task::spawn_blocking(move || {
+            let found = pace.step(&mut scrub, &members.unwrap_or_default());
+            (scrub, pace, found)
+        });
+        let faults;
+        (scrub, pace, (faults, pause)) = match step.await {
+            Ok(done) => done,
+            Err(e) => {
+                group.send(Input::Fail(format!("the log scrubber failed: {e}")));
+                return;
+            }
+        };
+        for fault in faults {
+            group.send(Input::Corrupt(fault));
+        }
+    }
+}
+
+/// How fast a log is scrubbed, and what was found in this pass.
+struct Pace {
+    pause: Duration,
+    metrics: Arc<Metrics>,
+    found: u64,
+}
+
+impl Pace {
+    /// That of the configuration; `None` if nothing is to be scrubbed.
+    fn of(host: &HostCore) -> Option<Self> {
+        // The configuration allows no more than one step a millisecond.
+        let pause = 1_000_000_u64.checked_div(host.settings.scrub_mib_per_s)?;
+        let (pause, metrics) = (Duration::from_micros(pause), Arc::clone(&host.metrics));
+        Some(Self { pause, metrics, found: 0 })
+    }
+
+    /// Verifies the next piece of the log of these members. Returns what the replica is to hear of, and the pause
+    /// after it.
+    fn step(
+        &mut self,
+        scrub: &mut Scrub<RealDisk>,
+        members: &Membership,
+    ) -> (Vec<LogFault>, Duration) {
+        let step = scrub.step(STEP_BYTES);
+        self.metrics.scrub_bytes.fetch_add(step.bytes, Ordering::Relaxed);
+        self.found += step.found.iter().filter(|finding| finding.news).count() as u64;
+        let faults = step.found.iter().filter_map(|finding| self.fault(finding, members));
+        let faults = faults.collect();
+        let pause = match (step.passed, step.bytes) {
+            (true, _) => {
+                self.metrics.scrub_passes.fetch_add(1, Ordering::Relaxed);
+                let found = std::mem::take(&mut self.found);
+                tracing::debug!(found, "the log was verified from end to end");
+                NEXT_AFTER
+            }
+            (false, 0) => LOOK_EVERY,
+            (false, _) => self.pause,
+        };
+        (faults, pause)
+    }
+
+    /// Says what was found, and returns what the replica can do something about.
+    fn fault(&self, finding: &Finding, members: &Membership) -> Option<LogFault> {
+        let Finding { file, offset, why, .. } = finding;
+        if finding.news {
+            self.metrics.scrub_damaged.fetch_add(1, Ordering::Relaxed);
+            match finding.entries {
+                Some((first, last)) => tracing::error!(
+                    "the scrub found entries {first} to {last} corrupt in {file} from offset {offset}: {why}"
+                ),
+                None => tracing::warn!(
+                    "the scrub found {file} corrupt at offset {offset}: {why}. No entry is \
+                     lost; the next start decides how to handle it (run `holdfast log verify` \
+                     to check now)"
+                ),
+            }
+        }
+        // What the replica knows already is no news to it.
+        let fault = finding.fault()?;
+        if !is_alone(members) {
+            return Some(fault);
+        }
+        // The replica would stop: nobody can give it back. But what it serves comes from its store,
+        // and whoever is told now can still copy that.
+        if finding.news {
+            tracing::error!(
+                "no other copy of these entries exists, because this node is the only voter: \
+                 it keeps running as long as it does not need to read them, but it cannot restart \
+                 unless a snapshot covers them by then. Back up its data now and check the \
+                 disk"
+            );
+        }
+        None
+    }
+}
+
+/// True if nobody could give back what this member has lost.
+const fn is_alone(members: &Membership) -> bool {
+    members.voters.len() == 1 && members.outgoing.is_empty() && members.learners.is_empty()
+}

@@ -1,0 +1,199 @@
+//! Ends an event loop: gracefully with a handover, or immediately after a fault.
+
+use super::inbox::Inbox;
+use super::lanes::Lanes;
+use super::state::Phase;
+use super::{RealLog, Runner};
+use crate::error::HostError;
+use holdfast_consensus::duty::handover::{Handover, Step};
+use holdfast_consensus::event::RoleKind;
+use holdfast_consensus::fault::StopReason;
+use holdfast_consensus::job::{Call, ReplicaEffect, ReplicaInput};
+use holdfast_consensus::message::Outcome;
+use holdfast_consensus::traits::{LogStore, StateMachine};
+use holdfast_consensus::{Index, LogId, Ticket};
+use holdfast_log::RealDisk;
+use holdfast_log::home::hold;
+use std::fmt::Arguments;
+use tokio::task::JoinHandle;
+
+impl<M: StateMachine> Runner<M> {
+    pub(super) const fn is_stopping(&self) -> bool {
+        self.handover.is_some() || self.stopped.is_some()
+    }
+
+    /// Stops the replica before its next step.
+    pub(super) fn fail(&mut self, why: String) {
+        self.stopped.get_or_insert(StopReason::NeedsOperator(why));
+    }
+
+    /// Invariant: a member stops as soon as a peer remembers a promise that its directory lacks.
+    pub(super) fn check_for_rollback(&mut self) {
+        if let Some(why) = self.link.rolled_back(&self.replica.status(self.now)) {
+            self.fail(why.clone());
+            self.rolled_back.get_or_insert(why);
+        }
+    }
+
+    /// Starts the handover. Returns false if group 0 is asked a second time, which ends it immediately.
+    pub(super) fn stop_gracefully(&mut self) -> bool {
+        self.step();
+        if self.handover.is_some() {
+            // The host asks its additional groups more than once during one shutdown.
+            return self.link.group != 0;
+        }
+        let election = 1000 * self.link.host.settings.timing.election_max_ms;
+        self.handover = Some(Handover::new(self.now, election));
+        self.handle.state.update(|p| p.phase = Phase::Stopping);
+        // Callers that wait for a leader are better served by another member.
+        self.replica.refuse_leaderless(&mut self.effects);
+        self.perform();
+        true
+    }
+
+    /// Takes the next step of the handover, if one is due.
+    pub(super) fn hand_over(&mut self) {
+        let now = self.now;
+        let is_due = |it: &&mut Handover| it.due_at().is_some_and(|at| at <= now);
+        let Some(handover) = self.handover.as_mut().filter(is_due) else { return };
+        let (status, successor) = (self.replica.status(now), self.replica.core().successor());
+        let (deadline, preferred) = (handover.deadline(), self.handle.state.preferred());
+        match handover.step((now, self.next_ticket), &status, &preferred, successor) {
+            Step::Idle => {}
+            Step::HandedOver => self.log_handover(format_args!("leadership was handed over")),
+            Step::Transfer { to, is_retry } => {
+                if !is_retry {
+                    let name = status.membership.name_of(to);
+                    self.log_handover(format_args!("hands leadership to {name}"));
+                }
+                let (ticket, call) = (self.ticket(), Call::Transfer { to });
+                self.burst.push(ReplicaInput::Call { ticket, call, deadline });
+                self.step();
+            }
+        }
+    }
+
+    /// Takes the outcome of a call that no client waits for.
+    pub(super) fn transfer_completed(&mut self, ticket: Ticket, outcome: &Outcome) {
+        if let Some(why) =
+            self.handover.as_mut().and_then(|it| it.completed(self.now, ticket, outcome))
+        {
+            self.log_handover(format_args!("leadership was not handed over: {why}"));
+        }
+    }
+
+    fn log_handover(&self, text: Arguments<'_>) {
+        match self.link.group {
+            0 => tracing::info!("{text}"),
+            group => tracing::debug!(group, "group {group}: {text}"),
+        }
+    }
+
+    /// True if the loop ends now.
+    pub(super) fn is_over(&self) -> bool {
+        if self.stopped.is_some() {
+            return true;
+        }
+        // A leader that was removed hands over first.
+        let leads = self.replica.core().role() == RoleKind::Leader;
+        if let Some(why) = self.link.removal().filter(|_| !leads) {
+            tracing::warn!("{why}");
+            return true;
+        }
+        let is_done = |it: &Handover| it.is_over() && self.waiting.is_empty();
+        self.handover.as_ref().is_some_and(|it| is_done(it) || self.now >= it.deadline())
+    }
+
+    /// Answers all callers and rejects new ones. Peers are told nothing, because their own logs show the outcomes.
+    pub(super) fn finish(mut self, inbox: Inbox) -> Stopped<M> {
+        let (mut progress, mut divergence) = (None, None);
+        if !self.is_poisoned {
+            self.replica.dismiss(&mut self.effects);
+            self.effects.retain(|effect| matches!(effect, ReplicaEffect::Answer { .. }));
+            self.perform();
+            let status = self.replica.status(self.now);
+            progress = status.held.is_none().then_some((status.proved, status.commit));
+            let difference = self.replica.compared().contradiction.as_ref();
+            divergence = difference.map(|it| it.evidence(&status.membership));
+        }
+        drop(inbox);
+        self.handle.state.update(|p| p.phase = Phase::Stopping);
+        let Self { lanes, scrubber, stopped: reason, rolled_back, .. } = self;
+        Stopped { lanes, scrubber: Some(scrubber), reason, rolled_back, progress, divergence }
+    }
+}
+
+/// A replica whose loop has ended. Its storage is still open.
+pub struct Stopped<M> {
+    lanes: Lanes<M>,
+    scrubber: Option<JoinHandle<()>>,
+    /// `None` after a graceful stop.
+    reason: Option<StopReason>,
+    rolled_back: Option<String>,
+    /// The durable end of the log and the commit index. `None` if the directory must not be modified.
+    progress: Option<(LogId, Index)>,
+    divergence: Option<String>,
+}
+
+impl<M: StateMachine> Stopped<M> {
+    /// The evidence, if the replica stopped because a majority holds another state.
+    #[must_use]
+    pub fn divergence(&self) -> Option<&str> {
+        self.divergence.as_deref().filter(|_| self.reason.is_some())
+    }
+
+    /// True after a graceful stop of a member that is not fenced.
+    pub(crate) const fn is_clean(&self) -> bool {
+        self.reason.is_none() && self.progress.is_some()
+    }
+
+    /// Waits until the scrubber has released the log.
+    pub(crate) async fn join_scrubber(&mut self) {
+        if let Some(scrubber) = self.scrubber.take()
+            && let Err(e) = scrubber.await
+        {
+            tracing::debug!("the log scrubber ended early: {e}");
+        }
+    }
+
+    /// Blocks until the outstanding jobs have ended, and closes the storage. Hold the directory's lock until then.
+    ///
+    /// # Errors
+    /// [`HostError::Stopped`] if the replica stopped itself.
+    pub fn close(self, disk: &RealDisk) -> Result<(), HostError> {
+        let storage = self.lanes.join();
+        if let Some(why) = self.rolled_back {
+            hold(disk, &why)?;
+        }
+        match (self.reason, self.progress) {
+            (Some(reason), _) => Err(HostError::Stopped(reason)),
+            (None, None) => Ok(()),
+            (None, Some(progress)) => {
+                let (mut log, mut machine) = storage.ok_or(HostError::Panicked)?;
+                checkpoint(&mut log, &mut machine, progress)
+            }
+        }
+    }
+}
+
+/// Makes the state machine durable and records the commit index, so that the next start replays nothing.
+///
+/// Invariant: the state machine is never durable beyond the log.
+fn checkpoint<M: StateMachine>(
+    log: &mut RealLog,
+    machine: &mut M,
+    (durable, commit): (LogId, Index),
+) -> Result<(), HostError> {
+    let applied = machine.applied();
+    if applied.last.index <= durable.index && applied.durable != applied.last {
+        match machine.checkpoint() {
+            Ok(applied) => tracing::info!("the store is durable through {}", applied.last),
+            // The next start replays the log instead.
+            Err(fault) => tracing::warn!("the checkpoint at shutdown failed: {fault}"),
+        }
+    }
+    // The second call makes the first one durable.
+    log.watermark(commit)?;
+    log.watermark(commit)?;
+    Ok(())
+}

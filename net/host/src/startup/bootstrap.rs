@@ -1,0 +1,109 @@
+//! Waits until an empty directory bootstraps or joins a cluster.
+
+use super::{Directory, Event, Startup};
+use crate::clock;
+use crate::error::HostError;
+use crate::peer::reach;
+use crate::runner::state::Phase;
+use crate::said::Said;
+use holdfast_consensus::bootstrap::{Forming, Step, first_epoch};
+use holdfast_consensus::duty::probation::LISTEN_ALONE;
+use holdfast_consensus::{ClusterId, Membership};
+use std::time::{Duration, Instant};
+
+/// How often a waiting host updates its list of unreachable peers.
+const UPDATE_EVERY: Duration = Duration::from_secs(1);
+
+impl Startup {
+    /// Returns true once the directory belongs to a cluster, and false if the host was asked to stop first.
+    pub(super) fn bootstrap<D: Directory>(&self, directory: &mut D) -> Result<bool, D::Error> {
+        let (settings, said) = (&self.host.settings, Said::default());
+        let mut forming =
+            Forming::new(&settings.name, directory.identity().member, &settings.bootstrap);
+        let mut step = forming.step();
+        // A single initial member may have bootstrapped before and lost its directory. Members that joined it still
+        // dial its address, so it listens for them before it creates a second cluster there.
+        let is_alone = matches!(step, Step::Found { .. });
+        let listens_until =
+            Instant::now() + Duration::from_micros(if is_alone { LISTEN_ALONE } else { 0 });
+        loop {
+            let listens = listens_until.checked_duration_since(Instant::now());
+            match step {
+                Step::Found { .. } if listens.is_some() => {}
+                Step::Found { membership } => {
+                    return self.create(directory, membership).map(|()| true);
+                }
+                Step::Adopt { cluster, epoch } => {
+                    let first = forming.first_configuration();
+                    directory.join(cluster, epoch, first)?;
+                    tracing::info!(%cluster, "joined cluster {cluster}");
+                    self.announce(cluster, epoch, first.cloned().unwrap_or_default());
+                    return Ok(true);
+                }
+                Step::Wait { missing } => {
+                    let missed = reach::missed(&self.host.peers.missed());
+                    self.report(&said, self.waiting_for(&missing) + &missed, false);
+                }
+                // This is no error for a host that waits to be added.
+                Step::Refuse(text) => self.report(&said, text, !settings.bootstrap.is_empty()),
+                Step::Stranger(text) => self.report(&said, text, true),
+            }
+            step = match self.next_event(listens.unwrap_or(UPDATE_EVERY)) {
+                Some(Event::Hello(hello)) => forming.hello(&hello),
+                Some(Event::Gone(name)) => {
+                    forming.gone(&name);
+                    forming.step()
+                }
+                Some(Event::Stop) => return Ok(false),
+                None => forming.step(),
+            };
+        }
+    }
+
+    fn create<D: Directory>(
+        &self,
+        directory: &mut D,
+        membership: Membership,
+    ) -> Result<(), D::Error> {
+        let mut id = [0; 16];
+        clock::fill_random(&mut id).map_err(HostError::Random)?;
+        let cluster = ClusterId(u128::from_le_bytes(id));
+        let epoch = first_epoch(cluster, &membership);
+        directory.create(cluster, epoch, membership.clone())?;
+        tracing::info!(%cluster, "founded cluster {cluster}");
+        self.announce(cluster, epoch, membership);
+        Ok(())
+    }
+
+    /// Tells the peers that this host belongs to a cluster now.
+    fn announce(&self, cluster: ClusterId, epoch: u64, membership: Membership) {
+        self.host.peers.present(true, |me| {
+            (me.cluster, me.epoch, me.forming, me.membership) = (cluster, epoch, None, membership);
+        });
+    }
+
+    fn waiting_for(&self, missing: &[String]) -> String {
+        let settings = &self.host.settings;
+        match (settings.bootstrap.first(), missing) {
+            (None, _) => settings.remedies.waiting_to_join.to_owned(),
+            (Some(first), []) => {
+                format!("all members are here; waiting for {first} to form the cluster")
+            }
+            (Some(_), _) => format!("waiting for {} to form a cluster", missing.join(", ")),
+        }
+    }
+
+    /// Publishes why the host waits, and logs it when it changes.
+    fn report(&self, said: &Said, text: String, is_error: bool) {
+        if said.is_news("waiting", &text) {
+            match is_error {
+                true => tracing::error!("{text}"),
+                false => tracing::info!("{text}"),
+            }
+        }
+        let (state, waiting) = (&self.host.primary.state, Phase::Waiting(text));
+        if state.get().phase != waiting {
+            state.update(|p| p.phase = waiting);
+        }
+    }
+}

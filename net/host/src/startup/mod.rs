@@ -1,0 +1,268 @@
+//! The lifecycle of group 0, which runs on the host's core thread:
+//!
+//! 1. The caller opens and locks the data directory.
+//! 2. [`Startup::listen`] starts the transport.
+//! 3. [`Startup::admit`] bootstraps or joins a cluster, or checks an existing member for a rollback.
+//! 4. The caller opens the state machine and the replica.
+//! 5. [`Startup::run`] runs the event loop, and [`Stopped::close`] closes the storage.
+
+mod bootstrap;
+pub(crate) mod plain;
+pub(crate) mod probation;
+mod remembered;
+
+use crate::error::HostError;
+use crate::host_core::{HostCore, Settings};
+use crate::metrics::Metrics;
+use crate::peer::pace::Pace;
+use crate::peer::{PeerEvent, Peers, Setup};
+use crate::runner::handle::Handle;
+use crate::runner::inbox::{Inbox, Input, inbox};
+use crate::runner::lanes::Workers;
+use crate::runner::link::Link;
+use crate::runner::state::{Phase, Published};
+use crate::runner::{Opened, RealLog, Runner, Stopped};
+use crate::tls;
+use crate::vital::vital;
+use holdfast_consensus::fault::Refusal;
+use holdfast_consensus::handshake::{Hello, PROTOCOL_VERSION};
+use holdfast_consensus::replica::Replica;
+use holdfast_consensus::testimony::Past;
+use holdfast_consensus::traits::{LogStore, StateMachine};
+use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership, Recovered, Term};
+use holdfast_log::disk::Watch;
+use holdfast_log::{Identity, RealDisk};
+use std::fmt::Display;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::sync::oneshot;
+
+/// Bytes of calls to group 0 that may be unanswered.
+const CALL_BYTES: usize = 64 << 20;
+
+/// A locked data directory with an open log.
+pub trait Directory {
+    /// The error of the caller.
+    type Error: From<HostError>;
+
+    /// The identity of the member. Its id is already durable.
+    fn identity(&self) -> &Identity;
+    /// True once the member belongs to a cluster.
+    fn is_formed(&self) -> bool;
+    /// What the log held when it was opened.
+    fn recovered(&mut self) -> Recovered;
+    /// Creates a cluster with this first configuration.
+    fn create(
+        &mut self,
+        cluster: ClusterId,
+        epoch: u64,
+        first: Membership,
+    ) -> Result<(), Self::Error>;
+    /// Joins a cluster. An initial member gets the first configuration.
+    fn join(
+        &mut self,
+        cluster: ClusterId,
+        epoch: u64,
+        first: Option<&Membership>,
+    ) -> Result<(), Self::Error>;
+    /// Fences the member, now and at later starts.
+    fn fence(&mut self, why: &str) -> Result<(), Self::Error>;
+}
+
+/// An input that matters before the replica runs.
+enum Event {
+    Hello(Box<Hello>),
+    Gone(String),
+    Stop,
+}
+
+/// A host whose replica does not run yet.
+pub struct Startup {
+    /// The host.
+    pub host: Arc<HostCore>,
+    /// Its data directory.
+    pub disk: RealDisk,
+    inbox: Inbox,
+    remembered: remembered::Found,
+    runtime: tokio::runtime::Handle,
+}
+
+/// The result of the core thread.
+pub struct Running<E>(oneshot::Receiver<Result<(), E>>);
+
+impl<E: From<HostError>> Running<E> {
+    /// Waits until the host has stopped and released its directory.
+    pub async fn join(self) -> Result<(), E> {
+        self.0.await.unwrap_or_else(|_| Err(HostError::Panicked.into()))
+    }
+}
+
+impl Startup {
+    /// Creates the data directory and the transport. Call it inside a tokio runtime.
+    pub fn new(settings: Settings) -> Result<Self, HostError> {
+        let dir = &settings.data_dir;
+        let disk = RealDisk::create(dir)
+            .map_err(|error| HostError::Disk { dir: dir.display().to_string(), error })?;
+        let ((sender, inbox), metrics) = (inbox(), Arc::new(Metrics::default()));
+        let disk = disk.watched(Arc::clone(&metrics) as Arc<dyn Watch>);
+        let (primary, remembered) =
+            (Handle::new(sender, Arc::clone(&metrics), CALL_BYTES), remembered::read(dir));
+        let to_loop = primary.clone();
+        let deliver = Arc::new(move |event| {
+            to_loop.send(Input::Peer(event));
+        });
+        let peers =
+            Peers::new(anonymous(&settings), setup(&settings, &remembered), metrics, deliver);
+        let host =
+            Arc::new(HostCore::new(settings, peers, primary, remembered.memory.builds.clone())?);
+        vital("peers file writer", remembered::keep(Arc::clone(&host), remembered.written()));
+        if let Some(security) = host.settings.security.clone() {
+            let reload =
+                tls::watch(security, Arc::clone(&host.metrics), host.settings.reload_on_sighup);
+            let state = Arc::clone(&host.primary.state);
+            vital("certificate reload", async move {
+                tokio::select! {
+                    () = reload => {}
+                    _ = state.wait_for(Published::is_ending) => {}
+                }
+            });
+        }
+        Ok(Self { host, disk, inbox, remembered, runtime: tokio::runtime::Handle::current() })
+    }
+
+    /// Runs `lifecycle` on the core thread. However it ends, the host then publishes that and closes its connections.
+    pub fn spawn<E: From<HostError> + Display + Send + 'static>(
+        self,
+        lifecycle: impl FnOnce(Self) -> Result<(), E> + Send + 'static,
+    ) -> Result<Running<E>, HostError> {
+        let (host, (sender, result)) = (Arc::clone(&self.host), oneshot::channel());
+        let core = move || {
+            let end = catch_unwind(AssertUnwindSafe(|| lifecycle(self)));
+            let end = end.unwrap_or_else(|_| Err(HostError::Panicked.into()));
+            let phase =
+                end.as_ref().map_or_else(|e| Phase::Stopped(e.to_string()), |()| Phase::Stopping);
+            host.primary.state.update(|p| p.phase = phase);
+            host.groups.stop();
+            host.peers.close();
+            if sender.send(end).is_err() {
+                tracing::debug!("no task is waiting for the host to stop");
+            }
+        };
+        std::thread::Builder::new()
+            .name("holdfast-core".into())
+            .spawn(core)
+            .map_err(HostError::Thread)?;
+        Ok(Running(result))
+    }
+
+    /// Starts to listen and dial as the member that owns the directory.
+    pub fn listen(&self, directory: &mut impl Directory, listener: TcpListener) {
+        let HostCore { peers, settings, .. } = &*self.host;
+        let (recovered, identity) = (directory.recovered(), directory.identity());
+        let bootstraps = identity.cluster == ClusterId::default() && !settings.bootstrap.is_empty();
+        peers.present(false, |me| {
+            (me.member, me.cluster, me.epoch) = (identity.member, identity.cluster, identity.epoch);
+            (me.boot, me.term) = (recovered.boot, recovered.hard.term);
+            (me.durable, me.commit) = (recovered.last, recovered.commit);
+            me.forming = bootstraps.then(|| settings.bootstrap.clone());
+            me.membership =
+                recovered.memberships.last().map(|(_, m)| m.clone()).unwrap_or_default();
+        });
+        self.remembered.recall(peers);
+        peers.begin(listener);
+    }
+
+    /// Blocks until the replica may start. Returns false if the host was asked to stop first.
+    pub fn admit<D: Directory>(&self, directory: &mut D) -> Result<bool, D::Error> {
+        // A new member has promised nothing, so it cannot have been rolled back.
+        if directory.is_formed() {
+            self.check_for_rollback(directory)
+        } else {
+            self.bootstrap(directory)
+        }
+    }
+
+    /// Runs the replica on this thread until it stops, then stops the additional groups.
+    pub fn run<M: StateMachine>(
+        self,
+        mut replica: Replica<RealLog, M>,
+        log: RealLog,
+        machine: M,
+    ) -> Result<Stopped<M>, HostError> {
+        let Self { host, inbox, runtime, .. } = self;
+        replica.allow_lag(host.settings.lag);
+        let link =
+            Link::primary(Arc::clone(&host), replica.core().member(), Past::of(&log.recovered()));
+        let workers = Workers::threads().map_err(HostError::Thread)?;
+        let runner = {
+            let _entered = runtime.enter();
+            Runner::start(Opened { replica, log, machine }, link, host.primary.clone(), workers)
+        };
+        let mut stopped = runner.run(inbox);
+        // The additional groups hand over their leadership while they can still hear their peers.
+        host.groups.stop();
+        runtime.block_on(host.groups.ended());
+        host.peers.hang_up();
+        runtime.block_on(stopped.join_scrubber());
+        if stopped.is_clean() {
+            remembered::at_end(&host);
+        }
+        Ok(stopped)
+    }
+
+    /// Waits for an input. Calls are rejected, and peer messages are dropped because Raft resends what matters.
+    fn next_event(&self, within: Duration) -> Option<Event> {
+        match self.inbox.next(within)? {
+            Input::Peer(PeerEvent::Hello(hello)) => return Some(Event::Hello(hello)),
+            Input::Peer(PeerEvent::Gone(name)) => return Some(Event::Gone(name)),
+            Input::Stop => return Some(Event::Stop),
+            Input::Call(call) => {
+                self.host.metrics.inbox_depth.fetch_sub(1, std::sync::atomic::Ordering::Relaxed);
+                if !call.reply.refuse(Refusal::NotLeader { hint: None }) {
+                    tracing::debug!("a caller left before the replica started");
+                }
+            }
+            Input::Request(asked) => asked.not_leader(),
+            _ => {}
+        }
+        None
+    }
+}
+
+fn setup(settings: &Settings, remembered: &remembered::Found) -> Setup {
+    // Peers use the listed address, but the one of the listener may be newer.
+    let listed = settings.members.iter().find(|at| at.name == settings.name).map(|at| &at.address);
+    let listed = listed.filter(|listed| **listed != settings.peer_addr);
+    Setup {
+        listed: settings.members.clone(),
+        remembered: remembered.memory.addresses.clone(),
+        mine: listed.into_iter().chain([&settings.peer_addr]).cloned().collect(),
+        token: settings.token.clone(),
+        pace: Pace::new(settings.timing.election_min_ms, settings.timing.election_max_ms),
+        security: settings.security.clone(),
+    }
+}
+
+/// The hello of a host whose directory is not open yet.
+fn anonymous(settings: &Settings) -> Hello {
+    Hello {
+        protocol: PROTOCOL_VERSION,
+        name: settings.name.clone(),
+        member: MemberId(0),
+        cluster: ClusterId::default(),
+        epoch: 0,
+        group: 0,
+        boot: 0,
+        term: Term(0),
+        durable: LogId::default(),
+        commit: Index(0),
+        forming: None,
+        membership: Membership::default(),
+        http: settings.api.clone(),
+        build: env!("CARGO_PKG_VERSION").to_owned(),
+        newest_type: settings.newest_type,
+        volume: 0,
+    }
+}

@@ -1,0 +1,43 @@
+//! Runs the [rollback check](holdfast_consensus::duty::probation) of group 0 before its replica starts.
+
+use super::{Directory, Event, Startup};
+use crate::clock;
+use crate::host_core::Settings;
+use holdfast_consensus::duty::probation::Probation;
+use std::time::Duration;
+
+/// Adds the remedy to the reason for fencing a member.
+pub(crate) fn with_remedy(why: &str, settings: &Settings) -> String {
+    format!(
+        "{why}. The directory is an older copy, or its disk lost synced writes. Stop this node and start it on the \
+         latest state of its directory. If that is not available, {}",
+        settings.remedies.replace_fenced
+    )
+}
+
+impl Startup {
+    /// Hears the other voters, and fences the member if they remember more than its directory has. Returns false if
+    /// the host was asked to stop first.
+    pub(super) fn check_for_rollback<D: Directory>(
+        &self,
+        directory: &mut D,
+    ) -> Result<bool, D::Error> {
+        let (host, me, moved) = (&self.host, directory.identity().member, self.remembered.moved);
+        let election = 1000 * host.settings.timing.election_max_ms;
+        let probation = Probation::start(clock::now(), me, &directory.recovered(), election, moved);
+        let Some(mut probation) = probation else { return Ok(true) };
+        while let Some(remaining) = probation.remaining(clock::now()) {
+            match self.next_event(Duration::from_micros(remaining)) {
+                Some(Event::Hello(hello)) => probation.heard(hello.member),
+                Some(Event::Stop) => return Ok(false),
+                Some(Event::Gone(_)) | None => {}
+            }
+        }
+        if let Some(why) = probation.verdict(&host.peers.told()) {
+            let why = with_remedy(&why, &host.settings);
+            tracing::error!("{why}");
+            directory.fence(&why)?;
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,115 @@
+//! How long certificates are valid, and when somebody should be told.
+
+use super::{Plan, Seen};
+use holdfast_socket::tls::BadFile;
+use rustls::pki_types::CertificateDer;
+use x509_cert::Certificate;
+use x509_cert::der::Decode;
+
+const DAY: u64 = 86_400;
+/// An end that is further away is no news.
+const SOON: u64 = 30 * DAY;
+
+/// When something becomes invalid.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct Expiry {
+    /// `certificate` or `authority`.
+    pub what: &'static str,
+    /// The file.
+    pub file: String,
+    from: u64,
+    /// In seconds of Unix time.
+    pub until: u64,
+}
+
+impl Expiry {
+    /// What to say of it at this time, in seconds, if anything. Certificates that live for days are renewed in
+    /// their last third: that is no news either.
+    pub fn warning(&self, now: u64) -> Option<String> {
+        let Self { what, file, from, until } = self;
+        let soon = SOON.min(until.saturating_sub(*from) / 5);
+        let left = until.saturating_sub(now);
+        if left > soon {
+            return None;
+        }
+        Some(match left {
+            0 => format!(
+                "the {what} in {file} has expired and is rejected: replace the file; no restart is needed"
+            ),
+            _ => format!(
+                "the {what} in {file} expires in {}: replace the file; no restart is needed",
+                span(left)
+            ),
+        })
+    }
+}
+
+/// A time in days, or in smaller units if there are few of them.
+pub(super) fn span(seconds: u64) -> String {
+    match seconds {
+        0..120 => format!("{seconds} s"),
+        120..7200 => format!("{} minutes", seconds / 60),
+        7200..172_800 => format!("{} hours", seconds / 3600),
+        _ => format!("{} days", seconds / DAY),
+    }
+}
+
+/// What can expire. A chain expires with its earliest certificate. Of the CAs, only those that issued the chain
+/// count, and the latest of them: the file holds two while one replaces the other.
+pub(super) fn of(plan: &Plan, seen: &Seen) -> Result<Vec<Expiry>, BadFile> {
+    let mut all = Vec::new();
+    let chain = parsed(&seen.node.identity(&plan.files)?.map(|key| key.cert).unwrap_or_default());
+    if let Some(file) = &plan.files.cert {
+        let first = chain.iter().map(validity).min_by_key(|(_, until)| *until);
+        all.extend(first.map(|(from, until)| ("certificate", file, from, until)));
+    }
+    if let Some(file) = &plan.files.ca {
+        let issued = |ca: &Certificate| {
+            let subject = ca.tbs_certificate().subject();
+            chain.iter().any(|link| link.tbs_certificate().issuer() == subject)
+        };
+        let authorities = parsed(&seen.node.authorities(&plan.files)?);
+        let last = authorities.iter().max_by_key(|ca| (issued(ca), validity(ca).1)).map(validity);
+        all.extend(last.map(|(from, until)| ("authority", file, from, until)));
+    }
+    let expiry = |(what, file, from, until): (_, &std::path::PathBuf, _, _)| Expiry {
+        what,
+        file: file.display().to_string(),
+        from,
+        until,
+    };
+    Ok(all.into_iter().map(expiry).collect())
+}
+
+fn parsed(all: &[CertificateDer<'_>]) -> Vec<Certificate> {
+    all.iter().filter_map(|der| Certificate::from_der(der).ok()).collect()
+}
+
+/// Start and end of a certificate's validity, in seconds of Unix time.
+fn validity(certificate: &Certificate) -> (u64, u64) {
+    let validity = certificate.tbs_certificate().validity();
+    let [from, until] = [validity.not_before, validity.not_after].map(|t| t.to_unix_duration());
+    (from.as_secs(), until.as_secs())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_end_is_told_in_time_and_not_all_the_time() {
+        let expiry = |days: u64| Expiry {
+            what: "certificate",
+            file: "n1.crt".into(),
+            from: 0,
+            until: days * DAY,
+        };
+        let (year, week) = (expiry(365), expiry(7));
+        assert_eq!(year.warning(300 * DAY), None);
+        assert!(year.warning(340 * DAY).is_some_and(|text| text.contains("in 25 days")));
+        assert!(year.warning(366 * DAY).is_some_and(|text| text.contains("has expired")));
+        assert_eq!(week.warning(5 * DAY), None, "it will be renewed");
+        assert!(week.warning(6 * DAY).is_some_and(|text| text.contains("in 24 hours")));
+    }
+}

@@ -1,0 +1,193 @@
+//! A node's TLS: its certificate, the CAs that it trusts, and migration from plaintext.
+//!
+//! Invariants: a reload affects only new connections, and it changes nothing if the new files are unusable or
+//! would make peers reject this node.
+
+mod door;
+mod expiry;
+mod own;
+mod plan;
+mod verifier;
+mod watch;
+
+#[doc(hidden)]
+pub use door::{Entered, HANDSHAKE, NoTls};
+#[doc(hidden)]
+pub use expiry::Expiry;
+#[doc(hidden)]
+pub use own::Names;
+#[doc(hidden)]
+pub use plan::Plan;
+pub(crate) use watch::run as watch;
+
+use crate::clock;
+use crate::config::{ClientCerts, ConfigError, TlsTable, wrong};
+use crate::said::Said;
+use holdfast_socket::tls::{Anchors, BadFile, Material, Tls, provider};
+use rustls::ServerConfig;
+use rustls::pki_types::UnixTime;
+use rustls::server::NoServerSessionStorage;
+use rustls::sign::SingleCertAndKey;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+use verifier::Verifier;
+
+/// What clients may speak behind a handshake, the best first. The binary protocol names none.
+const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
+
+/// A node's TLS configuration, which is reloaded when its files change.
+#[derive(Debug)]
+pub struct Security {
+    plan: Plan,
+    names: Names,
+    current: RwLock<Arc<Current>>,
+    /// For the peers and APIs that this node dials.
+    dialler: Tls,
+    said: Said,
+}
+
+/// What the files held when they were last good.
+#[derive(Debug)]
+struct Current {
+    seen: Seen,
+    http: Arc<ServerConfig>,
+    peers: Arc<ServerConfig>,
+    expiry: Vec<Expiry>,
+}
+
+/// The files of a node and of its clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Seen {
+    node: Material,
+    clients: Material,
+}
+
+impl Security {
+    /// Reads the files that the configuration names; `None` if it names none.
+    ///
+    /// # Errors
+    /// [`ConfigError`] names the key that is missing, or the file that cannot be used.
+    pub fn of(table: &TlsTable) -> Result<Option<Self>, ConfigError> {
+        let Some(plan) = Plan::of(table)? else { return Ok(None) };
+        Self::new(plan).map(Some).map_err(|bad| wrong("tls", bad.to_string()))
+    }
+
+    fn new(plan: Plan) -> Result<Self, BadFile> {
+        let seen = plan.read()?;
+        let dialler = Tls::of(plan.files.clone(), seen.node.clone())?;
+        let current = RwLock::new(Arc::new(Current::of(&plan, seen)?));
+        Ok(Self { plan, names: Names::default(), current, dialler, said: Said::default() })
+    }
+
+    /// Sets the names that this node's certificate must be valid for.
+    #[doc(hidden)]
+    pub fn reached_as(self, names: Names) -> Self {
+        Self { names, ..self }
+    }
+
+    /// Why others will reject this node's certificate.
+    #[doc(hidden)]
+    pub fn warnings(&self) -> Vec<String> {
+        let file = self.plan.files.cert.as_deref();
+        let found = match own::defects(&self.plan, &self.current().seen, &self.names, now()) {
+            Ok(defects) => defects.into_iter().map(|one| BadFile::new(file, one.text)).collect(),
+            Err(bad) => vec![bad],
+        };
+        found.iter().map(|bad| format!("tls.cert: {bad}")).collect()
+    }
+
+    #[doc(hidden)]
+    pub fn plan(&self) -> &Plan {
+        &self.plan
+    }
+
+    /// For whoever dials in the name of this node.
+    #[doc(hidden)]
+    pub fn dialler(&self) -> &Tls {
+        &self.dialler
+    }
+
+    fn current(&self) -> Arc<Current> {
+        Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// How long the certificates are valid.
+    #[doc(hidden)]
+    pub fn expiry(&self) -> Vec<Expiry> {
+        self.current().expiry.clone()
+    }
+
+    /// Uses what the files hold now; true if that is something new.
+    fn look(&self) -> Result<bool, BadFile> {
+        let seen = self.plan.read()?;
+        if seen == self.current().seen {
+            return Ok(false);
+        }
+        let now = now();
+        let in_use = own::defects(&self.plan, &self.current().seen, &self.names, now)?;
+        let new = own::defects(&self.plan, &seen, &self.names, now)?;
+        if let Some(defect) = own::regression(&in_use, &new) {
+            return Err(BadFile::new(self.plan.files.cert.as_deref(), defect.text.clone()));
+        }
+        let current = Arc::new(Current::of(&self.plan, seen)?);
+        self.dialler.take(current.seen.node.clone())?;
+        *self.current.write().unwrap_or_else(PoisonError::into_inner) = current;
+        Ok(true)
+    }
+}
+
+fn now() -> UnixTime {
+    UnixTime::since_unix_epoch(Duration::from_millis(clock::wall_millis()))
+}
+
+impl Current {
+    fn of(plan: &Plan, seen: Seen) -> Result<Self, BadFile> {
+        let mut members = Anchors::default();
+        if plan.files.ca.is_some() {
+            members.add(&plan.files, &seen.node)?;
+        }
+        let mut clients = members.clone();
+        if plan.clients.ca.is_some() {
+            clients.add(&plan.clients, &seen.clients)?;
+        }
+        let http = match plan.client_certs {
+            ClientCerts::None => None,
+            asked => Some(Verifier::new(clients, asked, &plan.files)?),
+        };
+        let http = server(plan, &seen, http, &PROTOCOLS)?;
+        let peers = match plan.files.ca {
+            Some(_) => Some(Verifier::new(members, ClientCerts::Required, &plan.files)?),
+            None => None,
+        };
+        let peers = server(plan, &seen, peers, &[])?;
+        let expiry = expiry::of(plan, &seen)?;
+        Ok(Self { seen, http, peers, expiry })
+    }
+}
+
+fn server(
+    plan: &Plan,
+    seen: &Seen,
+    verifier: Option<Arc<Verifier>>,
+    protocols: &[&[u8]],
+) -> Result<Arc<ServerConfig>, BadFile> {
+    let file = plan.files.cert.as_deref();
+    let key = seen.node.identity(&plan.files)?;
+    let key = key.ok_or_else(|| BadFile::new(file, "a node needs a certificate and its key"))?;
+    let builder = ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .map_err(|e| BadFile::new(file, e.to_string()))?;
+    let verifies_clients = verifier.is_some();
+    let builder = match verifier {
+        Some(verifier) => builder.with_client_cert_verifier(verifier),
+        None => builder.with_no_client_auth(),
+    };
+    let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
+    config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
+    if verifies_clients {
+        // A resumed session skips certificate verification, so it would outlive the client's certificate.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+    }
+    Ok(Arc::new(config))
+}

@@ -1,0 +1,107 @@
+//! What the configuration says of TLS, checked.
+
+use super::Seen;
+use crate::config::{ClientCerts, ConfigError, Plaintext, Ports, TlsTable, path, wrong};
+use holdfast_socket::tls::{BadFile, Files};
+use std::path::PathBuf;
+
+/// What a node is to do.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+pub struct Plan {
+    /// This node's certificate and key, and the authorities of the members.
+    pub files: Files,
+    /// Further authorities of clients.
+    pub(super) clients: Files,
+    pub(super) client_certs: ClientCerts,
+    /// Whether connections without TLS are served as well.
+    pub plaintext: Plaintext,
+    pub(super) ports: Ports,
+}
+
+impl Plan {
+    /// What the keys of `[tls]` come to; `None` without any certificate.
+    ///
+    /// # Errors
+    /// [`ConfigError`] names a key that is missing beside the others.
+    pub fn of(table: &TlsTable) -> Result<Option<Self>, ConfigError> {
+        if *table == TlsTable::default() {
+            return Ok(None);
+        }
+        let whole = |key: &str, file: &Option<PathBuf>| {
+            let given = file.as_ref().filter(|file| !file.as_os_str().is_empty());
+            given.map(|file| path::whole(key, file)).transpose()
+        };
+        let files = Files {
+            ca: whole("tls.ca", &table.ca)?,
+            cert: whole("tls.cert", &table.cert)?,
+            key: whole("tls.key", &table.key)?,
+        };
+        let clients = Files { ca: whole("tls.client_ca", &table.client_ca)?, ..Files::default() };
+        if files.cert.is_none() {
+            let why =
+                "is required when [tls] is configured; set it to this node's certificate file";
+            return Err(wrong("tls.cert", why));
+        }
+        if files.key.is_none() {
+            return Err(wrong("tls.key", "is missing; set it to the private key file of tls.cert"));
+        }
+        let plan = Self {
+            files,
+            clients,
+            client_certs: table.client_certs.unwrap_or_default(),
+            plaintext: table.plaintext.unwrap_or_default(),
+            ports: table.ports.unwrap_or_default(),
+        };
+        if plan.files.ca.is_none() && plan.peers() {
+            let why = "is missing; set it to the CA file that signs the members' certificates, or set \
+                       tls.ports = \"http\"";
+            return Err(wrong("tls.ca", why));
+        }
+        let judges = plan.files.ca.is_some() || plan.clients.ca.is_some();
+        if plan.client_certs != ClientCerts::None && !judges {
+            let why = "is required by tls.client_certs; set it to the CA file that signs the clients' \
+                       certificates";
+            return Err(wrong("tls.client_ca", why));
+        }
+        Ok(Some(plan))
+    }
+
+    /// The value of every key that has one, defaults included.
+    pub fn effective(&self) -> TlsTable {
+        TlsTable {
+            cert: self.files.cert.clone(),
+            key: self.files.key.clone(),
+            ca: self.files.ca.clone(),
+            client_ca: self.clients.ca.clone(),
+            client_certs: Some(self.client_certs),
+            ports: Some(self.ports),
+            plaintext: Some(self.plaintext),
+        }
+    }
+
+    /// True if the port of the clients speaks TLS.
+    pub fn http(&self) -> bool {
+        self.ports != Ports::Peers
+    }
+
+    /// True if the peers speak TLS with each other.
+    pub fn peers(&self) -> bool {
+        self.ports != Ports::Http
+    }
+
+    /// True if a member cannot be reached without a certificate.
+    pub fn demands_certificates(&self) -> bool {
+        self.peers() && self.plaintext == Plaintext::Refuse
+    }
+
+    /// True if others must be told `https://`. While plain text is taken as well, there may be some that could not
+    /// follow.
+    pub fn tells_https(&self) -> bool {
+        self.http() && self.plaintext == Plaintext::Refuse
+    }
+
+    pub(super) fn read(&self) -> Result<Seen, BadFile> {
+        Ok(Seen { node: self.files.read()?, clients: self.clients.read()? })
+    }
+}
