@@ -4,6 +4,14 @@
 //! Depend on this crate to run the metadata store inside your program. To replicate only your own state machine, use
 //! `holdfast-host`, which is much smaller.
 //!
+//! # Features
+//!
+//! All are on by default. Without one, a request or setting that needs it is rejected.
+//!
+//! - `schemas`: JSON Schemas of topics.
+//! - `traces`: OpenTelemetry traces.
+//! - `dev-tls`: certificate generation for `holdfast dev --tls`. TLS with your own certificates needs no feature.
+//!
 //! # Example
 //!
 //! Embed a single-node cluster, write a key and read it back:
@@ -68,6 +76,7 @@ mod streams;
 mod supervisor;
 
 pub mod tls;
+#[cfg_attr(not(feature = "traces"), path = "traces/disabled.rs")]
 mod traces;
 
 pub(crate) use holdfast_client::address;

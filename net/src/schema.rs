@@ -3,35 +3,25 @@
 //! The author of a schema decides what it costs, so each job runs in a child process with limits on CPU time and
 //! memory. References to other documents are rejected and never fetched, and patterns match in linear time.
 
+#[cfg(feature = "schemas")]
 mod evaluate;
+#[cfg(feature = "schemas")]
+mod job;
+#[cfg(feature = "schemas")]
 mod metered;
+#[cfg(feature = "schemas")]
 mod numbers;
+#[cfg(feature = "schemas")]
 mod worker;
 
+#[cfg(feature = "schemas")]
+pub(crate) use job::check;
+#[cfg(feature = "schemas")]
+use job::{Job, spawn_thread};
+#[cfg(feature = "schemas")]
 pub use worker::schema_worker;
 
-use bytes::Bytes;
-use evaluate::{Stage, evaluate};
 use serde::{Deserialize, Serialize};
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::Duration;
-use tokio::sync::Semaphore;
-use tokio::time::timeout;
-
-/// Concurrent jobs, and how long another one waits for its turn.
-static PLACES: Semaphore = Semaphore::const_new(2);
-const PLACE_WITHIN: Duration = Duration::from_secs(5);
-/// Stack of a job: a chain of references can be as long as the schema. Only the used part takes memory.
-const STACK: usize = 512 << 20;
-/// Limits without a worker process: validation time, and the size of a compiled pattern in bytes.
-const IN_PROCESS_WITHIN: Duration = Duration::from_secs(1);
-const IN_PROCESS_PATTERN_SIZE: usize = 256 << 10;
-
-/// A schema to compile, and optionally a document to validate. Both are valid JSON.
-struct Job {
-    schema: Bytes,
-    document: Option<Bytes>,
-}
 
 /// `Ok(None)` if the schema is usable and the document is valid.
 type Outcome = Result<Option<Misfit>, Unchecked>;
@@ -65,106 +55,15 @@ pub(crate) enum Unchecked {
     Failed(String),
 }
 
-/// Compiles the schema, and validates the document if there is one. Both must be valid JSON.
-pub(crate) async fn check(schema: Bytes, document: Option<Bytes>) -> Outcome {
-    let place = timeout(PLACE_WITHIN, PLACES.acquire()).await;
-    let place = place.ok().and_then(Result::ok).ok_or(Unchecked::Busy)?;
-    let job = Job { schema, document };
-    if worker::is_available() {
-        return worker::run(job).await;
-    }
-    let (send, outcome) = tokio::sync::oneshot::channel();
-    let spawned = spawn_thread(move || {
-        let outcome = in_process(&job);
-        drop(place);
-        // The caller may be gone.
-        drop(send.send(outcome));
-    });
-    spawned.map_err(|e| Unchecked::Failed(e.to_string()))?;
-    outcome.await.map_err(|e| Unchecked::Failed(e.to_string()))?
+/// This build cannot check schemas, so it accepts neither a schema nor a document.
+#[cfg(not(feature = "schemas"))]
+pub(crate) async fn check(_schema: bytes::Bytes, _document: Option<bytes::Bytes>) -> Outcome {
+    Err(Unchecked::Failed("this node was built without the `schemas` feature".to_owned()))
 }
 
-fn spawn_thread(run: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
-    let thread = std::thread::Builder::new().name("holdfast-schema".to_owned()).stack_size(STACK);
-    thread.spawn(run).map(drop)
-}
-
-/// Runs a job in a program that embeds a node and does not call [`schema_worker`].
-fn in_process(job: &Job) -> Outcome {
-    let reached = |stage| {
-        if stage == Stage::Validating {
-            metered::limit(IN_PROCESS_WITHIN);
-        }
-    };
-    let run = AssertUnwindSafe(|| evaluate(job, IN_PROCESS_PATTERN_SIZE, reached));
-    catch_unwind(run).unwrap_or_else(|panic| {
-        Err(match panic.is::<metered::TimeIsUp>() {
-            true => Unchecked::TooLong,
-            false => Unchecked::Failed("the schema library panicked".to_owned()),
-        })
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::evaluate::PATTERNS_MAX;
-    use super::{Outcome, Unchecked};
-    use serde_json::{Value, json};
-
-    async fn check(schema: Value, document: Option<Value>) -> Outcome {
-        super::check(schema.to_string().into(), document.map(|it| it.to_string().into())).await
-    }
-
-    #[tokio::test]
-    async fn a_document_fits_or_is_told_where_it_does_not() {
-        let schema = json!({
-            "type": "object", "required": ["id"],
-            "properties": { "id": { "type": "integer" }, "tags": { "items": { "pattern": "^[a-z]+$" } } },
-        });
-        assert_eq!(check(schema.clone(), Some(json!({ "id": 1, "tags": ["a"] }))).await, Ok(None));
-        let found = check(schema.clone(), Some(json!({ "id": 1, "tags": ["a", "B"] }))).await;
-        let misfit = found.expect("checked").expect("B is none");
-        assert_eq!(misfit.at, "/tags/1");
-        assert!(misfit.why.contains("^[a-z]+$"), "{misfit:?}");
-        let missing = check(schema, Some(json!({}))).await.expect("checked").expect("no id");
-        assert!(missing.at.is_empty() && missing.why.contains("id"), "{missing:?}");
-    }
-
-    #[tokio::test]
-    async fn what_cannot_be_checked_within_bounds_is_refused() {
-        for bad in [
-            json!({ "type": "text" }),
-            json!({ "$ref": "http://127.0.0.1:1/schema.json" }),
-            json!({ "$ref": "file:///etc/hostname" }),
-            json!({ "pattern": "(" }),
-            json!({ "pattern": "(a)\\1" }),
-            json!({ "pattern": "((a{100}){100}){100}" }),
-            json!({ "allOf": vec![json!({ "pattern": "a" }); PATTERNS_MAX + 1] }),
-        ] {
-            let found = check(bad.clone(), None).await;
-            assert!(matches!(found, Err(Unchecked::Schema(_))), "{bad}: {found:?}");
-        }
-    }
-
-    #[tokio::test]
-    async fn a_check_without_an_end_is_ended() {
-        // Each item is held against each of many schemas, of which the last one fits.
-        let items = vec![json!({ "a": "b" }); 50_000];
-        let each = |n: usize| json!({ "properties": { "a": { "minLength": n } } });
-        let mut schemas: Vec<Value> = (2..3002).map(each).collect();
-        schemas.push(json!({ "required": ["a"] }));
-        let schema = json!({ "items": { "anyOf": schemas } });
-        assert_eq!(check(schema, Some(Value::from(items))).await, Err(Unchecked::TooLong));
-    }
-
-    #[tokio::test]
-    async fn the_longest_chain_of_references_fits_on_the_stack() {
-        let link = |n: usize| (n.to_string(), json!({ "$ref": format!("#/$defs/{}", n + 1) }));
-        let mut defs: serde_json::Map<_, _> = (0..4000).map(link).collect();
-        defs.insert("4000".to_owned(), json!({ "type": "string" }));
-        let schema = json!({ "$ref": "#/$defs/0", "$defs": defs });
-        assert!(schema.to_string().len() < holdfast_fsm::topics::SCHEMA_MAX);
-        let found = check(schema, Some(json!(1))).await;
-        assert!(matches!(found, Ok(Some(_)) | Err(Unchecked::Schema(_))), "{found:?}");
-    }
+/// Returns `None`, because a build without the `schemas` feature starts no worker process.
+#[cfg(not(feature = "schemas"))]
+#[must_use]
+pub fn schema_worker() -> Option<std::process::ExitCode> {
+    None
 }

@@ -1,0 +1,55 @@
+//! Replaces the module in a build without the `traces` feature. A configuration that asks for traces is rejected.
+
+use crate::config::{ConfigError, TracesTable, wrong};
+use holdfast_consensus::job::Call;
+use holdfast_consensus::message::Outcome;
+use holdfast_host::internal::Steps;
+use hyper::{HeaderMap, Method, StatusCode};
+use std::convert::Infallible;
+use std::sync::{Arc, OnceLock};
+
+pub(crate) enum Traces {}
+pub(crate) enum Followed {}
+
+pub(crate) struct Asked {
+    pub(crate) steps: Arc<OnceLock<Steps>>,
+    never: Infallible,
+}
+
+pub(crate) fn check(table: &TracesTable) -> Result<TracesTable, ConfigError> {
+    if table.endpoint.as_ref().is_some_and(|endpoint| !endpoint.trim().is_empty()) {
+        let why = "is set, but this node was built without the `traces` feature; remove it, or use a full build";
+        return Err(wrong("traces.endpoint", why));
+    }
+    Ok(TracesTable::default())
+}
+
+pub(crate) fn start(_: &TracesTable, _node: &str) -> Result<Option<Traces>, String> {
+    Ok(None)
+}
+
+pub(crate) fn follow(_: &Method, _route: &'static str, _: &HeaderMap) -> Option<Followed> {
+    None
+}
+
+pub(crate) fn call(_: &Call) -> Option<Asked> {
+    None
+}
+
+impl Traces {
+    pub(crate) async fn end(self) {
+        match self {}
+    }
+}
+
+impl Followed {
+    pub(crate) async fn until<T>(self, _: impl Future<Output = T>, _: fn(&T) -> StatusCode) -> T {
+        match self {}
+    }
+}
+
+impl Asked {
+    pub(crate) fn end(self, _: &Outcome) {
+        match self.never {}
+    }
+}
