@@ -1,5 +1,11 @@
 //! Fuzzes the tools that look at a log. See [`holdfast_fuzz::dump`].
 #![forbid(unsafe_code)]
-#![no_main]
+#![cfg_attr(fuzzing, no_main)]
 
+#[cfg(fuzzing)]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| holdfast_fuzz::dump::check(data));
+
+#[cfg(not(fuzzing))]
+fn main() -> Result<(), &'static str> {
+    Err("run this target with `cargo +nightly fuzz run dump`")
+}

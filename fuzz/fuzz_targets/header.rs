@@ -1,5 +1,11 @@
 //! Fuzzes the headers of files. See [`holdfast_fuzz::header`].
 #![forbid(unsafe_code)]
-#![no_main]
+#![cfg_attr(fuzzing, no_main)]
 
+#[cfg(fuzzing)]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| holdfast_fuzz::header::check(data));
+
+#[cfg(not(fuzzing))]
+fn main() -> Result<(), &'static str> {
+    Err("run this target with `cargo +nightly fuzz run header`")
+}

@@ -1,5 +1,11 @@
 //! Fuzzes the decoding of one record. See [`holdfast_fuzz::record`].
 #![forbid(unsafe_code)]
-#![no_main]
+#![cfg_attr(fuzzing, no_main)]
 
+#[cfg(fuzzing)]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| holdfast_fuzz::record::check(data));
+
+#[cfg(not(fuzzing))]
+fn main() -> Result<(), &'static str> {
+    Err("run this target with `cargo +nightly fuzz run record`")
+}

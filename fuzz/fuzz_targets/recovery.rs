@@ -1,5 +1,11 @@
 //! Fuzzes the opening of a log. See [`holdfast_fuzz::recovery`].
 #![forbid(unsafe_code)]
-#![no_main]
+#![cfg_attr(fuzzing, no_main)]
 
+#[cfg(fuzzing)]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| holdfast_fuzz::recovery::check(data));
+
+#[cfg(not(fuzzing))]
+fn main() -> Result<(), &'static str> {
+    Err("run this target with `cargo +nightly fuzz run recovery`")
+}
