@@ -1,0 +1,75 @@
+//! A replicated key-value server with a line protocol. The book's tutorial shows how to run it.
+
+use holdfast_host::{App, AppMachine, Builder, Host, MembershipRequest};
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, env, error::Error, io, time::Duration};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Default, Serialize, Deserialize)]
+struct Kv(BTreeMap<String, String>);
+
+#[derive(Serialize, Deserialize)]
+enum Command {
+    Set { key: String, value: String },
+}
+
+impl App for Kv {
+    type Command = Command;
+    type Reply = Option<String>; // The previous value.
+
+    fn apply(&mut self, command: Command) -> Option<String> {
+        let Command::Set { key, value } = command;
+        self.0.insert(key, value)
+    }
+}
+
+async fn respond(host: &Host<AppMachine<Kv>>, line: &str) -> Result<String, Box<dyn Error>> {
+    Ok(match line.split_whitespace().collect::<Vec<_>>()[..] {
+        ["set", key, value] => {
+            let command = Command::Set { key: key.into(), value: value.into() };
+            format!("ok, was {:?}", host.execute(&command, TIMEOUT).await?)
+        }
+        ["get", key] => format!("{:?}", host.read(|kv| kv.0.get(key).cloned(), TIMEOUT).await?),
+        ["join", name] => {
+            let request = MembershipRequest::Join { name: name.into(), votes: true };
+            format!("{:?}", host.change_members(request, TIMEOUT).await)
+        }
+        ["status"] => match host.status().not_ready() {
+            Some(reason) => format!("not ready: {reason}"),
+            None => format!("ready, leader {}", host.leader().unwrap_or_default()),
+        },
+        _ => return Err("use: set KEY VALUE | get KEY | join NAME | status".into()),
+    })
+}
+
+async fn serve(host: Host<AppMachine<Kv>>, client: TcpStream) -> io::Result<()> {
+    let mut lines = BufReader::new(client).lines();
+    while let Some(line) = lines.next_line().await? {
+        let response = respond(&host, &line).await.unwrap_or_else(|e| format!("error: {e}"));
+        lines.get_mut().write_all(format!("{response}\n").as_bytes()).await?;
+    }
+    Ok(())
+}
+
+#[tokio::main]
+pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+    let setting = |key| env::var(key).map_err(|e| format!("{key}: {e}"));
+    let (name, members) = (setting("KV_NAME")?, setting("KV_MEMBERS")?);
+    let members: Option<Vec<_>> = members.split(',').map(|m| m.split_once('=')).collect();
+    let members = members.ok_or("KV_MEMBERS must be NAME=HOST:PORT,NAME=HOST:PORT,...")?;
+    let clients = TcpListener::bind(setting("KV_CLIENT")?).await?;
+    let host = Builder::new(&name, format!("kv-data/{name}"))
+        .bootstrap(members.iter().any(|(member, _)| *member == name))
+        .initial_members(members)
+        .start_app::<Kv>(TcpListener::bind(setting("KV_PEER")?).await?)
+        .await?;
+    loop {
+        tokio::select! {
+            client = clients.accept() => tokio::spawn(serve(host.clone(), client?.0)),
+            result = host.stopped() => return Ok(result?),
+        };
+    }
+}
