@@ -128,7 +128,8 @@ impl Builder {
     /// Starts a host whose peers connect to `listener`. It returns once the directory and the state machine are open;
     /// [`Host::ready`] waits for the cluster.
     ///
-    /// `open` gets the locked data directory, and should keep its files under `store/` there.
+    /// `open` gets the locked data directory, and should keep its files under `store/` there. It should modify
+    /// nothing, because the member may turn out to be fenced, and its directory is then evidence for the operator.
     ///
     /// # Errors
     /// [`HostError`] if a setting is invalid, or the directory or the state machine cannot be opened.

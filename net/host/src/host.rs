@@ -13,6 +13,7 @@ use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::traits::StateMachine;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -26,11 +27,17 @@ pub struct Host<M: StateMachine> {
     pub(crate) core: Arc<HostCore>,
     view: M::View,
     end: watch::Receiver<Option<End>>,
+    is_stopping: Arc<AtomicBool>,
 }
 
 impl<M: StateMachine> Clone for Host<M> {
     fn clone(&self) -> Self {
-        Self { core: Arc::clone(&self.core), view: self.view.clone(), end: self.end.clone() }
+        Self {
+            core: Arc::clone(&self.core),
+            view: self.view.clone(),
+            end: self.end.clone(),
+            is_stopping: Arc::clone(&self.is_stopping),
+        }
     }
 }
 
@@ -43,10 +50,13 @@ impl<M: StateMachine> AsHost for Host<M> {
 impl<M: StateMachine> Host<M> {
     pub(crate) fn new(core: Arc<HostCore>, view: M::View, running: Running<HostError>) -> Self {
         let (ended, end) = watch::channel(None);
-        tokio::spawn(
-            async move { ended.send_replace(Some(running.join().await.map_err(Arc::new))) },
-        );
-        Self { core, view, end }
+        let host = Arc::clone(&core);
+        tokio::spawn(async move {
+            let result = running.join().await;
+            host.groups.closed().await;
+            ended.send_replace(Some(result.map_err(Arc::new)));
+        });
+        Self { core, view, end, is_stopping: Arc::default() }
     }
 
     /// The name of this member.
@@ -146,7 +156,10 @@ impl<M: StateMachine> Host<M> {
     /// # Errors
     /// As [`Host::stopped`].
     pub async fn stop(&self) -> Result<(), Arc<HostError>> {
-        self.core.stop();
+        // A second request would cut the handover short.
+        if !self.is_stopping.swap(true, Ordering::Relaxed) {
+            self.core.stop();
+        }
         self.stopped().await
     }
 

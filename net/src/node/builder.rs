@@ -163,11 +163,14 @@ impl Running {
             }
         };
         tokio::select! {
-            end = host.join() => end,
-            // Reading a long log is not worth waiting for. The node has promised nothing yet, and an interrupted open
-            // can be repeated.
-            () = stopped_while_opening => Ok(()),
+                   end = host.join() => {
+        node.host.groups.ended().await;
+        end
         }
+                   // Reading a long log is not worth waiting for. The node has promised nothing yet, and an interrupted open
+                   // can be repeated.
+                   () = stopped_while_opening => Ok(()),
+               }
     }
 }
 

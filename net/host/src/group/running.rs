@@ -77,8 +77,14 @@ impl Groups {
         }
     }
 
+    /// Waits until every group that has started has closed its storage.
+    pub(crate) async fn closed(&self) {
+        // The sender lives in `self`.
+        self.open.subscribe().wait_for(|open| open.values().all(Option::is_none)).await.ok();
+    }
+
     /// Waits a limited time for all groups to stop. A group that takes longer replays more at its next start.
-    pub(crate) async fn ended(&self) {
+    pub async fn ended(&self) {
         let mut open = self.open.subscribe();
         if tokio::time::timeout(END_WITHIN, open.wait_for(BTreeMap::is_empty)).await.is_err() {
             tracing::warn!(

@@ -115,6 +115,7 @@ impl<M: StateMachine> Runner<M> {
             progress = status.held.is_none().then_some((status.proved, status.commit));
             let difference = self.replica.compared().contradiction.as_ref();
             divergence = difference.map(|it| it.evidence(&status.membership));
+            self.handle.state.update(|p| (p.phase, p.replica) = (Phase::Stopping, Some(status)));
         }
         drop(inbox);
         self.handle.state.update(|p| p.phase = Phase::Stopping);

@@ -60,6 +60,17 @@ impl Directory for PlainDirectory {
     }
 }
 
+/// Stops a host whose start is cancelled, because nobody would have a handle to it.
+struct StopOnDrop<'a>(Option<&'a HostCore>);
+
+impl Drop for StopOnDrop<'_> {
+    fn drop(&mut self) {
+        if let Some(host) = self.0 {
+            host.stop();
+        }
+    }
+}
+
 /// Starts the core thread, and returns once the state machine is open. `prepare` runs before the replica starts.
 pub(crate) async fn start<M: StateMachine, E: Display>(
     settings: Settings,
@@ -94,7 +105,11 @@ pub(crate) async fn start<M: StateMachine, E: Display>(
             tracing::error!("the host stops: {error}");
         })
     })?;
-    match view.await {
+    let mut cancelled = StopOnDrop(Some(&host));
+    let view = view.await;
+    cancelled.0 = None;
+    drop(cancelled);
+    match view {
         Ok(view) => Ok(Host::new(host, view, running)),
         Err(_) => Err(running.join().await.err().unwrap_or(HostError::Panicked)),
     }
