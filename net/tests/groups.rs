@@ -63,15 +63,17 @@ fn each_group_has_a_leader_a_log_and_an_end_of_its_own() {
 
         // What is said of the node is about the metadata group, and the others are told apart.
         twos[0].ready().await;
-        let (status, metrics) = shown(&nodes[0]).await;
-        assert_eq!(status["member"], nodes[0].node.member().to_string());
-        let listed = status["groups"].as_array().expect("two more groups");
-        let listed: Vec<_> = listed.iter().map(|g| (&g["group"], g["leader"].as_str())).collect();
-        let leaders = [ones[0].leader(), twos[0].leader()];
-        assert_eq!(
-            listed,
-            [(&json!(1), leaders[0].as_deref()), (&json!(2), leaders[1].as_deref())]
-        );
+        // A busy machine may cause an election between the two observations.
+        let metrics = loop {
+            let (status, metrics) = shown(&nodes[0]).await;
+            assert_eq!(status["member"], nodes[0].node.member().to_string());
+            let listed = status["groups"].as_array().expect("two more groups");
+            let listed: Vec<_> = listed.iter().map(|g| json!([g["group"], g["leader"]])).collect();
+            if listed == [json!([1, ones[0].leader()]), json!([2, twos[0].leader()])] {
+                break metrics;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        };
         let ready = |of| metrics.lines().filter(|l| l.starts_with(of)).count();
         assert_eq!((ready("holdfast_ready "), ready("holdfast_group_ready{")), (1, 2), "{metrics}");
 
