@@ -38,7 +38,7 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
     ("fsm/partitions", &["consensus", "disk"]),
     ("fsm/command", &["consensus", "partitions"]),
     ("fsm", &["consensus", "log", "command", "partitions"]),
-    ("fsm/controller", &["consensus", "fsm", "partitions"]),
+    ("fsm/controller", &["consensus", "log", "fsm", "partitions"]),
     ("fsm/durable", &["consensus", "disk", "log"]),
     ("net/socket", &[]),
     // Runs any state machine, so it must not know the metadata store.
