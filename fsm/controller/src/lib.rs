@@ -1,2 +1,21 @@
 //! The leader duties of the Holdfast metadata store, as deterministic state machines.
+//!
+//! This crate exists for the Holdfast node. Applications should not depend on it directly.
+//!
+//! A [`Duty`] receives an [`Observation`] of the node and a view of the store, and returns an
+//! [`Action`] for the host to perform. It reads no clock and uses no socket or thread, so a test can
+//! run hours of it in milliseconds.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | [`expiry`] | deleting keys whose TTL has ended |
 #![forbid(unsafe_code)]
+
+mod duty;
+pub mod expiry;
+mod log_clock;
+mod observation;
+
+pub use duty::{Action, Context, Duty, Event, Notice, Proposal, Reply, Step};
+pub use log_clock::{EntryTime, LogClock};
+pub use observation::{Observation, Peer};

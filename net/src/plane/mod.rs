@@ -8,6 +8,7 @@ pub(crate) mod moves;
 pub(crate) mod partitions;
 pub(crate) mod reaping;
 pub(crate) mod report;
+pub(crate) mod runner;
 pub(crate) mod scene;
 pub(crate) mod takeover;
 pub(crate) mod wishes;

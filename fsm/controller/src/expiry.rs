@@ -1,0 +1,79 @@
+//! Deletes keys whose TTL has ended.
+//!
+//! The leader lists the keys in an entry, and every replica deletes those that are still due at the
+//! log time of that entry. Keys therefore expire on an idle cluster too, in one order with all other
+//! changes.
+
+use crate::{Action, Context, Duty, EntryTime, Event, Observation, Proposal, Reply, Step};
+use holdfast_consensus::{LogId, Micros};
+use holdfast_fsm::expire::{EXPIRED_MAX, Expire, ExpireAnswer, Expired};
+
+/// The pause after an entry that deleted nothing.
+const RETRY: Micros = 1_000_000;
+/// While any key has a TTL, an idle leader writes an empty entry this often. A node that restarts
+/// counts log time from its last entry, so this bounds the time that a restart can lose.
+const RECORD_EVERY: Micros = 5_000_000;
+
+/// The expiry duty. Invariant: a key is never proposed before its TTL ends in log time.
+///
+/// It runs on followers too. Its request asks the host to pass an entry to the
+/// [`LogClock`](crate::LogClock) that provides [`Observation::log_time`].
+#[derive(Debug, Default)]
+pub struct Expiry {
+    /// The applied entry at which `upcoming` was read.
+    read_at: Option<LogId>,
+    /// The keys that expire next, earliest first.
+    upcoming: Vec<(Micros, Expired)>,
+    /// The log time of the last entry.
+    recorded: Micros,
+    /// Whether the proposal in flight lists any keys.
+    is_deleting: bool,
+}
+
+impl Duty for Expiry {
+    type Request = EntryTime;
+    type Response = ();
+    const POLL: Micros = 100_000;
+
+    fn step(&mut self, event: Event<()>, cx: &mut Context<'_>) -> Step<EntryTime> {
+        Ok(match event {
+            Event::Proposed(replies) if self.is_deleting => {
+                Action::Wait(if replies.iter().any(deleted_any) { 0 } else { RETRY })
+            }
+            Event::Proposed(_) => Action::Wait(Self::POLL),
+            _ if cx.observed.is_fenced => Action::Wait(Self::POLL),
+            Event::Timer if self.read_at != Some(cx.observed.applied) => {
+                let read = cx.view.kv_going(EXPIRED_MAX)?;
+                self.read_at = Some(cx.observed.applied);
+                (self.upcoming, self.recorded) = (read.value.keys, read.value.now);
+                Action::Request(EntryTime { index: read.applied, time: self.recorded })
+            }
+            _ => self.decide(cx.observed),
+        })
+    }
+}
+
+impl Expiry {
+    fn decide(&mut self, observed: &Observation) -> Action<EntryTime> {
+        if !observed.is_leader || self.upcoming.is_empty() {
+            return Action::Wait(Self::POLL);
+        }
+        let now = observed.log_time;
+        let due = self.upcoming.iter().take_while(|(expires, _)| *expires <= now);
+        let keys: Vec<Expired> = due.map(|(_, key)| key.clone()).collect();
+        self.is_deleting = !keys.is_empty();
+        if self.is_deleting {
+            self.read_at = None;
+        } else if now >= self.recorded.saturating_add(RECORD_EVERY) {
+            self.recorded = now;
+        } else {
+            return Action::Wait(Self::POLL);
+        }
+        Action::Propose(vec![Proposal::Expire(Expire { keys })])
+    }
+}
+
+fn deleted_any(reply: &Reply) -> bool {
+    let Ok(reply) = reply else { return false };
+    !matches!(ExpireAnswer::decode(reply), Ok(ExpireAnswer::Deleted(0)) | Err(_))
+}

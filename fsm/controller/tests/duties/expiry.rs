@@ -1,0 +1,69 @@
+use crate::host::{Host, SECOND};
+use holdfast_consensus::{Index, Micros};
+use holdfast_controller::expiry::Expiry;
+use holdfast_controller::{Duty, EntryTime, LogClock, Proposal};
+use holdfast_fsm::expire::{EXPIRED_MAX, Expire};
+use holdfast_fsm::transaction::{Operation, Transaction};
+
+fn put_with_ttl(host: &mut Host, key: &str, ttl_ms: u64) {
+    let put =
+        Operation::Put { key: key.to_owned().into(), value: "v".into(), ttl_ms: Some(ttl_ms) };
+    let transaction = Transaction { then: vec![put], ..Transaction::default() };
+    host.commit(transaction.encode(None, 0).expect("encodes"));
+}
+
+fn run(host: &mut Host, expiry: &mut Expiry, duration: Micros) {
+    host.run_with(expiry, duration, |host, entry| {
+        assert_eq!(entry.index, host.observed.applied.index);
+    });
+}
+
+#[test]
+fn a_key_is_never_proposed_early_and_is_deleted_within_one_poll() {
+    let (mut host, mut expiry) = (Host::new(), Expiry::default());
+    // These need more than one entry.
+    let keys: Vec<String> = (0..=EXPIRED_MAX).map(|n| format!("k{n}")).collect();
+    keys.iter().for_each(|key| put_with_ttl(&mut host, key, 3000));
+    put_with_ttl(&mut host, "later", 3001);
+    run(&mut host, &mut expiry, 3 * SECOND);
+    assert_eq!(host.proposed, []);
+    run(&mut host, &mut expiry, Expiry::POLL);
+    assert!(keys.iter().all(|key| host.get(key).is_none()));
+    assert!(host.get("later").is_some());
+    assert_eq!(host.proposed.len(), 2);
+}
+
+#[test]
+fn only_an_unfenced_leader_proposes_and_it_backs_off_after_a_failure() {
+    let (mut host, mut expiry) = (Host::new(), Expiry::default());
+    put_with_ttl(&mut host, "k", 1);
+    for (is_leader, is_fenced) in [(false, false), (true, true)] {
+        (host.observed.is_leader, host.observed.is_fenced) = (is_leader, is_fenced);
+        run(&mut host, &mut expiry, SECOND);
+        assert_eq!(host.proposed, []);
+    }
+    (host.observed.is_fenced, host.has_quorum) = (false, false);
+    run(&mut host, &mut expiry, 3 * SECOND);
+    assert_eq!(host.proposed.len(), 3);
+}
+
+#[test]
+fn an_idle_leader_records_log_time_only_while_a_key_has_a_ttl() {
+    let (mut host, mut expiry) = (Host::new(), Expiry::default());
+    run(&mut host, &mut expiry, 60 * SECOND);
+    put_with_ttl(&mut host, "k", 3_600_000);
+    run(&mut host, &mut expiry, 11 * SECOND);
+    assert_eq!(host.proposed, vec![Proposal::Expire(Expire::default()); 2]);
+}
+
+#[test]
+fn log_time_continues_from_the_last_entry_even_if_that_sets_it_back() {
+    let mut clock = LogClock::default();
+    assert_eq!(clock.at(900), 0);
+    clock.observe(EntryTime { index: Index(7), time: 100 }, 1000);
+    clock.observe(EntryTime { index: Index(7), time: 100 }, 2000);
+    assert_eq!((clock.at(1000), clock.at(1500)), (100, 600));
+    // The next leader had restarted, and counted less time.
+    clock.observe(EntryTime { index: Index(8), time: 150 }, 3000);
+    assert_eq!(clock.at(3010), 160);
+}

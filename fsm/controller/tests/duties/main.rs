@@ -1,0 +1,5 @@
+//! Runs each duty against a real store on an in-memory disk, with a simulated clock.
+#![forbid(unsafe_code)]
+
+mod expiry;
+mod host;
