@@ -4,27 +4,19 @@
 //! There is none until somebody creates the first stream. An entry of the metadata group then names its number, and
 //! every node that applies that entry opens the group.
 
-use crate::clock;
 use crate::group::{Group, GroupError, GroupStatus, open_store};
 use crate::node::{Node, Phase, RealStore};
+use crate::plane::runner::Runner;
 use crate::said::Said;
-use holdfast_consensus::message::Outcome;
-use holdfast_consensus::{Index, Micros};
-use holdfast_fsm::OnceAnswer;
-use holdfast_fsm::streams::{REMOVED_MAX, StreamAnswer, StreamCommand};
+use holdfast_controller::retention::Retention;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Pause between two looks: an event is gone about so long behind its time.
+/// The pause between two checks of which group stores the streams.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Pause before a group is opened again that has stopped, or was refused.
 const AGAIN: Duration = Duration::from_secs(5);
-/// While events wait to expire, an idle leader writes an entry this often. A node that restarts counts log time from
-/// its last entry, so this bounds the time that a restart can lose.
-const ENTRY_EVERY: Micros = 60_000_000;
-/// How long a trim may take before the next look.
-const WITHIN: Duration = Duration::from_secs(5);
 
 /// Where the group stands on this node.
 #[derive(Clone)]
@@ -157,43 +149,8 @@ pub(crate) async fn run(node: Arc<Node>) {
     node.streams().0.send_replace(Standing::None);
 }
 
-/// As long as this node leads the group, has removed what is over. Returns why the group has stopped.
-async fn trim(node: &Node, group: &Group<RealStore>) -> String {
-    // An applied entry, its log time, when that was seen, and the log time from which on something is over.
-    let (mut seen, mut due): ((Index, Micros, Micros), _) = (Default::default(), None);
-    loop {
-        let status = group.status();
-        if let Some(why) = &status.stopped {
-            return why.clone();
-        }
-        if status.replica.applied.last.index != seen.0 {
-            let view = group.view().clone();
-            if let Ok(Ok(read)) = tokio::task::spawn_blocking(move || view.trim_due()).await {
-                (seen, due) = ((read.applied, read.value.0, clock::now()), read.value.1);
-            }
-        }
-        let now = seen.1.saturating_add(clock::now().saturating_sub(seen.2));
-        if status.leads()
-            && due.is_some_and(|due| due.min(seen.1.saturating_add(ENTRY_EVERY)) <= now)
-            && let Ok(command) = StreamCommand::Trim.encode(None, node.request_id())
-        {
-            match group.propose_unique(command, WITHIN).await {
-                Outcome::Committed { result, .. } => {
-                    seen.0 = Index(0);
-                    if has_left_more(&result) {
-                        continue;
-                    }
-                }
-                // Whoever leads by then looks again.
-                other => tracing::debug!("events that are over stay for a moment: {other:?}"),
-            }
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
-}
-
-/// True of the answer to a trim that has removed as much as one may.
-fn has_left_more(result: &[u8]) -> bool {
-    let Ok(OnceAnswer::Done(answer)) = OnceAnswer::decode(result) else { return false };
-    matches!(StreamAnswer::decode(&answer), Ok(StreamAnswer::Trimmed(n)) if n as usize >= REMOVED_MAX)
+/// Runs the [`Retention`] duty until the group stops, and returns why it stopped.
+async fn trim(node: &Arc<Node>, group: &Group<RealStore>) -> String {
+    Runner::new(node, Retention::default()).in_group(group).run().await;
+    group.status().stopped.clone().unwrap_or_else(|| "the node is stopping".to_owned())
 }

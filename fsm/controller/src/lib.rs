@@ -9,12 +9,14 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`expiry`] | deleting keys whose TTL has ended |
+//! | [`retention`] | removing old stream events |
 #![forbid(unsafe_code)]
 
 mod duty;
 pub mod expiry;
 mod log_clock;
 mod observation;
+pub mod retention;
 
 pub use duty::{Action, Context, Duty, Event, Notice, Proposal, Reply, Step};
 pub use log_clock::{EntryTime, LogClock};

@@ -3,3 +3,4 @@
 
 mod expiry;
 mod host;
+mod retention;
