@@ -10,12 +10,16 @@
 //! |---|---|
 //! | [`expiry`] | deleting keys whose TTL has ended |
 //! | [`retention`] | removing old stream events |
+//! | [`reaping`] | removing tombstones that no node needs |
+//! | [`records`] | the records stored under reserved keys |
 #![forbid(unsafe_code)]
 
 mod duty;
 pub mod expiry;
 mod log_clock;
 mod observation;
+pub mod reaping;
+pub mod records;
 pub mod retention;
 
 pub use duty::{Action, Context, Duty, Event, Notice, Proposal, Reply, Step};

@@ -3,4 +3,6 @@
 
 mod expiry;
 mod host;
+mod reaping;
+mod records;
 mod retention;

@@ -1,0 +1,53 @@
+//! The JSON records that the store keeps under reserved keys.
+//!
+//! They are ordinary keys, so backups include them and older builds replicate them. Digests,
+//! snapshots and rolling upgrades depend on their exact bytes, which golden tests pin.
+//!
+//! | key under `_holdfast/` | record |
+//! |---|---|
+//! | `members` | [`Rules`] |
+
+mod rules;
+
+pub use rules::{Joining, Kept, Rules, SILENCE_MIN};
+
+use crate::{Context, Notice};
+use bytes::Bytes;
+use holdfast_fsm::{ReadError, View};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// The encoding of a record.
+pub trait Codec: Serialize + DeserializeOwned {
+    /// Returns the bytes to store.
+    fn encode(&self) -> Bytes {
+        serde_json::to_vec(self).expect("the maps in a record have string keys").into()
+    }
+
+    /// Decodes stored bytes.
+    ///
+    /// # Errors
+    /// If they are not a valid record of this type.
+    fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
+        serde_json::from_slice(bytes)
+    }
+}
+
+/// Returns the bytes stored under a key.
+pub(crate) fn stored(view: &View, key: &str) -> Result<Option<Bytes>, ReadError> {
+    Ok(view.kv_get(key.as_bytes())?.value.map(|row| row.value))
+}
+
+/// Like [`stored`], and warns if the record is invalid. `command` is the command that rewrites it.
+fn checked<T: Codec>(
+    cx: &mut Context<'_>,
+    key: &'static str,
+    command: &str,
+) -> Result<Option<Bytes>, ReadError> {
+    let bytes = stored(cx.view, key)?;
+    if let Some(Err(why)) = bytes.as_deref().map(T::decode) {
+        let text = format!("the key {key} cannot be parsed ({why}); rewrite it with `{command}`");
+        cx.notices.push(Notice::Persistent { subject: key, text });
+    }
+    Ok(bytes)
+}
