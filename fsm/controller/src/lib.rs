@@ -11,6 +11,8 @@
 //! | [`expiry`] | deleting keys whose TTL has ended |
 //! | [`retention`] | removing old stream events |
 //! | [`reaping`] | removing tombstones that no node needs |
+//! | [`placement`] | assigning owners to new partitions |
+//! | [`ownership`] | the summary of ownership from which moves are planned |
 //! | [`records`] | the records stored under reserved keys |
 #![forbid(unsafe_code)]
 
@@ -18,6 +20,8 @@ mod duty;
 pub mod expiry;
 mod log_clock;
 mod observation;
+pub mod ownership;
+pub mod placement;
 pub mod reaping;
 pub mod records;
 pub mod retention;

@@ -6,9 +6,14 @@
 //! | key under `_holdfast/` | record |
 //! |---|---|
 //! | `members` | [`Rules`] |
+//! | `partitions` | [`PartitionGoals`] |
+//! | `brokers/` | [`brokers::Registration`] and its lease |
 
+pub mod brokers;
+mod goals;
 mod rules;
 
+pub use goals::{Drain, PartitionGoals};
 pub use rules::{Joining, Kept, Rules, SILENCE_MIN};
 
 use crate::{Context, Notice};

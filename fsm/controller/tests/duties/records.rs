@@ -39,3 +39,36 @@ fn unknown_rules_are_ignored_and_invalid_rules_allow_nothing() {
     let invalid = Rules::parse(br#"{"join":"voter","keep_tombstones_ms":"90d"}"#);
     assert_eq!(invalid, Rules { keep_tombstones_ms: Kept(None), ..Rules::default() });
 }
+
+#[test]
+fn broker_registrations_keep_their_bytes() {
+    use holdfast_controller::records::brokers::{Registration, lease_key, record_key};
+    assert_eq!(record_key("n1"), "_holdfast/brokers/record/n1");
+    assert_eq!(lease_key("n1"), "_holdfast/brokers/lease/n1");
+    let (instance, address, build) = ("a".into(), "b:9".into(), "1.0".into());
+    assert_golden(
+        &Registration { member: 7, instance, address, build, lease_ms: 30_000 },
+        r#"{"member":7,"instance":"a","address":"b:9","build":"1.0","lease_ms":30000}"#,
+    );
+    assert_eq!(Registration::parse(b"?"), Registration::default());
+}
+
+#[test]
+fn partition_goals_keep_their_bytes_and_the_fields_of_later_builds() {
+    use holdfast_controller::records::{Drain, PartitionGoals};
+    assert_eq!(PartitionGoals::KEY, "_holdfast/partitions");
+    let mut goals = PartitionGoals::parse(Some(b"?"));
+    assert_golden(&goals, r#"{"draining":{},"rebalance":false}"#);
+    let drain = Drain::of("n3", &crate::host::voters([3]), ["0f".to_owned()].into());
+    goals.draining.insert("n3".into(), drain);
+    goals.rebalance = true;
+    assert_golden(
+        &goals,
+        r#"{"draining":{"n3":{"member":"0000000000000003","lost_disks":["0f"]}},"rebalance":true}"#,
+    );
+    let later = br#"{"z":{"b":1,"a":2},"moon":"full","draining":{"n1":{"why":"old","by":"me"}}}"#;
+    assert_golden(
+        &PartitionGoals::parse(Some(later)),
+        r#"{"draining":{"n1":{"member":null,"lost_disks":[],"by":"me","why":"old"}},"rebalance":false,"moon":"full","z":{"a":2,"b":1}}"#,
+    );
+}

@@ -1,0 +1,119 @@
+//! An operator's goals for partition placement: nodes to drain, and an even spread.
+
+use super::{Codec, checked, stored};
+use crate::Context;
+use bytes::Bytes;
+use holdfast_consensus::Membership;
+use holdfast_fsm::records::Owner;
+use holdfast_fsm::{ReadError, View};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Fields that a later build wrote. They are kept when the record is rewritten.
+type UnknownFields = BTreeMap<String, Value>;
+
+/// Sorts nested objects too, so that the bytes do not depend on whether some other crate enables the
+/// `preserve_order` feature of `serde_json`.
+fn sorted<'de, D: Deserializer<'de>>(from: D) -> Result<UnknownFields, D::Error> {
+    let mut fields = UnknownFields::deserialize(from)?;
+    fields.values_mut().for_each(Value::sort_all_objects);
+    Ok(fields)
+}
+
+/// A request that a node should own no partitions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Drain {
+    /// The id of the member that had the name. A later member with that name is not drained.
+    pub member: Option<String>,
+    /// The ids of the node's permanently lost volumes. Their partitions move without their records.
+    pub lost_disks: BTreeSet<String>,
+    #[serde(flatten, deserialize_with = "sorted")]
+    unknown: UnknownFields,
+}
+
+/// The goals that the leader pursues.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PartitionGoals {
+    /// The draining nodes, by name.
+    pub draining: BTreeMap<String, Drain>,
+    /// Whether a rebalance is in progress. The leader clears it once the spread is even.
+    pub rebalance: bool,
+    #[serde(flatten, deserialize_with = "sorted")]
+    unknown: UnknownFields,
+}
+
+fn ids<'a>(name: &'a str, members: &'a Membership) -> impl Iterator<Item = String> + 'a {
+    members.names.iter().filter(move |(_, it)| *it == name).map(|(member, _)| member.to_string())
+}
+
+impl Drain {
+    /// Returns a request to drain the member that has this name now.
+    #[must_use]
+    pub fn of(name: &str, members: &Membership, lost_disks: BTreeSet<String>) -> Self {
+        Self { member: ids(name, members).next(), lost_disks, unknown: UnknownFields::new() }
+    }
+
+    /// True unless the name now belongs to another member.
+    fn applies(&self, name: &str, members: &Membership) -> bool {
+        let mut ids = ids(name, members).peekable();
+        ids.peek().is_none() || ids.any(|id| self.member == Some(id))
+    }
+}
+
+impl Codec for PartitionGoals {}
+
+impl PartitionGoals {
+    /// The key of the record.
+    pub const KEY: &str = "_holdfast/partitions";
+
+    /// Decodes the record. An absent or invalid record sets no goals.
+    #[must_use]
+    pub fn parse(stored: Option<&[u8]>) -> Self {
+        stored.and_then(|bytes| Self::decode(bytes).ok()).unwrap_or_default()
+    }
+
+    /// Reads the goals from the local replica.
+    ///
+    /// # Errors
+    /// If the store cannot be read.
+    pub fn read(view: &View) -> Result<Self, ReadError> {
+        Ok(Self::parse(stored(view, Self::KEY)?.as_deref()))
+    }
+
+    /// Like [`PartitionGoals::read`], and also returns the stored bytes and warns if they are invalid.
+    pub(crate) fn load(cx: &mut Context<'_>) -> Result<(Option<Bytes>, Self), ReadError> {
+        let bytes = checked::<Self>(cx, Self::KEY, "holdfast node drain")?;
+        let goals = Self::parse(bytes.as_deref());
+        Ok((bytes, goals))
+    }
+
+    /// Drops the drains of nodes whose names now belong to other members.
+    pub fn retain(&mut self, members: &Membership) {
+        self.draining.retain(|name, drain| drain.applies(name, members));
+    }
+
+    /// True if this node should own no partitions.
+    #[must_use]
+    pub fn drains(&self, name: &str) -> bool {
+        self.draining.contains_key(name)
+    }
+
+    /// True if an operator has declared this volume permanently lost.
+    #[must_use]
+    pub fn is_lost(&self, owner: &Owner) -> bool {
+        let drain = self.draining.get(&owner.node);
+        drain.is_some_and(|drain| drain.lost_disks.contains(&owner.volume.to_string()))
+    }
+
+    /// Withdraws that declaration for the volumes in `live`. Their nodes keep draining.
+    pub fn clear_lost(&mut self, live: &[Owner]) {
+        for owner in live {
+            if let Some(drain) = self.draining.get_mut(&owner.node) {
+                drain.lost_disks.remove(&owner.volume.to_string());
+            }
+        }
+    }
+}

@@ -1,0 +1,47 @@
+use crate::host::{Host, SECOND};
+use holdfast_consensus::MemberId;
+use holdfast_controller::Duty;
+use holdfast_controller::placement::Placement;
+use holdfast_controller::records::PartitionGoals;
+use holdfast_controller::records::brokers::record_key;
+
+/// Creates a topic with six partitions and returns the spread after this many polls.
+fn spread_after(prepare: impl FnOnce(&mut Host), polls: u64) -> [usize; 3] {
+    let mut host = Host::new();
+    host.create_topic("t", 6);
+    prepare(&mut host);
+    host.run(&mut Placement::default(), polls * Placement::POLL);
+    host.spread()
+}
+
+#[test]
+fn only_a_ready_leader_assigns_partitions_and_it_spreads_them_evenly() {
+    assert_eq!(spread_after(|_| (), 1), [2, 2, 2]);
+    assert_eq!(spread_after(|host| host.observed.is_leader = false, 20), [0, 0, 0]);
+    assert_eq!(spread_after(|host| host.observed.is_ready = false, 20), [0, 0, 0]);
+}
+
+#[test]
+fn a_member_that_has_not_responded_recently_gets_no_partitions() {
+    let silent_for = |silent| spread_after(|host| host.set_peer(3, true, silent), 20);
+    assert_eq!(silent_for(Some(SECOND)), [2, 2, 2]);
+    assert_eq!([Some(SECOND + 1), None].map(silent_for), [[3, 3, 0]; 2]);
+}
+
+#[test]
+fn assignment_waits_for_connecting_members_but_not_for_killed_ones() {
+    assert_eq!(spread_after(|host| host.set_peer(3, false, Some(0)), 1), [3, 3, 0]);
+    assert_eq!(spread_after(|host| host.set_peer(3, true, None), 10), [0, 0, 0]);
+    assert_eq!(spread_after(|host| host.observed.accepted.clear(), 10), [0, 0, 0]);
+    assert_eq!(spread_after(|host| host.observed.accepted.clear(), 11), [6, 0, 0]);
+}
+
+#[test]
+fn draining_nodes_and_nodes_with_dead_brokers_get_no_partitions() {
+    let drain = |member| format!(r#"{{"draining":{{"n2":{{"member":"{}"}}}}}}"#, MemberId(member));
+    assert_eq!(spread_after(|host| host.put(PartitionGoals::KEY, drain(2)), 1), [3, 0, 3]);
+    assert_eq!(spread_after(|host| host.put(record_key("n3"), r#"{"member":3}"#), 1), [3, 3, 0]);
+    // Neither applies to a later member with the same name.
+    assert_eq!(spread_after(|host| host.put(PartitionGoals::KEY, drain(9)), 1), [2, 2, 2]);
+    assert_eq!(spread_after(|host| host.put(record_key("n3"), r#"{"member":9}"#), 1), [2, 2, 2]);
+}
