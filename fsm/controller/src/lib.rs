@@ -13,12 +13,14 @@
 //! | [`reaping`] | removing tombstones that no node needs |
 //! | [`placement`] | assigning owners to new partitions |
 //! | [`ownership`] | the summary of ownership from which moves are planned |
+//! | [`moves`] | draining nodes and rebalancing partitions |
 //! | [`records`] | the records stored under reserved keys |
 #![forbid(unsafe_code)]
 
 mod duty;
 pub mod expiry;
 mod log_clock;
+pub mod moves;
 mod observation;
 pub mod ownership;
 pub mod placement;

@@ -3,6 +3,7 @@
 
 mod expiry;
 mod host;
+mod moves;
 mod placement;
 mod reaping;
 mod records;

@@ -1,0 +1,260 @@
+//! Moves partitions off draining nodes, and towards an even spread on request.
+//!
+//! The duty is level-triggered, so a new leader continues the work of the previous one. A pass by a
+//! deposed leader is harmless: each command names the placement or move that it is based on, and the
+//! store rejects the command if that has changed.
+//!
+//! A few partitions move at a time. A broker copies their records and completes each move. The
+//! target node completes the move of an empty partition.
+
+use crate::duty::answer;
+use crate::ownership::Ownership;
+use crate::records::{Codec, PartitionGoals, brokers};
+use crate::{Action, Context, Duty, Event, Notice, Proposal, Reply, Step};
+use bytes::Bytes;
+use holdfast_consensus::{Membership, Micros, Term};
+use holdfast_fsm::command::{AbortMove, CompleteMove, PartitionRef, SetTarget};
+use holdfast_fsm::records::{Assignment, Owner};
+use holdfast_fsm::{Answer, Command};
+use holdfast_partitions::moves::Move;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::time::Duration;
+
+/// The pause after a pass is at least this many times as long as the pass.
+const REST: u64 = 4;
+/// The maximum number of partitions that move at a time.
+const CONCURRENT_MOVES: usize = 16;
+/// How long an owner that was declared lost must be silent before its records are abandoned.
+pub const LOST_AFTER: Duration = Duration::from_secs(5);
+/// A move to a node that has been silent for this long is aborted, so that another node can take
+/// the partition.
+const ABORT_AFTER: Duration = Duration::from_secs(30);
+
+/// The drain and rebalance duty.
+///
+/// Invariants: a leader plans only after a barrier in its own term. A move is completed without its
+/// records only if an operator declared the volume lost and this leader has observed it silent for
+/// [`LOST_AFTER`] without interruption.
+#[derive(Debug, Default)]
+pub struct Moves {
+    /// The term in which a barrier last succeeded.
+    confirmed: Option<Term>,
+    memory: Memory,
+    in_flight: Option<InFlight>,
+}
+
+/// What a leader remembers between consecutive passes. A skipped or failed pass clears it, because a
+/// silent owner may have responded in the gap.
+#[derive(Debug, Default)]
+struct Memory {
+    silent_since: BTreeMap<Owner, Micros>,
+    /// The inputs of the last pass, if it found nothing to do.
+    settled: Option<Inputs>,
+}
+
+/// A change to any of these calls for a new pass.
+#[derive(Debug, PartialEq, Eq)]
+struct Inputs {
+    goals: PartitionGoals,
+    members: Membership,
+    live: Vec<Owner>,
+    dead_brokers: BTreeSet<String>,
+    placement_changes: u64,
+}
+
+#[derive(Debug)]
+enum InFlight {
+    Barrier(Term),
+    /// Records that volumes which were declared lost have returned.
+    VolumesReturned,
+    Pass {
+        started: Micros,
+        ends_rebalance: bool,
+    },
+}
+
+impl Duty for Moves {
+    type Request = Infallible;
+    type Response = Infallible;
+    const POLL: Micros = 200_000;
+
+    fn step(&mut self, event: Event<Infallible>, cx: &mut Context<'_>) -> Step<Infallible> {
+        let observed = cx.observed;
+        match (event, self.in_flight.take()) {
+            (Event::Confirmed, Some(InFlight::Barrier(term))) => self.confirmed = Some(term),
+            (Event::Timer, Some(InFlight::Barrier(_))) => {}
+            (Event::Proposed(replies), Some(InFlight::VolumesReturned)) => {
+                if !goals_stored(&replies) {
+                    self.memory = Memory::default();
+                }
+            }
+            (Event::Proposed(replies), Some(InFlight::Pass { started, ends_rebalance })) => {
+                log_progress(&replies, ends_rebalance, cx);
+                let took = observed.now.saturating_sub(started).min(Self::TIMEOUT);
+                return Ok(Action::Wait(Self::POLL.max(REST * took)));
+            }
+            _ if observed.is_new_leader() => {}
+            _ if !(observed.is_leader && observed.is_ready) => *self = Self::default(),
+            _ if self.confirmed != Some(observed.term) => {
+                *self =
+                    Self { in_flight: Some(InFlight::Barrier(observed.term)), ..Self::default() };
+                return Ok(Action::Barrier);
+            }
+            _ => return self.pass(cx),
+        }
+        Ok(Action::Wait(Self::POLL))
+    }
+}
+
+impl Moves {
+    fn pass(&mut self, cx: &mut Context<'_>) -> Step<Infallible> {
+        let (observed, idle) = (cx.observed, Ok(Action::Wait(Self::POLL)));
+        let mut memory = std::mem::take(&mut self.memory);
+        // Read the inputs before the rows, so that a concurrent change triggers another pass.
+        let placement_changes = cx.view.placement_changes();
+        let (stored, goals) = PartitionGoals::load(cx)?;
+        if !goals.rebalance && goals.draining.is_empty() {
+            return idle;
+        }
+        let (members, live) = (observed.membership.clone(), observed.live_owners());
+        let dead_brokers = brokers::dead(cx.view)?;
+        let inputs = Inputs { goals, members, live, dead_brokers, placement_changes };
+        if memory.settled.as_ref() == Some(&inputs) {
+            self.memory = memory;
+            return idle;
+        }
+        let (ownership, live) = (Ownership::read(cx.view, &inputs.members)?, &inputs.live);
+        memory.observe_silence(&ownership, live, observed.now);
+        let mut goals = inputs.goals.clone();
+        let (mut commands, mut is_settled) = (Vec::new(), false);
+        if live.iter().any(|owner| ownership.wishes.is_lost(owner)) {
+            // This is stored before anything moves. Otherwise a later short outage of the volume
+            // would count as its loss.
+            goals.clear_lost(live);
+            self.in_flight = Some(InFlight::VolumesReturned);
+        } else {
+            commands = plan(&ownership, live, &|owner| memory.silence(owner, observed.now), cx);
+            let is_still = commands.is_empty() && ownership.moving.is_empty();
+            let ends_rebalance = is_still && ownership.wishes.rebalance;
+            goals.rebalance &= !ends_rebalance;
+            // Drop the drained nodes that have left the cluster, so that the record stays small.
+            goals.draining.retain(|name, _| {
+                inputs.members.names.values().any(|member| member == name)
+                    || ownership.owned_by(name) > 0
+            });
+            is_settled = is_still && !ends_rebalance && goals == inputs.goals;
+            self.in_flight = Some(InFlight::Pass { started: observed.now, ends_rebalance });
+        }
+        if goals != inputs.goals {
+            commands.insert(0, store_goals(stored, &goals));
+        }
+        self.memory = Memory { settled: is_settled.then_some(inputs), ..memory };
+        Ok(Action::Propose(commands.into_iter().map(Proposal::Command).collect()))
+    }
+}
+
+impl Memory {
+    fn observe_silence(&mut self, ownership: &Ownership, live: &[Owner], now: Micros) {
+        let owners = ownership.owned.keys().chain(ownership.held.keys());
+        let silent = owners.filter(|owner| !live.contains(owner));
+        let since = |owner: &Owner| self.silent_since.get(owner).copied().unwrap_or(now);
+        self.silent_since = silent.map(|owner| (owner.clone(), since(owner))).collect();
+    }
+
+    fn silence(&self, owner: &Owner, now: Micros) -> Duration {
+        let since = self.silent_since.get(owner).copied().unwrap_or(now);
+        Duration::from_micros(now.saturating_sub(since))
+    }
+}
+
+/// Returns the commands that abort, force and start moves.
+fn plan(
+    ownership: &Ownership,
+    live: &[Owner],
+    silence: &dyn Fn(&Owner) -> Duration,
+    cx: &mut Context<'_>,
+) -> Vec<Command> {
+    let goals = &ownership.wishes;
+    let (mut commands, mut active) = (Vec::new(), 0);
+    for row in &ownership.moving {
+        let Some(target) = &row.target else { continue };
+        let (from, to, incarnation) = (&row.owner, &target.owner, target.stamp.incarnation);
+        // Any other move was requested by an operator, who also decides when to abort it.
+        let serves_goal = goals.rebalance || goals.drains(&from.node);
+        let target_failed = silence(to) >= ABORT_AFTER || ownership.dead.contains(&to.node);
+        if goals.drains(&to.node) || serves_goal && target_failed {
+            commands.push(abort(row, incarnation));
+        } else if goals.is_lost(from) && silence(from) >= LOST_AFTER && live.contains(to) {
+            cx.notices.push(Notice::Warning(format!(
+                "{} takes over partition {} of {} without the records of {}, which is lost",
+                to.node, row.partition, row.topic.name, from.node
+            )));
+            commands.push(complete(row, incarnation, 0, true));
+        }
+        // A move that waits for an unavailable node must not block the others.
+        active += usize::from((live.contains(from) || goals.is_lost(from)) && live.contains(to));
+    }
+    let room = CONCURRENT_MOVES.saturating_sub(active);
+    let mut moves = ownership.drained(live, room);
+    if moves.is_empty() && goals.rebalance {
+        moves = ownership.rebalanced(live, room);
+    }
+    commands.extend(moves.into_iter().map(start));
+    commands
+}
+
+/// If the record has changed since it was read, the command fails and the next pass decides again.
+fn store_goals(expected: Option<Bytes>, goals: &PartitionGoals) -> Command {
+    Command::KvCas { key: PartitionGoals::KEY.into(), expected, value: goals.encode() }
+}
+
+fn goals_stored(replies: &[Reply]) -> bool {
+    replies.first().and_then(answer) == Some(Answer::KvStored)
+}
+
+fn log_progress(replies: &[Reply], ends_rebalance: bool, cx: &mut Context<'_>) {
+    if ends_rebalance && goals_stored(replies) {
+        cx.notices.push(Notice::Info("the partitions are spread evenly".to_owned()));
+    }
+    let count = moves_changed(replies);
+    if count > 0 {
+        cx.notices.push(Notice::Info(format!("took {count} steps to move partitions")));
+    }
+}
+
+/// Returns the number of moves that were started, completed or aborted.
+pub(crate) fn moves_changed(replies: &[Reply]) -> usize {
+    use Answer::{MoveAborted, MoveCompleted, MoveStarted};
+    let answers = replies.iter().filter_map(answer);
+    answers
+        .filter(|it| matches!(it, MoveStarted { .. } | MoveCompleted { .. } | MoveAborted { .. }))
+        .count()
+}
+
+/// Returns the reference by which commands name the partition of a row.
+#[must_use]
+pub fn partition_ref(row: &Assignment) -> PartitionRef {
+    let (topic, incarnation) = (row.topic.name.clone(), row.topic.incarnation);
+    PartitionRef { topic, incarnation, partition: row.partition }
+}
+
+fn start(Move { of, to, .. }: Move) -> Command {
+    Command::SetTarget(SetTarget {
+        of: PartitionRef { topic: of.topic, incarnation: of.incarnation, partition: of.partition },
+        placed: of.placed,
+        target: to,
+    })
+}
+
+/// Returns the command that aborts a move of this partition.
+#[must_use]
+pub fn abort(row: &Assignment, incarnation: u64) -> Command {
+    Command::AbortMove(AbortMove { of: partition_ref(row), incarnation })
+}
+
+/// Returns the command that completes a move of this partition.
+#[must_use]
+pub fn complete(row: &Assignment, incarnation: u64, length: u64, forced: bool) -> Command {
+    Command::CompleteMove(CompleteMove { of: partition_ref(row), incarnation, length, forced })
+}

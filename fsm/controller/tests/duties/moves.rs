@@ -1,0 +1,141 @@
+use crate::host::{Host, SECOND, owner, voters};
+use holdfast_consensus::Term;
+use holdfast_controller::Duty;
+use holdfast_controller::moves::{Moves, complete};
+use holdfast_controller::records::brokers::record_key;
+use holdfast_controller::records::{Codec, Drain, PartitionGoals};
+use holdfast_fsm::records::VolumeId;
+
+fn goals(host: &Host) -> PartitionGoals {
+    PartitionGoals::read(&host.view).expect("read")
+}
+
+/// Drains node `n` and declares these volumes lost.
+fn drain(host: &mut Host, n: u64, lost: &[u128]) {
+    let (mut goals, name) = (goals(host), owner(n).node);
+    let lost = lost.iter().map(|volume| VolumeId(*volume).to_string()).collect();
+    goals.draining.insert(name.clone(), Drain::of(&name, &host.observed.membership, lost));
+    host.put(PartitionGoals::KEY, goals.encode());
+}
+
+/// Returns the source and target node of each move in progress.
+fn moving(host: &Host) -> Vec<(String, String)> {
+    let rows = host.assignments().into_iter();
+    rows.filter_map(|row| Some((row.owner.node, row.target?.owner.node))).collect()
+}
+
+/// Runs the duty while a broker completes every move. The leader changes after each batch.
+fn run_with_broker(host: &mut Host) {
+    for _ in 0..6 {
+        host.observed.term.0 += 1;
+        host.run(&mut Moves::default(), SECOND);
+        assert!(moving(host).len() <= 16);
+        for row in host.assignments() {
+            if let Some(target) = &row.target {
+                host.write([complete(&row, target.stamp.incarnation, 0, false)]);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_drained_node_ends_with_no_partitions_and_is_forgotten_after_it_leaves() {
+    let mut host = Host::new();
+    host.place("t", 40, 3, None);
+    drain(&mut host, 3, &[]);
+    run_with_broker(&mut host);
+    assert_eq!(host.spread(), [20, 20, 0]);
+    assert!(goals(&host).drains("n3"));
+    host.configure(voters(1..=2));
+    host.run(&mut Moves::default(), SECOND);
+    assert_eq!(goals(&host), PartitionGoals::default());
+}
+
+#[test]
+fn a_rebalance_ends_with_an_even_spread() {
+    let mut host = Host::new();
+    host.place("t", 39, 1, None);
+    host.put(PartitionGoals::KEY, r#"{"rebalance":true}"#);
+    run_with_broker(&mut host);
+    assert_eq!((host.spread(), goals(&host).rebalance), ([13, 13, 13], false));
+}
+
+#[test]
+fn a_leader_plans_only_after_a_barrier_in_its_own_term() {
+    let (mut host, mut moves) = (Host::new(), Moves::default());
+    host.run(&mut moves, SECOND);
+    host.place("t", 1, 3, None);
+    (host.observed.term, host.has_quorum) = (Term(2), false);
+    drain(&mut host, 3, &[]);
+    host.run(&mut moves, SECOND);
+    assert_eq!(host.proposed, []);
+    // A new leader also waits for the voters that have not responded yet.
+    (host.observed.leader_since, host.has_quorum) = (Some(host.observed.now), true);
+    host.set_peer(2, true, None);
+    host.run(&mut moves, SECOND);
+    assert_eq!(host.proposed, []);
+    host.run(&mut moves, SECOND);
+    assert_eq!(moving(&host).len(), 1);
+}
+
+#[test]
+fn moves_off_an_unavailable_node_do_not_block_other_moves() {
+    let (mut host, mut moves) = (Host::new(), Moves::default());
+    host.place("a", 16, 3, Some(1));
+    host.place("b", 24, 2, None);
+    drain(&mut host, 2, &[]);
+    drain(&mut host, 3, &[]);
+    host.run(&mut moves, SECOND);
+    assert_eq!(host.proposed, []);
+    host.set_peer(3, false, None);
+    host.run(&mut moves, 60 * SECOND);
+    assert_eq!((moving(&host).len(), host.spread()), (32, [0, 24, 16]));
+}
+
+#[test]
+fn a_drain_aborts_its_moves_to_a_node_whose_broker_has_died() {
+    let (mut host, mut moves) = (Host::new(), Moves::default());
+    host.place("drained", 1, 1, Some(2));
+    host.place("manual", 1, 3, Some(2));
+    drain(&mut host, 1, &[]);
+    host.run(&mut moves, SECOND);
+    assert_eq!(host.proposed, []);
+    host.put(record_key("n2"), r#"{"member":2}"#);
+    host.run(&mut moves, SECOND);
+    assert_eq!(moving(&host), [("n1".into(), "n3".into()), ("n3".into(), "n2".into())]);
+}
+
+#[test]
+fn a_move_is_aborted_after_its_target_was_silent_for_30_seconds_without_interruption() {
+    let (mut host, mut moves) = (Host::new(), Moves::default());
+    host.place("t", 1, 1, Some(2));
+    drain(&mut host, 1, &[]);
+    for (is_up, seconds) in [(false, 29), (true, 1), (false, 30)] {
+        host.set_peer(2, is_up, Some(0));
+        host.run(&mut moves, seconds * SECOND);
+    }
+    assert_eq!(host.proposed, []);
+    host.run(&mut moves, SECOND);
+    assert_eq!(moving(&host), [("n1".into(), "n3".into())]);
+}
+
+#[test]
+fn records_are_abandoned_only_on_a_volume_that_was_declared_lost_and_stays_silent() {
+    let (mut host, mut moves) = (Host::new(), Moves::default());
+    host.place("t", 1, 3, Some(1));
+    let mut run = |host: &mut Host, is_up, duration| {
+        host.set_peer(3, is_up, Some(0));
+        host.run(&mut moves, duration);
+        host.spread()
+    };
+    drain(&mut host, 3, &[9]);
+    assert_eq!(run(&mut host, false, 10 * SECOND), [0, 0, 1], "another volume was declared lost");
+    drain(&mut host, 3, &[3]);
+    run(&mut host, true, SECOND);
+    assert!(goals(&host).drains("n3") && !goals(&host).is_lost(&owner(3)));
+    assert_eq!(run(&mut host, false, 10 * SECOND), [0, 0, 1], "it had returned");
+    run(&mut host, true, SECOND);
+    drain(&mut host, 3, &[3]);
+    assert_eq!(run(&mut host, false, 5 * SECOND), [0, 0, 1]);
+    assert_eq!(run(&mut host, false, Moves::POLL), [1, 0, 0]);
+}
