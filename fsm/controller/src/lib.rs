@@ -14,6 +14,7 @@
 //! | [`placement`] | assigning owners to new partitions |
 //! | [`ownership`] | the summary of ownership from which moves are planned |
 //! | [`moves`] | draining nodes and rebalancing partitions |
+//! | [`takeover`] | completing the moves of empty partitions |
 //! | [`records`] | the records stored under reserved keys |
 #![forbid(unsafe_code)]
 
@@ -27,6 +28,7 @@ pub mod placement;
 pub mod reaping;
 pub mod records;
 pub mod retention;
+pub mod takeover;
 
 pub use duty::{Action, Context, Duty, Event, Notice, Proposal, Reply, Step};
 pub use log_clock::{EntryTime, LogClock};

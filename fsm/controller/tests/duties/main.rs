@@ -8,3 +8,4 @@ mod placement;
 mod reaping;
 mod records;
 mod retention;
+mod takeover;
