@@ -13,6 +13,7 @@ pub const SILENCE_MIN: u64 = 60;
 
 /// What happens to an empty node whose name is not a member's.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 #[serde(rename_all = "lowercase")]
 pub enum Joining {
     /// Wait for `holdfast cluster join`
