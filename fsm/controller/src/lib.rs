@@ -15,9 +15,11 @@
 //! | [`ownership`] | the summary of ownership from which moves are planned |
 //! | [`moves`] | draining nodes and rebalancing partitions |
 //! | [`takeover`] | completing the moves of empty partitions |
+//! | [`auto_membership`] | adding empty nodes and replacing lost members |
 //! | [`records`] | the records stored under reserved keys |
 #![forbid(unsafe_code)]
 
+pub mod auto_membership;
 mod duty;
 pub mod expiry;
 mod log_clock;

@@ -1,15 +1,46 @@
-//! Replacement by the rules, on whole nodes. Only the silence of the lost member is made up.
+//! Automatic replacement on real nodes. Only the passing of time is simulated.
 
 use super::*;
 use crate::config::Settings;
+use crate::node::rules::{Rules, replace_key};
 use crate::node::{Running, start};
+use holdfast_consensus::replica::ReplicaStatus;
+use holdfast_consensus::{MemberId, Micros};
+use holdfast_controller::records::Codec;
+use holdfast_controller::{Context, Event, Step};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
+use std::time::Instant;
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
 
-const PATIENCE: Duration = Duration::from_secs(60);
-const SILENCE: Duration = Duration::from_secs(600);
+const DEADLINE: Duration = Duration::from_secs(60);
+const SILENCE_S: u64 = 600;
+const HOUR_MS: u64 = 3_600_000;
+
+/// The duty with an altered observation: after its first step, `lost` has been silent for long enough.
+struct FastForward {
+    duty: AutoMembership,
+    lost: MemberId,
+    skipped: Micros,
+    wall_skipped_ms: u64,
+}
+
+impl Duty for FastForward {
+    type Request = Request;
+    type Response = ();
+    const POLL: Micros = AutoMembership::POLL;
+
+    fn step(&mut self, event: Event<()>, cx: &mut Context<'_>) -> Step<Request> {
+        let mut observed = cx.observed.clone();
+        observed.now += std::mem::replace(&mut self.skipped, SILENCE_S * 1_000_000);
+        observed.wall_ms += self.wall_skipped_ms;
+        let lost = observed.progress.iter_mut().filter(|peer| peer.member == self.lost);
+        lost.for_each(|peer| peer.silent = None);
+        let mut cx = Context { observed: &observed, view: cx.view, notices: Vec::new() };
+        self.duty.step(event, &mut cx)
+    }
+}
 
 /// A node with threads of its own, so that its connections end with it.
 struct Machine {
@@ -52,22 +83,24 @@ impl Machine {
         until(|| self.running.node.published().replica.clone())
     }
 
-    fn fulfil(&self, wish: &MembershipRequest) {
+    fn fulfil(&self, request: &MembershipRequest) {
         until(|| {
-            let end = self.runtime.block_on(self.running.node.fulfil(wish.clone(), WITHIN));
+            let end = self.runtime.block_on(self.running.node.fulfil(request.clone(), TIMEOUT));
             matches!(end, MembershipOutcome::Done { .. }).then_some(())
         });
     }
 
-    /// What this leader would do if `lost` had been silent for long, knowing only what its store holds.
-    fn task(&self, rules: &Rules, lost: MemberId) -> (Option<Task>, LastReplaced) {
-        let node = &self.running.node;
-        self.runtime.block_on(node.barrier(WITHIN));
-        let (_, last) = self.runtime.block_on(look(node, LastReplaced::default())).expect("runs");
-        let mut replica = self.replica();
-        let peer = replica.peers.iter_mut().filter(|peer| peer.member == lost);
-        peer.for_each(|peer| peer.silent = None);
-        (task(node, rules, &replica, &last, SILENCE, &Said::default()), last)
+    /// Returns the change that a fresh instance of the duty requests in its first poll.
+    fn change(&self, lost: MemberId, wall_skipped_ms: u64) -> Option<Change> {
+        let duty =
+            FastForward { duty: AutoMembership::default(), lost, skipped: 0, wall_skipped_ms };
+        let mut runner = Runner::new(&self.running.node, duty);
+        self.runtime.block_on(runner.run());
+        runner.respond(());
+        match self.runtime.block_on(runner.run()).expect("the node runs") {
+            Request::Change(change) => Some(change),
+            Request::PreferLeaders(_) => None,
+        }
     }
 }
 
@@ -77,7 +110,7 @@ fn until<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
         if let Some(value) = attempt() {
             return value;
         }
-        assert!(begun.elapsed() < PATIENCE, "not within {PATIENCE:?}");
+        assert!(begun.elapsed() < DEADLINE, "not within {DEADLINE:?}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -92,35 +125,32 @@ fn a_lost_member_is_replaced_by_itself_and_a_second_one_within_the_hour_only_on_
         n1.fulfil(&MembershipRequest::Join { name: name.into(), votes: true });
         machine
     });
-    let rules = Rules { replace_after_s: Some(SILENCE.as_secs()), ..Rules::default() };
-    let waits = |machine: &Machine| {
-        let met = n1.running.node.peers.acquaintances();
-        met.get(&machine.member()).filter(|met| met.connections > 0).map(drop)
-    };
+    let node = &n1.running.node;
+    let rules = Rules { replace_after_s: Some(SILENCE_S), ..Rules::default() }.encode();
+    assert!(n1.runtime.block_on(replace_key(node, Rules::KEY.into(), None, rules.into())));
+    let is_connected =
+        |member| node.peers().acquaintances().get(&member).is_some_and(|peer| peer.connections > 0);
 
     let (lost, new_n3) = (n3.member(), empty("n3"));
-    until(|| waits(&new_n3));
-    assert_eq!(n1.task(&rules, lost).0, None, "it is silent, and still runs");
+    until(|| is_connected(new_n3.member()).then_some(()));
+    assert_eq!(n1.change(lost, 0), None, "it is silent, but still running");
     n3.end();
     until(|| {
-        if let (Some(task), last) = n1.task(&rules, lost) {
-            n1.runtime.block_on(carry_out(&n1.running.node, task, &last, &Said::default()));
+        if let Some(change) = n1.change(lost, 0) {
+            n1.runtime.block_on(pursue(node, change, &Said::default()));
         }
         let members = n1.replica().membership;
         (members.is_voter(new_n3.member()) && !members.is_voter(lost)).then_some(())
     });
 
     let (lost, new_n2) = (n2.member(), empty("n2"));
-    until(|| waits(&new_n2));
+    until(|| is_connected(new_n2.member()).then_some(()));
     n2.end();
-    // Only the record of the first replacement stands in the way.
-    until(|| {
-        let mut replica = n1.replica();
-        replica.peers.iter_mut().filter(|p| p.member == lost).for_each(|p| p.silent = None);
-        let (none, said) = (LastReplaced::default(), Said::default());
-        task(&n1.running.node, &rules, &replica, &none, SILENCE, &said)
-    });
-    assert_eq!(n1.task(&rules, lost).0, None, "twice in an hour");
+    until(|| (!is_connected(lost) && n1.replica().membership.outgoing.is_empty()).then_some(()));
+    assert_eq!(n1.change(lost, 0), None, "another member was replaced within the hour");
+    // Only the record of the first replacement prevented it.
+    let later = until(|| n1.change(lost, HOUR_MS));
+    assert_eq!(later, Change::Replace { name: "n2".into(), lost });
     n1.fulfil(&MembershipRequest::Replace { name: "n2".into(), by: "n2".into() });
     [new_n2, new_n3, n1].into_iter().for_each(Machine::end);
 }

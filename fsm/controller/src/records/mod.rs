@@ -6,14 +6,18 @@
 //! | key under `_holdfast/` | record |
 //! |---|---|
 //! | `members` | [`Rules`] |
+//! | `replaced` | [`Replaced`] |
+//! | `removed` | [`Removed`] |
 //! | `partitions` | [`PartitionGoals`] |
 //! | `brokers/` | [`brokers::Registration`] and its lease |
 
 pub mod brokers;
 mod goals;
+mod members;
 mod rules;
 
 pub use goals::{Drain, PartitionGoals};
+pub use members::{Removed, Replaced};
 pub use rules::{Joining, Kept, Rules, SILENCE_MIN};
 
 use crate::{Context, Notice};

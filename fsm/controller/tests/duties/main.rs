@@ -1,6 +1,7 @@
 //! Runs each duty against a real store on an in-memory disk, with a simulated clock.
 #![forbid(unsafe_code)]
 
+mod auto_membership;
 mod expiry;
 mod host;
 mod moves;

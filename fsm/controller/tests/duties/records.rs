@@ -1,6 +1,7 @@
 //! Golden tests of the records under reserved keys. Released builds write and read these bytes.
 
-use holdfast_controller::records::{Codec, Joining, Kept, Rules};
+use holdfast_consensus::MemberId;
+use holdfast_controller::records::{Codec, Joining, Kept, Removed, Replaced, Rules};
 use std::fmt::Debug;
 
 #[track_caller]
@@ -71,4 +72,23 @@ fn partition_goals_keep_their_bytes_and_the_fields_of_later_builds() {
         &PartitionGoals::parse(Some(later)),
         r#"{"draining":{"n1":{"member":null,"lost_disks":[],"by":"me","why":"old"}},"rebalance":false,"moon":"full","z":{"a":2,"b":1}}"#,
     );
+}
+
+#[test]
+fn the_last_replacement_keeps_its_bytes() {
+    assert_eq!(Replaced::KEY, "_holdfast/replaced");
+    assert_golden(
+        &Replaced { member: u64::MAX, at_ms: 1_700_000_000_000 },
+        r#"{"member":18446744073709551615,"at_ms":1700000000000}"#,
+    );
+}
+
+#[test]
+fn the_list_of_removed_members_keeps_its_bytes_and_the_last_64_members() {
+    assert_eq!(Removed::KEY, "_holdfast/removed");
+    let mut removed = Removed::default();
+    assert!(removed.insert(MemberId(255), "first") && !removed.insert(MemberId(255), "first"));
+    assert_golden(&removed, r#"["first","00000000000000ff"]"#);
+    assert!((1..64).all(|id| removed.insert(MemberId(id), "other")) && removed.contains("first"));
+    assert!(removed.insert(MemberId(64), "other") && !removed.contains("first"));
 }
