@@ -1,2 +1,37 @@
 //! The leader duties of the Holdfast metadata store, as deterministic state machines.
+//!
+//! This crate exists for the Holdfast node. Applications should not depend on it directly.
+//!
+//! A [`Duty`] receives an [`Observation`] of the node and a view of the store, and returns an
+//! [`Action`] for the host to perform. It reads no clock and uses no socket or thread, so a test can
+//! run hours of it in milliseconds.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | [`expiry`] | deleting keys whose TTL has ended |
+//! | [`retention`] | removing old stream events |
+//! | [`reaping`] | removing tombstones that no node needs |
+//! | [`placement`] | assigning owners to new partitions |
+//! | [`ownership`] | the summary of ownership from which moves are planned |
+//! | [`moves`] | draining nodes and rebalancing partitions |
+//! | [`takeover`] | completing the moves of empty partitions |
+//! | [`auto_membership`] | adding empty nodes and replacing lost members |
+//! | [`records`] | the records stored under reserved keys |
 #![forbid(unsafe_code)]
+
+pub mod auto_membership;
+mod duty;
+pub mod expiry;
+mod log_clock;
+pub mod moves;
+mod observation;
+pub mod ownership;
+pub mod placement;
+pub mod reaping;
+pub mod records;
+pub mod retention;
+pub mod takeover;
+
+pub use duty::{Action, Context, Duty, Event, Notice, Proposal, Reply, Step};
+pub use log_clock::{EntryTime, LogClock};
+pub use observation::{Observation, Peer};

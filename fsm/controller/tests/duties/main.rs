@@ -1,0 +1,12 @@
+//! Runs each duty against a real store on an in-memory disk, with a simulated clock.
+#![forbid(unsafe_code)]
+
+mod auto_membership;
+mod expiry;
+mod host;
+mod moves;
+mod placement;
+mod reaping;
+mod records;
+mod retention;
+mod takeover;
