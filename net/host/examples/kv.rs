@@ -65,11 +65,12 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
         .bootstrap(members.iter().any(|(member, _)| *member == name))
         .initial_members(members)
         .start_app::<Kv>(TcpListener::bind(setting("KV_PEER")?).await?)
-        .await?;
+        .await
+        .map_err(|e| e.to_string())?;
     loop {
         tokio::select! {
             client = clients.accept() => tokio::spawn(serve(host.clone(), client?.0)),
-            result = host.stopped() => return Ok(result?),
+            result = host.stopped() => return Ok(result.map_err(|e| e.to_string())?),
         };
     }
 }

@@ -13,9 +13,10 @@ async fn a_learner_that_joins_after_compaction_gets_a_snapshot() {
     // The log is compacted in whole segments, so the commands must fill one.
     let mut expected = Vec::new();
     retry(async || {
-        let command = Command::PushPadded(expected.len() as u32, "x".repeat(512 << 10));
+        let value = u32::try_from(expected.len()).unwrap();
+        let command = Command::PushPadded(value, "x".repeat(512 << 10));
         accepted(async || cluster.host("n1").execute(&command, TIMEOUT).await).await;
-        expected.push(expected.len() as u32);
+        expected.push(value);
         let first = INITIAL.map(|name| cluster.host(name).status().replica.clone().unwrap().first);
         first
             .iter()
