@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::config::Settings;
+use crate::node::Running;
 use crate::node::rules::{Rules, replace_key};
-use crate::node::{Running};
 use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::{MemberId, Micros};
 use holdfast_controller::records::Codec;
@@ -66,7 +66,9 @@ impl Machine {
         let settings: Settings = toml::from_str(&text).expect("settings");
         let home = tempfile::tempdir_in(dir).expect("a directory").keep();
         let config = Settings { data_dir: Some(home), ..settings }.validate().expect("valid");
-        let running = runtime.block_on(async { crate::node::Node::builder(config).start(listener) }).expect("started");
+        let running = runtime
+            .block_on(async { crate::node::Node::builder(config).start(listener) })
+            .expect("started");
         Self { running, peer, runtime }
     }
 
