@@ -18,19 +18,13 @@ fn fault(action: &str, error: &io::Error) -> StoreFault {
     }
 }
 
-/// Loads the checkpoint, or returns the initial state if there is none.
+/// Loads the checkpoint, or returns the initial state if there is none. It changes no file, because
+/// the member may turn out to be fenced.
 pub(crate) fn load<A: App>(disk: &impl Disk) -> Result<State<A>, StoreFault> {
-    let read = || {
-        disk.make_dir(DIRECTORY)?;
-        remove_temporary(disk)?;
-        // A process that was killed may have renamed the file without syncing the directory.
-        disk.sync_dir("")?;
-        disk.sync_dir(DIRECTORY)?;
-        atomic_file::read(disk, FILE, u64::MAX)
-    };
-    let Some(bytes) = read().map_err(|error| fault("read", &error))? else {
-        return Ok(State::default());
-    };
+    let bytes = atomic_file::read(disk, FILE, u64::MAX).map_err(|error| fault("read", &error))?;
+    let Some(bytes) = bytes else { return Ok(State::default()) };
+    // A process that was killed may have renamed the file without syncing the directory.
+    disk.sync_dir(DIRECTORY).map_err(|error| fault("sync the directory of", &error))?;
     State::load(&bytes).map_err(|error| {
         StoreFault::Untrusted(match error {
             LoadError::Corrupt(_) => format!(
@@ -45,6 +39,8 @@ pub(crate) fn load<A: App>(disk: &impl Disk) -> Result<State<A>, StoreFault> {
 /// Replaces the checkpoint. A crash or an error leaves either the old or the new one.
 pub(crate) fn store(disk: &impl Disk, bytes: &[u8]) -> Result<(), StoreFault> {
     let write = || {
+        disk.make_dir(DIRECTORY)?;
+        disk.sync_dir("")?;
         remove_temporary(disk)?;
         let file = disk.open(TEMPORARY, Mode::CreateNew)?;
         file.write_at(0, bytes)?;

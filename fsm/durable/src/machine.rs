@@ -40,7 +40,8 @@ fn unstorable(error: CodecError) -> StoreFault {
 
 impl<A: App, D: Disk> Durable<A, D> {
     /// Opens the state machine at its last checkpoint. `disk` is the group's directory, and the
-    /// checkpoint is `store/checkpoint` in it. The caller must hold the directory's lock.
+    /// checkpoint is `store/checkpoint` in it. The caller must hold the directory's lock. Opening
+    /// creates, changes and removes nothing.
     ///
     /// # Errors
     /// [`StoreFault::Untrusted`] if the checkpoint is corrupt or was written by an incompatible

@@ -4,8 +4,8 @@ use super::{Command, Lines, Machine, apply, lines, open, push, transfer};
 use crate::{Poisoned, encode};
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{Applied, StateMachine};
-use holdfast_disk::MemDisk;
 use holdfast_disk::mem_disk::{LoseAll, Op, Reach};
+use holdfast_disk::{Disk, MemDisk};
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -83,7 +83,7 @@ fn a_checkpoint_in_progress_does_not_overwrite_an_adopted_snapshot() {
 
 #[test]
 fn the_state_found_after_a_kill_survives_a_power_failure() {
-    for operations in 0..8 {
+    for operations in 0..12 {
         let disk = MemDisk::new();
         let mut machine = with_unsaved_line(&disk);
         disk.set_fuse(Some(operations));
@@ -93,6 +93,22 @@ fn the_state_found_after_a_kill_survives_a_power_failure() {
         assert!(!finished || found.durable.index.0 == 2);
         assert_eq!(open(&disk.crash(&mut LoseAll)).applied(), found, "{operations} operations");
     }
+}
+
+#[test]
+fn opening_changes_no_file_or_directory() {
+    let disk = MemDisk::new();
+    drop(open(&disk));
+    assert!(disk.list("").unwrap().is_empty());
+
+    drop(with_unsaved_line(&disk));
+    let mut files = disk.files();
+    files.insert("store/checkpoint.tmp".into(), b"partial".to_vec());
+    let disk = MemDisk::from_files(files.clone());
+    let mut machine = open(&disk);
+    assert_eq!(disk.files(), files);
+    machine.checkpoint().unwrap();
+    assert_eq!(disk.list("store").unwrap(), ["checkpoint"]);
 }
 
 #[test]
