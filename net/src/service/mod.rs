@@ -1,0 +1,1 @@
+//! The operations that clients can request, independent of any protocol.
