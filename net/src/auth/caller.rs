@@ -2,9 +2,7 @@
 
 use super::grants::{Access, Grant, Subject};
 use super::records::PREFIX;
-use crate::http::ApiError;
-use axum::http::StatusCode;
-use holdfast_client::protocol::Query;
+use crate::error::{Error, Kind};
 use holdfast_fsm::Command;
 use holdfast_fsm::command::{AbortMove, CompleteMove};
 use holdfast_fsm::records::{STREAMS_PREFIX, TOPICS_PREFIX};
@@ -73,14 +71,14 @@ impl Caller {
     }
 
     /// Refuses what it may not do.
-    pub(crate) fn must(&self, access: Access, to: Subject<'_>) -> Result<(), ApiError> {
+    pub(crate) fn must(&self, access: Access, to: Subject<'_>) -> Result<(), Error> {
         if let Subject::Key(key) | Subject::Keys(key) = to {
             if key.starts_with(PREFIX.as_bytes()) {
                 return self.must_look_at_users(access);
             }
             if key.starts_with(TOPICS_PREFIX.as_bytes()) {
                 let why = "topic metadata can only be read and changed through /v1/topics";
-                return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", why));
+                return Err(Error::forbidden(why));
             }
         }
         if let Subject::Key(key) = to
@@ -88,14 +86,14 @@ impl Caller {
             && key.starts_with(STREAMS_PREFIX.as_bytes())
         {
             let why = "streams can only be changed through /v1/streams";
-            return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", why));
+            return Err(Error::forbidden(why));
         }
         if let Subject::Key(key) = to
             && access > Access::Read
             && key.starts_with(KV_LIFETIMES)
         {
             let why = "_holdfast/ttl/ is read-only: the cluster stores the TTLs of keys there";
-            return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", why));
+            return Err(Error::forbidden(why));
         }
         match self.may(access, to) {
             true => Ok(()),
@@ -103,10 +101,10 @@ impl Caller {
         }
     }
 
-    fn must_look_at_users(&self, access: Access) -> Result<(), ApiError> {
+    fn must_look_at_users(&self, access: Access) -> Result<(), Error> {
         if access > Access::Read {
             let why = "users and their rights can only be changed with `holdfast user`, `role` and `token`";
-            return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", why));
+            return Err(Error::forbidden(why));
         }
         match self.is_administrator() {
             true => Ok(()),
@@ -114,7 +112,7 @@ impl Caller {
         }
     }
 
-    pub(crate) fn forbidden(&self, access: Access, what: &str) -> ApiError {
+    pub(crate) fn forbidden(&self, access: Access, what: &str) -> Error {
         let why = format!(
             "{} lacks the right to {} {what}; an administrator grants it with `holdfast role set`",
             self.name(),
@@ -124,11 +122,11 @@ impl Caller {
                 Access::Admin => "administer",
             }
         );
-        ApiError::new(StatusCode::FORBIDDEN, "forbidden", why)
+        Error::forbidden(why)
     }
 
     /// Refuses a command that it may not give.
-    pub(crate) fn must_command(&self, command: &Command) -> Result<(), ApiError> {
+    pub(crate) fn must_command(&self, command: &Command) -> Result<(), Error> {
         match command {
             Command::CreateTopic(c) => self.must(Access::Write, Subject::Topic(&c.name)),
             Command::DeleteTopic(c) => self.must(Access::Admin, Subject::Topic(&c.name)),
@@ -153,18 +151,34 @@ impl Caller {
 
     /// Refuses a session of exactly-once writes to who may not write every key. Their numbers can be guessed, and
     /// nothing says whose one is: a write under another's would be taken for that one's next.
-    pub(crate) fn must_have_sessions(&self) -> Result<(), ApiError> {
+    pub(crate) fn must_have_sessions(&self) -> Result<(), Error> {
         self.must(Access::Write, Subject::Keys(b""))
     }
 
-    /// Refuses a query that it may not ask. What a list has beside is [hidden](Self::hidden).
-    pub(crate) fn must_query(&self, query: &Query) -> Result<(), ApiError> {
-        match query {
-            Query::Key(key) => self.must(Access::Read, Subject::Key(key)),
-            Query::Keys { prefix, .. } => self.must(Access::Read, Subject::Keys(prefix)),
-            Query::Topic(name) => self.must(Access::Read, Subject::Topic(name)),
-            // Those that it may not read are left out; and a client must find the members.
-            Query::Topics { .. } | Query::Members => Ok(()),
+    /// Rejects another member of the cluster.
+    pub(crate) fn must_not_be_member(&self) -> Result<(), Error> {
+        match self.who {
+            Who::Member(_) => {
+                Err(self.forbidden(Access::Admin, "anything but the members and their partitions"))
+            }
+            Who::Anybody | Who::User { .. } | Who::Owner => Ok(()),
+        }
+    }
+
+    /// Rejects a caller that has no credentials of its own.
+    pub(crate) fn must_be_user(&self) -> Result<(), Error> {
+        match self.who {
+            Who::User { .. } | Who::Owner => Ok(()),
+            Who::Anybody | Who::Member(_) => Err(no_users_yet()),
+        }
+    }
+
+    /// Rejects a caller that may not manage users and their rights.
+    pub(crate) fn must_be_administrator(&self) -> Result<(), Error> {
+        match self.who {
+            _ if self.is_administrator() => Ok(()),
+            Who::Anybody => Err(no_users_yet()),
+            _ => Err(self.forbidden(Access::Admin, "users and their rights")),
         }
     }
 
@@ -178,6 +192,11 @@ impl Caller {
             Who::Anybody | Who::Member(_) => &ALL,
         }
     }
+}
+
+fn no_users_yet() -> Error {
+    let why = "there are no users yet: on the machine of a member run `holdfast user add NAME --admin --data-dir DIR`";
+    Error::new(Kind::Unauthenticated, "unauthorized", why)
 }
 
 /// Where a call comes from.

@@ -2,7 +2,7 @@
 //! granted last and removed first.
 //!
 //! The functions read the local replica, so they must run after a barrier: otherwise "not found" and "nothing to
-//! change" could be stale. The HTTP guard runs one before every route that calls them. A compare-and-set that
+//! change" could be stale. The service requires one before every operation that calls them. A compare-and-set that
 //! loses a race returns after the winner was applied here, so its retry needs no second barrier.
 
 use super::caller::{Caller, Who};
@@ -11,11 +11,12 @@ use super::records::{
     self, Held, Role, STATE_KEY, State, Strangers, Token, Unread, User, check_name, role_key,
     token_key, user_key,
 };
+use super::responses::{self, Made, Roles, Tokens, Users};
 use super::token;
 use crate::clock;
-use crate::http::{ApiError, propose, reading};
+use crate::error::{Error, Kind};
 use crate::node::Node;
-use axum::http::StatusCode;
+use crate::store::{propose, reading};
 use bytes::Bytes;
 use holdfast_fsm::{Answer, Command, View};
 use serde::Serialize;
@@ -30,28 +31,23 @@ const SWEPT: usize = 32;
 /// How often a change is tried again because somebody else was quicker.
 const TRIES: usize = 20;
 
-fn conflict(code: &'static str, why: impl Into<String>) -> ApiError {
-    ApiError::new(StatusCode::CONFLICT, code, why)
+fn conflict(code: &'static str, why: impl Into<String>) -> Error {
+    Error::new(Kind::Conflict, code, why)
 }
 
-fn missing(what: &str, name: &str) -> ApiError {
-    ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("there is no {what} {name}"))
+fn missing(what: &str, name: &str) -> Error {
+    Error::new(Kind::NotFound, "not_found", format!("there is no {what} {name}"))
 }
 
-fn random<T>(random: std::io::Result<T>) -> Result<T, ApiError> {
-    random.map_err(|e| ApiError::internal(format!("no random numbers from the system: {e}")))
-}
-
-/// A command as it is proposed.
-pub(super) fn encoded(node: &Node, command: &Command) -> Result<Bytes, ApiError> {
-    command.encode_unique(None, node.request_id()).map_err(|e| ApiError::invalid(e.to_string()))
+fn random<T>(random: std::io::Result<T>) -> Result<T, Error> {
+    random.map_err(|e| Error::internal(format!("no random numbers from the system: {e}")))
 }
 
 async fn find<T: DeserializeOwned + Send + 'static>(
     node: &Node,
     key: &str,
-) -> Result<Option<Held<T>>, ApiError> {
-    let view = node.view().ok_or_else(|| ApiError::not_ready("the store is not open"))?;
+) -> Result<Option<Held<T>>, Error> {
+    let view = node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
     let key = key.to_owned();
     Ok(reading(view, move |view| records::read(view, &key)).await??)
 }
@@ -60,8 +56,8 @@ async fn find<T: DeserializeOwned + Send + 'static>(
 async fn all<T: DeserializeOwned + Send + 'static>(
     node: &Node,
     prefix: String,
-) -> Result<Vec<(String, T)>, ApiError> {
-    let view = node.view().ok_or_else(|| ApiError::not_ready("the store is not open"))?;
+) -> Result<Vec<(String, T)>, Error> {
+    let view = node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
     let read = move |view: &View| -> Result<Vec<(String, T)>, Unread> {
         let (mut found, mut after) = (Vec::new(), None::<Bytes>);
         loop {
@@ -84,18 +80,18 @@ async fn put<T: Serialize>(
     key: String,
     expected: Option<Bytes>,
     record: &T,
-) -> Result<bool, ApiError> {
-    let value = serde_json::to_vec(record).map_err(|e| ApiError::internal(e.to_string()))?;
+) -> Result<bool, Error> {
+    let value = serde_json::to_vec(record).map_err(|e| Error::internal(e.to_string()))?;
     let command = Command::KvCas { key: key.into(), expected, value: value.into() };
     match propose(node, &command, None).await?.1 {
         Answer::KvStored => Ok(true),
         Answer::CasMissed { .. } => Ok(false),
-        other => Err(ApiError::internal(format!("unexpected response {other:?}"))),
+        other => Err(Error::internal(format!("unexpected response {other:?}"))),
     }
 }
 
 /// True if there was such a key.
-async fn remove(node: &Node, key: String) -> Result<bool, ApiError> {
+async fn remove(node: &Node, key: String) -> Result<bool, Error> {
     let removed = propose(node, &Command::KvDelete { key: key.into() }, None).await?.1;
     Ok(removed == Answer::KvDeleted)
 }
@@ -103,8 +99,8 @@ async fn remove(node: &Node, key: String) -> Result<bool, ApiError> {
 /// Changes the record of the administrators, as often as somebody else is quicker. `change` says why not.
 async fn change_state(
     node: &Node,
-    change: impl Fn(&mut State) -> Result<(), ApiError>,
-) -> Result<(), ApiError> {
+    change: impl Fn(&mut State) -> Result<(), Error>,
+) -> Result<(), Error> {
     let secret = random(token::random_hex::<32>())?;
     for _ in 0..TRIES {
         let held = find::<State>(node, STATE_KEY).await?;
@@ -125,7 +121,7 @@ async fn change_state(
             return Ok(());
         }
     }
-    Err(ApiError::busy())
+    Err(Error::busy())
 }
 
 /// A user that is to be made.
@@ -136,9 +132,9 @@ pub(crate) struct NewUser {
     pub(crate) administrator: bool,
 }
 
-async fn check_roles(node: &Node, roles: &[String]) -> Result<(), ApiError> {
+async fn check_roles(node: &Node, roles: &[String]) -> Result<(), Error> {
     for role in roles {
-        check_name(role).map_err(ApiError::invalid)?;
+        check_name(role).map_err(Error::invalid)?;
         if find::<Role>(node, &role_key(role)).await?.is_none() {
             return Err(missing("role", role));
         }
@@ -146,15 +142,15 @@ async fn check_roles(node: &Node, roles: &[String]) -> Result<(), ApiError> {
     Ok(())
 }
 
-async fn hashed(node: &Node, password: Option<String>) -> Result<Option<String>, ApiError> {
+async fn hashed(node: &Node, password: Option<String>) -> Result<Option<String>, Error> {
     let Some(password) = password else { return Ok(None) };
     Ok(Some(node.auth().passwords.hash(&password).await?))
 }
 
 /// Makes a user. The first administrator is made once: of two that are made at the same time, one is refused.
-pub(crate) async fn add_user(node: &Node, new: NewUser) -> Result<Value, ApiError> {
+pub(crate) async fn add_user(node: &Node, new: NewUser) -> Result<Value, Error> {
     let NewUser { name, password, roles, administrator } = new;
-    check_name(&name).map_err(ApiError::invalid)?;
+    check_name(&name).map_err(Error::invalid)?;
     check_roles(node, &roles).await?;
     let is_first = find::<State>(node, STATE_KEY)
         .await?
@@ -182,7 +178,7 @@ pub(crate) async fn add_user(node: &Node, new: NewUser) -> Result<Value, ApiErro
         });
         if let Err(why) = made.await {
             // One that may still become an administrator is kept: it can be removed by name.
-            if !why.may_commit() {
+            if !why.is_in_doubt() {
                 remove(node, user_key(&name)).await?;
             }
             return Err(why);
@@ -192,7 +188,7 @@ pub(crate) async fn add_user(node: &Node, new: NewUser) -> Result<Value, ApiErro
 }
 
 /// Takes the rights of an administrator away, unless nobody would have them.
-async fn depose(node: &Node, name: &str) -> Result<(), ApiError> {
+async fn depose(node: &Node, name: &str) -> Result<(), Error> {
     change_state(node, |state| {
         if state.administrators.remove(name).is_some() && state.administrators.is_empty() {
             let why = format!(
@@ -206,8 +202,8 @@ async fn depose(node: &Node, name: &str) -> Result<(), ApiError> {
 }
 
 /// Removes a user with its tokens.
-pub(crate) async fn remove_user(node: &Node, name: &str) -> Result<Value, ApiError> {
-    check_name(name).map_err(ApiError::invalid)?;
+pub(crate) async fn remove_user(node: &Node, name: &str) -> Result<Value, Error> {
+    check_name(name).map_err(Error::invalid)?;
     let held = find::<User>(node, &user_key(name)).await?.ok_or_else(|| missing("user", name))?;
     depose(node, name).await?;
     remove(node, user_key(name)).await?;
@@ -222,12 +218,8 @@ pub(crate) async fn remove_user(node: &Node, name: &str) -> Result<Value, ApiErr
 }
 
 /// Changes the record of a user, as often as somebody else is quicker.
-async fn change_user(
-    node: &Node,
-    name: &str,
-    change: impl Fn(&mut User),
-) -> Result<User, ApiError> {
-    check_name(name).map_err(ApiError::invalid)?;
+async fn change_user(node: &Node, name: &str, change: impl Fn(&mut User)) -> Result<User, Error> {
+    check_name(name).map_err(Error::invalid)?;
     for _ in 0..TRIES {
         let held =
             find::<User>(node, &user_key(name)).await?.ok_or_else(|| missing("user", name))?;
@@ -237,14 +229,14 @@ async fn change_user(
             return Ok(user);
         }
     }
-    Err(ApiError::busy())
+    Err(Error::busy())
 }
 
 pub(crate) async fn set_password(
     node: &Node,
     name: &str,
     password: String,
-) -> Result<Value, ApiError> {
+) -> Result<Value, Error> {
     let hash = hashed(node, Some(password)).await?;
     change_user(node, name, |user| user.password.clone_from(&hash)).await?;
     Ok(json!({ "name": name }))
@@ -256,7 +248,7 @@ pub(crate) async fn set_roles(
     name: &str,
     roles: Vec<String>,
     administrator: bool,
-) -> Result<Value, ApiError> {
+) -> Result<Value, Error> {
     check_roles(node, &roles).await?;
     if !administrator {
         depose(node, name).await?;
@@ -272,24 +264,24 @@ pub(crate) async fn set_roles(
     Ok(json!({ "name": name, "administrator": administrator, "roles": roles }))
 }
 
-pub(crate) async fn users(node: &Node) -> Result<Value, ApiError> {
+pub(crate) async fn users(node: &Node) -> Result<Users, Error> {
     let state = find::<State>(node, STATE_KEY).await?.map(|held| held.record).unwrap_or_default();
-    let users = all::<User>(node, user_key("")).await?.into_iter().map(|(name, user)| {
-        json!({
-            "name": name,
-            "administrator": state.administrators.get(&name) == Some(&user.id),
-            "roles": user.roles,
-            "password": user.password.is_some(),
-            "created_ms": user.created_ms,
-        })
-    });
-    Ok(json!({ "users": users.collect::<Vec<_>>() }))
+    let users =
+        all::<User>(node, user_key("")).await?.into_iter().map(|(name, user)| responses::User {
+            administrator: state.administrators.get(&name) == Some(&user.id),
+            created_ms: user.created_ms,
+            name,
+            password: user.password.is_some(),
+            roles: user.roles,
+        });
+    Ok(Users { users: users.collect() })
 }
 
-pub(crate) async fn roles(node: &Node) -> Result<Value, ApiError> {
+pub(crate) async fn roles(node: &Node) -> Result<Roles, Error> {
     let roles = all::<Role>(node, role_key("")).await?.into_iter();
-    let roles = roles.map(|(name, role)| json!({ "name": name, "grants": role.grants }));
-    Ok(json!({ "roles": roles.collect::<Vec<_>>() }))
+    Ok(Roles {
+        roles: roles.map(|(name, role)| responses::Role { grants: role.grants, name }).collect(),
+    })
 }
 
 /// Creates a role, or replaces its grants. `must_exist` restricts the call to one of the two.
@@ -298,25 +290,25 @@ pub(crate) async fn set_role(
     name: &str,
     grants: &[Grant],
     must_exist: Option<bool>,
-) -> Result<Value, ApiError> {
-    check_name(name).map_err(ApiError::invalid)?;
+) -> Result<Value, Error> {
+    check_name(name).map_err(Error::invalid)?;
     for _ in 0..TRIES {
         let held = find::<Role>(node, &role_key(name)).await?.map(|held| held.bytes);
         if must_exist.is_some_and(|must_exist| must_exist != held.is_some()) {
             let is = if held.is_some() { "already exists" } else { "does not exist" };
             let why = format!("nothing was changed: role {name} {is}");
-            return Err(ApiError::new(StatusCode::PRECONDITION_FAILED, "precondition_failed", why));
+            return Err(Error::new(Kind::PreconditionFailed, "precondition_failed", why));
         }
         if put(node, role_key(name), held, &Role::new(grants)).await? {
             return Ok(json!({ "name": name, "grants": grants }));
         }
     }
-    Err(ApiError::busy())
+    Err(Error::busy())
 }
 
 /// Removes a role that nobody has.
-pub(crate) async fn remove_role(node: &Node, name: &str) -> Result<Value, ApiError> {
-    check_name(name).map_err(ApiError::invalid)?;
+pub(crate) async fn remove_role(node: &Node, name: &str) -> Result<Value, Error> {
+    check_name(name).map_err(Error::invalid)?;
     let users = all::<User>(node, user_key("")).await?;
     let has = users.iter().filter(|(_, user)| user.roles.iter().any(|role| role == name));
     let has: Vec<_> = has.map(|(name, _)| name.as_str()).collect();
@@ -336,8 +328,8 @@ pub(crate) async fn add_token(
     name: &str,
     lasts_ms: Option<u64>,
     note: String,
-) -> Result<Value, ApiError> {
-    check_name(name).map_err(ApiError::invalid)?;
+) -> Result<Made, Error> {
+    check_name(name).map_err(Error::invalid)?;
     let user = find::<User>(node, &user_key(name)).await?.ok_or_else(|| missing("user", name))?;
     let shown = random(token::fresh())?;
     let hash = token::hex(&token::digest(&shown));
@@ -347,16 +339,16 @@ pub(crate) async fn add_token(
         Token { user: name.to_owned(), user_id: user.record.id, created_ms: now, expires_ms, note };
     sweep(node, &hash, now).await?;
     if !put(node, token_key(&hash), None, &record).await? {
-        return Err(ApiError::internal(
+        return Err(Error::internal(
             "generated a duplicate token: the system's random number generator is broken",
         ));
     }
-    Ok(json!({ "token": shown, "id": id(&hash), "user": name, "expires_ms": expires_ms }))
+    Ok(Made { expires_ms, id: id(&hash).to_owned(), token: shown, user: name.to_owned() })
 }
 
 /// Removes some of the tokens that have expired: as many as new ones come, wherever these stand.
-async fn sweep(node: &Node, hash: &str, now: u64) -> Result<(), ApiError> {
-    let view = node.view().ok_or_else(|| ApiError::not_ready("the store is not open"))?;
+async fn sweep(node: &Node, hash: &str, now: u64) -> Result<(), Error> {
+    let view = node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
     let (prefix, after) = (token_key(""), token_key(hash));
     let read = move |view: &View| view.kv_scan(prefix.as_bytes(), Some(after.as_bytes()), SWEPT);
     for (key, held) in reading(view, read).await??.value {
@@ -374,19 +366,13 @@ fn id(hash: &str) -> &str {
 }
 
 /// The tokens of a user, or of all.
-pub(crate) async fn tokens(node: &Node, of: Option<&str>) -> Result<Value, ApiError> {
+pub(crate) async fn tokens(node: &Node, of: Option<&str>) -> Result<Tokens, Error> {
     let tokens = all::<Token>(node, token_key("")).await?.into_iter();
     let tokens = tokens.filter(|(_, token)| of.is_none_or(|name| token.user == name));
-    let tokens = tokens.map(|(hash, token)| {
-        json!({
-            "id": id(&hash),
-            "user": token.user,
-            "note": token.note,
-            "created_ms": token.created_ms,
-            "expires_ms": token.expires_ms,
-        })
+    let tokens = tokens.map(|(hash, Token { user, note, created_ms, expires_ms, .. })| {
+        responses::Token { created_ms, expires_ms, id: id(&hash).to_owned(), note, user }
     });
-    Ok(json!({ "tokens": tokens.collect::<Vec<_>>() }))
+    Ok(Tokens { tokens: tokens.collect() })
 }
 
 /// Revokes the token with this id, if the caller may.
@@ -394,7 +380,7 @@ pub(crate) async fn remove_token(
     node: &Node,
     caller: &Caller,
     wanted: &str,
-) -> Result<Value, ApiError> {
+) -> Result<Value, Error> {
     // Some give the token itself.
     let hash = wanted.starts_with(token::MARK).then(|| token::hex(&token::digest(wanted)));
     let wanted = hash.as_deref().map_or(wanted, id);
@@ -416,7 +402,7 @@ pub(crate) async fn remove_token(
 }
 
 /// Says whether callers from other hosts need credentials while there is no administrator.
-pub(crate) async fn set_strangers(node: &Node, strangers: Strangers) -> Result<Value, ApiError> {
+pub(crate) async fn set_strangers(node: &Node, strangers: Strangers) -> Result<Value, Error> {
     change_state(node, |state| {
         if !state.administrators.is_empty() {
             let why = "the cluster has an administrator, so authentication is always required";

@@ -1,11 +1,11 @@
 //! Keeps the file of the [door](super::door) up to date, and tells the state of a new cluster that strangers are
 //! to be refused.
 
-use super::change::encoded;
 use super::door::{Certificates, Policy};
 use super::records::{STATE_KEY, State};
 use super::{Auth, has_caught_up, token};
 use crate::node::{Node, Phase};
+use crate::store::encode;
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::Command;
 use std::sync::Arc;
@@ -78,6 +78,6 @@ async fn tell(node: &Node) -> bool {
     let state = State::refusing(secret);
     let Ok(value) = serde_json::to_vec(&state) else { return false };
     let command = Command::KvCas { key: STATE_KEY.into(), expected: None, value: value.into() };
-    let Ok(bytes) = encoded(node, &command) else { return false };
+    let Ok(bytes) = encode(node, &command) else { return false };
     matches!(node.propose(bytes, WITHIN).await, Outcome::Committed { .. })
 }

@@ -29,7 +29,7 @@ pub(crate) async fn vouch(node: &Node, method: &Method, path: &str) -> Option<St
 /// Reads such a word.
 pub(crate) fn heard(text: &str, method: &Method, path: &str) -> Option<Shown> {
     let (name, seal) = text.strip_prefix(SCHEME)?.split_once(' ')?;
-    let seal = crate::http::unhex(seal)?.to_vec();
+    let seal = crate::hex::unhex(seal)?.to_vec();
     Some(Shown::Member { name: name.to_owned(), seal, request: request(method, path) })
 }
 

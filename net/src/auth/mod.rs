@@ -13,15 +13,16 @@ mod keep;
 pub(crate) mod members;
 mod password;
 pub(crate) mod records;
+pub(crate) mod responses;
 pub(crate) mod token;
 pub(crate) mod topics;
 
 use crate::clock;
 use crate::config::Config;
-use crate::http::{ApiError, reading};
+use crate::error::{Error, Kind};
 use crate::node::Node;
+use crate::store::reading;
 use audit::{Audit, Deed};
-use axum::http::StatusCode;
 use caller::{Caller, Origin, Who};
 use door::{Door, Policy};
 use holdfast_fsm::View;
@@ -140,7 +141,7 @@ impl Auth {
     }
 
     /// What is known of the state that this node has applied.
-    async fn book(&self, view: &View) -> Result<Arc<Book>, ApiError> {
+    async fn book(&self, view: &View) -> Result<Arc<Book>, Error> {
         // Read before the state: what changes behind it is looked up again.
         let changes = view.reserved_changes();
         let known = Arc::clone(&self.book.read().unwrap_or_else(PoisonError::into_inner));
@@ -157,8 +158,8 @@ impl Auth {
     }
 
     /// Which callers need credentials, according to the state that this node has applied.
-    async fn policy(&self, node: &Node) -> Result<Policy, ApiError> {
-        let view = node.view().ok_or_else(|| ApiError::not_ready("the store is not open"))?;
+    async fn policy(&self, node: &Node) -> Result<Policy, Error> {
+        let view = node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
         let book = self.book(view).await?;
         Ok(match &book.state {
             Some(held) if !held.record.administrators.is_empty() => Policy::Everybody,
@@ -199,7 +200,7 @@ impl Auth {
         node: &Node,
         shown: &Shown,
         from: Origin,
-    ) -> Result<Arc<Caller>, ApiError> {
+    ) -> Result<Arc<Caller>, Error> {
         self.identify_by(node, shown, from, self.policy(node)).await
     }
 
@@ -209,7 +210,7 @@ impl Auth {
         node: &Node,
         shown: &Shown,
         from: Origin,
-    ) -> Result<Arc<Caller>, ApiError> {
+    ) -> Result<Arc<Caller>, Error> {
         self.identify_by(node, shown, from, async { Ok(self.last_known_policy(node).await) }).await
     }
 
@@ -218,8 +219,8 @@ impl Auth {
         node: &Node,
         shown: &Shown,
         from: Origin,
-        policy: impl Future<Output = Result<Policy, ApiError>>,
-    ) -> Result<Arc<Caller>, ApiError> {
+        policy: impl Future<Output = Result<Policy, Error>>,
+    ) -> Result<Arc<Caller>, Error> {
         if let Shown::Token(token) = shown {
             let digest = token::digest(token);
             if let Some(view) = node.view()
@@ -247,7 +248,7 @@ impl Auth {
     }
 
     /// Why a caller from another host is refused before there is anybody who could be known.
-    pub(crate) fn no_administrator(&self) -> ApiError {
+    pub(crate) fn no_administrator(&self) -> Error {
         let dir = self.door().dir().display().to_string();
         unknown(format!(
             "this cluster has no administrator yet, so it only serves callers on a member's own machine. On a \
@@ -256,13 +257,8 @@ impl Auth {
         ))
     }
 
-    async fn user(
-        &self,
-        node: &Node,
-        shown: &Shown,
-        from: Origin,
-    ) -> Result<Arc<Caller>, ApiError> {
-        let view = node.view().ok_or_else(|| ApiError::not_ready("the store is not open"))?;
+    async fn user(&self, node: &Node, shown: &Shown, from: Origin) -> Result<Arc<Caller>, Error> {
+        let view = node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
         match shown {
             Shown::Token(token) => self.holder(view, token).await,
             Shown::Password { name, password } => {
@@ -301,7 +297,7 @@ impl Auth {
     }
 
     /// Whose token this is.
-    async fn holder(&self, view: &View, token: &str) -> Result<Arc<Caller>, ApiError> {
+    async fn holder(&self, view: &View, token: &str) -> Result<Arc<Caller>, Error> {
         let (book, digest) = (self.book(view).await?, token::digest(token));
         let found = reading(view, move |view| holder(view, &digest)).await??;
         match found {
@@ -356,11 +352,11 @@ fn holder(view: &View, digest: &[u8; 32]) -> Result<Option<Holder>, Unread> {
     }))
 }
 
-fn unknown(why: impl Into<String>) -> ApiError {
-    ApiError::new(StatusCode::UNAUTHORIZED, "unauthorized", why).with("may_commit", false)
+fn unknown(why: impl Into<String>) -> Error {
+    Error::new(Kind::Unauthenticated, "unauthorized", why).not_committed()
 }
 
-impl From<Unread> for ApiError {
+impl From<Unread> for Error {
     fn from(why: Unread) -> Self {
         match why {
             Unread::State(why) => why.into(),
@@ -369,13 +365,10 @@ impl From<Unread> for ApiError {
     }
 }
 
-impl From<Unproved> for ApiError {
+impl From<Unproved> for Error {
     fn from(why: Unproved) -> Self {
         match &why {
-            Unproved::Busy => {
-                let status = StatusCode::TOO_MANY_REQUESTS;
-                Self::new(status, "busy", why.to_string()).with("may_commit", false)
-            }
+            Unproved::Busy => Self::new(Kind::Busy, "busy", why.to_string()).not_committed(),
             Unproved::Length => Self::invalid(why.to_string()),
             Unproved::Failed(_) => Self::internal(why.to_string()),
         }

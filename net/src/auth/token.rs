@@ -1,8 +1,8 @@
 //! Tokens: 256 random bits each, of which the cluster keeps a hash alone.
 
+pub(super) use crate::hex::hex;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
-use std::fmt::Write;
 use std::io;
 
 /// How a token begins, so that people and scanners of source code know one when they see it.
@@ -18,15 +18,6 @@ pub(crate) fn random_hex<const BYTES: usize>() -> io::Result<String> {
     let mut bytes = [0; BYTES];
     crate::clock::fill_random(&mut bytes)?;
     Ok(hex(&bytes))
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        // Writing to a string cannot fail.
-        if write!(text, "{byte:02x}").is_err() {}
-    }
-    text
 }
 
 /// What is kept of a token. Whoever looks one up compares hashes, which nobody can choose bit by bit.

@@ -1,14 +1,15 @@
 //! `/v1/brokers`: the [leases](crate::plane::brokers) of brokers that run beside their nodes.
 
-use super::guard::{call, caller};
+use super::guard::{caller, context};
 use super::intake::json_of;
 use super::kv::DeleteQuery;
 use super::topics::ReadQuery;
-use super::{ApiError, newest_view, open_view, reading, txn, view};
+use super::{ApiError, newest_view, open_view, reading, view};
 use crate::auth::grants::{Access, Subject};
 use crate::node::Node;
 use crate::plane::brokers::{self, Broker, Record, lease_key, record_key};
 use crate::plane::wishes::Wishes;
+use crate::service::transactions::{Executed, propose};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -115,7 +116,7 @@ fn must_be_broker() -> Result<(), ApiError> {
     let caller = caller()?;
     match caller.may(Access::Write, Subject::Topic("")) {
         true => Ok(()),
-        false => Err(caller.forbidden(Access::Write, "all topics, as a broker does")),
+        false => Err(caller.forbidden(Access::Write, "all topics, as a broker does").into()),
     }
 }
 
@@ -161,7 +162,7 @@ pub(super) async fn list(
         Listed { node, state, address, build, fence, lease_ms }
     };
     let (brokers, applied) = (found.value.into_iter().map(listed).collect(), found.applied.0);
-    Ok((age.headers(applied), Json(Brokers { brokers, applied })))
+    Ok((super::read_headers(applied, age), Json(Brokers { brokers, applied })))
 }
 
 pub(super) async fn register(
@@ -192,10 +193,11 @@ pub(super) async fn register(
         ],
         otherwise: vec![Operation::Get { key: record_key(&name) }],
     };
-    let (at, was_free, mut found) = txn::propose(&node, &taking, None, timeout_ms).await?;
+    let Executed { at, succeeded: was_free, outcomes: mut found } =
+        propose(&node, &taking, None, timeout_ms).await?;
     let (fence, holder) = match found.pop() {
         _ if was_free => {
-            call()?.note_deed(&node, &format!("register the broker of {name}"), "done");
+            context()?.audit(&node, &format!("register the broker of {name}"), "done");
             return Ok((StatusCode::CREATED, granted(&view, &name, &record, at.index.0).await?));
         }
         Some(Outcome::Value { modified, value }) => (modified, Record::parse(&value)),
@@ -222,7 +224,7 @@ async fn while_held(
 ) -> Result<u64, ApiError> {
     let compare = vec![Compare::Modified { key: lease_key(name), index: fence }];
     let asked = Transaction { compare, then: vec![operation], otherwise: Vec::new() };
-    let (at, is_held, _) = txn::propose(node, &asked, None, timeout_ms).await?;
+    let Executed { at, succeeded: is_held, .. } = propose(node, &asked, None, timeout_ms).await?;
     is_held.then_some(at.index.0).ok_or_else(|| lease_lost(name, fence))
 }
 
@@ -314,15 +316,15 @@ pub(super) async fn forget(
         then: vec![Operation::Delete { key: record_key(&name) }],
         otherwise: Vec::new(),
     };
-    match txn::propose(&node, &asked, None, timeout_ms).await? {
-        (_, false, _) => {
+    match propose(&node, &asked, None, timeout_ms).await? {
+        Executed { succeeded: false, .. } => {
             let why = format!("the broker of {name} still holds its lease; stop it first");
             Err(ApiError::new(StatusCode::CONFLICT, "lease_held", why))
         }
-        (_, true, found) if found == [Outcome::Missing] => {
+        Executed { outcomes, .. } if outcomes == [Outcome::Missing] => {
             let why = format!("no broker has registered as {name:?}");
             Err(ApiError::new(StatusCode::NOT_FOUND, "broker_not_found", why))
         }
-        (at, ..) => Ok(Json(Ended { node: name, index: at.index.0 })),
+        Executed { at, .. } => Ok(Json(Ended { node: name, index: at.index.0 })),
     }
 }

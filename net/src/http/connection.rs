@@ -354,7 +354,9 @@ pub(super) async fn serve(
     match (spoken, node) {
         (Spoken::Two, _) => http2::serve(socket, router, pulse, requests, stop).await,
         (Spoken::Tls, _) => refuse_tls(&mut socket.stream).await,
-        (Spoken::Binary, Some(node)) => binary::serve(socket, node, pulse, stop).await,
+        (Spoken::Binary, Some(node)) => {
+            binary::serve(socket, crate::service::Service::new(node), pulse, stop).await
+        }
         _ => serve_one(socket, router, pulse, stop).await,
     }
 }

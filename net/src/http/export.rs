@@ -72,7 +72,7 @@ pub(super) async fn export(
         }
     });
     let kind = (CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-    Ok(([kind], age.headers(applied.0), Body::from_stream(parts)).into_response())
+    Ok(([kind], super::read_headers(applied.0, age), Body::from_stream(parts)).into_response())
 }
 
 /// Sends the images to a client, then `None`. A client that stops reading releases the images and its place.

@@ -1,125 +1,50 @@
-//! Asks callers for credentials, and holds what they want against what they may.
+//! Authenticates the caller of a route, and checks the right that the route table states.
 //!
-//! What the path names is judged before a handler runs. What stands in a query or a body is judged where it is
-//! understood: every write goes through [`permit`], and lists leave out what the caller may not see. A topic may let
-//! a user do what no role does, so that users are judged by the handler that has looked at it.
+//! The check rejects a request before its body is read. The service authorizes each of its operations again, with the
+//! keys and topics that the query and the body name. A topic may grant a right that no role does, so the rights of
+//! users to a topic are left to the service.
 
 mod conditions;
-pub(super) mod freshness;
+mod freshness;
 
 use super::intake::unescaped;
 use super::routes::{Right, Route};
 use super::{ApiError, confirm};
 use crate::auth::Shown;
-use crate::auth::audit::{Deed, outcome, told};
+use crate::auth::audit::Deed;
 use crate::auth::caller::{Caller, Origin, Who};
 use crate::auth::grants::{Access, Subject};
 use crate::auth::members::heard;
+use crate::error::Error;
 use crate::node::Node;
+use crate::service::{Context, Credentials, Need};
 use crate::traces;
-use axum::extract::{Request, State};
+use axum::extract::{FromRequestParts, Request, State};
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
+use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64ct::{Base64, Encoding};
-use freshness::{Need, access_changes};
-use holdfast_consensus::LogId;
-use holdfast_fsm::records::KvValue;
-use holdfast_fsm::view::{At, WholeTopic};
-use holdfast_fsm::{Answer, Command, ReadError, View};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 /// Headers by which a proxy says that somebody else calls.
 const FORWARDED: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
 
-/// How long a look at somebody's credentials is good for an answer that goes on.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
-
 const REFUSED: &str = "holdfast_http_unauthorized_total";
 
 tokio::task_local! {
-    /// The call that the handler that runs is to answer.
-    static CALL: Call;
+    /// The context of the request whose handler is running.
+    static CONTEXT: Context;
 }
 
-/// Who called, and from where.
-#[derive(Clone)]
-pub(super) struct Call {
-    caller: Arc<Caller>,
-    from: Option<IpAddr>,
-    leave: Leave,
-}
+impl<S: Sync> FromRequestParts<S> for Context {
+    type Rejection = ApiError;
 
-/// What somebody was let in by, for answers that go on for longer than a look at it is good.
-#[derive(Clone)]
-pub(super) struct Leave {
-    pub(super) caller: Arc<Caller>,
-    shown: Shown,
-    from: Origin,
-    /// The counter of changes at which that was looked at, and when.
-    changes: u64,
-    looked: Instant,
-}
-
-impl Leave {
-    /// Looks again if users or their rights have changed since, and now and then: tokens expire.
-    pub(super) async fn renew(&mut self, node: &Node) -> Result<(), ApiError> {
-        let changes = access_changes(node);
-        if changes != self.changes || self.looked.elapsed() > LOOK_EVERY {
-            self.caller = freshness::identify(node, &self.shown, self.from).await?;
-            (self.changes, self.looked) = (changes, Instant::now());
-        }
-        Ok(())
-    }
-
-    /// Rejects the response to a read if the caller has lost a right since it was identified. The handler may have
-    /// read a newer state than the one that authorized the request, for example after a barrier.
-    async fn recheck(&self, node: &Node) -> Result<(), ApiError> {
-        if access_changes(node) == self.changes {
-            return Ok(());
-        }
-        let now = node.auth().identify(node, &self.shown, self.from).await?;
-        if now.has_all_rights_of(&self.caller) {
-            return Ok(());
-        }
-        let why = "the caller's rights changed while the request was running; send it again";
-        Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", why)
-            .with("may_commit", false))
-    }
-}
-
-impl Call {
-    pub(super) fn caller(&self) -> Arc<Caller> {
-        Arc::clone(&self.caller)
-    }
-
-    /// Writes down what became of a write that is worth it.
-    pub(super) fn note(&self, node: &Node, command: &Command, outcome: &str) {
-        if let Some(did) = told(command) {
-            self.note_deed(node, &did, outcome);
-        }
-    }
-
-    /// The same, by what was answered to it.
-    pub(super) fn note_written(
-        &self,
-        node: &Node,
-        command: &Command,
-        written: &Result<(LogId, Answer), ApiError>,
-    ) {
-        let became =
-            written.as_ref().map_or_else(|why| why.said().0, |(_, answer)| outcome(answer));
-        self.note(node, command, became);
-    }
-
-    /// Writes down what became of something that was done, or refused.
-    pub(super) fn note_deed(&self, node: &Node, did: &str, outcome: &str) {
-        let who = &self.caller.name();
-        node.auth().note(&Deed { who, from: self.from, did, detail: "", outcome });
+    async fn from_request_parts(_: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        context()
     }
 }
 
@@ -145,50 +70,31 @@ pub(super) async fn guard(
     }
 }
 
-/// Identifies the caller, once the replica is fresh enough to decide.
-async fn authenticate(
-    node: &Node,
-    (need, within): (Need, Duration),
-    shown: Shown,
-    from: Origin,
-) -> Result<Leave, ApiError> {
-    need.meet(node, within).await?;
-    // Read first, so that a concurrent change is noticed later.
-    let changes = access_changes(node);
-    let caller = match need {
-        Need::LastKnown => node.auth().identify_for_status(node, &shown, from).await?,
-        _ => freshness::identify(node, &shown, from).await?,
-    };
-    Ok(Leave { caller, shown, from, changes, looked: Instant::now() })
-}
-
 /// The response to a request whose caller could not be identified.
-fn unidentified(node: &Node, route: &Route, why: ApiError) -> Response {
-    match why.said() {
-        ("not_ready" | "unavailable", message, _) if route.path == "/v1/confirm" => {
-            return confirm::undecided(message).into_response();
+fn unidentified(node: &Node, route: &Route, why: Error) -> Response {
+    match why.code {
+        "not_ready" | "unavailable" if route.path == "/v1/confirm" => {
+            return confirm::undecided(&why.message).into_response();
         }
-        ("not_ready" | "unavailable" | "disk_full", ..) => {}
+        "not_ready" | "unavailable" | "disk_full" => {}
         _ => node.metrics().count(REFUSED, "reason", "credentials"),
     }
-    why.into_response()
+    ApiError::from(why).into_response()
 }
 
 /// Runs the handler of an authorized request.
 async fn handle(
     node: &Node,
     (route, need): (&Route, Need),
-    leave: Leave,
+    cx: Context,
     request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
     let pending = conditions::check(route, request.headers())?;
     let is_read = need != Need::LastKnown && (route.method.is_safe() || need == Need::Read);
-    let reader = is_read.then(|| leave.clone());
-    let call = Call { caller: Arc::clone(&leave.caller), from: leave.from.address, leave };
-    let answer = CALL.scope(call, next.run(request)).await;
-    if let Some(reader) = reader.filter(|_| answer.status() != StatusCode::FORBIDDEN) {
-        reader.recheck(node).await?;
+    let answer = CONTEXT.scope(cx.clone(), next.run(request)).await;
+    if is_read && answer.status() != StatusCode::FORBIDDEN {
+        cx.recheck(node).await?;
     }
     Ok(pending.apply(answer))
 }
@@ -198,21 +104,24 @@ async fn admit(node: Arc<Node>, route: &'static Route, request: Request, next: N
     let right = route.right;
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     let (from, query) = (origin(&request), request.uri().query().unwrap_or_default());
-    let (need, within) = (Need::of(route, query), freshness::timeout(&node, route, query));
+    let (need, within) =
+        (freshness::need_of(route, query), freshness::timeout(&node, route, query));
     let known = match credentials(&request, from) {
-        Ok(shown) => authenticate(&node, (need, within), shown, from).await,
+        Ok(shown) => {
+            Context::authenticate(&node, Credentials::new(shown, from), need, within).await
+        }
         Err(why) => Err(why),
     };
-    let leave = match known {
-        Ok(leave) => leave,
+    let cx = match known {
+        Ok(cx) => cx,
         Err(why) => return unidentified(&node, route, why),
     };
-    let caller = Arc::clone(&leave.caller);
+    let caller = Arc::clone(cx.caller());
     let judged = judge(route, &caller, &path);
     let was_let_in = judged.is_ok();
     let answer = match judged {
-        Ok(()) => handle(&node, (route, need), leave, request, next).await.into_response(),
-        Err(why) => why.into_response(),
+        Ok(()) => handle(&node, (route, need), cx, request, next).await.into_response(),
+        Err(why) => ApiError::from(why).into_response(),
     };
     let by_topic = matches!(right, Right::Topic(_)) && answer.status() == StatusCode::FORBIDDEN;
     if !was_let_in || by_topic {
@@ -243,7 +152,7 @@ async fn admit(node: Arc<Node>, route: &'static Route, request: Request, next: N
 }
 
 /// Changes of the cluster and of its users are written down, and exports. What handlers write into the state is
-/// written down where it is [permitted](permit).
+/// audited by the service.
 fn is_noted(right: Right, method: &Method) -> bool {
     match right {
         Right::Cluster(Access::Admin) => true,
@@ -260,7 +169,7 @@ fn origin(request: &Request) -> Origin {
 }
 
 /// What a request shows of its caller.
-fn credentials(request: &Request, from: Origin) -> Result<Shown, ApiError> {
+fn credentials(request: &Request, from: Origin) -> Result<Shown, Error> {
     let path = request.uri().path_and_query().map_or("", |path| path.as_str());
     let shown = shown(request.headers(), request.method(), path);
     // A browser sends a password along whoever made the page that asks, and asks this machine for any page.
@@ -279,7 +188,7 @@ fn credentials(request: &Request, from: Origin) -> Result<Shown, ApiError> {
     {
         let why =
             "cross-site request rejected; a program that sends an Origin header must use a token";
-        return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", why));
+        return Err(Error::forbidden(why));
     }
     Ok(shown)
 }
@@ -329,11 +238,9 @@ fn is_for_members(route: &Route) -> bool {
 }
 
 /// Holds what the path names against what the caller may.
-fn judge(route: &Route, caller: &Caller, path: &str) -> Result<(), ApiError> {
-    if matches!(caller.who, Who::Member(_)) && !is_for_members(route) {
-        return Err(
-            caller.forbidden(Access::Admin, "anything but the members and their partitions")
-        );
+fn judge(route: &Route, caller: &Caller, path: &str) -> Result<(), Error> {
+    if !is_for_members(route) {
+        caller.must_not_be_member()?;
     }
     let named =
         |route: &str| unescaped(path.strip_prefix(route).unwrap_or_default()).unwrap_or_default();
@@ -343,13 +250,8 @@ fn judge(route: &Route, caller: &Caller, path: &str) -> Result<(), ApiError> {
         Right::Topic(_) if matches!(caller.who, Who::User { .. }) => Ok(()),
         Right::Topic(access) => caller.must(access, Subject::Topic(&topic_in(path))),
         Right::Cluster(access) => caller.must(access, Subject::Cluster),
-        Right::User => match caller.who {
-            Who::User { .. } | Who::Owner => Ok(()),
-            Who::Anybody | Who::Member(_) => Err(nobody_yet()),
-        },
-        Right::Administrator if caller.is_administrator() => Ok(()),
-        Right::Administrator if caller.who == Who::Anybody => Err(nobody_yet()),
-        Right::Administrator => Err(caller.forbidden(Access::Admin, "users and their rights")),
+        Right::User => caller.must_be_user(),
+        Right::Administrator => caller.must_be_administrator(),
     }
 }
 
@@ -360,74 +262,15 @@ fn topic_in(path: &str) -> String {
     String::from_utf8_lossy(&name).into_owned()
 }
 
-fn nobody_yet() -> ApiError {
-    let why = "there are no users yet: on the machine of a member run `holdfast user add NAME --admin --data-dir DIR`";
-    ApiError::new(StatusCode::UNAUTHORIZED, "unauthorized", why)
+/// The context of the request whose handler is running.
+pub(super) fn context() -> Result<Context, ApiError> {
+    let missing = |_| ApiError::internal("a request has reached its handler without a caller");
+    CONTEXT.try_with(Context::clone).map_err(missing)
 }
 
-pub(super) fn call() -> Result<Call, ApiError> {
-    let strange = |_| ApiError::internal("a request has reached its handler without a caller");
-    CALL.try_with(Call::clone).map_err(strange)
-}
-
-/// Who called the handler that runs.
+/// The caller of the request whose handler is running.
 pub(super) fn caller() -> Result<Arc<Caller>, ApiError> {
-    call().map(|call| call.caller)
-}
-
-/// What the caller of the handler that runs was let in by.
-pub(super) fn leave() -> Result<Leave, ApiError> {
-    call().map(|call| call.leave)
-}
-
-/// Refuses a write that the caller may not make.
-pub(super) fn permit(node: &Node, command: &Command) -> Result<Call, ApiError> {
-    let call = call()?;
-    let Err(why) = call.caller.must_command(command) else { return Ok(call) };
-    call.note(node, command, why.said().0);
-    Err(why)
-}
-
-/// As [`View::kv_scan`], without the keys that begin with one of `hidden`.
-pub(super) fn scan(
-    view: &View,
-    hidden: &[&[u8]],
-    prefix: &[u8],
-    after: Option<&[u8]>,
-    limit: usize,
-) -> Result<At<Vec<(bytes::Bytes, KvValue)>>, ReadError> {
-    let mut found = view.kv_scan(prefix, after, limit)?;
-    let hides = |key: &[u8]| hidden.iter().position(|hidden| key.starts_with(hidden));
-    let first = found.value.iter().enumerate().find_map(|(at, (key, _))| Some((at, hides(key)?)));
-    let Some((first, which)) = first else { return Ok(found) };
-    found.value.truncate(first);
-    // Behind every key that begins so: none is longer.
-    let behind = [hidden[which], &[0xff; holdfast_fsm::rules::KV_KEY_MAX]].concat();
-    // They are in order, so that no other one comes again.
-    let rest = scan(view, &hidden[which + 1..], prefix, Some(&behind), limit - first)?;
-    found.value.extend(rest.value);
-    Ok(found)
-}
-
-/// As [`View::whole_topics`], of those that `may` be shown.
-pub(super) fn topics(
-    view: &View,
-    after: Option<&str>,
-    limit: usize,
-    may: impl Fn(&WholeTopic) -> bool,
-) -> Result<At<Vec<WholeTopic>>, ReadError> {
-    let name = |last: &WholeTopic| last.topic.stamp.name.clone();
-    let mut found = view.whole_topics(after, limit)?;
-    let mut last = found.value.last().map(name);
-    let mut full = found.value.len() == limit;
-    found.value.retain(&may);
-    while let Some(after) = last.filter(|_| full && found.value.len() < limit) {
-        let more = view.whole_topics(Some(&after), limit)?.value;
-        (full, last) = (more.len() == limit, more.last().map(name));
-        let room = limit - found.value.len();
-        found.value.extend(more.into_iter().filter(&may).take(room));
-    }
-    Ok(found)
+    context().map(|cx| Arc::clone(cx.caller()))
 }
 
 #[cfg(test)]

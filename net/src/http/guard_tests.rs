@@ -1,7 +1,7 @@
 //! Every route with no credentials, with too few rights and with enough, at a node that runs.
 
 use super::routes::{Access, ROUTES, Right, Route};
-use super::{Server, guard};
+use super::{ApiError, Server, guard};
 use crate::auth::Shown;
 use crate::auth::caller::{Origin, Who};
 use crate::auth::change::{self, NewUser};
@@ -12,6 +12,7 @@ use crate::client::{Answer, Client, once_as};
 use crate::config::{Config, Settings};
 use crate::node::{self, Node, Running};
 use crate::peer::auth::Token;
+use crate::service::{Context, Credentials, Need};
 use bytes::Bytes;
 use holdfast_client::{Error, Level, Options};
 use hyper::{Method, StatusCode};
@@ -79,7 +80,7 @@ impl Alone {
         change::add_user(&self.node, new).await.expect("a user");
         let made =
             change::add_token(&self.node, &name, None, String::new()).await.expect("a token");
-        made["token"].as_str().expect("text").to_owned()
+        made.token
     }
 
     async fn ask(&self, token: Option<&str>, method: &Method, path: &str, body: &str) -> Answer {
@@ -323,7 +324,7 @@ async fn a_token_ends_when_it_is_revoked_and_with_its_user() {
     assert!(alone.ask(Some(&bob), &Method::DELETE, &path, "").await.status.is_success());
     assert!(!works(&bob).await, "at once");
     let made = change::add_token(&alone.node, "bob", None, String::new()).await.expect("a token");
-    let again = made["token"].as_str().expect("text");
+    let again = &made.token;
     assert!(works(again).await);
     assert!(
         alone.ask(Some(&admin), &Method::DELETE, "/v1/users/bob", "").await.status.is_success()
@@ -338,7 +339,7 @@ async fn a_token_ends_when_it_is_revoked_and_with_its_user() {
     assert!(!works(again).await, "a new user of the same name has nothing of the old one");
     let late =
         change::add_token(&alone.node, "bob", Some(0), String::new()).await.expect("a token");
-    assert!(!works(late["token"].as_str().expect("text")).await, "it has expired");
+    assert!(!works(&late.token).await, "it has expired");
     alone.stop().await;
 }
 
@@ -347,13 +348,16 @@ async fn a_token_ends_when_it_is_revoked_and_with_its_user() {
 async fn a_node_that_is_catching_up_takes_nobody_for_anybody() {
     let alone = Alone::begin().await;
     let here = Origin { address: Some([127, 0, 0, 1].into()), is_here: true };
-    let admit = async || guard::freshness::identify(&alone.node, &Shown::Nothing, here).await;
+    let admit = async || {
+        let credentials = Credentials::new(Shown::Nothing, here);
+        Context::authenticate(&alone.node, credentials, Need::LocalRead, Duration::ZERO).await
+    };
     assert_eq!(
-        admit().await.map_err(|why| why.into_parts().0),
+        admit().await.map(drop).map_err(|why| ApiError::from(why).into_parts().0),
         Err(StatusCode::SERVICE_UNAVAILABLE)
     );
     alone.until(|alone| alone.node.published().not_ready().is_none()).await;
-    assert!(admit().await.is_ok_and(|caller| caller.who == Who::Anybody));
+    assert!(admit().await.is_ok_and(|cx| cx.caller().who == Who::Anybody));
     alone.stop().await;
 }
 
@@ -364,7 +368,7 @@ async fn a_new_cluster_refuses_strangers_until_somebody_says_otherwise() {
     let here = Origin { is_here: true, ..stranger };
     let who = async |shown: &Shown, from| {
         let known = alone.node.auth().identify(&alone.node, shown, from).await;
-        known.map(|caller| caller.who.clone()).map_err(|why| why.into_parts())
+        known.map(|caller| caller.who.clone()).map_err(|why| ApiError::from(why).into_parts())
     };
     assert_eq!(who(&Shown::Nothing, here).await, Ok(Who::Anybody));
     let (status, why) = who(&Shown::Nothing, stranger).await.expect_err("a stranger");
@@ -436,8 +440,8 @@ async fn the_first_administrator_is_made_once_and_the_last_one_stays() {
         roles: Vec::new(),
         administrator,
     };
-    let code = |result: Result<_, super::ApiError>| {
-        result.map(|_: serde_json::Value| ()).map_err(|why| why.said().0)
+    let code = |result: Result<_, crate::error::Error>| {
+        result.map(|_: serde_json::Value| ()).map_err(|why| why.code)
     };
     let node = &alone.node;
     assert_eq!(code(change::add_user(node, new("bob", false)).await), Err("no_administrator"));
@@ -517,7 +521,7 @@ async fn a_topic_lets_its_owner_do_everything_and_no_later_user_of_the_name() {
     let id = |roles| NewUser { name: "alice".into(), password: None, roles, administrator: false };
     change::add_user(&alone.node, id(Vec::new())).await.expect("another alice");
     let made = change::add_token(&alone.node, "alice", None, String::new()).await.expect("a token");
-    let later = made["token"].as_str().expect("text").to_owned();
+    let later = made.token;
     assert_eq!(ask(&later, get, a, "").await.status, StatusCode::FORBIDDEN);
     assert_eq!(ask(&later, delete, a, "").await.status, StatusCode::FORBIDDEN);
     assert_eq!(ask(&admin, get, a, "").await.json()["owner"], serde_json::Value::Null);

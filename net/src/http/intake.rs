@@ -1,8 +1,9 @@
 //! What every request goes through before it reaches its handler, and every answer behind it: a request
 //! that could mean something else than what would be done is refused, never half understood.
 
-use super::preconditions::Preconditions;
+use super::preconditions::{conditional_read, preconditions};
 use super::{ApiError, BODY_MAX};
+use crate::service::preconditions::Preconditions;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::header::{
@@ -31,7 +32,7 @@ pub(super) async fn intake(request: Request, next: Next) -> Response {
         Ok((request, preconditions)) => {
             let answer = next.run(request).await;
             match method {
-                Method::GET | Method::HEAD => preconditions.read(answer),
+                Method::GET | Method::HEAD => conditional_read(&preconditions, answer),
                 Method::OPTIONS => options(answer, whole_server),
                 _ => answer,
             }
@@ -84,7 +85,7 @@ fn understood(request: Request) -> Result<(Request, Preconditions), ApiError> {
     let (parts, body) = request.into_parts();
     well_formed(&parts.uri)?;
     framed(&parts)?;
-    let preconditions = Preconditions::of(&parts.headers)?;
+    let preconditions = preconditions(&parts.headers)?;
     if !matches!(parts.method, Method::GET | Method::HEAD | Method::OPTIONS) {
         whole_change(&parts.headers)?;
     }

@@ -313,7 +313,13 @@ async fn lead(node: &Node, name: &str, within: Duration) -> Result<Response, Api
                 let full = ApiError::new(StatusCode::INSUFFICIENT_STORAGE, "disk_full", why);
                 return Err(full.with("may_commit", false));
             }
-            other => return Err(ApiError::from_outcome(other, false, &node.published())),
+            other => {
+                return Err(ApiError::from(crate::error::Error::from_outcome(
+                    other,
+                    false,
+                    &node.published(),
+                )));
+            }
         }
     }
     Ok(Json(json!({ "done": true, "leader": name })).into_response())

@@ -1,17 +1,19 @@
 //! `/v1/partitions`: who owns which partition, and moving one. Brokers follow moves here, and say when a copy is
 //! complete.
 
-use super::guard::caller;
+use super::guard::{caller, context};
 use super::members::{GRACE, at_leader, unavailable};
-use super::{ApiError, Level, deadline, newest_view, unexpected, view, write};
+use super::{ApiError, Level, deadline, newest_view, view};
 use crate::auth::grants::{Access, Subject};
 use crate::clock;
+use crate::error::Error;
 use crate::node::Node;
 use crate::plane::assign::live;
 use crate::plane::copy::{exists, is_empty, wanted};
 use crate::plane::moves::{LOST_AFTER, abort as aborting, complete as completing, named};
 use crate::plane::takeover::me;
 use crate::plane::wishes::Wishes;
+use crate::service::Service;
 use axum::Json;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
@@ -135,7 +137,7 @@ pub(super) async fn list(
     let mut page = read.map_err(|e| ApiError::internal(format!("the list failed: {e}")))??;
     page["told_by"] = node.config().name.clone().into();
     let applied = page["applied"].as_u64().unwrap_or_default();
-    Ok((age.headers(applied), Json(page)))
+    Ok((super::read_headers(applied, age), Json(page)))
 }
 
 fn page(
@@ -273,7 +275,7 @@ fn waits(why: &str) -> Response {
 }
 
 /// Begins a move, unless it is under way; false if there is nothing to do.
-async fn begin(node: &Node, row: &Assignment, query: &MoveQuery) -> Result<bool, ApiError> {
+async fn begin(node: &Arc<Node>, row: &Assignment, query: &MoveQuery) -> Result<bool, ApiError> {
     let of = format!("{}/{}", row.topic.name, row.partition);
     let published = node.published();
     let replica = published.replica.as_ref().ok_or_else(ApiError::busy)?;
@@ -347,8 +349,13 @@ fn too_early(node: &Node, row: &Assignment) -> Result<Option<String>, ApiError> 
 }
 
 /// Proposes a command about a move; the number of the move.
-async fn moved(node: &Node, command: &Command, timeout_ms: Option<u64>) -> Result<u64, ApiError> {
-    match write(node, command, timeout_ms).await?.1 {
+async fn moved(
+    node: &Arc<Node>,
+    command: &Command,
+    timeout_ms: Option<u64>,
+) -> Result<u64, ApiError> {
+    let cx = context()?.with_timeout(timeout_ms);
+    match Service::new(Arc::clone(node)).execute(&cx, command).await?.1 {
         Answer::MoveStarted { incarnation }
         | Answer::MoveCompleted { incarnation }
         | Answer::MoveAborted { incarnation } => Ok(incarnation),
@@ -361,7 +368,7 @@ async fn moved(node: &Node, command: &Command, timeout_ms: Option<u64>) -> Resul
         | Answer::AlreadyOwner => {
             Err(refused("the partition was moved concurrently; check its owner and try again"))
         }
-        other => Err(unexpected(&other)),
+        other => Err(Error::unexpected(&other).into()),
     }
 }
 

@@ -1,74 +1,44 @@
-//! `If-Match` and `If-None-Match`: what must be there before a request may do anything (RFC 9110,
-//! section 13).
-//!
-//! The entity tag of a value is a digest of its bytes, not the index that wrote it. So "the tag is the
-//! same" says exactly "the value is the same", which is what the state machine can compare when it
-//! stores: a condition holds at the very entry that depends on it, even if the value went away and came
-//! back meanwhile.
+//! The `If-Match` and `If-None-Match` headers (RFC 9110, section 13).
 
-use super::{ApiError, hex};
+use super::ApiError;
+use crate::service::preconditions::{Missed, Preconditions, Tags};
 use axum::http::header::{CONTENT_LENGTH, ETAG, HeaderName, IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use sha2::{Digest, Sha256};
-
-/// Bytes of the digest that a tag shows.
-const TAG_BYTES: usize = 16;
-
-/// The entity tag of a value, with its quotes.
-pub(super) fn tag(value: &[u8]) -> String {
-    format!("\"{}\"", hex(&Sha256::digest(value)[..TAG_BYTES]))
-}
 
 /// Marks an answer whose tag says which thing it is about, but not all that it says of it: whoever knows the
 /// tag may still hear something new.
 #[derive(Copy, Clone, Debug)]
 pub(super) struct TagNamesOnly;
 
-/// What one of the two headers lists.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Tags {
-    /// `*`: whatever there is.
-    Any,
-    /// Opaque tags with their quotes, and whether each is a strong one.
-    These(Vec<(bool, String)>),
+pub(super) fn preconditions(headers: &HeaderMap) -> Result<Preconditions, ApiError> {
+    let (matches, none_match) = (tags(headers, &IF_MATCH)?, tags(headers, &IF_NONE_MATCH)?);
+    Ok(Preconditions { matches, none_match })
 }
 
-impl Tags {
-    fn of(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Self>, ApiError> {
-        let mut found = None;
-        for value in headers.get_all(name) {
-            let bad = || {
-                ApiError::invalid(format!(
-                    "{name} must be * or a list of entity tags in double quotes, as ETag shows them"
-                ))
-            };
-            let text = value.to_str().map_err(|_| bad())?.trim();
-            let tags = match (text, found.take()) {
-                ("*", None) => Self::Any,
-                ("*", _) | (_, Some(Self::Any)) => return Err(bad()),
-                (list, before) => {
-                    let mut tags = parse(list).ok_or_else(bad)?;
-                    if let Some(Self::These(more)) = before {
-                        tags.extend(more);
-                    }
-                    Self::These(tags)
+fn tags(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Tags>, ApiError> {
+    let mut found = None;
+    for value in headers.get_all(name) {
+        let bad = || {
+            ApiError::invalid(format!(
+                "{name} must be * or a list of entity tags in double quotes, as ETag shows them"
+            ))
+        };
+        let text = value.to_str().map_err(|_| bad())?.trim();
+        let tags = match (text, found.take()) {
+            ("*", None) => Tags::Any,
+            ("*", _) | (_, Some(Tags::Any)) => return Err(bad()),
+            (list, before) => {
+                let mut tags = parse(list).ok_or_else(bad)?;
+                if let Some(Tags::These(more)) = before {
+                    tags.extend(more);
                 }
-            };
-            found = Some(tags);
-        }
-        Ok(found)
+                Tags::These(tags)
+            }
+        };
+        found = Some(tags);
     }
-
-    /// True if what is there is listed. Only strong tags are the same to `If-Match`.
-    fn list(&self, current: Option<&str>, strong: bool) -> bool {
-        match self {
-            Self::Any => true,
-            Self::These(tags) => tags
-                .iter()
-                .any(|(is_strong, tag)| Some(&**tag) == current && (*is_strong || !strong)),
-        }
-    }
+    Ok(found)
 }
 
 /// The tags of a list. A comma may stand within a tag.
@@ -90,133 +60,35 @@ fn parse(mut list: &str) -> Option<Vec<(bool, String)>> {
     }
 }
 
-/// What a request demands of what is there.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Preconditions {
-    matches: Option<Tags>,
-    none_match: Option<Tags>,
-}
-
-/// Which of them does not hold.
-#[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(super) enum Missed {
-    /// What is there is none of those in `If-Match`.
-    Match,
-    /// What is there is one of those in `If-None-Match`.
-    NoneMatch,
-}
-
-impl Preconditions {
-    pub(super) fn of(headers: &HeaderMap) -> Result<Self, ApiError> {
-        let (matches, none_match) =
-            (Tags::of(headers, &IF_MATCH)?, Tags::of(headers, &IF_NONE_MATCH)?);
-        Ok(Self { matches, none_match })
+/// The answer to a read under these conditions, given what it is without them. What has no tag is
+/// like none that is listed.
+pub(super) fn conditional_read(conditions: &Preconditions, mut answer: Response) -> Response {
+    if !answer.status().is_success() {
+        return answer;
     }
-
-    /// What they demand, as bytes that are the same for every request that demands the same.
-    pub(super) fn bytes(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        for (what, tags) in [(b'm', &self.matches), (b'n', &self.none_match)] {
-            match tags {
-                None => {}
-                Some(Tags::Any) => bytes.extend([what, b'*']),
-                Some(Tags::These(tags)) => tags.iter().for_each(|(is_strong, tag)| {
-                    bytes.extend([what, u8::from(*is_strong)]);
-                    bytes.extend(tag.as_bytes());
-                }),
-            }
+    let tag = answer.headers().get(ETAG).and_then(|tag| tag.to_str().ok()).unwrap_or_default();
+    let is_whole = answer.extensions().get::<TagNamesOnly>().is_none();
+    match conditions.hold(Some(tag)) {
+        Err(Missed::NoneMatch) if !is_whole => answer,
+        Ok(()) => answer,
+        Err(Missed::Match) => {
+            let why = "the current ETag matches none of the entity tags in If-Match";
+            ApiError::new(StatusCode::PRECONDITION_FAILED, "precondition_failed", why)
+                .into_response()
         }
-        bytes
-    }
-
-    /// The one incarnation of a topic that they allow; `None` if any will do. No topic has the incarnation
-    /// zero: it stands for a tag that none can have.
-    pub(super) fn incarnation(&self) -> Result<Option<u64>, ApiError> {
-        match (&self.matches, &self.none_match) {
-            (None | Some(Tags::Any), None) => Ok(None),
-            (Some(Tags::These(tags)), None) if tags.len() == 1 => {
-                let (is_strong, tag) = &tags[0];
-                // The topic is the same, however often it was altered since.
-                let tag = tag.trim_matches('"');
-                let number = tag.split('-').next().unwrap_or(tag).parse().ok();
-                let number = number.filter(|_| *is_strong);
-                Ok(Some(number.unwrap_or(0)))
-            }
-            _ => Err(ApiError::invalid(
-                "deleting a topic takes no If-None-Match, and in If-Match one entity tag: the incarnation in double \
-                 quotes, as ETag shows it",
-            )),
-        }
-    }
-
-    pub(super) fn are_none(&self) -> bool {
-        self.matches.is_none() && self.none_match.is_none()
-    }
-
-    /// True if they demand no more than that there is something.
-    pub(super) fn only_demand_existence(&self) -> bool {
-        self.none_match.is_none() && matches!(self.matches, None | Some(Tags::Any))
-    }
-
-    /// True for `If-None-Match: *` alone.
-    pub(super) fn only_demand_absence(&self) -> bool {
-        self.matches.is_none() && self.none_match == Some(Tags::Any)
-    }
-
-    /// For a resource without an entity tag: whether it must exist, must not exist, or `None` if either will do.
-    pub(super) fn existence(&self) -> Result<Option<bool>, ApiError> {
-        match (&self.matches, &self.none_match) {
-            (None, None) => Ok(None),
-            (Some(Tags::Any), None) => Ok(Some(true)),
-            (None, Some(Tags::Any)) => Ok(Some(false)),
-            _ => Err(ApiError::invalid(
-                "nothing was changed: this resource has no entity tag; send `If-Match: *`, `If-None-Match: *` or neither",
-            )),
-        }
-    }
-
-    /// Whether they hold where nothing is (`None`), or something with this tag.
-    pub(super) fn hold(&self, current: Option<&str>) -> Result<(), Missed> {
-        let there = current.is_some();
-        if self.matches.as_ref().is_some_and(|tags| !there || !tags.list(current, true)) {
-            return Err(Missed::Match);
-        }
-        if self.none_match.as_ref().is_some_and(|tags| there && tags.list(current, false)) {
-            return Err(Missed::NoneMatch);
-        }
-        Ok(())
-    }
-
-    /// The answer to a read under these conditions, given what it is without them. What has no tag is
-    /// like none that is listed.
-    pub(super) fn read(&self, mut answer: Response) -> Response {
-        if !answer.status().is_success() {
-            return answer;
-        }
-        let tag = answer.headers().get(ETAG).and_then(|tag| tag.to_str().ok()).unwrap_or_default();
-        let is_whole = answer.extensions().get::<TagNamesOnly>().is_none();
-        match self.hold(Some(tag)) {
-            Err(Missed::NoneMatch) if !is_whole => answer,
-            Ok(()) => answer,
-            Err(Missed::Match) => {
-                let why = "the current ETag matches none of the entity tags in If-Match";
-                ApiError::new(StatusCode::PRECONDITION_FAILED, "precondition_failed", why)
-                    .into_response()
-            }
-            Err(Missed::NoneMatch) => {
-                // An answer to HEAD has the length of what GET would bring, or none (RFC 9110, section 8.6).
-                let keep = |name: &HeaderName| {
-                    [ETAG, CONTENT_LENGTH].contains(name) || name.as_str().starts_with("holdfast-")
-                };
-                let headers: Vec<(HeaderName, HeaderValue)> = answer
-                    .headers_mut()
-                    .drain()
-                    .filter_map(|(name, value)| Some((name.filter(keep)?, value)))
-                    .collect();
-                let mut answer = StatusCode::NOT_MODIFIED.into_response();
-                answer.headers_mut().extend(headers);
-                answer
-            }
+        Err(Missed::NoneMatch) => {
+            // An answer to HEAD has the length of what GET would bring, or none (RFC 9110, section 8.6).
+            let keep = |name: &HeaderName| {
+                [ETAG, CONTENT_LENGTH].contains(name) || name.as_str().starts_with("holdfast-")
+            };
+            let headers: Vec<(HeaderName, HeaderValue)> = answer
+                .headers_mut()
+                .drain()
+                .filter_map(|(name, value)| Some((name.filter(keep)?, value)))
+                .collect();
+            let mut answer = StatusCode::NOT_MODIFIED.into_response();
+            answer.headers_mut().extend(headers);
+            answer
         }
     }
 }
@@ -224,13 +96,14 @@ impl Preconditions {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::service::preconditions::tag;
 
     fn given(lines: &[(HeaderName, &'static str)]) -> Result<Preconditions, ApiError> {
         let mut headers = HeaderMap::new();
         for (name, value) in lines {
             headers.append(name, HeaderValue::from_static(value));
         }
-        Preconditions::of(&headers)
+        preconditions(&headers)
     }
 
     #[test]
@@ -268,6 +141,6 @@ mod tests {
     fn the_tag_follows_the_value_alone() {
         assert_eq!(tag(b"blue"), tag(b"blue"));
         assert_ne!(tag(b"blue"), tag(b"green"));
-        assert_eq!(tag(b"").len(), 2 + 2 * TAG_BYTES);
+        assert_eq!(tag(b"").len(), 34);
     }
 }

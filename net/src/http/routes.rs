@@ -4,8 +4,8 @@
 
 use super::guard::guard;
 use super::{
-    alter, batch, brokers, confirm, export, kv, links, members, nodes, openapi, page, partitions,
-    probes, remotes, schemas, status, streams, topics, txn, users, watch,
+    batch, brokers, confirm, export, kv, links, members, nodes, openapi, page, partitions, probes,
+    remotes, schemas, status, streams, topics, txn, users, watch,
 };
 pub(crate) use crate::auth::grants::Access;
 use crate::node::Node;
@@ -85,7 +85,7 @@ pub(crate) const ROUTES: &[Route] = {
         route(Method::GET, TOPICS, Named, "List topics by name", |m| on(m, topics::list)),
         route(Method::POST, TOPICS, Named, "Create a topic", |m| on(m, topics::create)),
         route(Method::GET, TOPIC, Topic(Read), "Describe a topic and the owners of its partitions", |m| on(m, topics::describe)),
-        route(Method::PATCH, TOPIC, Topic(Admin), "Alter a topic", |m| on(m, alter::alter)),
+        route(Method::PATCH, TOPIC, Topic(Admin), "Alter a topic", |m| on(m, topics::alter)),
         route(Method::DELETE, TOPIC, Topic(Admin), "Delete a topic", |m| on(m, topics::delete)),
         route(Method::GET, SCHEMAS, Topic(Read), "List the schemas of a topic", |m| on(m, schemas::list)),
         route(Method::POST, SCHEMAS, Topic(Write), "Add a schema to a topic", |m| on(m, schemas::add)),
@@ -115,7 +115,7 @@ pub(crate) const ROUTES: &[Route] = {
         route(Method::DELETE, STREAM, Named, "Delete a stream with its events", |m| on(m, streams::delete)),
         route(Method::DELETE, "/v1/streams", Cluster(Admin), "Abandon all streams and start again in a new group", |m| on(m, streams::abandon)),
         route(Method::GET, KEYS, Named, "List keys in order", |m| on(m, kv::list)),
-        route(Method::DELETE, KEYS, Named, "Delete up to 128 keys of a prefix atomically", |m| on(m, super::prefix::delete)),
+        route(Method::DELETE, KEYS, Named, "Delete up to 128 keys of a prefix atomically", |m| on(m, kv::delete_prefix)),
         route(Method::GET, KEY, Key(Read), "Read the value of a key", |m| on(m, kv::read)),
         route(Method::PUT, KEY, Key(Write), "Store a value, optionally with a condition", |m| on(m, kv::put)),
         route(Method::DELETE, KEY, Key(Write), "Delete a key", |m| on(m, kv::delete)),
@@ -143,7 +143,7 @@ pub(crate) const ROUTES: &[Route] = {
         route(Method::POST, "/v1/brokers/{name}/release", Named, "Release a broker's lease", |m| on(m, brokers::release)),
         route(Method::DELETE, BROKER, Cluster(Admin), "Forget a dead broker", |m| on(m, brokers::forget)),
         route(Method::GET, "/v1/openapi.json", Open, "Describe this API in OpenAPI", |m| on(m, openapi::document)),
-        route(Method::GET, "/v1/whoami", Named, "Show the caller's user and grants", |m| on(m, super::whoami::whoami)),
+        route(Method::GET, "/v1/whoami", Named, "Show the caller's user and grants", |m| on(m, users::whoami)),
         route(Method::GET, "/v1/users", Administrator, "List users with their roles", |m| on(m, users::list)),
         route(Method::PUT, "/v1/users/{name}", Administrator, "Make a user", |m| on(m, users::add)),
         route(Method::DELETE, "/v1/users/{name}", Administrator, "Remove a user with its tokens", |m| on(m, users::remove)),

@@ -10,10 +10,11 @@ use super::ApiError;
 use super::connection::{Phase, Pulse};
 use super::intake::sealed;
 use super::watch::{EventSource, is_transient};
+use crate::error::{Error, Kind};
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
+use axum::http::HeaderValue;
 use axum::http::header::RETRY_AFTER;
-use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use budget::{BUDGET, SMALL};
 use bytes::Bytes;
@@ -55,16 +56,16 @@ impl Asked {
             Some(unsent) => Response::from_parts(head, metered::buffer(unsent)),
             None => {
                 let retry = [(RETRY_AFTER, HeaderValue::from_static("1"))];
-                sealed((retry, over_budget()).into_response())
+                sealed((retry, ApiError::from(over_budget())).into_response())
             }
         }
     }
 }
 
 /// The error for a read whose response does not fit into the budget.
-pub(super) fn over_budget() -> ApiError {
+pub(super) fn over_budget() -> Error {
     let why = "too many large responses are in flight; retry shortly, or request fewer items with `limit`";
-    ApiError::new(StatusCode::TOO_MANY_REQUESTS, "busy", why).with("may_commit", false)
+    Error::new(Kind::Busy, "busy", why).not_committed()
 }
 
 fn is_small(response: &Response) -> bool {

@@ -1,16 +1,17 @@
-//! `/v1/users`, `/v1/roles`, `/v1/tokens` and `/v1/access`.
+//! `/v1/users`, `/v1/roles`, `/v1/tokens`, `/v1/access` and `/v1/whoami`.
 
 use super::ApiError;
-use super::guard::{Detail, caller};
+use super::guard::Detail;
 use super::intake::json_body;
-use super::preconditions::Preconditions;
+use super::preconditions::preconditions;
 use super::status::PEER_WITHIN;
-use crate::auth::caller::{Caller, Who};
-use crate::auth::change::{self, NewUser};
-use crate::auth::grants::{Access, Grant};
+use crate::auth::change::{NewUser, unique};
+use crate::auth::grants::Grant;
 use crate::auth::records::Strangers;
+use crate::auth::responses::{Roles, Tokens, Users};
 use crate::client::once_as;
-use crate::node::Node;
+use crate::service::users::Identity;
+use crate::service::{Context, Service};
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
@@ -18,16 +19,16 @@ use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use futures_util::future::join_all;
+use holdfast_client::protocol::Member;
 use schemars::JsonSchema;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::sync::Arc;
 
 /// How long a token holds unless its maker says otherwise.
 const LASTS_S: u64 = 30 * 24 * 3600;
-/// Longest note on a token, in bytes.
-const NOTE_MAX: usize = 200;
+
+type Named = Result<Path<String>, PathRejection>;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -100,7 +101,8 @@ async fn read<T: DeserializeOwned>(body: Body, shape: &str) -> Result<T, ApiErro
     })
 }
 
-fn said(status: StatusCode, detail: String, body: Value) -> Response {
+/// A response with details for the audit log.
+fn audited(status: StatusCode, detail: String, body: impl Serialize) -> Response {
     (status, Extension(Detail(detail)), Json(body)).into_response()
 }
 
@@ -108,32 +110,42 @@ fn rights(roles: &[String], administrator: bool) -> String {
     format!("administrator={administrator} roles={}", roles.join(","))
 }
 
-pub(super) async fn list(State(node): State<Arc<Node>>) -> Result<Json<Value>, ApiError> {
-    change::users(&node).await.map(Json)
+pub(super) async fn whoami(
+    State(service): State<Service>,
+    cx: Context,
+) -> Result<Json<Identity>, ApiError> {
+    Ok(Json(service.whoami(&cx)?))
+}
+
+pub(super) async fn list(
+    State(service): State<Service>,
+    cx: Context,
+) -> Result<Json<Users>, ApiError> {
+    Ok(Json(service.users(&cx).await?))
 }
 
 pub(super) async fn add(
-    State(node): State<Arc<Node>>,
-    name: Result<Path<String>, PathRejection>,
+    State(service): State<Service>,
+    cx: Context,
+    name: Named,
     body: Body,
 ) -> Result<Response, ApiError> {
     let Path(name) = name?;
     let body: UserBody = read(body, "{\"password\"?, \"roles\"?, \"administrator\"?}").await?;
-    let (password, roles, administrator) =
-        (body.password, change::unique(body.roles), body.administrator);
+    let (password, roles, administrator) = (body.password, unique(body.roles), body.administrator);
     let detail = rights(&roles, administrator);
     let new = NewUser { name, password, roles, administrator };
-    let mut made = change::add_user(&node, new).await?;
-    if administrator {
-        made["open_members"] = open_members(&node).await.into();
+    let (mut created, peers) = service.add_user(&cx, new).await?;
+    if let Some(peers) = peers {
+        created["open_members"] = open_members(peers).await.into();
     }
-    Ok(said(StatusCode::CREATED, detail, made))
+    Ok(audited(StatusCode::CREATED, detail, created))
 }
 
 /// Members that go on answering everybody: older builds know no users, and no such route.
-async fn open_members(node: &Node) -> Vec<String> {
-    let asked = node.peers().seen().into_iter().map(|(name, seen)| async move {
-        let asked = once_as(None, &seen.hello.http, Method::GET, "/v1/roles", PEER_WITHIN);
+async fn open_members(peers: Vec<Member>) -> Vec<String> {
+    let asked = peers.into_iter().map(|Member { name, endpoint, .. }| async move {
+        let asked = once_as(None, &endpoint, Method::GET, "/v1/roles", PEER_WITHIN);
         let is_open = asked.await.is_ok_and(|answer| answer.status == StatusCode::NOT_FOUND);
         is_open.then_some(name)
     });
@@ -141,118 +153,100 @@ async fn open_members(node: &Node) -> Vec<String> {
 }
 
 pub(super) async fn remove(
-    State(node): State<Arc<Node>>,
-    name: Result<Path<String>, PathRejection>,
+    State(service): State<Service>,
+    cx: Context,
+    name: Named,
 ) -> Result<Json<Value>, ApiError> {
-    change::remove_user(&node, &name?.0).await.map(Json)
-}
-
-/// True if the caller is this user, and has just proved it: a token that was stolen must not become more.
-fn is_self(caller: &Caller, wanted: &str) -> bool {
-    matches!(&caller.who, Who::User { name, by_password: true, .. } if name == wanted)
-}
-
-fn only_by_password(caller: &Caller, wanted: &str) -> Result<(), ApiError> {
-    match caller.is_administrator() || is_self(caller, wanted) {
-        true => Ok(()),
-        false if caller.name() == wanted => {
-            let why = "this request requires your password, not a token";
-            Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", why))
-        }
-        false => Err(caller.forbidden(Access::Admin, "other users")),
-    }
+    Ok(Json(service.remove_user(&cx, &name?.0).await?))
 }
 
 pub(super) async fn password(
-    State(node): State<Arc<Node>>,
-    name: Result<Path<String>, PathRejection>,
+    State(service): State<Service>,
+    cx: Context,
+    name: Named,
     body: Body,
 ) -> Result<Json<Value>, ApiError> {
     let Path(name) = name?;
-    let caller = caller()?;
-    only_by_password(&caller, &name)?;
-    let body: PasswordBody = read(body, "{\"password\"}").await?;
-    change::set_password(&node, &name, body.password).await.map(Json)
+    service.may_set_password(&cx, &name)?;
+    let PasswordBody { password } = read(body, "{\"password\"}").await?;
+    Ok(Json(service.set_password(&cx, &name, password).await?))
 }
 
 pub(super) async fn roles_of(
-    State(node): State<Arc<Node>>,
-    name: Result<Path<String>, PathRejection>,
+    State(service): State<Service>,
+    cx: Context,
+    name: Named,
     body: Body,
 ) -> Result<Response, ApiError> {
     let Path(name) = name?;
     let body: RolesBody = read(body, "{\"roles\"?, \"administrator\"?}").await?;
-    let roles = change::unique(body.roles);
+    let roles = unique(body.roles);
     let detail = rights(&roles, body.administrator);
-    let changed = change::set_roles(&node, &name, roles, body.administrator).await?;
-    Ok(said(StatusCode::OK, detail, changed))
+    let changed = service.set_roles(&cx, &name, roles, body.administrator).await?;
+    Ok(audited(StatusCode::OK, detail, changed))
 }
 
-pub(super) async fn roles(State(node): State<Arc<Node>>) -> Result<Json<Value>, ApiError> {
-    change::roles(&node).await.map(Json)
+pub(super) async fn roles(
+    State(service): State<Service>,
+    cx: Context,
+) -> Result<Json<Roles>, ApiError> {
+    Ok(Json(service.roles(&cx).await?))
 }
 
 pub(super) async fn set_role(
-    State(node): State<Arc<Node>>,
-    name: Result<Path<String>, PathRejection>,
+    State(service): State<Service>,
+    cx: Context,
+    name: Named,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let (Path(name), must_exist) = (name?, Preconditions::of(&headers)?.existence()?);
+    let (Path(name), must_exist) = (name?, preconditions(&headers)?.existence()?);
     let RoleBody { grants } = read(body, "{\"grants\": [\"ACCESS:KIND:PATTERN\", ...]}").await?;
     let detail = grants.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
-    if grants.iter().any(Grant::is_of_streams) {
-        super::streams::shut_older_builds_out(&node).await?;
-    }
-    let set = change::set_role(&node, &name, &grants, must_exist).await?;
-    Ok(said(StatusCode::OK, detail, set))
+    let role = service.set_role(&cx, &name, &grants, must_exist).await?;
+    Ok(audited(StatusCode::OK, detail, role))
 }
 
 pub(super) async fn remove_role(
-    State(node): State<Arc<Node>>,
-    name: Result<Path<String>, PathRejection>,
+    State(service): State<Service>,
+    cx: Context,
+    name: Named,
 ) -> Result<Json<Value>, ApiError> {
-    change::remove_role(&node, &name?.0).await.map(Json)
+    Ok(Json(service.remove_role(&cx, &name?.0).await?))
 }
 
-pub(super) async fn tokens(State(node): State<Arc<Node>>) -> Result<Json<Value>, ApiError> {
-    let caller = caller()?;
-    let name = caller.name();
-    change::tokens(&node, (!caller.is_administrator()).then_some(&name)).await.map(Json)
+pub(super) async fn tokens(
+    State(service): State<Service>,
+    cx: Context,
+) -> Result<Json<Tokens>, ApiError> {
+    Ok(Json(service.tokens(&cx).await?))
 }
 
 pub(super) async fn add_token(
-    State(node): State<Arc<Node>>,
+    State(service): State<Service>,
+    cx: Context,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let caller = caller()?;
     let body: TokenBody = read(body, "{\"user\"?, \"lasts_s\"?, \"note\"?}").await?;
-    let name = body.user.unwrap_or_else(|| caller.name());
-    only_by_password(&caller, &name)?;
-    if body.note.len() > NOTE_MAX || body.note.chars().any(char::is_control) {
-        let why = format!("a note has at most {NOTE_MAX} bytes, and no control characters");
-        return Err(ApiError::invalid(why));
-    }
-    let lasts_ms = body.lasts_s.map(|lasts| lasts.saturating_mul(1000));
-    let made = change::add_token(&node, &name, lasts_ms, body.note).await?;
-    let detail = format!("user={name} id={}", made["id"].as_str().unwrap_or_default());
-    Ok(said(StatusCode::CREATED, detail, made))
+    let token = service.add_token(&cx, body.user, body.lasts_s, body.note).await?;
+    Ok(audited(StatusCode::CREATED, format!("user={} id={}", token.user, token.id), token))
 }
 
 pub(super) async fn remove_token(
-    State(node): State<Arc<Node>>,
-    id: Result<Path<String>, PathRejection>,
+    State(service): State<Service>,
+    cx: Context,
+    id: Named,
 ) -> Result<Json<Value>, ApiError> {
-    let (Path(id), caller) = (id?, caller()?);
-    change::remove_token(&node, &caller, &id).await.map(Json)
+    Ok(Json(service.remove_token(&cx, &id?.0).await?))
 }
 
 pub(super) async fn access(
-    State(node): State<Arc<Node>>,
+    State(service): State<Service>,
+    cx: Context,
     body: Body,
 ) -> Result<Response, ApiError> {
     let AccessBody { strangers } =
         read(body, "{\"strangers\": \"allowed\" or \"refused\"}").await?;
-    let set = change::set_strangers(&node, strangers).await?;
-    Ok(said(StatusCode::OK, format!("strangers={strangers:?}"), set))
+    let set = service.set_strangers(&cx, strangers).await?;
+    Ok(audited(StatusCode::OK, format!("strangers={strangers:?}"), set))
 }

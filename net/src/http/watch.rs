@@ -10,7 +10,7 @@ mod watcher;
 
 pub(super) use event_source::{EventSource, is_transient};
 
-use super::guard::leave;
+use super::guard::context;
 use super::{ApiError, newest_view, open_view};
 use crate::node::Node;
 use axum::body::Body;
@@ -74,8 +74,8 @@ pub(super) async fn watch(
     let start = Start::of(&query, &headers)?;
     let view = open_view(&node, false)?;
     let history = node.history().ok_or_else(|| ApiError::not_ready("the store is not open"))?;
-    let leave = leave()?;
-    let filter = Filter::new(query.prefix, query.only, &leave.caller)?;
+    let cx = context()?;
+    let filter = Filter::new(query.prefix, query.only, cx.caller())?;
     let slot = Arc::clone(history.places()).try_acquire_owned().map_err(|_| {
         let most = history.followers().1;
         let why = format!("this node has reached its limit of {most} watchers; try another node");
@@ -86,7 +86,7 @@ pub(super) async fn watch(
     start.check(&node, current).await?;
     let next = start.next(current.index);
     let cursor = Cursor::new(next, node.history_id(), query.ids == Ids::Position);
-    let watcher = Watcher::new(Arc::clone(&node), history, leave, filter, cursor, slot);
+    let watcher = Watcher::new(Arc::clone(&node), history, cx, filter, cursor, slot);
     Ok((HEADERS, Body::from_stream(watcher.start().await?)).into_response())
 }
 
@@ -99,7 +99,7 @@ async fn confirm_current(node: &Node) -> Result<(), ApiError> {
     if node.age_for_local_read().is_some_and(|age| age <= CONFIRMED_FOR) {
         return Ok(());
     }
-    newest_view(node, Some(CONFIRM_WITHIN_MS)).await.map(drop)
+    Ok(newest_view(node, Some(CONFIRM_WITHIN_MS)).await.map(drop)?)
 }
 
 /// Where a request asks to start. `Last-Event-ID` takes precedence, because `EventSource` reconnects to the same URL.

@@ -3,8 +3,7 @@
 use super::seal::{Keys, Sealer};
 use super::{Feed, HEAD, Head, Registry, Remote, feed_key, place, purpose, remote_key};
 use crate::auth::token::random_hex;
-use crate::http::ApiError;
-use axum::http::StatusCode;
+use crate::error::{Error, Kind};
 use bytes::Bytes;
 use holdfast_fsm::records::Topic;
 use holdfast_fsm::rules;
@@ -74,27 +73,27 @@ pub(crate) struct FeedChange {
     skip_to: BTreeMap<u32, u64>,
 }
 
-fn conflict(code: &'static str, why: String) -> ApiError {
-    ApiError::new(StatusCode::CONFLICT, code, why)
+fn conflict(code: &'static str, why: String) -> Error {
+    Error::new(Kind::Conflict, code, why)
 }
 
-fn outdated(code: &'static str, why: String) -> ApiError {
-    ApiError::new(StatusCode::PRECONDITION_FAILED, code, why)
+fn outdated(code: &'static str, why: String) -> Error {
+    Error::new(Kind::PreconditionFailed, code, why)
 }
 
-fn random() -> Result<String, ApiError> {
+fn random() -> Result<String, Error> {
     random_hex::<16>()
-        .map_err(|e| ApiError::internal(format!("the system gives no random bytes: {e}")))
+        .map_err(|e| Error::internal(format!("the system gives no random bytes: {e}")))
 }
 
-fn check_name(name: &str) -> Result<(), ApiError> {
+fn check_name(name: &str) -> Result<(), Error> {
     let why = || {
         format!(
             "the name of a remote can have at most {NAME_MAX} characters: a-z, A-Z, 0-9, '.', '_' and '-'"
         )
     };
     let is_good = name.len() <= NAME_MAX && rules::topic_name(name).is_ok();
-    is_good.then_some(()).ok_or_else(|| ApiError::invalid(why()))
+    is_good.then_some(()).ok_or_else(|| Error::invalid(why()))
 }
 
 /// A change that is being put together.
@@ -106,13 +105,13 @@ pub(crate) struct Edit<'a> {
 }
 
 impl<'a> Edit<'a> {
-    pub(crate) fn of(registry: &'a Registry) -> Result<Self, ApiError> {
+    pub(crate) fn of(registry: &'a Registry) -> Result<Self, Error> {
         let salt = registry.salt.clone().map_or_else(random, Ok)?;
         Ok(Self { registry, salt, compare: Vec::new(), then: Vec::new() })
     }
 
     /// The transaction; `None` if all is as wanted already.
-    pub(crate) fn finish(mut self) -> Result<Option<Transaction>, ApiError> {
+    pub(crate) fn finish(mut self) -> Result<Option<Transaction>, Error> {
         if self.then.is_empty() {
             return Ok(None);
         }
@@ -131,10 +130,10 @@ impl<'a> Edit<'a> {
         Ok(Some(Transaction { compare: self.compare, then, otherwise: Vec::new() }))
     }
 
-    fn put(&mut self, key: Bytes, record: &impl Serialize) -> Result<(), ApiError> {
-        let value = serde_json::to_vec(record).map_err(|e| ApiError::internal(e.to_string()))?;
+    fn put(&mut self, key: Bytes, record: &impl Serialize) -> Result<(), Error> {
+        let value = serde_json::to_vec(record).map_err(|e| Error::internal(e.to_string()))?;
         if rules::kv_value(&value).is_err() {
-            return Err(ApiError::invalid(
+            return Err(Error::invalid(
                 "a feed has room for about 3000 partitions that do not begin at 0",
             ));
         }
@@ -142,31 +141,26 @@ impl<'a> Edit<'a> {
         Ok(())
     }
 
-    fn sealer(&self, keys: &Keys) -> Result<Sealer, ApiError> {
-        keys.salted(&self.salt).map_err(ApiError::internal)
+    fn sealer(&self, keys: &Keys) -> Result<Sealer, Error> {
+        keys.salted(&self.salt).map_err(Error::internal)
     }
 
     /// A remote with these fields, checked and sealed.
-    fn sealed(&self, name: &str, new: &NewRemote, keys: &Keys) -> Result<Remote, ApiError> {
+    fn sealed(&self, name: &str, new: &NewRemote, keys: &Keys) -> Result<Remote, Error> {
         let NewRemote { url, user, credential, note } = new;
         place(url)?;
         [("url", url), ("user", user), ("note", note)].into_iter().try_for_each(check_text)?;
         if !(1..=CREDENTIAL_MAX).contains(&credential.len()) {
-            return Err(ApiError::invalid(format!("credential: give 1 to {CREDENTIAL_MAX} bytes")));
+            return Err(Error::invalid(format!("credential: give 1 to {CREDENTIAL_MAX} bytes")));
         }
         let sealed = self.sealer(keys)?.seal(credential, &purpose(name, url, user));
         let (url, user, note) = (url.clone(), user.clone(), note.clone());
-        let sealed = sealed.map_err(ApiError::internal)?;
+        let sealed = sealed.map_err(Error::internal)?;
         Ok(Remote { id: random()?, url, user, note, sealed, later: Map::new() })
     }
 
     /// Makes a remote. The same one again changes nothing: whoever got no answer asks again.
-    pub(crate) fn create(
-        &mut self,
-        name: &str,
-        new: &NewRemote,
-        keys: &Keys,
-    ) -> Result<(), ApiError> {
+    pub(crate) fn create(&mut self, name: &str, new: &NewRemote, keys: &Keys) -> Result<(), Error> {
         check_name(name)?;
         let remote = self.sealed(name, new, keys)?;
         if let Ok((old, _)) = self.registry.remote(name) {
@@ -190,8 +184,8 @@ impl<'a> Edit<'a> {
         &mut self,
         name: &str,
         change: &RemoteChange,
-        keys: impl FnOnce() -> Result<Keys, ApiError>,
-    ) -> Result<(), ApiError> {
+        keys: impl FnOnce() -> Result<Keys, Error>,
+    ) -> Result<(), Error> {
         let (old, version) = self.registry.remote(name)?;
         if change.version.is_some_and(|wanted| wanted != *version) {
             let why = format!("nothing was changed: the current version of {name} is {version}");
@@ -213,7 +207,7 @@ impl<'a> Edit<'a> {
             None => {
                 let why =
                     "a credential is sealed for its URL and user: give it again with another one";
-                return Err(ApiError::invalid(why));
+                return Err(Error::invalid(why));
             }
         };
         for feed in self.registry.feeds.iter().filter(|feed| feed.remote == name) {
@@ -223,7 +217,7 @@ impl<'a> Edit<'a> {
     }
 
     /// Removes a remote; its feeds only by force.
-    pub(crate) fn remove(&mut self, name: &str, force: bool) -> Result<(), ApiError> {
+    pub(crate) fn remove(&mut self, name: &str, force: bool) -> Result<(), Error> {
         self.registry.remote(name)?;
         let feeds = self.registry.feeds.iter().filter(|feed| feed.remote == name).count();
         if feeds > 0 && !force {
@@ -237,13 +231,13 @@ impl<'a> Edit<'a> {
     }
 
     /// Seals with the first key all that another one has sealed, or none of it; how many.
-    pub(crate) fn reseal(&mut self, keys: &Keys) -> Result<usize, ApiError> {
+    pub(crate) fn reseal(&mut self, keys: &Keys) -> Result<usize, Error> {
         let sealer = self.sealer(keys)?;
         for (name, (old, _)) in &self.registry.remotes {
             if old.sealed.key != sealer.current() {
                 let credential = old.credential(name, &sealer)?;
                 let sealed =
-                    sealer.seal(&credential, &old.purpose(name)).map_err(ApiError::internal)?;
+                    sealer.seal(&credential, &old.purpose(name)).map_err(Error::internal)?;
                 self.put(remote_key(name), &Remote { sealed, ..old.clone() })?;
             }
         }
@@ -251,7 +245,7 @@ impl<'a> Edit<'a> {
     }
 
     /// Refuses a topic that is fed already through another remote at the same place.
-    fn is_only_way(&self, name: &str, url: &str, topic: &str) -> Result<(), ApiError> {
+    fn is_only_way(&self, name: &str, url: &str, topic: &str) -> Result<(), Error> {
         let to = place(url)?;
         for other in
             self.registry.feeds.iter().filter(|feed| feed.topic == topic && feed.remote != name)
@@ -277,8 +271,8 @@ impl<'a> Edit<'a> {
         (name, topic): (&str, &str),
         new: &NewFeed,
         parent: &Topic,
-    ) -> Result<Option<u64>, ApiError> {
-        rules::topic_name(topic).map_err(ApiError::broken)?;
+    ) -> Result<Option<u64>, Error> {
+        rules::topic_name(topic).map_err(Error::broken)?;
         let ((remote, _), from) = (self.registry.remote(name)?, beginning(new, parent)?);
         let incarnation = parent.stamp.incarnation;
         if let Some(old) = self.feed(name, topic) {
@@ -316,10 +310,10 @@ impl<'a> Edit<'a> {
         &self,
         (name, topic): (&str, &str),
         attachment: Option<u64>,
-    ) -> Result<&'a Feed, ApiError> {
+    ) -> Result<&'a Feed, Error> {
         self.registry.remote(name)?;
         let why = || format!("nothing feeds {topic:?} at {name}");
-        let missing = || ApiError::new(StatusCode::NOT_FOUND, "feed_not_found", why());
+        let missing = || Error::new(Kind::NotFound, "feed_not_found", why());
         let feed = self.feed(name, topic).ok_or_else(missing)?;
         if attachment.is_some_and(|wanted| wanted != feed.attachment) {
             let why = format!("nothing was changed: the current attachment is {}", feed.attachment);
@@ -333,8 +327,8 @@ impl<'a> Edit<'a> {
         &mut self,
         at: (&str, &str),
         change: &FeedChange,
-        partitions: impl FnOnce(&str) -> Result<u32, ApiError>,
-    ) -> Result<Feed, ApiError> {
+        partitions: impl FnOnce(&str) -> Result<u32, Error>,
+    ) -> Result<Feed, Error> {
         let old = self.attached(at, Some(change.attachment))?;
         let mut feed = Feed { paused: change.paused.unwrap_or(old.paused), ..old.clone() };
         let partitions = partitions(&old.parent)?;
@@ -342,7 +336,7 @@ impl<'a> Edit<'a> {
             if partition >= partitions {
                 let why =
                     format!("skip_to: {} has the partitions 0 to {}", old.parent, partitions - 1);
-                return Err(ApiError::invalid(why));
+                return Err(Error::invalid(why));
             }
             let from = feed.from.get(&partition).copied().unwrap_or(0);
             if offset < from {
@@ -367,7 +361,7 @@ impl<'a> Edit<'a> {
         &mut self,
         at: (&str, &str),
         attachment: Option<u64>,
-    ) -> Result<Feed, ApiError> {
+    ) -> Result<Feed, Error> {
         let feed = self.attached(at, attachment)?;
         self.then.push(Operation::Delete { key: feed_key(at.0, at.1) });
         Ok(feed.clone())
@@ -376,7 +370,7 @@ impl<'a> Edit<'a> {
 
 impl Remote {
     /// Its credential, in clear.
-    pub(crate) fn credential(&self, name: &str, sealer: &Sealer) -> Result<String, ApiError> {
+    pub(crate) fn credential(&self, name: &str, sealer: &Sealer) -> Result<String, Error> {
         sealer.open(&self.sealed, &self.purpose(name)).map_err(|why| {
             let why = format!(
                 "the credential of {name} does not open: {why}, or give the credential again"
@@ -386,16 +380,16 @@ impl Remote {
     }
 }
 
-fn check_text((what, text): (&str, &String)) -> Result<(), ApiError> {
+fn check_text((what, text): (&str, &String)) -> Result<(), Error> {
     if text.len() > TEXT_MAX || text.contains(char::is_control) {
         let why = format!("{what}: give at most {TEXT_MAX} bytes without control characters");
-        return Err(ApiError::invalid(why));
+        return Err(Error::invalid(why));
     }
     Ok(())
 }
 
 /// Where a feed begins, if this topic may be its parent.
-fn beginning(new: &NewFeed, parent: &Topic) -> Result<BTreeMap<u32, u64>, ApiError> {
+fn beginning(new: &NewFeed, parent: &Topic) -> Result<BTreeMap<u32, u64>, Error> {
     let (name, incarnation) = (&new.parent, parent.stamp.incarnation);
     if new.parent_incarnation.is_some_and(|wanted| wanted != incarnation) {
         let why = format!("nothing was attached: topic {name} has a different incarnation");
@@ -409,12 +403,10 @@ fn beginning(new: &NewFeed, parent: &Topic) -> Result<BTreeMap<u32, u64>, ApiErr
         return Err(conflict("retention_too_short", why));
     }
     match &new.tails {
-        Some(tails) if tails.len() != parent.partitions as usize => {
-            Err(ApiError::invalid(format!(
-                "tails: give one number for each partition of {name}, which has {}",
-                parent.partitions
-            )))
-        }
+        Some(tails) if tails.len() != parent.partitions as usize => Err(Error::invalid(format!(
+            "tails: give one number for each partition of {name}, which has {}",
+            parent.partitions
+        ))),
         tails => {
             Ok((0..).zip(tails.iter().flatten().copied()).filter(|(_, tail)| *tail > 0).collect())
         }

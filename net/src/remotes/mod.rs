@@ -9,8 +9,8 @@ pub(crate) mod seal;
 
 pub(crate) use edit::{Edit, FeedChange, NewFeed, NewRemote, RemoteChange};
 
-use crate::http::ApiError;
-use axum::http::{StatusCode, Uri};
+use crate::error::{Error, Kind};
+use axum::http::Uri;
 use bytes::Bytes;
 use holdfast_consensus::Index;
 use holdfast_fsm::records::KvValue;
@@ -94,7 +94,7 @@ pub(crate) struct Registry {
 
 impl Registry {
     /// Reads all of it: not on a thread that serves others.
-    pub(crate) fn read(view: &View) -> Result<Self, ApiError> {
+    pub(crate) fn read(view: &View) -> Result<Self, Error> {
         // First, so that a change behind it is noticed.
         let At { value: head, applied } = view.kv_get(HEAD.as_bytes())?;
         let salt = head.as_ref().map(|row| parsed::<Head>(HEAD.as_bytes(), row)).transpose()?;
@@ -121,14 +121,14 @@ impl Registry {
     }
 
     /// The remote of this name, and the entry that wrote it last.
-    pub(crate) fn remote(&self, name: &str) -> Result<&(Remote, u64), ApiError> {
+    pub(crate) fn remote(&self, name: &str) -> Result<&(Remote, u64), Error> {
         let why = || format!("there is no remote {name:?}; `holdfast remote list` shows them");
-        let missing = || ApiError::new(StatusCode::NOT_FOUND, "remote_not_found", why());
+        let missing = || Error::new(Kind::NotFound, "remote_not_found", why());
         self.remotes.get(name).ok_or_else(missing)
     }
 }
 
-fn rows(view: &View, prefix: &str) -> Result<Vec<(Bytes, KvValue)>, ApiError> {
+fn rows(view: &View, prefix: &str) -> Result<Vec<(Bytes, KvValue)>, Error> {
     let mut all: Vec<(Bytes, KvValue)> = Vec::new();
     loop {
         let after = all.last().map(|(key, _)| &key[..]);
@@ -140,10 +140,10 @@ fn rows(view: &View, prefix: &str) -> Result<Vec<(Bytes, KvValue)>, ApiError> {
     }
 }
 
-fn parsed<T: DeserializeOwned>(key: &[u8], row: &KvValue) -> Result<T, ApiError> {
+fn parsed<T: DeserializeOwned>(key: &[u8], row: &KvValue) -> Result<T, Error> {
     serde_json::from_slice(&row.value).map_err(|e| {
         let key = String::from_utf8_lossy(key);
-        ApiError::internal(format!("the key {key} is not valid ({e}); correct or delete it"))
+        Error::internal(format!("the key {key} is not valid ({e}); correct or delete it"))
     })
 }
 
@@ -153,14 +153,13 @@ fn remote_key(name: &str) -> Bytes {
 
 /// The two names together may be longer than a key.
 fn feed_key(remote: &str, topic: &str) -> Bytes {
-    format!("{FEEDS}{remote}/{}", crate::http::hex(&Sha256::digest(topic)[..16])).into()
+    format!("{FEEDS}{remote}/{}", crate::hex::hex(&Sha256::digest(topic)[..16])).into()
 }
 
 /// Host and port of a URL, written so that two ways to name the same compare equal.
-fn place(url: &str) -> Result<(String, u16), ApiError> {
+fn place(url: &str) -> Result<(String, u16), Error> {
     // The URL is not repeated: it may hold a password.
-    let wrong =
-        |why: &str| ApiError::invalid(format!("url: {why}, as in https://other.example:7600"));
+    let wrong = |why: &str| Error::invalid(format!("url: {why}, as in https://other.example:7600"));
     let uri: Uri = url.parse().map_err(|_| wrong("give a URL"))?;
     let (Some(scheme), Some(at)) = (uri.scheme_str(), uri.authority()) else {
         return Err(wrong("give a scheme and a host"));
@@ -188,7 +187,7 @@ mod tests {
 
     #[test]
     fn two_ways_to_write_one_place_are_equal_and_a_password_is_not_repeated() {
-        let at = |url| place(url).map_err(|why| why.said().1.to_owned());
+        let at = |url| place(url).map_err(|why| why.message);
         assert_eq!(at("HTTPS://Other.Example./v1"), Ok(("other.example".to_owned(), 443)));
         assert_eq!(at("kafka://[0:0::1]:9092"), Ok(("::1".to_owned(), 9092)));
         for bad in ["", "other:1", "kafka://other", "http://a:99999", "http://:1", "http://a:b@c"] {

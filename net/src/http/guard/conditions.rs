@@ -1,10 +1,10 @@
 //! Which routes support `If-Match` and `If-None-Match` on a write (RFC 9110, section 13).
 //!
 //! Invariant: a condition is evaluated or the request is rejected; it is never ignored. A route that is not listed
-//! here rejects both headers. Conditions on reads are evaluated for all routes in [`Preconditions::read`].
+//! here rejects both headers. Conditions on reads are evaluated for all routes in `conditional_read`.
 
 use crate::http::ApiError;
-use crate::http::preconditions::Preconditions;
+use crate::http::preconditions::preconditions;
 use crate::http::routes::Route;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -51,7 +51,7 @@ pub(super) fn check(route: &Route, headers: &HeaderMap) -> Result<Pending, ApiEr
     if route.method.is_safe() {
         return Ok(done);
     }
-    let conditions = Preconditions::of(headers)?;
+    let conditions = preconditions(headers)?;
     let supported = match support(route) {
         _ if conditions.are_none() => return Ok(done),
         Support::Handler => return Ok(done),

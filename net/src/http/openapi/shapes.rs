@@ -2,12 +2,14 @@
 
 use super::Make;
 use super::answers;
+use crate::auth::responses;
 use crate::http::routes::Route;
 use crate::http::{
-    alter, batch, brokers, confirm, export, kv, links, members, nodes, partitions, remotes,
-    schemas, status, streams, topics, txn, users, watch,
+    batch, brokers, confirm, export, kv, links, members, nodes, partitions, remotes, schemas,
+    status, streams, topics, txn, users, watch,
 };
 use crate::remotes::{FeedChange, NewFeed, NewRemote, RemoteChange};
+use crate::service;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 /// A body.
@@ -100,10 +102,9 @@ const IF_EXISTS: Header = ("If-Match", "`*`: apply only if the resource exists")
 pub(super) fn shape(route: &Route) -> Option<Shape> {
     match route.path.split('/').nth(2) {
         Some("links") => of_links(route),
-        Some("whoami") => Some(json::<crate::http::whoami::Identity>()),
+        Some("whoami") => Some(json::<service::users::Identity>()),
         Some("kv") if route.path == "/v1/kv" && route.method == "DELETE" => {
-            use crate::http::prefix::{PrefixDeleted, PrefixQuery};
-            Some(json::<PrefixDeleted>().query::<PrefixQuery>().headers(&[ONCE]))
+            Some(json::<service::keys::PrefixDeleted>().query::<kv::PrefixQuery>().headers(&[ONCE]))
         }
         Some("streams") => of_streams(route),
         Some("brokers") => of_brokers(route),
@@ -114,43 +115,43 @@ pub(super) fn shape(route: &Route) -> Option<Shape> {
 
 fn of_others(route: &Route) -> Option<Shape> {
     Some(match (route.method.as_str(), route.path) {
-        ("GET", "/v1/topics") => json::<answers::Topics>().query::<topics::ListQuery>(),
-        ("POST", "/v1/topics") => json::<answers::TopicCreated>()
+        ("GET", "/v1/topics") => json::<service::topics::Topics>().query::<topics::ListQuery>(),
+        ("POST", "/v1/topics") => json::<service::topics::TopicCreated>()
             .created()
             .headers(&[ONCE])
             .query::<topics::CreateQuery>()
-            .takes::<alter::NewTopic>(r#"{"name": "orders", "partitions": 3}"#),
+            .takes::<service::topics::NewTopic>(r#"{"name": "orders", "partitions": 3}"#),
         ("GET", "/v1/topics/{name}") => {
-            json::<answers::Topic>().at(TOPIC).query::<topics::ReadQuery>()
+            json::<service::topics::Topic>().at(TOPIC).query::<topics::ReadQuery>()
         }
-        ("PATCH", "/v1/topics/{name}") => json::<answers::TopicAltered>()
+        ("PATCH", "/v1/topics/{name}") => json::<service::topics::TopicAltered>()
             .at(TOPIC)
             .query::<kv::DeleteQuery>()
             .headers(&[ONCE, IF_MATCH])
-            .takes::<alter::AlterBody>(r#"{"partitions": 12}"#),
+            .takes::<service::topics::AlterBody>(r#"{"partitions": 12}"#),
         ("DELETE", "/v1/topics/{name}") => {
-            let shape = json::<answers::TopicDeleted>().at(TOPIC).query::<kv::DeleteQuery>();
+            let shape = json::<service::topics::TopicDeleted>().at(TOPIC).query::<kv::DeleteQuery>();
             shape.headers(&[ONCE, IF_MATCH])
         }
         (_, path) if path.contains("/schemas") => return of_schemas(route),
-        ("GET", "/v1/kv") => json::<answers::Keys>().query::<kv::ListQuery>(),
+        ("GET", "/v1/kv") => json::<kv::Keys>().query::<kv::ListQuery>(),
         ("GET", "/v1/kv/{*key}") => {
-            bytes("application/octet-stream").at(KEY).query::<kv::ReadQuery>()
+            bytes("application/octet-stream").at(KEY).query::<topics::ReadQuery>()
         }
         ("PUT", "/v1/kv/{*key}") => Shape {
             body: Content::Bytes("application/octet-stream"),
             example: "blue",
             headers: &[ONCE, IF_MATCH, IF_NONE_MATCH],
-            ..json::<answers::Written>().at(KEY).query::<kv::PutQuery>()
+            ..json::<service::keys::Written>().at(KEY).query::<kv::PutQuery>()
         },
         ("DELETE", "/v1/kv/{*key}") => {
-            json::<answers::Written>().at(KEY).query::<kv::DeleteQuery>().headers(&[ONCE])
+            json::<service::keys::Written>().at(KEY).query::<kv::DeleteQuery>().headers(&[ONCE])
         }
         ("POST", "/v1/batch") => json::<answers::Outcomes>()
             .headers(&[ONCE])
             .query::<kv::DeleteQuery>()
             .takes::<batch::Batch>(r#"{"writes": [{"put": {"key": "colour", "value": "red"}}]}"#),
-        ("POST", "/v1/txn") => json::<answers::Transacted>()
+        ("POST", "/v1/txn") => json::<txn::Transacted>()
             .headers(&[ONCE])
             .query::<kv::DeleteQuery>()
             .takes::<txn::Txn>(r#"{"compare": [{"key": "colour", "absent": true}], "then": [{"put": {"key": "colour", "value": "red"}}]}"#),
@@ -167,9 +168,9 @@ fn of_others(route: &Route) -> Option<Shape> {
             json::<answers::Changed>().at(MEMBER).query::<members::MembersQuery>()
         }
         (_, path) if moves(path) => return placement(route),
-        ("GET", "/v1/users") => json::<answers::Users>(),
-        ("GET", "/v1/roles") => json::<answers::Roles>(),
-        ("GET", "/v1/tokens") => json::<answers::Tokens>(),
+        ("GET", "/v1/users") => json::<responses::Users>(),
+        ("GET", "/v1/roles") => json::<responses::Roles>(),
+        ("GET", "/v1/tokens") => json::<responses::Tokens>(),
         (_, "/v1/users/{name}" | "/v1/users/{name}/password" | "/v1/users/{name}/roles")
         | (_, "/v1/roles/{name}" | "/v1/tokens" | "/v1/tokens/{id}" | "/v1/access") => {
             return access(route);
@@ -217,15 +218,15 @@ fn placement(route: &Route) -> Option<Shape> {
 fn of_links(route: &Route) -> Option<Shape> {
     const CHILD: &[(&str, &str)] = &[("name", "retries")];
     Some(match (route.method.as_str(), route.path) {
-        ("GET", "/v1/links") => json::<answers::Links>().query::<links::LinksQuery>(),
-        ("GET", _) => json::<answers::Link>().at(CHILD).query::<topics::ReadQuery>(),
-        ("PUT", _) => json::<answers::Attached>()
+        ("GET", "/v1/links") => json::<service::links::Links>().query::<links::LinksQuery>(),
+        ("GET", _) => json::<service::links::Link>().at(CHILD).query::<topics::ReadQuery>(),
+        ("PUT", _) => json::<service::links::Attached>()
             .created()
             .at(CHILD)
             .headers(&[IF_NONE_MATCH])
             .query::<kv::DeleteQuery>()
-            .takes::<links::NewLink>(r#"{"parent": "payments", "delay_ms": 30000}"#),
-        ("DELETE", _) => json::<answers::Detached>().at(CHILD).query::<links::DetachQuery>(),
+            .takes::<service::links::NewLink>(r#"{"parent": "payments", "delay_ms": 30000}"#),
+        ("DELETE", _) => json::<service::links::Detached>().at(CHILD).query::<links::DetachQuery>(),
         _ => return None,
     })
 }
@@ -280,23 +281,27 @@ fn of_remotes(route: &Route) -> Option<Shape> {
     let at = |shape: Shape| shape.at(&[("name", "far"), ("topic", "payments")]);
     let written = |shape: Shape| at(shape).query::<kv::DeleteQuery>();
     Some(match (route.method.as_str(), route.path.rsplit('/').next()?) {
-        ("GET", "remotes") => json::<remotes::Remotes>().query::<topics::ReadQuery>(),
-        ("GET", "credential") => at(json::<remotes::Credential>()).query::<topics::ReadQuery>(),
-        ("POST", "reseal") => written(json::<remotes::Resealed>()),
-        ("PUT", "{name}") => written(json::<remotes::Changed>())
+        ("GET", "remotes") => json::<service::remotes::Remotes>().query::<topics::ReadQuery>(),
+        ("GET", "credential") => {
+            at(json::<service::remotes::Credential>()).query::<topics::ReadQuery>()
+        }
+        ("POST", "reseal") => written(json::<service::remotes::Resealed>()),
+        ("PUT", "{name}") => written(json::<service::remotes::Changed>())
             .created()
             .headers(&[IF_NONE_MATCH])
             .takes::<NewRemote>(NEW),
-        ("PATCH", "{name}") => written(json::<remotes::Changed>())
+        ("PATCH", "{name}") => written(json::<service::remotes::Changed>())
             .takes::<RemoteChange>(r#"{"credential": "another"}"#),
-        ("DELETE", "{name}") => at(json::<remotes::Changed>()).query::<remotes::RemoveQuery>(),
-        ("PUT", "{topic}") => written(json::<remotes::Attached>())
+        ("DELETE", "{name}") => {
+            at(json::<service::remotes::Changed>()).query::<remotes::RemoveQuery>()
+        }
+        ("PUT", "{topic}") => written(json::<service::remotes::Attached>())
             .created()
             .headers(&[IF_NONE_MATCH])
             .takes::<NewFeed>(r#"{"parent": "payments"}"#),
-        ("PATCH", "{topic}") => written(json::<remotes::Fed>())
+        ("PATCH", "{topic}") => written(json::<service::remotes::Fed>())
             .takes::<FeedChange>(r#"{"attachment": 14, "paused": true}"#),
-        ("DELETE", "{topic}") => at(json::<remotes::Fed>()).query::<links::DetachQuery>(),
+        ("DELETE", "{topic}") => at(json::<service::remotes::Fed>()).query::<links::DetachQuery>(),
         _ => return None,
     })
 }
@@ -306,9 +311,9 @@ fn of_schemas(route: &Route) -> Option<Shape> {
     const SCHEMA: &[(&str, &str)] = &[("name", "orders"), ("version", "latest")];
     Some(match (route.method.as_str(), route.path) {
         ("GET", "/v1/topics/{name}/schemas") => {
-            json::<answers::Schemas>().at(TOPIC).query::<schemas::SchemasQuery>()
+            json::<service::schemas::Schemas>().at(TOPIC).query::<schemas::SchemasQuery>()
         }
-        ("POST", "/v1/topics/{name}/schemas") => json::<answers::SchemaAdded>()
+        ("POST", "/v1/topics/{name}/schemas") => json::<service::schemas::SchemaAdded>()
             .created()
             .at(TOPIC)
             .headers(&[ONCE])
@@ -317,10 +322,12 @@ fn of_schemas(route: &Route) -> Option<Shape> {
         ("GET", "/v1/topics/{name}/schemas/{version}") => {
             bytes("application/schema+json").at(SCHEMA).query::<topics::ReadQuery>()
         }
-        ("POST", "/v1/topics/{name}/schemas/{version}/check") => json::<answers::Checked>()
-            .at(SCHEMA)
-            .query::<topics::ReadQuery>()
-            .takes::<answers::Anything>(r#"{"id": 1}"#),
+        ("POST", "/v1/topics/{name}/schemas/{version}/check") => {
+            json::<service::schemas::Checked>()
+                .at(SCHEMA)
+                .query::<topics::ReadQuery>()
+                .takes::<answers::Anything>(r#"{"id": 1}"#)
+        }
         _ => return None,
     })
 }
@@ -349,7 +356,7 @@ fn access(route: &Route) -> Option<Shape> {
                 .takes::<users::RoleBody>(r#"{"grants": ["read:keys:app/*"]}"#)
         }
         ("POST", "/v1/tokens") => {
-            json::<answers::Made>().created().takes::<users::TokenBody>(r#"{"lasts_s": 3600}"#)
+            json::<responses::Made>().created().takes::<users::TokenBody>(r#"{"lasts_s": 3600}"#)
         }
         ("PUT", "/v1/access") => {
             changed().takes::<users::AccessBody>(r#"{"strangers": "refused"}"#)

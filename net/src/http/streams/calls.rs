@@ -1,9 +1,10 @@
 //! The way of a request to the group that keeps the streams.
 
+use crate::error::Error;
 use crate::group::{Group, is_taken};
-use crate::http::once::settled;
 use crate::http::{ApiError, Level, deadline, newest_view, open_view, reading, submit};
 use crate::node::{Node, Phase, Published, RealStore};
+use crate::service::settled;
 use axum::http::StatusCode;
 use futures_util::FutureExt;
 use holdfast_consensus::LogId;
@@ -153,7 +154,7 @@ impl<'a> Way<'a> {
 fn failed(group: &Group<RealStore>, outcome: Outcome, writes: bool) -> ApiError {
     let replica = Some(group.status().replica.clone());
     let seen = Published { phase: Phase::Running, replica, caught_up: true, leads_since: None };
-    ApiError::from_outcome(outcome, writes, &seen).with("group", group.number())
+    Error::from_outcome(outcome, writes, &seen).with("group", group.number()).into()
 }
 
 fn decoded(at: LogId, result: &[u8]) -> Result<(LogId, StreamAnswer), ApiError> {

@@ -6,10 +6,10 @@ use crate::auth::grants::Access;
 use crate::clock;
 use crate::group::Group;
 use crate::http::batch::large_json;
-use crate::http::guard::leave;
+use crate::http::guard::context;
 use crate::http::intake::{json_of, object};
 use crate::http::kv::value_of;
-use crate::http::once::IdempotencyKey;
+use crate::http::once::Idempotent;
 use crate::http::watch::{CONFIRM_WITHIN_MS, PROGRESS_EVERY};
 use crate::http::{APPLIED, ApiError, Level, hex, number_header, reading};
 use crate::node::{Node, RealStore};
@@ -138,7 +138,7 @@ pub(in crate::http) async fn append(
     State(node): State<Arc<Node>>,
     path: Named,
     query: StreamQuery,
-    once: IdempotencyKey,
+    once: Idempotent,
     body: Body,
 ) -> Result<Response, ApiError> {
     let target = Target::of(&node, path?.0, query, once)?;
@@ -215,7 +215,7 @@ pub(in crate::http) async fn read(
     way.fresh(&group, query.level).await?;
     let history = format!("{:016x}", node.history_id() ^ group.number());
     query.check_history(&history)?;
-    let (mut incarnation, mut leave) = (query.incarnation, leave()?);
+    let (mut incarnation, mut cx) = (query.incarnation, context()?);
     loop {
         let (of, at) = (name.clone(), from.clone().unwrap_or(Position::After(0)));
         let found = reading(group.view(), move |view| view.events(&of, &at, limit)).await??;
@@ -237,8 +237,8 @@ pub(in crate::http) async fn read(
             return Ok(([number_header(APPLIED, found.applied.0)], Json(page)));
         }
         // Its rights may have changed while it waited.
-        leave.renew(&node).await?;
-        leave.caller.must(Access::Read, super::Subject::Stream(&name, None))?;
+        cx.renew(&node).await?;
+        cx.caller().must(Access::Read, super::Subject::Stream(&name, None))?;
     }
 }
 
@@ -324,7 +324,7 @@ pub(in crate::http) async fn acknowledge(
     State(node): State<Arc<Node>>,
     path: OfConsumer,
     query: StreamQuery,
-    once: IdempotencyKey,
+    once: Idempotent,
     body: Body,
 ) -> Result<Json<Cursor>, ApiError> {
     let Path((name, consumer)) = path?;
@@ -339,7 +339,7 @@ pub(in crate::http) async fn forget(
     State(node): State<Arc<Node>>,
     path: OfConsumer,
     query: StreamQuery,
-    once: IdempotencyKey,
+    once: Idempotent,
 ) -> Result<Json<Written>, ApiError> {
     let Path((name, consumer)) = path?;
     must(Access::Write, &name, Some(&consumer))?;

@@ -7,18 +7,18 @@ mod calls;
 pub(super) mod events;
 mod quorum;
 
-use super::alter::given;
-use super::guard::{call, caller};
+use super::guard::{caller, context};
 use super::intake::json_of;
 use super::kv::DeleteQuery;
 use super::members::unavailable;
-use super::once::IdempotencyKey;
-use super::preconditions::Preconditions;
+use super::once::Idempotent;
+use super::preconditions::preconditions;
 use super::{APPLIED, ApiError, Level, deadline, newest_view, number_header, reading};
 use crate::auth::grants::{Access, Subject};
 use crate::clock;
 use crate::group::{Group, is_bootstrapped};
 use crate::node::{Node, RealStore};
+use crate::service::topics::given;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -76,7 +76,7 @@ pub(super) struct StreamSettings {
 
 /// The change in a request. A stream has no entity tag, so that a condition in a header could not be kept.
 async fn change(headers: &HeaderMap, body: Body) -> Result<Change, ApiError> {
-    if !Preconditions::of(headers)?.only_demand_existence() {
+    if !preconditions(headers)?.only_demand_existence() {
         return Err(ApiError::invalid("a stream has no entity tag: name it by ?incarnation="));
     }
     let StreamSettings { retention_ms, retention_bytes, min_ack } = json_of(body, SETTINGS).await?;
@@ -191,7 +191,7 @@ type StreamQuery = Result<Query<WriteQuery>, QueryRejection>;
 /// Refuses a name that is none, and what the caller may not do with a stream or with one of its consumers.
 fn must(access: Access, name: &str, consumer: Option<&str>) -> Result<(), ApiError> {
     [name].into_iter().chain(consumer).try_for_each(streams::name).map_err(broken)?;
-    caller()?.must(access, Subject::Stream(name, consumer))
+    Ok(caller()?.must(access, Subject::Stream(name, consumer))?)
 }
 
 /// The stream that a request writes to.
@@ -200,7 +200,7 @@ struct Target<'a> {
     way: Way<'a>,
     name: String,
     incarnation: Option<u64>,
-    once: IdempotencyKey,
+    once: Idempotent,
 }
 
 impl<'a> Target<'a> {
@@ -208,7 +208,7 @@ impl<'a> Target<'a> {
         node: &'a Node,
         name: String,
         query: StreamQuery,
-        once: IdempotencyKey,
+        once: Idempotent,
     ) -> Result<Self, ApiError> {
         let Query(WriteQuery { incarnation, timeout_ms }) = query?;
         Ok(Self { node, way: Way::new(node, timeout_ms), name, incarnation, once })
@@ -236,7 +236,7 @@ impl<'a> Target<'a> {
 }
 
 /// What names a command that is sent again, whichever node takes it and when.
-fn ticket(once: &IdempotencyKey, command: &StreamCommand) -> Result<Option<Ticket>, ApiError> {
+fn ticket(once: &Idempotent, command: &StreamCommand) -> Result<Option<Ticket>, ApiError> {
     command.validate().map_err(broken)?;
     let timeless = || {
         let mut command = command.clone();
@@ -247,7 +247,7 @@ fn ticket(once: &IdempotencyKey, command: &StreamCommand) -> Result<Option<Ticke
         }
         command.encode(None, 0)
     };
-    once.ticket_for(0, timeless, b"")
+    Ok(once.0.idempotency_key().ticket_for(0, timeless, b"")?)
 }
 
 async fn written(
@@ -269,7 +269,7 @@ fn note(
     written: Result<Written, ApiError>,
 ) -> Result<Json<Written>, ApiError> {
     let outcome = written.as_ref().map_or_else(|why| why.said().0, |_| "done");
-    call()?.note_deed(node, &format!("{did} stream {name}"), outcome);
+    context()?.audit(node, &format!("{did} stream {name}"), outcome);
     written.map(Json)
 }
 
@@ -277,7 +277,7 @@ pub(super) async fn create(
     State(node): State<Arc<Node>>,
     path: Named,
     query: Result<Query<DeleteQuery>, QueryRejection>,
-    once: IdempotencyKey,
+    once: Idempotent,
     headers: HeaderMap,
     body: Body,
 ) -> Result<(StatusCode, Json<Written>), ApiError> {
@@ -295,7 +295,7 @@ pub(super) async fn alter(
     State(node): State<Arc<Node>>,
     path: Named,
     query: StreamQuery,
-    once: IdempotencyKey,
+    once: Idempotent,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<Written>, ApiError> {
@@ -308,7 +308,7 @@ pub(super) async fn delete(
     State(node): State<Arc<Node>>,
     path: Named,
     query: StreamQuery,
-    once: IdempotencyKey,
+    once: Idempotent,
 ) -> Result<Json<Written>, ApiError> {
     let target = Target::of(&node, path?.0, query, once)?;
     must(Access::Admin, &target.name, None)?;
@@ -421,9 +421,4 @@ pub(super) async fn image(
     let group = way.running(number).await?;
     way.fresh(&group, level).await?;
     Ok(Some(reading(group.view(), View::image).await??))
-}
-
-/// Makes sure that no member is of a build without streams, now or later.
-pub(super) async fn shut_older_builds_out(node: &Node) -> Result<(), ApiError> {
-    Way::new(node, None).in_metadata(&StreamCommand::Trim).await.map(drop)
 }

@@ -65,7 +65,9 @@ impl Filter {
 
     fn forbidden(&self, caller: &Caller, kind: Only) -> ApiError {
         let names = if kind == Only::Keys { "keys" } else { "topics" };
-        caller.forbidden(Access::Read, &format!("the {names} that start with {:?}", self.prefix))
+        caller
+            .forbidden(Access::Read, &format!("the {names} that start with {:?}", self.prefix))
+            .into()
     }
 
     /// True if the caller may read only some of the names that it watches.

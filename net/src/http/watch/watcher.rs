@@ -7,8 +7,8 @@ use super::filter::Filter;
 use super::render::Cursor;
 use super::{PROGRESS_EVERY, confirm_current};
 use crate::http::ApiError;
-use crate::http::guard::Leave;
 use crate::node::{History, Missing, Node, Page};
+use crate::service::Context;
 use axum::http::StatusCode;
 use futures_util::stream::{Stream, StreamExt, iter, unfold};
 use holdfast_consensus::Index;
@@ -30,7 +30,7 @@ pub(super) struct Watcher {
     readable: watch::Receiver<Index>,
     /// The applied index at the last `progress`.
     applied: Index,
-    leave: Leave,
+    cx: Context,
     filter: Filter,
     cursor: Cursor,
     _slot: OwnedSemaphorePermit,
@@ -40,14 +40,14 @@ impl Watcher {
     pub(super) fn new(
         node: Arc<Node>,
         history: &Arc<History>,
-        leave: Leave,
+        cx: Context,
         filter: Filter,
         cursor: Cursor,
         slot: OwnedSemaphorePermit,
     ) -> Self {
         let (readable, history) = (history.follow(), Arc::clone(history));
         let applied = history.applied();
-        Self { node, history, readable, applied, leave, filter, cursor, _slot: slot }
+        Self { node, history, readable, applied, cx, filter, cursor, _slot: slot }
     }
 
     /// Returns the chunks of the response. Fails if the first entry is already compacted or unreadable, so that the
@@ -85,7 +85,7 @@ impl Watcher {
             if !self.cursor.is_within_event() {
                 self.authorize().await?;
             }
-            let (filter, caller) = (&self.filter, &self.leave.caller);
+            let (filter, caller) = (&self.filter, self.cx.caller());
             let chunk = self.cursor.render(&page, |change| filter.shows(caller, change));
             if !chunk.is_empty() {
                 return Ok(chunk);
@@ -110,8 +110,8 @@ impl Watcher {
     }
 
     async fn authorize(&mut self) -> Result<(), ApiError> {
-        self.leave.renew(&self.node).await?;
-        self.filter.authorize(&self.leave.caller)
+        self.cx.renew(&self.node).await?;
+        self.filter.authorize(self.cx.caller())
     }
 
     /// A page that includes the next entry.

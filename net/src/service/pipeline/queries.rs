@@ -1,15 +1,13 @@
-//! What the binary protocol reads, out of one view.
+//! The reads of a pipeline.
 
 use crate::auth::caller::Caller;
 use crate::auth::grants::{Access, Subject};
-use crate::http::guard::{scan, topics};
-use crate::node::Node;
+use crate::error::Error;
+use crate::service::read::PAGE;
+use crate::service::{Context, Need, Service, keys, topics};
 use holdfast_client::protocol::{Found, Member, Partition, Query, Topic, Value};
 use holdfast_fsm::view::WholeTopic;
 use holdfast_fsm::{ReadError, View, records};
-
-/// Rows of a listing unless the client asks for fewer.
-const PAGE: usize = 1000;
 
 fn page(limit: u32) -> usize {
     PAGE.min(limit as usize).max(1)
@@ -25,15 +23,27 @@ fn topic(topic: records::Topic) -> Topic {
     }
 }
 
-fn value(held: records::KvValue) -> Value {
-    Value { bytes: held.value, modified: held.modified }
+fn value(stored: records::KvValue) -> Value {
+    Value { bytes: stored.value, modified: stored.modified }
 }
 
-/// The owners of the first partitions of exactly this topic.
+/// Validates and authorizes a query. Listings are also filtered when they run.
+pub(super) fn admit(cx: &Context, query: &Query) -> Result<(), Error> {
+    // This bounds the size of the reads that wait in a queue.
+    query.validate().map_err(Error::broken)?;
+    let caller = cx.client(Need::LocalRead)?;
+    match query {
+        Query::Key(key) => keys::admit_get(caller, key),
+        Query::Keys { prefix, .. } => keys::admit_list(caller, prefix),
+        Query::Topic(name) => caller.must(Access::Read, Subject::Topic(name)),
+        // Every client must be able to find the members.
+        Query::Topics { .. } | Query::Members => Ok(()),
+    }
+}
+
 fn owners(view: &View, topic: &records::Topic) -> Result<Vec<Partition>, ReadError> {
-    let rows = view.assignments(&topic.stamp.name, None, PAGE)?.value.into_iter();
-    let mine = rows.filter(|row| row.topic.incarnation == topic.stamp.incarnation);
-    let shown = mine.map(|row| Partition {
+    let rows = topics::assignments(view, &topic.stamp.name, topic.stamp.incarnation)?;
+    let shown = rows.map(|row| Partition {
         partition: row.partition,
         node: row.owner.node,
         placed: row.stamp.incarnation,
@@ -42,55 +52,50 @@ fn owners(view: &View, topic: &records::Topic) -> Result<Vec<Partition>, ReadErr
     Ok(shown.collect())
 }
 
-/// Reads what the caller may see; the number is that of the last entry applied in the state that was read.
-pub(super) fn read(view: &View, caller: &Caller, query: &Query) -> Result<(u64, Found), ReadError> {
+/// Runs an admitted query. Returns the applied index and the result.
+pub(super) fn run(view: &View, caller: &Caller, query: &Query) -> Result<(u64, Found), ReadError> {
     Ok(match query {
         Query::Key(key) => {
             let found = view.kv_get(key)?;
             (found.applied.0, Found::Key(found.value.map(value)))
         }
         Query::Keys { prefix, after, limit } => {
-            let hidden = crate::http::kv::omitted(caller, prefix);
-            let found = scan(view, hidden, prefix, after.as_deref(), page(*limit))?;
-            let keys = found.value.into_iter().map(|(key, held)| (key, value(held)));
+            let hidden = keys::hidden(caller, prefix);
+            let found = keys::scan(view, hidden, prefix, after.as_deref(), page(*limit))?;
+            let keys = found.value.into_iter().map(|(key, stored)| (key, value(stored)));
             (found.applied.0, Found::Keys(keys.collect()))
         }
         Query::Topic(name) => {
             let found = view.topic(name)?;
             let shown = match found.value {
-                Some(held) => Some((owners(view, &held)?, held)),
+                Some(stored) => Some((owners(view, &stored)?, stored)),
                 None => None,
             };
-            let shown = shown.map(|(owners, held)| (topic(held), owners));
+            let shown = shown.map(|(owners, stored)| (topic(stored), owners));
             (found.applied.0, Found::Topic(shown))
         }
         Query::Topics { after, limit } => {
             let may = |whole: &WholeTopic| {
                 caller.may(Access::Read, Subject::Topic(&whole.topic.stamp.name))
             };
-            let found = topics(view, after.as_deref(), page(*limit), may)?;
+            let found = topics::page(view, after.as_deref(), page(*limit), may)?;
             let shown = found.value.into_iter().map(|whole| topic(whole.topic));
             (found.applied.0, Found::Topics(shown.collect()))
         }
-        // Not of the state: the connection answers it.
+        // The pipeline answers this without a view.
         Query::Members => (view.applied()?.0.index.0, Found::Members(Vec::new())),
     })
 }
 
-/// This node and those that it has met, with the places where they serve clients.
-pub(super) fn members(node: &Node) -> Found {
-    let me = node.peers().me();
-    let others = node.peers().seen().into_iter().map(|(name, seen)| Member {
-        member: seen.hello.member,
-        name,
-        endpoint: seen.hello.http,
-    });
+/// This node and its peers.
+pub(super) fn members(service: &Service) -> Found {
+    let (me, others) = (service.identity(), service.peers());
     let me = Member { member: me.member, name: me.name, endpoint: me.http };
     Found::Members(std::iter::once(me).chain(others).collect())
 }
 
-/// About how many bytes an answer takes.
-pub(super) fn weight(found: &Found) -> usize {
+/// The approximate size of a result, in bytes.
+pub(crate) fn weight(found: &Found) -> usize {
     match found {
         Found::Key(value) => value.as_ref().map_or(0, |value| value.bytes.len()),
         Found::Keys(keys) => keys.iter().map(|(key, value)| key.len() + value.bytes.len()).sum(),
