@@ -1,5 +1,7 @@
 //! Every route with no credentials, with too few rights and with enough, at a node that runs.
 
+mod protocols;
+
 use super::routes::{Access, ROUTES, Right, Route};
 use super::{ApiError, Server, guard};
 use crate::auth::Shown;
