@@ -64,14 +64,18 @@ pub(crate) mod auth;
 pub mod cli;
 pub mod client;
 pub mod config;
+mod error;
 pub mod group;
 mod health;
+mod hex;
 pub mod http;
 pub mod node;
 mod plane;
 mod remotes;
 mod schema;
+mod service;
 pub mod stderr;
+mod store;
 mod streams;
 mod supervisor;
 
