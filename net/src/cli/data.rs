@@ -468,7 +468,7 @@ async fn get(key: &str, client: &ClientArgs, read: &ReadArgs) -> Result<(), Fail
     let answer = expect_success(ask(client, Ask::get(&path)).await?)?;
     if client.json {
         let text = std::str::from_utf8(&answer.body).ok();
-        let hex: String = answer.body.iter().map(|b| format!("{b:02x}")).collect();
+        let hex = crate::hex::hex(&answer.body);
         let body = json!({
             "key": key,
             "value": text,

@@ -195,7 +195,7 @@ fn bytes(bytes: &[u8]) -> Value {
     match std::str::from_utf8(bytes) {
         Ok(text) => json!(text),
         Err(_) => {
-            let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+            let hex = crate::hex::hex(bytes);
             json!({ "hex": hex })
         }
     }

@@ -222,20 +222,14 @@ fn well_formed(uri: &Uri) -> Result<(), ApiError> {
 
 /// What the escapes of a path or query stand for; `None` if one of them is broken.
 pub(super) fn unescaped(text: &str) -> Option<Vec<u8>> {
-    let mut out = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((first, behind)) = rest.split_first() {
-        rest = behind;
-        if *first != b'%' {
-            out.push(*first);
-            continue;
-        }
-        let (digits, behind) = behind.split_at_checked(2)?;
-        rest = behind;
-        let digit = |at: usize| char::from(digits[at]).to_digit(16);
-        out.push(u8::try_from(digit(0)? * 16 + digit(1)?).ok()?);
-    }
-    Some(out)
+    // The library passes a broken escape through, which would name another key than the caller meant.
+    let is_escape = |rest: &str| {
+        rest.as_bytes().first_chunk::<2>().is_some_and(|it| it.iter().all(u8::is_ascii_hexdigit))
+    };
+    text.split('%')
+        .skip(1)
+        .all(is_escape)
+        .then(|| percent_encoding::percent_decode_str(text).collect())
 }
 
 #[cfg(test)]

@@ -54,10 +54,10 @@ pub use status::{ClusterStatus, LocalStatus, MemberStatus, PeerView};
 pub(crate) use crate::hex::{hex, unhex};
 use crate::node::Node;
 use crate::service::{Age, Consistency, Read, Service};
+use crate::store::reading;
 use crate::store::{
     newest_view, open_view, require_serving as refuse_if_out, submit, timeout as deadline,
 };
-pub(crate) use crate::store::{propose, reading};
 use axum::extract::FromRef;
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::{AppendHeaders, IntoResponse};

@@ -1,7 +1,8 @@
 //! Stores an operator's changes to the goals for partition placement.
 
-use crate::http::{ApiError, propose, reading};
+use crate::error::Error;
 use crate::node::Node;
+use crate::store::{propose, reading};
 use holdfast_controller::records::Codec;
 pub(crate) use holdfast_controller::records::{Drain, PartitionGoals as Wishes};
 use holdfast_fsm::{Answer, Command};
@@ -10,9 +11,9 @@ use holdfast_fsm::{Answer, Command};
 const ATTEMPTS: usize = 20;
 
 /// Applies `change` to the stored goals with a compare-and-set.
-pub(crate) async fn change(node: &Node, change: impl Fn(&mut Wishes)) -> Result<(), ApiError> {
+pub(crate) async fn change(node: &Node, change: impl Fn(&mut Wishes)) -> Result<(), Error> {
     for _ in 0..ATTEMPTS {
-        let view = node.view().ok_or_else(|| ApiError::not_ready("the store is not open"))?;
+        let view = node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
         let stored = reading(view, |view| view.kv_get(Wishes::KEY.as_bytes())).await??.value;
         let expected = stored.map(|row| row.value);
         let before = Wishes::parse(expected.as_deref());
@@ -25,8 +26,8 @@ pub(crate) async fn change(node: &Node, change: impl Fn(&mut Wishes)) -> Result<
         match propose(node, &command, None).await?.1 {
             Answer::KvStored => return Ok(()),
             Answer::CasMissed { .. } => {}
-            other => return Err(ApiError::internal(format!("unexpected response {other:?}"))),
+            other => return Err(Error::internal(format!("unexpected response {other:?}"))),
         }
     }
-    Err(ApiError::busy())
+    Err(Error::busy())
 }

@@ -59,7 +59,7 @@ impl Service {
         };
         let (earlier, found) = reading(&view, read).await??;
         if let Some(earlier) = &earlier {
-            self.node.metrics().stored_response(earlier);
+            self.node.metrics().stored_response(matches!(earlier, OnceAnswer::Before { .. }));
         }
         Ok((earlier, found))
     }
