@@ -74,11 +74,13 @@ fn partitions_without_a_directory_count_in_the_health_of_their_node() {
     std::fs::write(&tmp, b"in the way").expect("written");
     let (created, body) = http(port, "POST", "/v1/topics", br#"{"name":"orders","partitions":3}"#);
     assert_eq!(created, 201, "{body}");
-    let status = eventually("the node says so", || {
-        Some(member(port)).filter(|status| status["healthy"] == false)
+    // Each partition is assigned by its own entry, so the node may report fewer at first.
+    let status = eventually("the node reports all three", || {
+        let status = member(port);
+        let reason = status["reason"].as_str()?;
+        reason.starts_with("3 partitions of this node have no directory").then_some(status)
     });
-    let reason = status["reason"].as_str().expect("a reason");
-    assert!(reason.starts_with("3 partitions of this node have no directory"), "{reason}");
+    assert_eq!(status["healthy"], false, "{status}");
     assert_eq!(status["data"]["missing"], 3, "{status}");
     let (ready, alarm) = http(port, "GET", "/readyz", b"");
     assert!(ready == 200 && alarm.contains("no directory"), "{ready} {alarm}");
