@@ -11,6 +11,8 @@
 mod behaviours;
 #[path = "house/codes.rs"]
 mod codes;
+#[path = "house/cycles.rs"]
+mod cycles;
 #[path = "house/links.rs"]
 mod links;
 #[path = "house/runs.rs"]
@@ -49,7 +51,25 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
     ("net/chaos", &["consensus", "client", "sim"]),
     // An example of a program that embeds a node.
     ("net/broker", &["consensus", "fsm", "partitions", "net"]),
-    ("net", &["consensus", "log", "fsm", "partitions", "controller", "explain", "client", "host"]),
+    ("net/node", &["consensus", "log", "fsm", "partitions", "controller", "client", "host"]),
+    ("net/service", &["consensus", "fsm", "partitions", "controller", "client", "host", "node"]),
+    ("net/server", &["consensus", "fsm", "client", "host", "node", "service"]),
+    (
+        "net",
+        &[
+            "consensus",
+            "log",
+            "fsm",
+            "partitions",
+            "controller",
+            "explain",
+            "client",
+            "host",
+            "node",
+            "service",
+            "server",
+        ],
+    ),
     ("sim", &["consensus", "log", "fsm", "controller"]),
     ("fuzz", &["consensus", "log", "fsm"]),
 ];

@@ -60,40 +60,38 @@
 //! `examples/groups.rs` runs three nodes with a custom state machine as an additional Raft group.
 #![forbid(unsafe_code)]
 
-pub(crate) mod auth;
 pub mod cli;
-pub mod client;
-pub mod config;
-mod error;
-pub mod group;
-mod health;
-mod hex;
-pub mod http;
-pub mod node;
-mod plane;
-mod remotes;
-mod schema;
-mod service;
-pub mod stderr;
-mod store;
-mod streams;
 mod supervisor;
-
 pub mod tls;
-#[cfg_attr(not(feature = "traces"), path = "traces/disabled.rs")]
-mod traces;
 
-pub(crate) use holdfast_client::address;
 pub use holdfast_host::{clock, exposition, metrics, peer};
-pub use schema::schema_worker;
+pub use holdfast_node::{client, config, group, stderr};
+pub use holdfast_service::schema_worker;
 
-mod said {
-    pub(crate) use holdfast_host::internal::Said;
+pub mod http {
+    //! The HTTP API, and the server that also speaks the binary protocol.
+
+    pub use holdfast_server::Server;
+    pub use holdfast_server::http::{
+        AGE, APPLIED, ApiError, ClusterStatus, LocalStatus, MODIFIED, MemberStatus, PeerView, TTL,
+        router,
+    };
 }
 
-mod vital {
-    pub(crate) use holdfast_host::internal::vital;
-}
+pub mod node {
+    //! A running node: the metadata store on a host, and the handle that the client protocols use.
 
-/// Threads for sockets, those of clients and of peers; the core loop and the lanes have their own.
-const IO_THREADS: usize = 4;
+    #[deprecated(note = "renamed to `MembershipBlocker`")]
+    pub use holdfast_host::MembershipBlocker as Hindrance;
+    #[deprecated(note = "renamed to `MembershipOutcome`")]
+    pub use holdfast_host::MembershipOutcome as Fulfilment;
+    #[deprecated(note = "renamed to `MembershipRequest`")]
+    pub use holdfast_host::MembershipRequest as Wish;
+    pub use holdfast_host::{
+        MembershipBlocker, MembershipOutcome, MembershipRequest, Phase, Published, Unfulfilled,
+    };
+    pub use holdfast_node::node::{Node, NodeError, Partitions};
+    pub use holdfast_node::startup::{NodeBuilder, Running};
+    #[expect(deprecated, reason = "the former functions stay public")]
+    pub use holdfast_node::startup::{start, start_as, start_with, start_within};
+}

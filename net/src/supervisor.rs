@@ -4,8 +4,8 @@
 //! A node counts as started once it is ready, or once it can do nothing more by itself: the first of
 //! three machines must not wait, inside its own `systemctl start`, for the start of the second.
 
-use crate::node::{Node, Phase, Published};
-use crate::stderr::say;
+use holdfast_node::node::{Node, Phase, Published};
+use holdfast_node::stderr::say;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;

@@ -66,8 +66,16 @@ fn every_counter_that_the_code_increments_starts_at_zero() {
     let text = holdfast_net::metrics::Metrics::default().render();
     let fresh = samples(&text);
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let code =
-        [".", "../host/src", "../../consensus/src"].map(|dir| sources(&src.join(dir))).concat();
+    let code = [
+        ".",
+        "../host/src",
+        "../node/src",
+        "../service/src",
+        "../server/src",
+        "../../consensus/src",
+    ]
+    .map(|dir| sources(&src.join(dir)))
+    .concat();
     let function = |name: &str| {
         let body = code.split_once(name).expect("the function exists").1;
         body.split_once("\n\n").expect("it ends").0

@@ -5,6 +5,7 @@
 //! clock or performs I/O. `holdfast-host` runs them, so you need this module only to write a host of your own.
 
 pub mod handover;
+pub mod lease;
 pub mod membership;
 pub mod preferred;
 pub mod probation;

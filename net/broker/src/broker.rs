@@ -1,16 +1,21 @@
 //! The copies that this node owns, what clients may ask, and one pass over all that there is to do.
 
-use crate::caution::Caution;
-use crate::outbox::Outbox;
+pub(crate) mod caution;
+mod fanout;
+mod moves;
+pub(crate) mod outbox;
+
+use crate::Failed;
 use crate::records::Records;
 use crate::wire::{self, Reply};
-use crate::{Failed, fanout, moves};
+use caution::Caution;
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::View;
 use holdfast_fsm::records::{Assignment, CopyStamp, Stamp, Topic};
 use holdfast_net::clock::wall_millis;
 use holdfast_net::node::{Node, Partitions};
 use holdfast_partitions::plane::Lease;
+use outbox::Outbox;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -13,15 +13,11 @@
 #![forbid(unsafe_code)]
 
 mod broker;
-mod caution;
-mod fanout;
-mod moves;
-mod outbox;
 mod records;
 mod wire;
 
 use broker::Broker;
-use caution::{Caution, Guarded, Trusting};
+use broker::caution::{Caution, Guarded, Trusting};
 use clap::{Parser, ValueEnum};
 use holdfast_net::config::{MemberEntry, Settings};
 use holdfast_net::http::Server;

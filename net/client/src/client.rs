@@ -2,8 +2,9 @@
 
 use crate::Error;
 use crate::address::BaseUrl;
-use crate::endpoint::{Endpoint, Target};
+use crate::endpoint::Endpoint;
 use crate::link::Broken;
+use crate::link::Target;
 use crate::protocol::{Ask, Found, Level, Member, Partition, Query, Refused, Said, Topic, Value};
 use crate::routes::{Routes, To};
 use crate::tls::{Files, Tls};

@@ -1,9 +1,7 @@
 //! Keeps the connection to one endpoint, for as long as somebody has the client.
 
-use crate::address::BaseUrl;
-use crate::link::{Link, LinkError};
+use crate::link::{Link, LinkError, Target};
 use crate::routes::Routes;
-use crate::tls::Tls;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
@@ -17,32 +15,6 @@ const ASKED: Duration = Duration::from_secs(1);
 const ASKED_LONGEST: Duration = Duration::from_secs(30);
 /// A connection that stood for so long was a good one.
 const GOOD: Duration = Duration::from_secs(60);
-
-/// Where a node serves clients.
-#[derive(Clone, Debug)]
-pub(crate) struct Target {
-    /// HOST:PORT.
-    pub(crate) at: String,
-    /// The host alone, as its certificate names it.
-    pub(crate) host: String,
-    /// `None` in plain text.
-    pub(crate) tls: Option<Tls>,
-}
-
-impl Target {
-    pub(crate) fn new(url: &BaseUrl, tls: Option<Tls>) -> Self {
-        Self { at: url.at.to_string(), host: url.at.host.clone(), tls }
-    }
-
-    /// The same error, with the remedy if it is one of TLS.
-    pub(crate) fn explain(&self, error: LinkError) -> LinkError {
-        let why = match (&self.tls, &error) {
-            (Some(tls), LinkError::Io(e)) => tls.explain(e),
-            _ => None,
-        };
-        why.map_or(error, LinkError::Tls)
-    }
-}
 
 /// One endpoint of a client.
 pub(crate) struct Endpoint {

@@ -1,11 +1,12 @@
 //! One connection to one node, on which many calls are under way at once.
 
-use crate::endpoint::Target;
+use crate::address::BaseUrl;
 use crate::protocol::{
     Ask, FrameFault, GREETING_MAX, Greeting, Identity, NEWEST, Outgoing, Reply, Request, Said,
     TOKEN_FIELD, read_frame, replies,
 };
 use crate::stream::{ReadHalf, Stream, WriteHalf};
+use crate::tls::Tls;
 use bytes::BytesMut;
 use holdfast_consensus::wire::{FRAME_BODY_MAX, FrameError, FrameKind};
 use holdfast_consensus::{MemberId, Term};
@@ -410,5 +411,31 @@ impl From<FrameFault> for LinkError {
             FrameFault::Io(e) => Self::Io(e),
             FrameFault::Frame(e) => Self::Stranger(e),
         }
+    }
+}
+
+/// Where a node serves clients.
+#[derive(Clone, Debug)]
+pub(crate) struct Target {
+    /// HOST:PORT.
+    pub(crate) at: String,
+    /// The host alone, as its certificate names it.
+    pub(crate) host: String,
+    /// `None` in plain text.
+    pub(crate) tls: Option<Tls>,
+}
+
+impl Target {
+    pub(crate) fn new(url: &BaseUrl, tls: Option<Tls>) -> Self {
+        Self { at: url.at.to_string(), host: url.at.host.clone(), tls }
+    }
+
+    /// The same error, with the remedy if it is one of TLS.
+    pub(crate) fn explain(&self, error: LinkError) -> LinkError {
+        let why = match (&self.tls, &error) {
+            (Some(tls), LinkError::Io(e)) => tls.explain(e),
+            _ => None,
+        };
+        why.map_or(error, LinkError::Tls)
     }
 }

@@ -1,6 +1,6 @@
 //! Transactions, and keys with a time to live (TTL).
 
-use crate::protocol::{Ask, Said};
+use crate::protocol::{Ask, ENCODED_MAX, Said};
 use crate::routes::To;
 use crate::{Client, Compare, Error, Operation, Outcome, Transaction};
 use bytes::Bytes;
@@ -8,9 +8,6 @@ use holdfast_command::transaction::Repeated;
 use holdfast_command::{OnceAnswer, Ticket, TransactionAnswer};
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant, SystemTime};
-
-/// The largest encoded transaction. It must fit into a request frame after other requests.
-pub(crate) const ENCODED_MAX: usize = 750 << 10;
 
 /// The result of a [`Transaction`].
 #[derive(Clone, Debug, PartialEq, Eq)]

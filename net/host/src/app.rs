@@ -1,10 +1,10 @@
 //! Typed calls for state machines that are built from an [`App`].
 
 use crate::group::{Group, GroupError};
+use crate::handle::Handle;
 use crate::host::Host;
 use crate::host_core::HostCore;
 use crate::registry::{Pending, Registry};
-use crate::runner::handle::Handle;
 use bytes::Bytes;
 use holdfast_consensus::Membership;
 use holdfast_consensus::fault::Refusal;

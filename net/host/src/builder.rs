@@ -7,7 +7,7 @@ use crate::host::Host;
 use crate::host_core::{HostCore, Remedies, Settings};
 use crate::peer::auth::Token;
 use crate::peer::{PeerAddress, is_loopback};
-use crate::startup::plain;
+use crate::plain;
 use crate::tls::Security;
 use holdfast_consensus::replica::Lag;
 use holdfast_consensus::traits::StateMachine;

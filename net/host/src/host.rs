@@ -1,9 +1,9 @@
 //! The handle of a running host.
 
 use crate::error::HostError;
+use crate::handle::state::{Phase, Published};
 use crate::host_core::{AsHost, HostCore};
 use crate::metrics::Metrics;
-use crate::runner::state::{Phase, Published};
 use crate::startup::Running;
 use bytes::Bytes;
 use holdfast_consensus::duty::membership::Unfulfilled;

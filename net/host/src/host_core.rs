@@ -3,20 +3,20 @@
 use crate::clock;
 use crate::config::Timing;
 use crate::error::HostError;
-use crate::group::running::Groups;
-use crate::membership::Builds;
+use crate::groups::Groups;
+use crate::handle::Handle;
+use crate::handle::inbox::Input;
 use crate::metrics::Metrics;
 use crate::peer::auth::Token;
 use crate::peer::{PeerAddress, Peers};
 use crate::registry::Registry;
-use crate::runner::handle::Handle;
-use crate::runner::inbox::Input;
 use crate::tls::Security;
 use holdfast_consensus::MemberId;
 use holdfast_consensus::duty::membership::PendingRequests;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::replica::{Lag, ReplicaConfig};
 use holdfast_log::{HomeOptions, LogOptions};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -111,6 +111,18 @@ impl Settings {
         let log = LogOptions { segment_bytes: self.segment_bytes };
         Ok(HomeOptions { name: self.name.clone(), fresh_member, log })
     }
+}
+
+/// The build and the newest entry type of each member.
+pub(crate) type Builds = BTreeMap<MemberId, (String, u16)>;
+
+/// Adds the remedy to the reason for fencing a member.
+pub(crate) fn with_remedy(why: &str, settings: &Settings) -> String {
+    format!(
+        "{why}. The directory is an older copy, or its disk lost synced writes. Stop this node and start it on the \
+         latest state of its directory. If that is not available, {}",
+        settings.remedies.replace_fenced
+    )
 }
 
 /// The part of a host that does not depend on its state machines.

@@ -54,11 +54,14 @@ pub mod config;
 mod error;
 pub mod exposition;
 pub mod group;
+mod groups;
+mod handle;
 mod host;
 mod host_core;
 mod membership;
 pub mod metrics;
 pub mod peer;
+mod plain;
 mod registry;
 mod runner;
 mod said;
@@ -70,6 +73,7 @@ pub use app::{AppMachine, CallError};
 pub use builder::Builder;
 pub use error::HostError;
 pub use group::{Group, GroupError, GroupStatus};
+pub use handle::state::{Phase, Published};
 pub use holdfast_consensus::duty::membership::{
     MembershipBlocker, MembershipOutcome, MembershipRequest, Unfulfilled,
 };
@@ -80,19 +84,19 @@ pub use holdfast_durable::App;
 pub use holdfast_log::RealDisk;
 pub use host::Host;
 pub use host_core::AsHost;
-pub use runner::state::{Phase, Published};
 
 /// What `holdfast-net` needs to run the metadata store on a host.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::group::running::Groups;
+    pub use crate::groups::Groups;
+    pub use crate::handle::membership::describe;
+    pub use crate::handle::milestones::Steps;
+    pub use crate::handle::reply::Outbox;
+    pub use crate::handle::state::State;
+    pub use crate::handle::{Handle, NumberedCall};
     pub use crate::host_core::{HostCore, Remedies, Settings};
-    pub use crate::membership::{MemberBuild, describe};
+    pub use crate::membership::MemberBuild;
     pub use crate::registry::{Pending, Registry};
-    pub use crate::runner::handle::{Handle, NumberedCall};
-    pub use crate::runner::milestones::Steps;
-    pub use crate::runner::reply::Outbox;
-    pub use crate::runner::state::State;
     pub use crate::runner::{RealLog, Stopped};
     pub use crate::said::Said;
     pub use crate::startup::{Directory, Running, Startup};

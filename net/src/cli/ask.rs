@@ -3,11 +3,11 @@
 use super::data::shown;
 use super::failover::{self, HEAD_START, Live, PROBE_TIMEOUT};
 use super::{ClientArgs, Failure, endpoints};
-use crate::client::{Answer, Client, ClientError};
-use crate::clock;
-use crate::http::{IDEMPOTENCY_KEY, RETRIES};
-use crate::stderr::say;
 use bytes::Bytes;
+use holdfast_host::clock;
+use holdfast_node::client::{Answer, Client, ClientError};
+use holdfast_node::stderr::say;
+use holdfast_server::http::{IDEMPOTENCY_KEY, RETRIES};
 use hyper::header::{HeaderValue, IF_MATCH};
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};

@@ -206,7 +206,7 @@ pub(super) async fn run(args: BenchArgs) -> Result<(), Failure> {
     let seconds = positive("--seconds", args.seconds)?;
     let timeout = positive("--timeout", args.timeout)?;
     let ledger = args.acked.as_deref().map(Ledger::create).transpose()?;
-    let run = crate::clock::random_u64()
+    let run = holdfast_host::clock::random_u64()
         .map_err(|e| Failure::environment(format!("no random numbers: {e}")))?;
     let pipelines = match args.protocol {
         Protocol::Http => Vec::new(),

@@ -4,9 +4,9 @@ use super::ask::{Ask, ask, expect_success};
 use super::data::{ReadArgs, done, level};
 use super::show::table_of;
 use super::{ClientArgs, Failure};
-use crate::client::escape;
 use bytes::Bytes;
 use clap::Subcommand;
+use holdfast_node::client::escape;
 use hyper::Method;
 
 #[derive(Subcommand)]

@@ -7,9 +7,9 @@
 //! an older write must not come back. What others wrote since says nothing against this run.
 
 use super::{Failure, print_line};
-use crate::client::Client;
-use crate::http::MODIFIED;
 use bytes::Bytes;
+use holdfast_node::client::Client;
+use holdfast_server::http::MODIFIED;
 use hyper::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -258,7 +258,7 @@ async fn fates(
     endpoint: &str,
     recorded: &Arc<Recorded>,
 ) -> Result<Vec<((String, String), Fate)>, Failure> {
-    let unreachable = |e: crate::client::ClientError| Failure::environment(e.to_string());
+    let unreachable = |e: holdfast_node::client::ClientError| Failure::environment(e.to_string());
     let mut first = Client::connect(endpoint).await.map_err(unreachable)?;
     // Afterwards this node has applied everything that was committed before.
     let path = format!("/v1/topics?limit=1&level=linearizable&timeout_ms={}", CATCH_UP.as_millis());
@@ -275,7 +275,7 @@ async fn fates(
                 let found = look(&mut client, &name.0, &name.1).await?;
                 fates.push((name.clone(), judge(&recorded, &name.1, demand, found.as_ref())));
             }
-            Ok::<_, crate::client::ClientError>(fates)
+            Ok::<_, holdfast_node::client::ClientError>(fates)
         }));
     }
     let mut fates = Vec::new();
@@ -290,15 +290,15 @@ async fn look(
     client: &mut Client,
     op: &str,
     key: &str,
-) -> Result<Option<Found>, crate::client::ClientError> {
+) -> Result<Option<Found>, holdfast_node::client::ClientError> {
     let kind = if op == "create" { "topics" } else { "kv" };
-    let path = format!("/v1/{kind}/{}", crate::client::escape(key));
+    let path = format!("/v1/{kind}/{}", holdfast_node::client::escape(key));
     let answer = client.request(Method::GET, &path, Bytes::new(), CATCH_UP).await?;
     if answer.status == StatusCode::NOT_FOUND {
         return Ok(None);
     }
     if !answer.status.is_success() {
-        return Err(crate::client::ClientError::NoAnswer {
+        return Err(holdfast_node::client::ClientError::NoAnswer {
             endpoint: path,
             why: super::ask::describe(&answer),
         });

@@ -7,12 +7,12 @@ use super::rules::{RulesArgs, rules};
 use super::show::{held_back, runs, table};
 use super::users::strangers;
 use super::{ClientArgs, Failure, print_line};
-use crate::auth::records::Strangers;
-use crate::client::{Answer, escape};
-use crate::config::check_name;
-use crate::node::second_voter;
-use crate::stderr::say;
 use clap::Subcommand;
+use holdfast_consensus::duty::membership::second_voter_warning;
+use holdfast_node::auth::records::Strangers;
+use holdfast_node::client::{Answer, escape};
+use holdfast_node::config::check_name;
+use holdfast_node::stderr::say;
 use hyper::{Method, StatusCode};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -236,7 +236,8 @@ async fn warning(command: &ClusterCommand, word: &str, members: &[Value]) -> Opt
     }
     if matches!(command, Join { .. } | Promote { .. }) {
         let voters: Vec<_> = members.iter().filter(|member| member["role"] == "voter").collect();
-        return matches!(voters[..], [only] if !is_called(only, word)).then(|| second_voter(word));
+        return matches!(voters[..], [only] if !is_called(only, word))
+            .then(|| second_voter_warning(word));
     }
     let name = members.iter().find(|member| is_called(member, word))?["name"].as_str()?;
     let is_shared = members.iter().filter(|member| member["name"] == name).count() > 1;

@@ -2,12 +2,13 @@
 
 use super::show::table;
 use super::{Failure, print_line};
-use crate::clock;
-use crate::config::environment::{Environment, tidy};
-use crate::config::tables::{TABLES, Tables};
-use crate::config::text::read_text;
-use crate::config::{Checked, ConfigError, File, KEYS, Note, Settings, path};
 use clap::{Args, Subcommand};
+use holdfast_host::clock;
+use holdfast_node::config::environment::Environment;
+use holdfast_node::config::tables::{TABLES, Tables};
+use holdfast_node::config::{Checked, ConfigError, File, KEYS, Note, Settings, path};
+use holdfast_node::text::read_text;
+use holdfast_node::text::tidy;
 use serde_json::{Map, Value, json};
 use std::path::{Path, PathBuf};
 

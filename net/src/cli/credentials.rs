@@ -3,13 +3,13 @@
 
 use super::saved::Saved;
 use super::{ClientArgs, Failure, endpoints};
-use crate::auth::door::Note;
-use crate::client::{self, Client};
-use crate::config::environment::tidy;
-use crate::config::text::{decode, read_text};
-use crate::stderr::say;
 use clap::Args;
 use futures_util::future::join_all;
+use holdfast_node::auth::door::Note;
+use holdfast_node::client::{self, Client};
+use holdfast_node::stderr::say;
+use holdfast_node::text::tidy;
+use holdfast_node::text::{decode, read_text};
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, IsTerminal, Read};
 use std::path::{Path, PathBuf};

@@ -10,14 +10,14 @@ use super::show::table;
 use super::span::{millis, span};
 use super::watch::watch;
 use super::{ClientArgs, Failure, print_line};
-use crate::client::{Answer, escape};
-use crate::http::{MODIFIED, TTL, asks_for_reserved};
 use alter::{AlterArgs, MoreArgs};
 pub(super) use alter::{Kept, kept, time};
 use bytes::Bytes;
 use clap::Subcommand;
 use holdfast_fsm::Rule;
 use holdfast_fsm::rules::KV_RESERVED;
+use holdfast_node::client::{Answer, escape};
+use holdfast_server::http::{MODIFIED, TTL, asks_for_reserved};
 use hyper::Method;
 use hyper::header::HeaderValue;
 use serde_json::{Value, json};
@@ -468,15 +468,15 @@ async fn get(key: &str, client: &ClientArgs, read: &ReadArgs) -> Result<(), Fail
     let answer = expect_success(ask(client, Ask::get(&path)).await?)?;
     if client.json {
         let text = std::str::from_utf8(&answer.body).ok();
-        let hex = crate::hex::hex(&answer.body);
+        let hex = holdfast_node::hex::hex(&answer.body);
         let body = json!({
             "key": key,
             "value": text,
             "value_hex": hex,
             "modified": answer.number(MODIFIED),
             "ttl_ms": answer.number(TTL),
-            "applied": answer.number(crate::http::APPLIED),
-            "age_ms": answer.number(crate::http::AGE),
+            "applied": answer.number(holdfast_server::http::APPLIED),
+            "age_ms": answer.number(holdfast_server::http::AGE),
         });
         print_line(&body.to_string());
         return Ok(());

@@ -195,7 +195,7 @@ fn bytes(bytes: &[u8]) -> Value {
     match std::str::from_utf8(bytes) {
         Ok(text) => json!(text),
         Err(_) => {
-            let hex = crate::hex::hex(bytes);
+            let hex = holdfast_node::hex::hex(bytes);
             json!({ "hex": hex })
         }
     }

@@ -1,13 +1,13 @@
 //! `holdfast dev`: a local cluster of real processes on loopback.
 
 use super::{Failure, dev_dir, print_line};
-use crate::client;
-use crate::config::{File, MemberEntry, Settings, Tables};
-use crate::stderr::say;
 use crate::tls::authority::Authority;
 use bytes::Bytes;
 use clap::Args;
 use holdfast_client::tls::{Files, Tls};
+use holdfast_node::client;
+use holdfast_node::config::{File, MemberEntry, Settings, Tables};
+use holdfast_node::stderr::say;
 use hyper::{Method, StatusCode};
 use std::net::TcpListener;
 use std::os::unix::process::ExitStatusExt;

@@ -5,8 +5,8 @@
 //! was there before is said.
 
 use super::Failure;
-use crate::config::{File, MemberEntry, Settings};
 use holdfast_log::{Disk, RealDisk};
+use holdfast_node::config::{File, MemberEntry, Settings};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};

@@ -3,8 +3,8 @@
 
 use super::credentials::variable;
 use super::{DEV_ENDPOINTS, Failure};
-use crate::client::authority;
-use crate::config::environment::tidy;
+use holdfast_node::client::authority;
+use holdfast_node::text::tidy;
 use std::sync::OnceLock;
 
 const VARIABLE: &str = "HOLDFAST_ENDPOINT";

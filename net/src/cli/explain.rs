@@ -3,8 +3,6 @@
 use super::logs::{damage_table, failed, report_json};
 use super::show::table;
 use super::{Failure, print_line};
-use crate::config::Settings;
-use crate::node::plan_text;
 use clap::Args;
 use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::{ClusterId, Recovered};
@@ -15,6 +13,8 @@ use holdfast_fsm::start::{Plan, StoreFacts};
 use holdfast_log::inspect::Report;
 use holdfast_log::overlay::{Change, Changed};
 use holdfast_log::{IdentityState, RealDisk};
+use holdfast_node::config::Settings;
+use holdfast_node::node::plan_text;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::time::Duration;

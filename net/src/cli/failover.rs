@@ -3,9 +3,9 @@
 //! Only `GET /livez` goes to several nodes concurrently. It has no effect, so the race cannot
 //! repeat a write.
 
-use crate::client::{Answer, Client, ClientError};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use holdfast_node::client::{Answer, Client, ClientError};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -3,9 +3,9 @@
 use super::ask::{Ask, ask, expect_success};
 use super::data::shown;
 use super::{ClientArgs, Failure, print_line};
-use crate::health::{GroupHealth, Health, Replica, Reports, STREAMS, assess};
-use crate::http::ClusterStatus;
 use clap::Args;
+use holdfast_server::http::ClusterStatus;
+use holdfast_service::health::{GroupHealth, Health, Replica, Reports, STREAMS, assess};
 use serde::Deserialize;
 use serde_json::json;
 use std::time::{Duration, Instant};

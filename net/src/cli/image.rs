@@ -8,14 +8,14 @@ pub(super) use import::{ImportArgs, import, restore};
 pub(super) use output::Written;
 
 use super::{ClientArgs, Failure, print_line};
-use crate::client::{Answer, Client, ClientError};
-use crate::clock;
-use crate::stderr::say;
 use clap::Args;
 use holdfast_consensus::MemberId;
 use holdfast_fsm::backup::{BackupError, Contents, Verifier};
 use holdfast_fsm::records::TableId;
+use holdfast_host::clock;
 use holdfast_log::{HomeError, HomeOptions, LogOptions};
+use holdfast_node::client::{Answer, Client, ClientError};
+use holdfast_node::stderr::say;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};

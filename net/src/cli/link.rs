@@ -7,9 +7,9 @@ use super::data::{ReadArgs, all_pages, done};
 use super::show::table;
 use super::span::millis;
 use super::{ClientArgs, Failure, print_line};
-use crate::client::escape;
 use bytes::Bytes;
 use clap::Subcommand;
+use holdfast_node::client::escape;
 use hyper::Method;
 use serde_json::{Value, json};
 

@@ -2,10 +2,10 @@
 //! and may lead to where it ran before: so both are waited for.
 
 use super::Failure;
-use crate::address::HostPort;
-use crate::config::{Checked, Config};
 use crate::tls::Security;
+use holdfast_client::address::HostPort;
 use holdfast_consensus::replica::Lag;
+use holdfast_node::config::{Checked, Config};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -3,11 +3,11 @@
 use super::dump::Choice;
 use super::show::table;
 use super::{Failure, print_line};
-use crate::stderr::say;
 use clap::Subcommand;
 use holdfast_consensus::{ClusterId, MemberId};
 use holdfast_log::RealDisk;
 use holdfast_log::inspect::{self, Report};
+use holdfast_node::stderr::say;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 

@@ -41,9 +41,9 @@ mod tls;
 mod users;
 mod watch;
 
-use crate::stderr::{say, speak_json, speaks_json};
 use clap::builder::Resettable;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use holdfast_node::stderr::{say, speak_json, speaks_json};
 use std::fmt;
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -4,9 +4,9 @@ use super::ask::{Ask, ask, expect_success};
 use super::cluster::{LOOK, until_done};
 use super::show::table;
 use super::{ClientArgs, Failure, print_line};
-use crate::client::escape;
-use crate::stderr::say;
 use clap::{Args, Subcommand};
+use holdfast_node::client::escape;
+use holdfast_node::stderr::say;
 use serde_json::Value;
 use std::io::{self, BufRead, IsTerminal, Write};
 

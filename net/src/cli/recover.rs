@@ -10,13 +10,13 @@
 use super::image::offline::{self, State};
 use super::image::{Input, Written, owned, random, restore};
 use super::{Failure, print_line};
-use crate::clock;
-use crate::stderr::say;
 use clap::Args;
 use holdfast_consensus::LogId;
 use holdfast_fsm::backup::RECOVERY;
+use holdfast_host::clock;
 use holdfast_log::home::group_dir;
 use holdfast_log::{IdentityState, RealDisk, inspect};
+use holdfast_node::stderr::say;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};

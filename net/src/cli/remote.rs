@@ -5,8 +5,8 @@ use super::credentials::password;
 use super::data::{ReadArgs, done, level, shown};
 use super::show::table_of;
 use super::{ClientArgs, Failure};
-use crate::client::{Answer, escape};
 use clap::{Args, Subcommand};
+use holdfast_node::client::{Answer, escape};
 use hyper::Method;
 use serde_json::{Value, json};
 

@@ -3,9 +3,9 @@
 use super::ask::{Ask, ask, expect_success};
 use super::span::span;
 use super::{ClientArgs, Failure, print_line};
-use crate::client::escape;
-use crate::node::rules::{Joining, Kept, MEMBERS_KEY, Rules, SILENCE_MIN};
 use clap::Args;
+use holdfast_node::client::escape;
+use holdfast_node::node::rules::{Joining, Kept, MEMBERS_KEY, Rules, SILENCE_MIN};
 use hyper::{Method, StatusCode};
 use serde_json::Value;
 use std::ops::RangeInclusive;

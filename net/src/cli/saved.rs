@@ -11,9 +11,9 @@
 
 use super::Failure;
 use super::credentials::variable;
-use crate::client::normalized;
-use crate::config::text::decode;
-use crate::http::hex;
+use holdfast_node::client::normalized;
+use holdfast_node::text::decode;
+use holdfast_server::http::hex;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};

@@ -3,18 +3,18 @@
 use super::config::Sources;
 use super::listen::{self, Listeners};
 use super::{Failure, runtime, signals};
-use crate::IO_THREADS;
-use crate::client;
-use crate::config::{Checked, Config, LogFormat};
-use crate::http;
-use crate::node::{Node, Running};
-use crate::stderr::{Lines, say, speak_json, speaks_json};
 use crate::supervisor::Supervisor;
-use crate::traces;
-use crate::vital::vital;
 use clap::Args;
 use holdfast_fsm::distrust;
+use holdfast_host::internal::vital;
 use holdfast_log::RealDisk;
+use holdfast_node::client;
+use holdfast_node::config::{Checked, Config, LogFormat};
+use holdfast_node::node::Node;
+use holdfast_node::reading::IO_THREADS;
+use holdfast_node::startup::Running;
+use holdfast_node::stderr::{Lines, say, speak_json, speaks_json};
+use holdfast_node::traces;
 use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -187,15 +187,15 @@ fn serve_http(
     node: &Arc<Node>,
     connections: usize,
 ) -> Vec<(oneshot::Sender<()>, JoinHandle<()>)> {
-    let mut servers: Vec<http::Server> = Vec::new();
+    let mut servers: Vec<holdfast_server::Server> = Vec::new();
     for listener in listeners {
         let server = match servers.first() {
             Some(first) => first.beside(listener),
-            None => http::Server::of(listener, node, connections),
+            None => holdfast_server::Server::of(listener, node, connections),
         };
         servers.push(server);
     }
-    let run = |server: http::Server| {
+    let run = |server: holdfast_server::Server| {
         let (stop, stopped) = oneshot::channel();
         (stop, vital("HTTP server", server.run(stopped)))
     };

@@ -3,7 +3,7 @@
 use super::ask::{Ask, ask, expect_success};
 use super::data::shown;
 use super::{ClientArgs, Failure, print_line};
-use crate::http::ClusterStatus;
+use holdfast_server::http::ClusterStatus;
 use serde_json::Value;
 
 /// Kept directories shown for each member; the JSON lists more.

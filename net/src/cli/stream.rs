@@ -6,9 +6,9 @@ use super::ask::{Ask, ask, expect_success};
 use super::data::{Kept, ReadArgs, all_pages, done, kept, time};
 use super::show::{table, table_of};
 use super::{ClientArgs, Failure, print_line};
-use crate::client::{Answer, escape};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
+use holdfast_node::client::{Answer, escape};
 use hyper::Method;
 use serde_json::{Map, Value, json};
 

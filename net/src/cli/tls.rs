@@ -1,9 +1,9 @@
 //! What every command takes that asks nodes over TLS.
 
 use super::{Command, Failure};
-use crate::client;
 use clap::Args;
 use holdfast_client::tls::{Files, Tls};
+use holdfast_node::client;
 use std::path::PathBuf;
 
 #[derive(Args, Clone, Debug, Default)]

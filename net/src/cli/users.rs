@@ -4,10 +4,10 @@ use super::ask::{Ask, ask, expect_success};
 use super::credentials::{OwnerArgs, password};
 use super::show::table;
 use super::{ClientArgs, Failure, print_line};
-use crate::auth::grants::Grant;
-use crate::auth::records::Strangers;
-use crate::client::escape;
 use clap::Subcommand;
+use holdfast_node::auth::grants::Grant;
+use holdfast_node::auth::records::Strangers;
+use holdfast_node::client::escape;
 use hyper::Method;
 use serde_json::{Value, json};
 
@@ -271,7 +271,7 @@ pub(super) async fn token(command: TokenCommand) -> Result<(), Failure> {
                 rows(&["ID", "USER", "EXPIRES", "NOTE"], &said["tokens"], |token| {
                     let expires = match token["expires_ms"].as_u64() {
                         None => "never".to_owned(),
-                        Some(at) => remaining(at, crate::clock::wall_millis()),
+                        Some(at) => remaining(at, holdfast_host::clock::wall_millis()),
                     };
                     vec![text(&token["id"]), text(&token["user"]), expires, text(&token["note"])]
                 })

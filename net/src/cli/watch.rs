@@ -3,10 +3,10 @@
 use super::credentials::token_of;
 use super::data::shown;
 use super::{ClientArgs, Failure, print_line};
-use crate::client::{authority, given_trust, issuer};
-use crate::stderr::say;
 use holdfast_client::watch::{Change, Endpoint, Position, Update, Watch};
 use holdfast_client::{Credentials, Error};
+use holdfast_node::client::{authority, given_trust, issuer};
+use holdfast_node::stderr::say;
 use serde_json::json;
 
 /// Prints changes until the process is interrupted or the watch cannot be resumed.

@@ -42,7 +42,10 @@ pub const GREETING_MAX: usize = 4 << 10;
 /// A frame that is this long takes no more items.
 const FRAME_FULL: usize = 256 << 10;
 const ITEM_HEADER: usize = 13;
-const _: () = assert!(FRAME_FULL + ITEM_HEADER + crate::transaction::ENCODED_MAX <= REQUESTS_BYTES);
+/// The largest encoded transaction. It must fit into a request frame after other requests.
+pub(crate) const ENCODED_MAX: usize = 750 << 10;
+
+const _: () = assert!(FRAME_FULL + ITEM_HEADER + ENCODED_MAX <= REQUESTS_BYTES);
 
 /// The first frame of each side. A node names its cluster, epoch and member in the header of the frame.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

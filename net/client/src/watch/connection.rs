@@ -3,7 +3,7 @@
 use super::Position;
 use super::events::{Message, Parser};
 use crate::address::BaseUrl;
-use crate::endpoint::Target;
+use crate::link::Target;
 use crate::stream::Stream;
 use crate::tls::{Files, Tls};
 use crate::{Credentials, Error};

@@ -20,7 +20,6 @@ pub(crate) mod follow;
 pub(crate) mod probation;
 mod reconcile;
 mod record;
-pub(crate) mod running;
 mod start;
 mod survey;
 
@@ -29,143 +28,21 @@ pub use record::{has_joined, is_bootstrapped, was_bootstrapped};
 #[doc(hidden)]
 pub use start::start;
 
+pub use crate::groups::{GroupError, GroupStatus};
+
+use crate::handle::Handle;
+use crate::handle::inbox::Input;
+use crate::handle::state::{Phase, Published};
 use crate::host_core::{AsHost, HostCore};
-use crate::runner::handle::Handle;
-use crate::runner::inbox::Input;
-use crate::runner::state::{Phase, Published};
 use bytes::Bytes;
 use holdfast_consensus::Index;
-use holdfast_consensus::event::RoleKind;
-use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
-use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::traits::StateMachine;
-use holdfast_log::{Home, HomeError, RealDisk};
+use holdfast_log::{Home, RealDisk};
 use std::fmt::Display;
-use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thiserror::Error;
-
-/// Why a group does not run on this node.
-#[derive(Debug, Error)]
-#[non_exhaustive]
-pub enum GroupError {
-    /// Group 0 has its own state machine.
-    #[error("group 0 is the metadata group, which every node runs: give this one another number")]
-    Zero,
-    /// The state machine of group 0 cannot store the records of other groups.
-    #[error("additional groups need a host that was started with `Builder::start_app`")]
-    NoRegistry,
-    /// It runs already.
-    #[error("group {0} is already open on this node: keep the handle that the first call returned")]
-    Open(u64),
-    /// The node has stopped, or stops.
-    #[error("the node is stopping, and group {0} with it")]
-    Stopping(u64),
-    /// The node itself is fenced.
-    #[error("this node is fenced, so none of its groups may vote: {0}")]
-    Held(String),
-    /// The directory cannot be made.
-    #[error("directory {dir} of the group: {error}")]
-    Disk {
-        /// The directory.
-        dir: String,
-        /// Why.
-        error: io::Error,
-    },
-    /// The directory cannot be used.
-    #[error("directory {dir} of the group: {error}")]
-    Home {
-        /// The directory.
-        dir: String,
-        /// Why, with the remedy.
-        error: HomeError,
-    },
-    /// The directory belongs to another cluster.
-    #[error(
-        "directory {dir} belongs to cluster {theirs}, this node to {ours}: nothing was changed; put back the directory \
-         that belongs here, or move this one away"
-    )]
-    Foreign {
-        /// The directory.
-        dir: String,
-        /// Its cluster.
-        theirs: String,
-        /// That of the node.
-        ours: String,
-    },
-    /// The state machine was not opened.
-    #[error("the state machine of group {group} cannot be opened: {why}")]
-    Machine {
-        /// The group.
-        group: u64,
-        /// What it said.
-        why: String,
-    },
-    /// Log and state machine do not make a replica.
-    #[error("{0}")]
-    Replica(StopReason),
-    /// The system gives no randomness.
-    #[error("no random numbers from the system: {0}")]
-    Random(io::Error),
-    /// A thread panicked while the group was opened.
-    #[error("a panic while group {0} was opened; the log has the message")]
-    Panicked(u64),
-}
-
-/// The latest status of a group on this node.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct GroupStatus {
-    /// Its number.
-    pub group: u64,
-    /// Its replica here.
-    pub replica: ReplicaStatus,
-    /// Why it has stopped on this node, if it has.
-    pub stopped: Option<String>,
-    /// It has been ready since it was opened.
-    has_caught_up: bool,
-}
-
-impl GroupStatus {
-    fn of(group: u64, handle: &Handle) -> Self {
-        let published = handle.state.get();
-        let replica = published.replica.clone().expect("a group publishes before it is registered");
-        let stopped = match &published.phase {
-            Phase::Stopped(why) => Some(why.clone()),
-            _ => None,
-        };
-        Self { group, replica, stopped, has_caught_up: published.caught_up }
-    }
-
-    /// Why not even stale reads are served. A replica that has caught up once serves them without a leader.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn serves_no_reads(&self) -> Option<&str> {
-        self.not_ready().filter(|_| self.stopped.is_some() || !self.has_caught_up)
-    }
-
-    /// True if this node leads the group.
-    #[must_use]
-    pub fn leads(&self) -> bool {
-        self.stopped.is_none() && self.replica.role == RoleKind::Leader
-    }
-
-    /// Name of the node that leads it, where known.
-    #[must_use]
-    pub fn leader(&self) -> Option<String> {
-        let leader = self.replica.leader.filter(|_| self.stopped.is_none())?;
-        Some(self.replica.membership.name_of(leader))
-    }
-
-    /// `None` if local reads may be served and calls are likely to succeed; else why not.
-    #[must_use]
-    pub fn not_ready(&self) -> Option<&str> {
-        self.stopped.as_deref().or(self.replica.not_ready.as_deref())
-    }
-}
 
 /// A group on this node. It runs until the node stops or [`Group::stop`] is called, even if every handle is
 /// dropped; a clone is another handle.

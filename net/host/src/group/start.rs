@@ -1,17 +1,18 @@
 //! Opens an additional group: its directory, its bootstrap and its replica.
 
-use super::probation::{self, Account};
+use super::probation;
 use super::record::{Current, Founded, Here, fresh_epoch, read_current, replace};
 use super::{Group, GroupError, reconcile};
 use crate::clock;
 use crate::error::HostError;
+use crate::handle::Handle;
+use crate::handle::inbox::{Inbox, Input, inbox};
+use crate::handle::state::Phase;
 use crate::host_core::HostCore;
 use crate::peer::groups::{Place, Port};
-use crate::runner::handle::Handle;
-use crate::runner::inbox::{Inbox, Input, inbox};
+use crate::runner::account::Account;
 use crate::runner::lanes::Workers;
 use crate::runner::link::Link;
-use crate::runner::state::Phase;
 use crate::runner::{Opened, RealLog, Runner};
 use crate::said::Said;
 use holdfast_consensus::ClusterId;

@@ -4,8 +4,8 @@
 
 use super::GroupStatus;
 use super::record::{Current, Record, UNCONFIRMED, is_bootstrapped, read_current};
+use crate::handle::state::Published;
 use crate::host_core::HostCore;
-use crate::runner::state::Published;
 use holdfast_consensus::Membership;
 use holdfast_consensus::message::Outcome;
 use std::collections::BTreeSet;

@@ -2,11 +2,7 @@
 
 use crate::host_core::HostCore;
 use holdfast_consensus::MemberId;
-use std::collections::BTreeMap;
 use std::sync::PoisonError;
-
-/// The build and the newest entry type of each member.
-pub(crate) type Builds = BTreeMap<MemberId, (String, u16)>;
 
 /// What a member runs.
 #[derive(Clone, Debug, PartialEq, Eq)]

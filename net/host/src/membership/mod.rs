@@ -2,20 +2,20 @@
 
 mod builds;
 
-pub(crate) use builds::Builds;
 pub use builds::MemberBuild;
 
 use crate::clock;
 use crate::group::departure::Departure;
 use crate::group::follow;
+use crate::handle::inbox::Input;
+use crate::handle::membership::{Asked, Stage};
 use crate::host_core::HostCore;
-use crate::runner::inbox::Input;
+use holdfast_consensus::Index;
 use holdfast_consensus::change::ChangeRefusal;
 use holdfast_consensus::duty::membership::{
     Attempt, MembershipBlocker, MembershipOutcome, MembershipRequest, PendingRequests, Progress,
     Removal,
 };
-use holdfast_consensus::{Index, MemberId, Membership};
 use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
@@ -24,36 +24,6 @@ use tokio::sync::oneshot;
 const RETRY_EVERY: Duration = Duration::from_millis(20);
 /// How far past its deadline a request may wait for the other groups.
 const GROUPS_GRACE: Duration = Duration::from_millis(500);
-
-/// An attempt on its way to the event loop.
-pub(crate) struct Asked {
-    pub(crate) attempt: Attempt,
-    reply: oneshot::Sender<Result<Stage, MembershipBlocker>>,
-}
-
-impl Asked {
-    /// Responds that this member is not the leader.
-    pub(crate) fn not_leader(self) {
-        self.answer(Err(ChangeRefusal::NotLeader { hint: None }.into()));
-    }
-
-    pub(crate) fn answer(self, answer: Result<Stage, MembershipBlocker>) {
-        if self.reply.send(answer).is_err() {
-            tracing::debug!("the caller of a membership request has left");
-        }
-    }
-}
-
-/// The result of an attempt.
-#[derive(Debug)]
-pub(crate) enum Stage {
-    /// The committed configuration at this index fulfils the request.
-    Fulfilled(Index),
-    /// A change has started. Holds the member that the request removes in the end.
-    Started(Option<MemberId>),
-    /// The next step removes a member, and has to be cleared with the other groups first.
-    Clear(Box<Removal>),
-}
 
 impl HostCore {
     /// Changes the members step by step until all groups have followed or the time is up. If the request waits for
@@ -199,23 +169,4 @@ impl HostCore {
             matches!(request, MembershipRequest::Leave { name, lost: false } if is_me(name));
         is_own.then(|| self.peers.removal().map(|(at, _)| at))
     }
-}
-
-/// Lists the voters and learners, sorted by name.
-#[must_use]
-pub fn describe(membership: &Membership) -> String {
-    let names = |members: &[MemberId]| {
-        let mut names: Vec<_> = members.iter().map(|m| membership.name_of(*m)).collect();
-        names.sort_unstable();
-        names.join(", ")
-    };
-    let mut text = format!("voters {}", names(&membership.voters));
-    for (what, members) in
-        [("until all know that, also", &membership.outgoing), ("learners", &membership.learners)]
-    {
-        if !members.is_empty() {
-            text.push_str(&format!("; {what} {}", names(members)));
-        }
-    }
-    text
 }

@@ -3,8 +3,8 @@
 //! Invariant: a job that panics stops its replica, and neither its log nor its state machine is used again.
 
 use super::RealLog;
-use super::inbox::{Input, Sender};
 use crate::clock;
+use crate::handle::inbox::{Input, Sender};
 use crate::metrics::Metrics;
 use holdfast_consensus::job::{Done, Job};
 use holdfast_consensus::traits::StateMachine;

@@ -4,12 +4,12 @@
 //! decides who is dialled. An additional group sends its messages over those connections through a port.
 
 use super::RealLog;
-use crate::group::probation::Account;
+use super::account::Account;
+use crate::handle::membership::describe;
 use crate::host_core::HostCore;
-use crate::membership::describe;
+use crate::host_core::with_remedy;
 use crate::peer::groups::Port;
 use crate::peer::{Configured, reach};
-use crate::startup::probation::with_remedy;
 use holdfast_consensus::comparison::Told;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::ReplicaInput;

@@ -2,25 +2,25 @@
 //!
 //! Group 0 runs the loop on a dedicated thread, and each additional group runs it as a task.
 
+pub(crate) mod account;
 mod divergence;
-pub(crate) mod handle;
-pub(crate) mod inbox;
 pub(crate) mod lanes;
 pub(crate) mod link;
-pub(crate) mod milestones;
 mod observe;
 mod reconfigure;
-pub(crate) mod reply;
 mod scrub;
-pub(crate) mod state;
 mod stop;
 
 pub use stop::Stopped;
 
 use crate::clock;
+use crate::handle::inbox::{Inbox, Input};
+use crate::handle::milestones::{Came, Milestones};
+use crate::handle::reply::{Outbox, Reply};
+use crate::handle::state::Phase;
+use crate::handle::{ClientCall, Handle};
 use crate::peer::{PeerEvent, reach};
 use crate::said::Said;
-use handle::{ClientCall, Handle};
 use holdfast_consensus::duty::handover::Handover;
 use holdfast_consensus::event::{Event, RoleKind};
 use holdfast_consensus::fault::{Refusal, StopReason};
@@ -30,12 +30,8 @@ use holdfast_consensus::replica::Replica;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{Membership, Micros, Ticket};
 use holdfast_log::{Log, RealDisk};
-use inbox::{Inbox, Input};
 use lanes::{Lanes, Workers, panicked};
 use link::{Link, bounce};
-use milestones::{Came, Milestones};
-use reply::{Outbox, Reply};
-use state::Phase;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;

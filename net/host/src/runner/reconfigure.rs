@@ -1,7 +1,7 @@
 //! Starts configuration changes on the event loop.
 
 use super::Runner;
-use crate::membership::{Asked, Stage};
+use crate::handle::membership::{Asked, Stage};
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::change::{Change, ChangeRefusal, next_step};
 use holdfast_consensus::duty::membership::{Attempt, Leader, MembershipBlocker, Plan};

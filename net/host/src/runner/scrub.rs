@@ -3,9 +3,9 @@
 //! Startup has verified every byte, so the first pass begins a little later. Passes are far apart, because data decays
 //! over months.
 
-use super::handle::Handle;
-use super::inbox::Input;
-use super::state::Published;
+use crate::handle::Handle;
+use crate::handle::inbox::Input;
+use crate::handle::state::Published;
 use crate::host_core::HostCore;
 use crate::metrics::Metrics;
 use holdfast_consensus::Membership;

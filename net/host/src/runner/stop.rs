@@ -1,10 +1,10 @@
 //! Ends an event loop: gracefully with a handover, or immediately after a fault.
 
-use super::inbox::Inbox;
 use super::lanes::Lanes;
-use super::state::Phase;
 use super::{RealLog, Runner};
 use crate::error::HostError;
+use crate::handle::inbox::Inbox;
+use crate::handle::state::Phase;
 use holdfast_consensus::duty::handover::{Handover, Step};
 use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::fault::StopReason;

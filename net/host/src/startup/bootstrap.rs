@@ -3,8 +3,8 @@
 use super::{Directory, Event, Startup};
 use crate::clock;
 use crate::error::HostError;
+use crate::handle::state::Phase;
 use crate::peer::reach;
-use crate::runner::state::Phase;
 use crate::said::Said;
 use holdfast_consensus::bootstrap::{Forming, Step, first_epoch};
 use holdfast_consensus::duty::probation::LISTEN_ALONE;

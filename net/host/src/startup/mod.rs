@@ -7,20 +7,19 @@
 //! 5. [`Startup::run`] runs the event loop, and [`Stopped::close`] closes the storage.
 
 mod bootstrap;
-pub(crate) mod plain;
-pub(crate) mod probation;
+mod probation;
 mod remembered;
 
 use crate::error::HostError;
+use crate::handle::Handle;
+use crate::handle::inbox::{Inbox, Input, inbox};
+use crate::handle::state::{Phase, Published};
 use crate::host_core::{HostCore, Settings};
 use crate::metrics::Metrics;
 use crate::peer::pace::Pace;
 use crate::peer::{PeerEvent, Peers, Setup};
-use crate::runner::handle::Handle;
-use crate::runner::inbox::{Inbox, Input, inbox};
 use crate::runner::lanes::Workers;
 use crate::runner::link::Link;
-use crate::runner::state::{Phase, Published};
 use crate::runner::{Opened, RealLog, Runner, Stopped};
 use crate::tls;
 use crate::vital::vital;

@@ -2,18 +2,9 @@
 
 use super::{Directory, Event, Startup};
 use crate::clock;
-use crate::host_core::Settings;
+use crate::host_core::with_remedy;
 use holdfast_consensus::duty::probation::Probation;
 use std::time::Duration;
-
-/// Adds the remedy to the reason for fencing a member.
-pub(crate) fn with_remedy(why: &str, settings: &Settings) -> String {
-    format!(
-        "{why}. The directory is an older copy, or its disk lost synced writes. Stop this node and start it on the \
-         latest state of its directory. If that is not available, {}",
-        settings.remedies.replace_fenced
-    )
-}
 
 impl Startup {
     /// Hears the other voters, and fences the member if they remember more than its directory has. Returns false if

@@ -8,10 +8,10 @@
 //! reach the original cluster by surprise. Promises stay valid in a copy, within the cluster and recovery epoch that the
 //! file names.
 
+use crate::handle::state::Phase;
+use crate::host_core::Builds;
 use crate::host_core::HostCore;
-use crate::membership::Builds;
 use crate::peer::{PeerAddress, Peers};
-use crate::runner::state::Phase;
 use crate::said::Said;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::testimony::PeerRecord;

@@ -23,7 +23,7 @@ impl Pipeline {
         let options = Options { timeout, name: "holdfast bench".to_owned() };
         let (token, verified) = token_for(endpoints).await.unzip();
         let endpoints = verified.as_deref().unwrap_or(endpoints);
-        let credentials = Credentials { tls: crate::client::given_trust(), token };
+        let credentials = Credentials { tls: holdfast_node::client::given_trust(), token };
         let pipeline = |_| {
             let client = Client::with_credentials(endpoints, options.clone(), credentials.clone());
             let client = client.map_err(|e| Failure::usage(e.to_string()))?;
@@ -53,7 +53,7 @@ impl Pipeline {
                 name: name.clone(),
                 partitions: 1,
                 retention_ms: None,
-                created_at_ms: crate::clock::wall_millis(),
+                created_at_ms: holdfast_host::clock::wall_millis(),
             }),
             Request::Get { key, linearizable } => {
                 let level = if *linearizable { Level::Linearizable } else { Level::Local };
@@ -77,7 +77,7 @@ impl Pipeline {
         if let Some(session) = self.session
             && let Err(e) = session.close().await
         {
-            crate::stderr::say(format!("the sessions stay open for a day: {e}"));
+            holdfast_node::stderr::say(format!("the sessions stay open for a day: {e}"));
         }
     }
 }

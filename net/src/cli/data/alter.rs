@@ -3,8 +3,8 @@
 use super::super::ask::{Ask, ask, expect_success};
 use super::super::{ClientArgs, Failure};
 use super::{done, shown};
-use crate::client::escape;
 use bytes::Bytes;
+use holdfast_node::client::escape;
 use hyper::Method;
 use serde_json::{Map, Value, json};
 

@@ -3,9 +3,9 @@
 use super::super::ask::{Ask, ask, expect_success};
 use super::super::{ClientArgs, Failure, print_line};
 use super::{ReadArgs, cursor, level, shown};
-use crate::client::escape;
-use crate::http::unhex;
 use bytes::Bytes;
+use holdfast_node::client::escape;
+use holdfast_server::http::unhex;
 use hyper::Method;
 use serde_json::{Value, json};
 

@@ -3,8 +3,8 @@
 use super::super::ask::{Ask, ask, expect_success};
 use super::super::{ClientArgs, Failure};
 use super::{done, shown};
-use crate::config::text::decode;
 use bytes::Bytes;
+use holdfast_node::text::decode;
 use hyper::Method;
 use serde_json::Value;
 use std::fs::File;

@@ -1,10 +1,10 @@
 //! What entries say that alter topics, and add their schemas.
 
 use super::quoted;
-use crate::http::changed;
 use holdfast_fsm::Ticket;
 use holdfast_fsm::command::Envelope;
 use holdfast_fsm::topics::{TopicChange, TopicCommand};
+use holdfast_server::http::changed;
 use serde_json::{Value, json};
 
 /// The command in these bytes, if it is one of a topic that can be read.

@@ -5,15 +5,15 @@
 
 use super::{Failure, Input, failed, home, owned, random, summary, unwritten, warn_of_streams};
 use crate::cli::print_line;
-use crate::clock;
-use crate::config::check_name;
-use crate::node::restored;
 use clap::Args;
 use holdfast_consensus::ClusterId;
 use holdfast_fsm::backup::{self, BackupError, Beginning, Contents, IMPORT};
 use holdfast_fsm::header::Header;
+use holdfast_host::clock;
 use holdfast_log::home::group_dir;
 use holdfast_log::{HomeError, RealDisk};
+use holdfast_node::config::check_name;
+use holdfast_node::startup::restored;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;

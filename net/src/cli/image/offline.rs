@@ -1,13 +1,13 @@
 //! Reads the state of every group from the data directory of a stopped node.
 
 use super::{Failure, failed, home, owned};
-use crate::group::{record_key, was_bootstrapped};
-use crate::stderr::say;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_fsm::StoreOptions;
 use holdfast_fsm::backup::{BackupError, LastState, last_state_of};
 use holdfast_log::home::group_dir;
 use holdfast_log::{HomeError, IdentityState, RealDisk, inspect};
+use holdfast_node::group::{record_key, was_bootstrapped};
+use holdfast_node::stderr::say;
 use std::path::Path;
 
 pub(in crate::cli) type State = LastState<RealDisk>;

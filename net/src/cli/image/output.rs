@@ -133,7 +133,10 @@ fn remove_abandoned(to: &Path) {
             && File::open(entry.path()).is_ok_and(|file| file.try_lock().is_ok())
             && let Err(e) = fs::remove_file(entry.path())
         {
-            crate::stderr::say(format_args!("cannot remove {}: {e}", entry.path().display()));
+            holdfast_node::stderr::say(format_args!(
+                "cannot remove {}: {e}",
+                entry.path().display()
+            ));
         }
     }
 }

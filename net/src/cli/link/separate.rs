@@ -4,7 +4,7 @@ use crate::cli::ask::{Ask, ask, expect_success};
 use crate::cli::cluster::{LOOK, until_done};
 use crate::cli::data::{ReadArgs, all_pages};
 use crate::cli::{ClientArgs, Failure, print_line};
-use crate::client::escape;
+use holdfast_node::client::escape;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

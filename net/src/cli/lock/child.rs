@@ -2,8 +2,8 @@
 
 use super::super::Failure;
 use super::tree::{Process, descendants};
-use crate::stderr::say;
 use futures_util::future::select_all;
+use holdfast_node::stderr::say;
 use rustix::io::Errno;
 use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper, wait,

@@ -2,11 +2,11 @@
 
 use super::super::ask::{Ask, ask, ask_quietly, expect_success};
 use super::super::{ClientArgs, Failure};
-use crate::clock;
-use crate::http::hex;
 use bytes::Bytes;
 use holdfast_client::locking::{Purpose, Transport};
 use holdfast_client::{Compare, Operation, Outcome, Transacted, Transaction};
+use holdfast_host::clock;
+use holdfast_server::http::hex;
 use hyper::Method;
 use serde_json::{Value, json};
 use std::time::Duration;

@@ -3,11 +3,11 @@
 use super::super::data::{done, shown};
 use super::super::{Failure, print_bytes, print_line};
 use super::Of;
-use crate::client::escape;
-use crate::http::{hex, unhex};
-use crate::stderr::say;
 use clap::Args;
 use holdfast_fsm::streams::{APPENDED_BYTES_MAX, APPENDED_MAX, EVENT_MAX};
+use holdfast_node::client::escape;
+use holdfast_node::stderr::say;
+use holdfast_server::http::{hex, unhex};
 use hyper::Method;
 use serde_json::{Value, json};
 use std::ffi::OsString;

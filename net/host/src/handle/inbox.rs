@@ -1,0 +1,233 @@
+//! The inbox of an event loop.
+//!
+//! Votes, appends, their responses and finished jobs never queue behind calls, of which there may be thousands. A
+//! sender wakes the loop only if it sleeps, so a burst costs one wake-up.
+
+use super::ClientCall;
+use super::membership::Asked;
+use crate::peer::PeerEvent;
+use holdfast_consensus::fault::LogFault;
+use holdfast_consensus::{Membership, Micros};
+use std::any::Any;
+use std::collections::VecDeque;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use tokio::sync::Notify;
+
+/// An input of the event loop.
+pub(crate) enum Input {
+    /// An event of the transport.
+    Peer(PeerEvent),
+    /// A call of a client.
+    Call(Box<ClientCall>),
+    /// The result of a job. Its type depends on the state machine, which the senders of other inputs need not know.
+    Done(Box<dyn Any + Send>),
+    /// The scrubber found corrupt entries.
+    Corrupt(LogFault),
+    /// An attempt to advance a membership request.
+    Request(Box<Asked>),
+    /// Take one step towards this configuration, if this replica leads.
+    Reconcile(Membership),
+    /// Grant leases of this duration from now on.
+    Lease(Micros),
+    /// Stop immediately, for this reason.
+    Fail(String),
+    /// Stop gracefully.
+    Stop,
+}
+
+/// The loop has ended. The input was dropped, which answers a call.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Ended;
+
+/// How the loop waits.
+enum Sleeper {
+    Thread,
+    Task,
+}
+
+#[derive(Default)]
+struct Queues {
+    first: VecDeque<Input>,
+    /// Includes requests to stop, so that earlier calls are still taken.
+    calls: VecDeque<Input>,
+    sleeper: Option<Sleeper>,
+    ended: bool,
+}
+
+#[derive(Default)]
+struct Shared {
+    queues: Mutex<Queues>,
+    arrived: Condvar,
+    arrived_for_task: Notify,
+}
+
+impl Shared {
+    fn lock(&self) -> MutexGuard<'_, Queues> {
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The sending side.
+#[derive(Clone)]
+pub(crate) struct Sender(Arc<Shared>);
+
+/// The receiving side.
+pub(crate) struct Inbox(Arc<Shared>);
+
+/// An empty inbox.
+pub(crate) fn inbox() -> (Sender, Inbox) {
+    let shared = Arc::new(Shared::default());
+    (Sender(Arc::clone(&shared)), Inbox(shared))
+}
+
+fn is_call(input: &Input) -> bool {
+    match input {
+        Input::Call(_) | Input::Stop => true,
+        Input::Peer(PeerEvent::Message { message, .. }) => message.is_call(),
+        _ => false,
+    }
+}
+
+impl Sender {
+    /// Puts something into the inbox.
+    ///
+    /// # Errors
+    /// [`Ended`].
+    pub(crate) fn send(&self, input: Input) -> Result<(), Ended> {
+        self.fill(|queues| match is_call(&input) {
+            true => queues.calls.push_back(input),
+            false => queues.first.push_back(input),
+        })
+    }
+
+    /// Queues calls in order, with nothing between them. If the loop has ended they are dropped, which answers them.
+    pub(crate) fn send_calls(&self, calls: Vec<Input>) {
+        self.fill(|queues| queues.calls.extend(calls)).ok();
+    }
+
+    /// A rejected input is dropped outside the lock, because its caller may send again.
+    fn fill(&self, put: impl FnOnce(&mut Queues)) -> Result<(), Ended> {
+        let mut queues = self.0.lock();
+        if queues.ended {
+            drop(queues);
+            return Err(Ended);
+        }
+        put(&mut queues);
+        let sleeper = queues.sleeper.take();
+        drop(queues);
+        match sleeper {
+            Some(Sleeper::Thread) => self.0.arrived.notify_one(),
+            Some(Sleeper::Task) => self.0.arrived_for_task.notify_one(),
+            None => {}
+        }
+        Ok(())
+    }
+}
+
+impl Inbox {
+    /// Moves what is there to `into`, but no more calls than `calls`. Sleeps up to `nap` while there is
+    /// nothing.
+    pub(crate) fn take(&self, into: &mut Vec<Input>, calls: usize, nap: Duration) {
+        let mut queues = self.filled(nap);
+        into.extend(queues.first.drain(..));
+        let calls = calls.min(queues.calls.len());
+        into.extend(queues.calls.drain(..calls));
+    }
+
+    /// Waits up to `nap` for an input, without blocking the thread.
+    pub(crate) async fn wait(&self, nap: Duration) {
+        let is_empty = {
+            let mut queues = self.0.lock();
+            let is_empty = queues.first.is_empty() && queues.calls.is_empty();
+            queues.sleeper = is_empty.then_some(Sleeper::Task);
+            is_empty
+        };
+        if is_empty && !nap.is_zero() {
+            // A timeout is a normal wake-up.
+            tokio::time::timeout(nap, self.0.arrived_for_task.notified()).await.ok();
+        } else {
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// The next input, if one comes within `nap`.
+    pub(crate) fn next(&self, nap: Duration) -> Option<Input> {
+        let mut queues = self.filled(nap);
+        queues.first.pop_front().or_else(|| queues.calls.pop_front())
+    }
+
+    /// The queues as soon as there is something in them, or after `nap`.
+    fn filled(&self, nap: Duration) -> MutexGuard<'_, Queues> {
+        let mut queues = self.0.lock();
+        let mut until = None;
+        while queues.first.is_empty() && queues.calls.is_empty() {
+            let now = Instant::now();
+            let left = until.get_or_insert(now + nap).saturating_duration_since(now);
+            if left.is_zero() {
+                break;
+            }
+            queues.sleeper = Some(Sleeper::Thread);
+            let woken = self.0.arrived.wait_timeout(queues, left);
+            queues = woken.unwrap_or_else(PoisonError::into_inner).0;
+            queues.sleeper = None;
+        }
+        queues
+    }
+}
+
+impl Drop for Inbox {
+    fn drop(&mut self) {
+        let mut queues = self.0.lock();
+        queues.ended = true;
+        let left = (std::mem::take(&mut queues.first), std::mem::take(&mut queues.calls));
+        // Whoever is dropped answers its caller, who must not wait for the lock.
+        drop(queues);
+        drop(left);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_consensus::MemberId;
+    use std::thread;
+
+    const NOW: Duration = Duration::ZERO;
+
+    fn news() -> Input {
+        Input::Corrupt(LogFault::Refused(String::new()))
+    }
+
+    fn taken(inbox: &Inbox, calls: usize, nap: Duration) -> Vec<bool> {
+        let mut inputs = Vec::new();
+        inbox.take(&mut inputs, calls, nap);
+        inputs.iter().map(is_call).collect()
+    }
+
+    #[test]
+    fn calls_come_last_and_never_all_at_once() {
+        let (sender, inbox) = inbox();
+        for input in [Input::Stop, Input::Stop, news(), Input::Stop, news()] {
+            assert_eq!(sender.send(input), Ok(()));
+        }
+        assert_eq!(taken(&inbox, 2, NOW), [false, false, true, true]);
+        assert_eq!(sender.send(Input::Peer(PeerEvent::Reset(MemberId(1)))), Ok(()));
+        assert_eq!(taken(&inbox, 2, NOW), [false, true]);
+        assert!(taken(&inbox, 2, Duration::from_millis(1)).is_empty());
+        drop(inbox);
+        assert_eq!(sender.send(news()), Err(Ended));
+    }
+
+    #[test]
+    fn whoever_sends_wakes_the_sleeper() {
+        let (sender, inbox) = inbox();
+        let sleeper = thread::spawn(move || {
+            (0..100).map(|_| taken(&inbox, 1, Duration::from_secs(60)).len()).sum::<usize>()
+        });
+        while sender.send(news()) == Ok(()) {
+            thread::yield_now();
+        }
+        assert!(sleeper.join().expect("it ends") >= 100);
+    }
+}

@@ -1,0 +1,55 @@
+//! The attempts of a membership request that the event loop receives, and their results.
+
+use holdfast_consensus::change::ChangeRefusal;
+use holdfast_consensus::duty::membership::{Attempt, MembershipBlocker, Removal};
+use holdfast_consensus::{Index, MemberId, Membership};
+use tokio::sync::oneshot;
+
+/// An attempt on its way to the event loop.
+pub(crate) struct Asked {
+    pub(crate) attempt: Attempt,
+    pub(crate) reply: oneshot::Sender<Result<Stage, MembershipBlocker>>,
+}
+
+impl Asked {
+    /// Responds that this member is not the leader.
+    pub(crate) fn not_leader(self) {
+        self.answer(Err(ChangeRefusal::NotLeader { hint: None }.into()));
+    }
+
+    pub(crate) fn answer(self, answer: Result<Stage, MembershipBlocker>) {
+        if self.reply.send(answer).is_err() {
+            tracing::debug!("the caller of a membership request has left");
+        }
+    }
+}
+
+/// The result of an attempt.
+#[derive(Debug)]
+pub(crate) enum Stage {
+    /// The committed configuration at this index fulfils the request.
+    Fulfilled(Index),
+    /// A change has started. Holds the member that the request removes in the end.
+    Started(Option<MemberId>),
+    /// The next step removes a member, and has to be cleared with the other groups first.
+    Clear(Box<Removal>),
+}
+
+/// Lists the voters and learners, sorted by name.
+#[must_use]
+pub fn describe(membership: &Membership) -> String {
+    let names = |members: &[MemberId]| {
+        let mut names: Vec<_> = members.iter().map(|m| membership.name_of(*m)).collect();
+        names.sort_unstable();
+        names.join(", ")
+    };
+    let mut text = format!("voters {}", names(&membership.voters));
+    for (what, members) in
+        [("until all know that, also", &membership.outgoing), ("learners", &membership.learners)]
+    {
+        if !members.is_empty() {
+            text.push_str(&format!("; {what} {}", names(members)));
+        }
+    }
+    text
+}

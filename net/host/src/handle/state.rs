@@ -1,0 +1,172 @@
+//! The status that an event loop publishes. Anybody can read it at any time without entering the loop.
+
+use holdfast_consensus::duty::preferred::Preferred;
+use holdfast_consensus::replica::ReplicaStatus;
+use holdfast_consensus::{MemberId, Micros};
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError, RwLock};
+use tokio::sync::watch;
+
+/// The node's lifecycle phase.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// Opening its files.
+    Starting,
+    /// The node is empty and waits to bootstrap or join a cluster. The text names the peers it is
+    /// waiting for.
+    Waiting(String),
+    /// The replica runs.
+    Running,
+    /// The node is shutting down gracefully.
+    Stopping,
+    /// The replica stopped; the text is the reason with its remedy.
+    Stopped(String),
+}
+
+/// The node's last published status.
+#[derive(Clone, Debug)]
+pub struct Published {
+    /// Its lifecycle phase.
+    pub phase: Phase,
+    /// The replica, once it runs.
+    pub replica: Option<ReplicaStatus>,
+    /// True once the replica has been ready since this start. It has then applied everything it
+    /// ever acknowledged, so the restart cannot take a reader back in time. From then on it serves
+    /// local reads even without a quorum.
+    pub caught_up: bool,
+    /// Since when it leads, if it does.
+    #[doc(hidden)]
+    pub leads_since: Option<Micros>,
+    /// Its configuration is committed and not joint.
+    pub(crate) is_settled: bool,
+}
+
+impl Published {
+    /// A status with a phase and a replica only.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn of(phase: Phase, replica: Option<ReplicaStatus>, caught_up: bool) -> Self {
+        Self { phase, replica, caught_up, leads_since: None, is_settled: false }
+    }
+
+    /// True if the replica is stopping or has stopped.
+    pub(crate) const fn is_ending(&self) -> bool {
+        matches!(self.phase, Phase::Stopping | Phase::Stopped(_))
+    }
+
+    /// True if local reads may be served.
+    #[must_use]
+    pub fn serves_reads(&self) -> bool {
+        self.caught_up && self.phase == Phase::Running
+    }
+
+    /// Returns the full-disk alarm with its remedy, or `None` if there is space. The alarm clears
+    /// automatically.
+    #[must_use]
+    pub fn disk_full(&self) -> Option<String> {
+        let why = self.replica.as_ref()?.no_space.as_ref()?;
+        Some(format!(
+            "the disk is full: {why}; free some space or raise the limit, and the node \
+             resumes automatically"
+        ))
+    }
+
+    /// `None` if the node may serve, else why not.
+    #[must_use]
+    pub fn not_ready(&self) -> Option<String> {
+        match (&self.phase, &self.replica) {
+            // A replica runs for a moment before it first says how it stands.
+            (Phase::Starting, _) | (Phase::Running, None) => {
+                Some("the node is opening its files".to_owned())
+            }
+            (Phase::Waiting(why), _) => Some(why.clone()),
+            (Phase::Stopping, _) => Some("the node is stopping".to_owned()),
+            (Phase::Stopped(why), _) => Some(format!("the replica stopped: {why}")),
+            // The replica itself names whom it waits for.
+            (Phase::Running, Some(replica)) => replica.not_ready.clone(),
+        }
+    }
+}
+
+/// The cell that holds the status of one group.
+#[derive(Debug)]
+pub struct State {
+    published: watch::Sender<Arc<Published>>,
+    /// A divergence between the replicas that no majority settles.
+    dispute: RwLock<Option<String>>,
+    /// For the handover, because the loop reads no state machine.
+    preferred: RwLock<Preferred>,
+    /// Members whose removal is not committed yet. It is written before the configuration without them is published.
+    leaving: RwLock<BTreeMap<MemberId, String>>,
+}
+
+impl State {
+    pub(crate) fn new() -> Self {
+        let first = Published::of(Phase::Starting, None, false);
+        Self {
+            published: watch::Sender::new(Arc::new(first)),
+            dispute: RwLock::default(),
+            preferred: RwLock::default(),
+            leaving: RwLock::default(),
+        }
+    }
+
+    /// The latest status.
+    #[must_use]
+    pub fn get(&self) -> Arc<Published> {
+        Arc::clone(&self.published.borrow())
+    }
+
+    /// Waits for a status that satisfies the condition.
+    pub(crate) async fn wait_for(&self, holds: impl Fn(&Published) -> bool) -> Arc<Published> {
+        let mut published = self.published.subscribe();
+        let found = published.wait_for(|published| holds(published)).await;
+        Arc::clone(&found.expect("the sender lives in `self`"))
+    }
+
+    /// Only the owner of the replica calls this, so updates do not race.
+    pub(crate) fn update(&self, change: impl FnOnce(&mut Published)) {
+        let mut next = (*self.get()).clone();
+        change(&mut next);
+        self.published.send_replace(Arc::new(next));
+    }
+
+    pub(crate) fn preferred(&self) -> Preferred {
+        self.preferred.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Sets the members that a handover tries first.
+    pub fn set_preferred(&self, preferred: Preferred) {
+        *self.preferred.write().unwrap_or_else(PoisonError::into_inner) = preferred;
+    }
+
+    pub(crate) fn leaving(&self) -> BTreeMap<MemberId, String> {
+        self.leaving.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set_leaving(&self, leaving: BTreeMap<MemberId, String>) {
+        *self.leaving.write().unwrap_or_else(PoisonError::into_inner) = leaving;
+    }
+
+    /// Describes a divergence between the replicas that no majority settles.
+    #[must_use]
+    pub fn dispute(&self) -> Option<String> {
+        self.dispute.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set_dispute(&self, why: Option<String>) {
+        *self.dispute.write().unwrap_or_else(PoisonError::into_inner) = why;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_not_ready_before_its_replica_has_said_so() {
+        let state = State::new();
+        state.update(|published| published.phase = Phase::Running);
+        assert_eq!(state.get().not_ready().as_deref(), Some("the node is opening its files"));
+    }
+}

@@ -1,0 +1,139 @@
+//! The lifecycle of a host whose directory holds only a log and the embedder's state machine.
+
+use crate::clock;
+use crate::error::HostError;
+use crate::host::Host;
+use crate::host_core::{HostCore, Settings};
+use crate::startup::{Directory, Startup};
+use holdfast_consensus::replica::Replica;
+use holdfast_consensus::traits::{LogStore, StateMachine};
+use holdfast_consensus::{ClusterId, LogId, Membership, Recovered};
+use holdfast_log::{Home, Identity, RealDisk};
+use std::fmt::Display;
+use std::sync::Arc;
+use tokio::net::TcpListener;
+use tokio::sync::oneshot;
+
+struct PlainDirectory {
+    home: Home<RealDisk>,
+    /// It has just written the first entry of a cluster that another member created.
+    follows_founder: bool,
+}
+
+impl Directory for PlainDirectory {
+    type Error = HostError;
+
+    fn identity(&self) -> &Identity {
+        self.home.identity()
+    }
+
+    fn is_formed(&self) -> bool {
+        self.home.is_formed()
+    }
+
+    fn recovered(&mut self) -> Recovered {
+        self.home.log().recovered()
+    }
+
+    fn create(
+        &mut self,
+        cluster: ClusterId,
+        epoch: u64,
+        first: Membership,
+    ) -> Result<(), HostError> {
+        Ok(self.home.found(cluster, epoch, first)?)
+    }
+
+    fn join(
+        &mut self,
+        cluster: ClusterId,
+        epoch: u64,
+        first: Option<&Membership>,
+    ) -> Result<(), HostError> {
+        let Some(first) = first else { return Ok(self.home.adopt(cluster, epoch)?) };
+        self.follows_founder = true;
+        self.create(cluster, epoch, first.clone())
+    }
+
+    fn fence(&mut self, why: &str) -> Result<(), HostError> {
+        Ok(self.home.hold(why)?)
+    }
+}
+
+/// Stops a host whose start is cancelled, because nobody would have a handle to it.
+struct StopOnDrop<'a>(Option<&'a HostCore>);
+
+impl Drop for StopOnDrop<'_> {
+    fn drop(&mut self) {
+        if let Some(host) = self.0 {
+            host.stop();
+        }
+    }
+}
+
+/// Starts the core thread, and returns once the state machine is open. `prepare` runs before the replica starts.
+pub(crate) async fn start<M: StateMachine, E: Display>(
+    settings: Settings,
+    listener: TcpListener,
+    open: impl FnOnce(&RealDisk) -> Result<M, E> + Send + 'static,
+    prepare: fn(&Arc<HostCore>, &M::View),
+) -> Result<Host<M>, HostError> {
+    let startup = Startup::new(settings)?;
+    let (host, (send_view, view)) = (Arc::clone(&startup.host), oneshot::channel());
+    let running = startup.spawn(move |startup| {
+        let options = startup.host.settings.home().map_err(HostError::Random)?;
+        let home = Home::open(startup.disk.clone(), &options)?;
+        let machine = open(&startup.disk).map_err(|e| HostError::Machine(e.to_string()))?;
+        // Invariant: a new member starts from the empty state, like every other replica of its cluster.
+        if !home.is_formed() && machine.applied().last != LogId::default() {
+            return Err(HostError::Machine(
+                "it has applied entries, but the directory has no log for them; restore the whole directory, or \
+                 remove the state to start as a new member"
+                    .to_owned(),
+            ));
+        }
+        prepare(&startup.host, &machine.view());
+        if send_view.send(machine.view()).is_err() {
+            // The caller has cancelled the start.
+            return Ok(());
+        }
+        let host = Arc::clone(&startup.host);
+        run(startup, listener, PlainDirectory { home, follows_founder: false }, machine).inspect_err(|error| {
+            if let HostError::Stopped(reason) = error {
+                host.report_stop(0, reason);
+            }
+            tracing::error!("the host stops: {error}");
+        })
+    })?;
+    let mut cancelled = StopOnDrop(Some(&host));
+    let view = view.await;
+    cancelled.0 = None;
+    drop(cancelled);
+    match view {
+        Ok(view) => Ok(Host::new(host, view, running)),
+        Err(_) => Err(running.join().await.err().unwrap_or(HostError::Panicked)),
+    }
+}
+
+/// Parameters are dropped last to first, so the state machine is closed before the directory is unlocked.
+fn run<M: StateMachine>(
+    startup: Startup,
+    listener: TcpListener,
+    mut directory: PlainDirectory,
+    machine: M,
+) -> Result<(), HostError> {
+    startup.listen(&mut directory, listener);
+    if !startup.admit(&mut directory)? {
+        return Ok(());
+    }
+    let (_lock, identity, mut log) = directory.home.into_parts();
+    let (mut machine, disk) = (machine, startup.disk.clone());
+    let config = startup.host.settings.replica(identity.member);
+    let seed = clock::random_u64().map_err(HostError::Random)?;
+    let replica = Replica::open(config, seed, &mut log, &mut machine, clock::now());
+    let mut replica = replica.map_err(HostError::Stopped)?;
+    if directory.follows_founder {
+        replica.wait_for_founder();
+    }
+    startup.run(replica, log, machine)?.close(&disk)
+}

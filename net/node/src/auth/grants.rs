@@ -1,0 +1,276 @@
+//! What somebody may do, written as `ACCESS:KIND:PATTERN`.
+
+pub mod readable;
+
+use holdfast_fsm::rules::KV_RESERVED;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::str::FromStr;
+
+/// Longest grant, in bytes: the longest key fits.
+const GRANT_MAX: usize = 300;
+
+/// What somebody may do with topics, keys or the cluster. Who may do more may do less.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Access {
+    /// Look at it.
+    Read,
+    /// Create topics; write and delete keys.
+    Write,
+    /// Everything: delete topics too; of the cluster, change its members and its users.
+    Admin,
+}
+
+impl Access {
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Read => "read",
+            Self::Write => "write",
+            Self::Admin => "admin",
+        }
+    }
+}
+
+/// What a caller wants to do something with.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub enum Subject<'a> {
+    /// A key.
+    Key(&'a [u8]),
+    /// All keys that begin so.
+    Keys(&'a [u8]),
+    /// A topic.
+    Topic(&'a str),
+    /// A stream, or the cursor of one of its consumers.
+    Stream(&'a str, Option<&'a str>),
+    /// The members, the metrics and the state as a whole.
+    Cluster,
+}
+
+impl fmt::Display for Subject<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Key(key) => write!(f, "the key {:?}", String::from_utf8_lossy(key)),
+            Self::Keys(b"") => f.write_str("all keys"),
+            Self::Keys(prefix) => {
+                write!(f, "the keys that start with {:?}", String::from_utf8_lossy(prefix))
+            }
+            Self::Topic(name) => write!(f, "the topic {name:?}"),
+            Self::Stream(name, None) => write!(f, "the stream {name:?}"),
+            Self::Stream(name, Some(consumer)) => {
+                write!(f, "the consumer {consumer:?} of the stream {name:?}")
+            }
+            Self::Cluster => f.write_str("the cluster"),
+        }
+    }
+}
+
+/// A name, or with a `*` at the end all names that begin so.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Pattern {
+    text: String,
+    prefix: bool,
+}
+
+impl Pattern {
+    fn parse(text: &str) -> Self {
+        let (text, prefix) = text.strip_suffix('*').map_or((text, false), |text| (text, true));
+        Self { text: text.to_owned(), prefix }
+    }
+
+    fn covers(&self, name: &[u8]) -> bool {
+        match self.prefix {
+            true => name.starts_with(self.text.as_bytes()),
+            false => name == self.text.as_bytes(),
+        }
+    }
+
+    fn covers_all(&self, prefix: &[u8]) -> bool {
+        self.prefix && prefix.starts_with(self.text.as_bytes())
+    }
+}
+
+impl fmt::Display for Pattern {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.text, if self.prefix { "*" } else { "" })
+    }
+}
+
+/// What a grant is for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Scope {
+    Keys(Pattern),
+    Topics(Pattern),
+    /// With their consumers; `STREAM/CONSUMER` names one of those alone.
+    Streams(Pattern),
+    Cluster,
+}
+
+/// One thing that a role allows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Grant {
+    access: Access,
+    scope: Scope,
+}
+
+impl Grant {
+    /// All that there is.
+    pub const ALL: Self = Self { access: Access::Admin, scope: Scope::Cluster };
+
+    /// True of one that builds without streams cannot read.
+    pub const fn is_of_streams(&self) -> bool {
+        matches!(self.scope, Scope::Streams(_))
+    }
+
+    /// True if it allows this. Nobody but an administrator of the cluster reaches a reserved key.
+    pub(crate) fn allows(&self, access: Access, to: Subject<'_>) -> bool {
+        if *self == Self::ALL {
+            return true;
+        }
+        self.access >= access
+            && match (&self.scope, to) {
+                (Scope::Keys(pattern), Subject::Key(key)) => {
+                    !key.starts_with(KV_RESERVED) && pattern.covers(key)
+                }
+                (Scope::Keys(pattern), Subject::Keys(prefix)) => {
+                    !prefix.starts_with(KV_RESERVED) && pattern.covers_all(prefix)
+                }
+                (Scope::Topics(pattern), Subject::Topic(name)) => pattern.covers(name.as_bytes()),
+                (Scope::Streams(pattern), Subject::Stream(name, consumer)) => {
+                    let is_own = |consumer| pattern.covers(format!("{name}/{consumer}").as_bytes());
+                    pattern.covers(name.as_bytes()) || consumer.is_some_and(is_own)
+                }
+                (Scope::Cluster, Subject::Cluster) => true,
+                _ => false,
+            }
+    }
+}
+
+impl fmt::Display for Grant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let access = self.access.word();
+        match &self.scope {
+            Scope::Keys(pattern) => write!(f, "{access}:keys:{pattern}"),
+            Scope::Topics(pattern) => write!(f, "{access}:topics:{pattern}"),
+            Scope::Streams(pattern) => write!(f, "{access}:streams:{pattern}"),
+            Scope::Cluster => write!(f, "{access}:cluster"),
+        }
+    }
+}
+
+impl FromStr for Grant {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let wrong = || {
+            format!(
+                "{text:?} is not a valid grant: use read, write or admin, then :keys:KEY, :topics:TOPIC, \
+                 :streams:STREAM or \
+                 :cluster; a * at the end of a name matches any suffix, as in write:keys:app/*"
+            )
+        };
+        let mut parts = text.splitn(3, ':');
+        let access = match parts.next() {
+            Some("read") => Access::Read,
+            Some("write") => Access::Write,
+            Some("admin") => Access::Admin,
+            _ => return Err(wrong()),
+        };
+        let scope = match (parts.next(), parts.next()) {
+            (Some("keys"), Some(pattern)) if !pattern.is_empty() => {
+                Scope::Keys(Pattern::parse(pattern))
+            }
+            (Some("topics"), Some(pattern)) if !pattern.is_empty() => {
+                Scope::Topics(Pattern::parse(pattern))
+            }
+            (Some("streams"), Some(pattern)) if !pattern.is_empty() => {
+                Scope::Streams(Pattern::parse(pattern))
+            }
+            (Some("cluster"), None) if access == Access::Write => {
+                return Err(
+                    "write:cluster does not exist: use read:cluster, or admin:cluster for full access".to_owned()
+                );
+            }
+            (Some("cluster"), None) => Scope::Cluster,
+            _ => return Err(wrong()),
+        };
+        if text.len() > GRANT_MAX || text.chars().any(char::is_control) {
+            return Err(format!(
+                "a grant can have at most {GRANT_MAX} bytes, and no control characters"
+            ));
+        }
+        Ok(Self { access, scope })
+    }
+}
+
+impl TryFrom<String> for Grant {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl From<Grant> for String {
+    fn from(grant: Grant) -> Self {
+        grant.to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn grant(text: &str) -> Grant {
+        text.parse().unwrap_or_else(|why| panic!("{why}"))
+    }
+
+    #[test]
+    fn a_grant_reads_as_it_was_written() {
+        for text in ["read:keys:*", "write:keys:a:b/*", "admin:topics:orders", "read:cluster"] {
+            assert_eq!(grant(text).to_string(), text);
+        }
+        for bad in [
+            "",
+            "read",
+            "read:keys",
+            "read:keys:",
+            "own:keys:a",
+            "write:cluster",
+            "read:cluster:x",
+            "read:keys:a\n",
+        ] {
+            assert!(bad.parse::<Grant>().is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_pattern_covers_its_names_and_no_others() {
+        let app = grant("write:keys:app/*");
+        assert!(app.allows(Access::Read, Subject::Key(b"app/a")));
+        assert!(app.allows(Access::Write, Subject::Keys(b"app/db")));
+        assert!(!app.allows(Access::Admin, Subject::Key(b"app/a")));
+        assert!(!app.allows(Access::Read, Subject::Key(b"apples")));
+        assert!(!app.allows(Access::Read, Subject::Keys(b"app")), "it would show apples as well");
+        assert!(!app.allows(Access::Read, Subject::Topic("app/a")));
+        let one = grant("read:topics:orders");
+        assert!(one.allows(Access::Read, Subject::Topic("orders")));
+        assert!(!one.allows(Access::Read, Subject::Topic("orders2")));
+        assert!(!grant("read:keys:a").allows(Access::Read, Subject::Keys(b"a")));
+    }
+
+    #[test]
+    fn only_an_administrator_reaches_reserved_keys() {
+        let reserved = Subject::Key(b"_holdfast/members");
+        for text in [
+            "admin:keys:*",
+            "admin:keys:_holdfast/*",
+            "admin:keys:_holdfast/members",
+            "read:cluster",
+        ] {
+            assert!(!grant(text).allows(Access::Read, reserved), "{text}");
+            assert!(!grant(text).allows(Access::Read, Subject::Keys(b"_holdfast/a")), "{text}");
+        }
+        assert!(Grant::ALL.allows(Access::Write, reserved));
+    }
+}

@@ -1,0 +1,469 @@
+//! A small HTTP client: one keep-alive connection to one endpoint. Used by the command line and
+//! by nodes that ask each other for their status.
+
+use crate::stderr::say;
+use bytes::Bytes;
+use holdfast_client::address::BaseUrl;
+use holdfast_client::stream::Stream;
+use holdfast_client::tls::{BadFile, Files, Tls};
+use holdfast_consensus::ClusterId;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper::header::AUTHORIZATION;
+use hyper::http::request;
+use hyper::{HeaderMap, Method, Request, StatusCode};
+use hyper_util::rt::TokioIo;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Once, OnceLock, PoisonError, RwLock};
+use std::time::Duration;
+use thiserror::Error;
+use tokio::net::TcpStream;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+/// Header with the id of the node's cluster. A client checks it before it sends a saved token.
+#[doc(hidden)]
+pub const CLUSTER: &str = "holdfast-cluster";
+
+/// Largest answer that is read, in bytes.
+const ANSWER_MAX: usize = 64 << 20;
+/// How long a connect may take.
+const CONNECT_WITHIN: Duration = Duration::from_secs(2);
+/// How long the task of a connection that is closed may take to say why.
+const ENDS_WITHIN: Duration = Duration::from_millis(100);
+
+/// Whom this process trusts when it asks a node over TLS, and what it proves itself with.
+static TRUST: OnceLock<Tls> = OnceLock::new();
+
+/// Says so, once and before the first request. Whoever does not say it trusts what the environment names
+/// ([`Files::from_environment`]).
+#[doc(hidden)]
+pub fn trust(tls: Tls) {
+    if TRUST.set(tls).is_err() {
+        tracing::debug!("the certificates of this process were set twice");
+    }
+}
+
+/// What was said so far.
+#[doc(hidden)]
+pub fn given_trust() -> Option<Tls> {
+    TRUST.get().cloned()
+}
+
+fn trusted() -> Result<&'static Tls, BadFile> {
+    if let Some(tls) = TRUST.get() {
+        return Ok(tls);
+    }
+    let tls = Tls::new(Files::from_environment())?;
+    Ok(TRUST.get_or_init(|| tls))
+}
+
+/// What went wrong, in words that say what to do if it was TLS.
+fn explained(error: &(dyn std::error::Error + 'static)) -> String {
+    let tls = TRUST.get().and_then(|tls| tls.explain(error));
+    tls.unwrap_or_else(|| error.to_string())
+}
+
+/// Why a request has no response.
+#[derive(Debug, Error)]
+pub enum ClientError {
+    /// The endpoint is not a valid base URL.
+    #[error("{0:?} is not a valid endpoint; write http://HOST:PORT with a port from 1 to 65535")]
+    Endpoint(String),
+    /// The endpoint is unreachable: the request was not sent.
+    #[error("cannot reach {endpoint}: {why}")]
+    Unreachable {
+        /// The endpoint.
+        endpoint: String,
+        /// The underlying error.
+        why: String,
+    },
+    /// The connection broke or the request timed out: it may have taken effect.
+    #[error("no answer from {endpoint}: {why}")]
+    NoAnswer {
+        /// The endpoint.
+        endpoint: String,
+        /// What happened.
+        why: String,
+    },
+}
+
+/// An HTTP response.
+#[derive(Clone, Debug)]
+pub struct Answer {
+    /// Status.
+    pub status: StatusCode,
+    /// Headers.
+    pub headers: HeaderMap,
+    /// Body.
+    pub body: Bytes,
+}
+
+impl Answer {
+    /// A header as a number.
+    #[must_use]
+    pub fn number(&self, header: &str) -> Option<u64> {
+        self.headers.get(header)?.to_str().ok()?.parse().ok()
+    }
+
+    /// The id of the cluster in a response of `/livez`.
+    #[doc(hidden)]
+    pub fn cluster(&self) -> Option<String> {
+        Some(self.headers.get(CLUSTER)?.to_str().ok()?.to_owned())
+    }
+
+    /// The body as JSON; `Null` if it is none.
+    #[must_use]
+    pub fn json(&self) -> serde_json::Value {
+        serde_json::from_slice(&self.body).unwrap_or_default()
+    }
+}
+
+/// Host and port of an endpoint: `http://HOST:PORT`, with or without the scheme and a path.
+///
+/// # Errors
+/// [`ClientError::Endpoint`].
+pub fn authority(endpoint: &str) -> Result<&str, ClientError> {
+    base_url(endpoint)?;
+    let endpoint = endpoint.trim();
+    let rest = endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest);
+    Ok(rest.split('/').next().unwrap_or_default())
+}
+
+fn base_url(endpoint: &str) -> Result<BaseUrl, ClientError> {
+    BaseUrl::parse(endpoint).ok_or_else(|| ClientError::Endpoint(endpoint.to_owned()))
+}
+
+/// What this process shows to the nodes that it asks, by endpoint; under an empty one to all others.
+static SHOWN: RwLock<BTreeMap<String, String>> = RwLock::new(BTreeMap::new());
+
+/// The cluster that issued the credentials of each endpoint, where that is known.
+static ISSUERS: RwLock<BTreeMap<String, String>> = RwLock::new(BTreeMap::new());
+
+/// Sends these credentials from the next connection on.
+#[doc(hidden)]
+pub fn show(shown: BTreeMap<String, String>) {
+    show_to_issuers(shown, BTreeMap::new());
+}
+
+/// As [`show`], but an endpoint in `issuers` gets its credentials only if it belongs to that cluster.
+#[doc(hidden)]
+pub fn show_to_issuers(shown: BTreeMap<String, String>, issuers: BTreeMap<String, String>) {
+    for (table, entries) in [(&ISSUERS, issuers), (&SHOWN, shown)] {
+        let entries = entries.into_iter().map(|(endpoint, value)| (normalized(&endpoint), value));
+        *table.write().unwrap_or_else(PoisonError::into_inner) = entries.collect();
+    }
+}
+
+/// Invariant: a saved token is not sent to a node that reports another cluster than its issuer.
+/// Earlier releases report no cluster. There the endpoint alone decides, so that a login survives
+/// a rolling upgrade.
+#[doc(hidden)]
+pub fn may_send(issuer: Option<&str>, cluster: Option<&str>) -> bool {
+    issuer.zip(cluster).is_none_or(|(issuer, cluster)| issuer == cluster)
+}
+
+/// The canonical spelling of an endpoint.
+#[doc(hidden)]
+pub fn normalized(endpoint: &str) -> String {
+    BaseUrl::parse(endpoint).map_or_else(|| endpoint.to_owned(), |url| url.to_string())
+}
+
+#[doc(hidden)]
+pub fn shown(endpoint: &str) -> Option<String> {
+    let shown = SHOWN.read().unwrap_or_else(PoisonError::into_inner);
+    shown.get(&normalized(endpoint)).or_else(|| shown.get("")).cloned()
+}
+
+/// The cluster that issued the saved token of this endpoint.
+#[doc(hidden)]
+pub fn issuer(endpoint: &str) -> Option<String> {
+    ISSUERS.read().unwrap_or_else(PoisonError::into_inner).get(&normalized(endpoint)).cloned()
+}
+
+/// A connection to one endpoint.
+pub struct Client {
+    /// Credentials, as the header has them.
+    #[doc(hidden)]
+    pub shown: Option<String>,
+    endpoint: String,
+    host: String,
+    /// What a proxy wants before the paths of the API; empty without one.
+    prefix: String,
+    sender: SendRequest<Full<Bytes>>,
+    /// Says why the connection has ended, once.
+    ended: Option<JoinHandle<Option<String>>>,
+    /// What every request says beside what it asks for.
+    headers: HeaderMap,
+}
+
+impl Client {
+    /// Connects.
+    ///
+    /// # Errors
+    /// [`ClientError::Endpoint`] or [`ClientError::Unreachable`].
+    pub async fn connect(endpoint: &str) -> Result<Self, ClientError> {
+        let url = base_url(endpoint)?;
+        let host = url.at.to_string();
+        let unreachable =
+            |why: String| ClientError::Unreachable { endpoint: endpoint.to_owned(), why };
+        let connected = async {
+            let stream = TcpStream::connect(&host).await?;
+            stream.set_nodelay(true)?;
+            match url.tls {
+                true => trusted().map_err(io::Error::other)?.connect(&url.at.host, stream).await,
+                false => Ok(Stream::Plain(stream)),
+            }
+        };
+        let stream = timeout(CONNECT_WITHIN, connected)
+            .await
+            .map_err(|_| unreachable("no connection within 2 s".to_owned()))?
+            .map_err(|e| unreachable(explained(&e)))?;
+        let (sender, connection) =
+            handshake(TokioIo::new(stream)).await.map_err(|e| unreachable(e.to_string()))?;
+        let ended = tokio::spawn(async move {
+            let error = connection.await.err()?;
+            tracing::debug!("an HTTP connection ended: {error}");
+            Some(explained(&error))
+        });
+        let (endpoint, ended, headers) = (endpoint.to_owned(), Some(ended), HeaderMap::new());
+        let client = Self { shown: None, endpoint, host, prefix: url.path, sender, ended, headers };
+        client.with_credentials().await
+    }
+
+    /// Adds the credentials of this endpoint, unless another cluster issued them.
+    async fn with_credentials(mut self) -> Result<Self, ClientError> {
+        static WARNING: Once = Once::new();
+        let issuer = issuer(&self.endpoint);
+        let cluster = match issuer {
+            Some(_) => self.identify().await?,
+            None => None,
+        };
+        if may_send(issuer.as_deref(), cluster.as_deref()) {
+            self.shown = shown(&self.endpoint);
+        } else {
+            WARNING.call_once(|| {
+                say(format_args!(
+                    "{} is not a member of the cluster that you logged in to, so the saved token is not sent; \
+                     run `holdfast login` or `holdfast logout --forget`",
+                    self.endpoint
+                ));
+            });
+        }
+        Ok(self)
+    }
+
+    /// The node's cluster id, or `None` from an earlier release. Fails if the node cannot tell yet.
+    async fn identify(&mut self) -> Result<Option<String>, ClientError> {
+        let probe = self.probe(CONNECT_WITHIN).await?;
+        let why = match probe.cluster() {
+            Some(id) if id == ClusterId::default().to_string() => {
+                "it has no cluster yet".to_owned()
+            }
+            None if !probe.status.is_success() => format!("/livez returned {}", probe.status),
+            cluster => return Ok(cluster),
+        };
+        Err(ClientError::Unreachable { endpoint: self.endpoint.clone(), why })
+    }
+
+    /// Checks that the node responds. A failure is always [`ClientError::Unreachable`], because no
+    /// request with an effect was sent.
+    #[doc(hidden)]
+    pub async fn probe(&mut self, within: Duration) -> Result<Answer, ClientError> {
+        self.request(Method::GET, "/livez", Bytes::new(), within).await.map_err(|e| match e {
+            ClientError::NoAnswer { endpoint, why } => ClientError::Unreachable { endpoint, why },
+            other => other,
+        })
+    }
+
+    /// Headers of the requests from here on.
+    #[doc(hidden)]
+    pub fn headers(&mut self) -> &mut HeaderMap {
+        &mut self.headers
+    }
+
+    /// Sends a request and reads the full response within `within`.
+    ///
+    /// # Errors
+    /// [`ClientError::NoAnswer`], or [`ClientError::Unreachable`] if the connection is closed already; it
+    /// should then be dropped.
+    pub async fn request(
+        &mut self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+        within: Duration,
+    ) -> Result<Answer, ClientError> {
+        let whole = format!("{}{path}", self.prefix);
+        let answer = self.exchange(method.clone(), &whole, body.clone(), within).await?;
+        // No proxy took the prefix off: the node itself was asked, and it has done nothing.
+        let strayed = answer.status == StatusCode::NOT_FOUND
+            && !self.prefix.is_empty()
+            && answer.json()["code"] == "no_such_route";
+        if !strayed {
+            return Ok(answer);
+        }
+        self.prefix.clear();
+        self.exchange(method, path, body, within).await
+    }
+
+    /// Sends a `GET`, and gives the body to `take` as it comes. A refusal is returned whole; the time between two
+    /// parts is limited, not that of all.
+    ///
+    /// # Errors
+    /// The outer error is that of `take`.
+    #[doc(hidden)]
+    pub async fn download<E>(
+        &mut self,
+        path: &str,
+        silence: Duration,
+        mut take: impl FnMut(&[u8]) -> Result<(), E>,
+    ) -> Result<Result<Option<Answer>, ClientError>, E> {
+        let endpoint = self.endpoint.clone();
+        let no_answer = |why: String| ClientError::NoAnswer { endpoint: endpoint.clone(), why };
+        let silent = || no_answer(format!("nothing within {} ms", silence.as_millis()));
+        let request = format!("{}{path}", self.prefix);
+        let request = Request::get(request).header("host", self.host.as_str());
+        let request = match self.credited(request).body(Full::new(Bytes::new())) {
+            Ok(request) => request,
+            Err(e) => return Ok(Err(no_answer(e.to_string()))),
+        };
+        // The connection may still be finishing an earlier response.
+        let sent = async {
+            self.sender.ready().await?;
+            self.sender.send_request(request).await
+        };
+        let (parts, mut body) = match timeout(silence, sent).await {
+            Ok(Ok(answer)) => answer.into_parts(),
+            Ok(Err(e)) => return Ok(Err(no_answer(e.to_string()))),
+            Err(_) => return Ok(Err(silent())),
+        };
+        if !parts.status.is_success() {
+            let body = Limited::new(body, ANSWER_MAX).collect().await;
+            let body = body.map(|body| body.to_bytes()).unwrap_or_default();
+            return Ok(Ok(Some(Answer { status: parts.status, headers: parts.headers, body })));
+        }
+        loop {
+            match timeout(silence, body.frame()).await {
+                Ok(Some(Ok(frame))) => {
+                    if let Some(part) = frame.data_ref() {
+                        take(part)?;
+                    }
+                }
+                Ok(Some(Err(e))) => return Ok(Err(no_answer(e.to_string()))),
+                Ok(None) => return Ok(Ok(None)),
+                Err(_) => return Ok(Err(silent())),
+            }
+        }
+    }
+
+    fn credited(&self, request: request::Builder) -> request::Builder {
+        match &self.shown {
+            Some(shown) => request.header(AUTHORIZATION, shown.as_str()),
+            None => request,
+        }
+    }
+
+    async fn exchange(
+        &mut self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+        within: Duration,
+    ) -> Result<Answer, ClientError> {
+        let no_answer =
+            |why: String| ClientError::NoAnswer { endpoint: self.endpoint.clone(), why };
+        let request =
+            Request::builder().method(method).uri(path).header("host", self.host.as_str());
+        let mut request =
+            self.credited(request).body(Full::new(body)).map_err(|e| no_answer(e.to_string()))?;
+        request.headers_mut().extend(self.headers.clone());
+        let exchange = async {
+            // Closed before: not a byte of this is sent.
+            if let Err(e) = self.sender.ready().await {
+                // A node that refuses a certificate says so behind the handshake.
+                let why = match self.ended.take() {
+                    Some(ended) => timeout(ENDS_WITHIN, ended).await.ok().and_then(Result::ok),
+                    None => None,
+                };
+                return Err(ClientError::Unreachable {
+                    endpoint: self.endpoint.clone(),
+                    why: why.flatten().unwrap_or_else(|| e.to_string()),
+                });
+            }
+            let answer = self.sender.send_request(request).await;
+            let (parts, body) = answer.map_err(|e| no_answer(explained(&e)))?.into_parts();
+            let body = Limited::new(body, ANSWER_MAX).collect().await;
+            let body = body.map_err(|e| no_answer(e.to_string()))?.to_bytes();
+            Ok(Answer { status: parts.status, headers: parts.headers, body })
+        };
+        timeout(within, exchange)
+            .await
+            .unwrap_or_else(|_| Err(no_answer(format!("nothing within {} ms", within.as_millis()))))
+    }
+}
+
+/// Connects, sends one request, and closes the connection.
+///
+/// # Errors
+/// [`ClientError`].
+pub async fn once(
+    endpoint: &str,
+    method: Method,
+    path: &str,
+    body: Bytes,
+    within: Duration,
+) -> Result<Answer, ClientError> {
+    Client::connect(endpoint).await?.request(method, path, body, within).await
+}
+
+/// As [`once`], for a node that asks another one, and shows this.
+#[doc(hidden)]
+pub async fn once_as(
+    shown: Option<String>,
+    endpoint: &str,
+    method: Method,
+    path: &str,
+    within: Duration,
+) -> Result<Answer, ClientError> {
+    let mut client = Client::connect(endpoint).await?;
+    client.shown = shown;
+    client.request(method, path, Bytes::new(), within).await
+}
+
+/// Escapes a path segment or query value.
+#[must_use]
+pub fn escape(text: &str) -> String {
+    const RESERVED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endpoint_is_a_base_url() {
+        for good in [
+            "http://127.0.0.1:7600",
+            "http://127.0.0.1:7600/",
+            "HTTP://127.0.0.1:7600/holdfast/n1",
+            "127.0.0.1:7600",
+        ] {
+            assert_eq!(authority(good).expect(good), "127.0.0.1:7600");
+        }
+        for bad in ["http://x", "http://x:99999", "http://x:0", "http://:1", "http://x:1/v1/kv/a"] {
+            let why = authority(bad).expect_err(bad).to_string();
+            assert!(why.contains("http://HOST:PORT"), "{why}");
+        }
+        assert_eq!(authority("https://x:1").expect("TLS"), "x:1");
+    }
+
+    #[test]
+    fn everything_but_unreserved_characters_is_escaped() {
+        assert_eq!(escape("a/b c-d.e~f_g"), "a%2Fb%20c-d.e~f_g");
+    }
+}

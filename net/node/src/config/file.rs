@@ -1,0 +1,203 @@
+//! The configuration file: the keys of the first release beside the tables that came later.
+
+use super::tables::{TABLES, Tables, key_of};
+use super::{ConfigError, KEYS, Settings, wrong};
+use crate::text::{WHOLE_NUMBER, nearest, read_text};
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{DeserializeSeed, Deserializer, IntoDeserializer, MapAccess, Visitor};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::path::Path;
+
+/// Characters of a faulty line that a complaint repeats.
+const SHOWN: usize = 100;
+
+/// What a file says.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[doc(hidden)]
+pub struct File {
+    #[serde(flatten)]
+    #[doc(hidden)]
+    pub settings: Settings,
+    #[serde(flatten)]
+    #[doc(hidden)]
+    pub tables: Tables,
+}
+
+impl File {
+    /// Reads a file.
+    ///
+    /// # Errors
+    /// [`ConfigError`] naming the file, the line and the key.
+    #[doc(hidden)]
+    pub fn read(path: &Path) -> Result<Self, ConfigError> {
+        let text = read_text(path).map_err(|why| wrong("--config", why))?;
+        toml::from_str(&text)
+            .map_err(|e| wrong("--config", format!("{}{}", path.display(), complaint(&text, &e))))
+    }
+}
+
+impl<'de> Deserialize<'de> for File {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_map(Whole)
+    }
+}
+
+/// Hands each table to its own struct, and everything else to the settings: both see keys with the place that
+/// they have in the file, so that a complaint names the line.
+struct Whole;
+
+impl<'de> Visitor<'de> for Whole {
+    type Value = File;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a configuration")
+    }
+
+    fn visit_map<M: MapAccess<'de>>(self, map: M) -> Result<File, M::Error> {
+        let mut tables = Tables::default();
+        let rest = Rest { map, tables: &mut tables };
+        let settings = Settings::deserialize(MapAccessDeserializer::new(rest))?;
+        Ok(File { settings, tables })
+    }
+}
+
+/// The file without the tables, which are set aside.
+struct Rest<'a, M> {
+    map: M,
+    tables: &'a mut Tables,
+}
+
+impl<'de, M: MapAccess<'de>> MapAccess<'de> for Rest<'_, M> {
+    type Error = M::Error;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        mut seed: K,
+    ) -> Result<Option<K::Value>, M::Error> {
+        loop {
+            match self.map.next_key_seed(Key(seed))? {
+                None => return Ok(None),
+                Some(Found::Setting(key)) => return Ok(Some(key)),
+                Some(Found::Table(table, unused)) => {
+                    self.tables.read(table, &mut self.map)?;
+                    seed = unused;
+                }
+            }
+        }
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, M::Error> {
+        self.map.next_value_seed(seed)
+    }
+}
+
+enum Found<K, V> {
+    Setting(V),
+    Table(&'static str, K),
+}
+
+struct Key<K>(K);
+
+impl<'de, K: DeserializeSeed<'de>> DeserializeSeed<'de> for Key<K> {
+    type Value = Found<K, K::Value>;
+
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<Self::Value, D::Error> {
+        let key = String::deserialize(from)?;
+        match TABLES.iter().find(|(table, _)| *table == key) {
+            Some((table, _)) => Ok(Found::Table(table, self.0)),
+            None => self.0.deserialize(key.into_deserializer()).map(Found::Setting),
+        }
+    }
+}
+
+/// One line: the place, what stands there, and what to write instead.
+fn complaint(text: &str, error: &toml::de::Error) -> String {
+    let why = error.message().trim().replace('\n', "; ");
+    let Some(before) = error.span().and_then(|span| text.get(..span.start)) else {
+        return format!(": {why}");
+    };
+    let number = before.matches('\n').count();
+    let line = text.lines().nth(number).unwrap_or_default().trim();
+    let value = line.split_once('=').map_or("", |(_, value)| value.trim());
+    let has_unit = why.contains("must be quoted") && is_number_with_unit(value);
+    let slip = why.strip_prefix("unknown field `").and_then(|rest| rest.split_once('`'));
+    let remedy = match slip {
+        Some((slip, _)) => meant(text, slip),
+        None => (has_unit || why.ends_with("expected u64")).then(|| WHOLE_NUMBER.to_owned()),
+    };
+    let shown: String = line.chars().take(SHOWN).collect();
+    format!(" line {}, `{shown}`: {}", number + 1, remedy.unwrap_or(why))
+}
+
+/// As `3s` or `16 MiB`.
+fn is_number_with_unit(value: &str) -> bool {
+    let unit = value.trim_start_matches(|c: char| c.is_ascii_digit());
+    unit.len() < value.len() && unit.trim().chars().all(|c| c.is_ascii_alphabetic())
+}
+
+/// What to do about a key that is none where it stands, if it is a slip.
+fn meant(text: &str, slip: &str) -> Option<String> {
+    let file: toml::Table = toml::from_str(text).ok()?;
+    let holds = |table: &str| file.get(table).is_some_and(|found| found.get(slip).is_some());
+    let inside = TABLES.iter().find(|(table, _)| holds(table));
+    if KEYS.contains(&slip) {
+        return inside.map(|_| format!("{slip} is a top-level key; move it above the first one"));
+    }
+    let owner = TABLES.iter().find(|(_, keys)| keys.contains(&slip));
+    if let Some((table, key)) = owner.map(|(table, _)| (*table, slip)).or_else(|| key_of(slip)) {
+        return Some(format!("write it as {key} in the table [{table}]"));
+    }
+    let meant = match inside {
+        Some((_, keys)) => nearest(slip, keys.iter().copied()),
+        None => nearest(slip, KEYS.iter().copied().chain(TABLES.iter().map(|(table, _)| *table))),
+    };
+    meant.map(|meant| format!("unknown key {slip}; is {meant} meant?"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &str) -> Result<File, ConfigError> {
+        let dir = tempfile::tempdir().expect("a directory");
+        let file = dir.path().join("holdfast.toml");
+        std::fs::write(&file, text).expect("written");
+        File::read(&file)
+    }
+
+    #[test]
+    fn a_table_stands_beside_the_settings_wherever_it_is() {
+        for text in [
+            "name = 'n1'\n[tls]\ncert = 'c'\n",
+            "tls.cert = 'c'\nname = 'n1'\n",
+            "tls = { cert = 'c' }\nname = 'n1'\n",
+        ] {
+            let file = read(text).unwrap_or_else(|e| panic!("{text}: {e}"));
+            assert_eq!(file.settings.name.as_deref(), Some("n1"), "{text}");
+            assert_eq!(file.tables.tls.cert, Some("c".into()), "{text}");
+        }
+        assert_eq!(read("").expect("empty"), File::default());
+    }
+
+    #[test]
+    fn a_slip_is_named_with_its_line_and_what_was_meant() {
+        for (text, line, meant) in [
+            ("name = 'n1'\nheart_beat_ms = 3\n", "line 2", "is heartbeat_ms meant?"),
+            ("name = 'n1'\n\n[tls]\ncertt = 'c'\n", "line 4", "is cert meant?"),
+            ("name = 'n1'\n[tlss]\ncert = 'c'\n", "line 2", "is tls meant?"),
+            ("[tls]\nclient_certs = 'always'\n", "line 2", "required"),
+            ("[ready]\nlag_ms = 3s\n", "line 2, `lag_ms = 3s`", "without a sign, a unit"),
+            ("[ready]\nlag_ms = '3s'\n", "line 2", "without a sign, a unit"),
+            ("heartbeat_ms = -1\n", "line 1", "without a sign, a unit"),
+            ("http_addr = 127.0.0.1:7600\n", "line 1", "http_addr = 127.0.0.1:7600"),
+            ("lag_ms = 1\n", "line 1", "as lag_ms in the table [ready]"),
+            ("ready_lag_ms = 1\n", "line 1", "as lag_ms in the table [ready]"),
+            ("[ready]\r\nheartbeat_ms = 20\r\n", "line 2", "move it above the first one"),
+        ] {
+            let why = read(text).expect_err(text).to_string();
+            assert!(why.contains(line) && why.contains(meant), "{text}: {why}");
+            assert_eq!(why.lines().count(), 1, "{why}");
+        }
+    }
+}

@@ -1,0 +1,307 @@
+//! The error of a request, independent of the protocol that carried it.
+
+use holdfast_consensus::capabilities::OlderMember;
+use holdfast_consensus::event::RoleKind;
+use holdfast_consensus::fault::Refusal;
+use holdfast_consensus::message::Outcome;
+use holdfast_fsm::rules::Rule;
+use holdfast_fsm::{Answer, ReadError};
+use holdfast_host::Published;
+use serde_json::{Map, Value};
+
+/// The class of an error. A protocol maps it to one of its own statuses.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Invalid,
+    Unauthenticated,
+    Forbidden,
+    NotFound,
+    Conflict,
+    /// The history that the request refers to is no longer available.
+    Gone,
+    PreconditionFailed,
+    TooLarge,
+    Unprocessable,
+    Busy,
+    Internal,
+    Unavailable,
+    DiskFull,
+}
+
+/// Why a request failed.
+#[derive(Clone, Debug)]
+pub struct Error {
+    pub kind: Kind,
+    /// A stable name that clients may depend on.
+    pub code: &'static str,
+    pub message: String,
+    /// Whether a write may still take effect. `None` if the code alone makes that clear.
+    pub may_commit: Option<bool>,
+    /// Additional fields, which depend on the code.
+    pub details: Map<String, Value>,
+}
+
+impl Error {
+    pub fn new(kind: Kind, code: &'static str, message: impl Into<String>) -> Self {
+        Self { kind, code, message: message.into(), may_commit: None, details: Map::new() }
+    }
+
+    /// Adds a field to the details.
+    pub fn with(mut self, key: &str, value: impl Into<Value>) -> Self {
+        self.details.insert(key.to_owned(), value.into());
+        self
+    }
+
+    /// States that the request had no effect and never will.
+    pub fn not_committed(self) -> Self {
+        Self { may_commit: Some(false), ..self }
+    }
+
+    /// States that the write may still take effect.
+    fn in_doubt(self) -> Self {
+        Self { may_commit: Some(true), ..self }
+    }
+
+    /// True if the write may still take effect.
+    pub fn is_in_doubt(&self) -> bool {
+        self.may_commit == Some(true)
+    }
+
+    /// Prefixes the message with the position of the failed item in the list `list`.
+    pub fn of_part(mut self, list: &str, position: usize) -> Self {
+        self.message = format!("{list}[{position}]: {}", self.message);
+        self
+    }
+
+    pub fn invalid(message: impl Into<String>) -> Self {
+        Self::new(Kind::Invalid, "invalid_argument", message)
+    }
+
+    pub fn forbidden(message: impl Into<String>) -> Self {
+        Self::new(Kind::Forbidden, "forbidden", message)
+    }
+
+    /// The request conflicts with the current state, and changed nothing.
+    pub fn conflict(message: impl Into<String>) -> Self {
+        Self::new(Kind::Conflict, "refused", message).not_committed()
+    }
+
+    pub fn too_large(message: impl Into<String>) -> Self {
+        Self::new(Kind::TooLarge, "too_large", message)
+    }
+
+    pub fn internal(message: impl Into<String>) -> Self {
+        Self::new(Kind::Internal, "internal", message)
+    }
+
+    /// The request violates this rule of the store.
+    pub fn broken(rule: Rule) -> Self {
+        match rule {
+            Rule::KvValue => Self::too_large(rule.to_string()),
+            _ => Self::invalid(rule.to_string()),
+        }
+    }
+
+    /// This node cannot serve requests yet.
+    pub fn not_ready(message: impl Into<String>) -> Self {
+        Self::new(Kind::Unavailable, "not_ready", message).not_committed()
+    }
+
+    /// The request had no effect, and may succeed when it is retried.
+    pub fn unavailable(message: impl Into<String>) -> Self {
+        Self::new(Kind::Unavailable, "unavailable", message).not_committed()
+    }
+
+    /// A member that runs an older build could not apply the command.
+    pub fn older_member(older: OlderMember) -> Self {
+        Self::unavailable(format!("nothing was written: {older}"))
+            .with("older_member", older.member)
+    }
+
+    /// A limit on requests in flight is reached.
+    pub fn busy() -> Self {
+        let text = "too many requests are in flight; try again in a moment";
+        Self::new(Kind::Busy, "busy", text).not_committed()
+    }
+
+    /// The state machine returned a response that does not belong to the command.
+    pub fn unexpected(answer: &Answer) -> Self {
+        match answer {
+            Answer::Invalid(rule) => Self::broken(*rule),
+            other => Self::internal(format!("unexpected response {other:?}")),
+        }
+    }
+
+    /// The error for a failed call, explained by the status of the node that made it.
+    pub fn from_outcome(outcome: Outcome, write: bool, published: &Published) -> Self {
+        match outcome {
+            Outcome::NotCommitted(refusal) => Self::refused(&refusal, write, published),
+            Outcome::Unknown(refusal) if write => {
+                Self::new(Kind::Unavailable, "unavailable", in_doubt(&refusal, published))
+                    .in_doubt()
+            }
+            Outcome::Unknown(refusal) => Self::refused(&refusal, write, published),
+            Outcome::Committed { at, .. } => {
+                Self::internal(format!("unexpected write result (entry {at}) for a read-only call"))
+            }
+            Outcome::Ready { applied, .. } => {
+                Self::internal(format!("unexpected read result (at {applied}) for a write"))
+            }
+            Outcome::Confirmed(confirmation) => Self::internal(format!(
+                "unexpected query result (at {}) for another call",
+                confirmation.index
+            )),
+        }
+    }
+
+    fn refused(refusal: &Refusal, write: bool, published: &Published) -> Self {
+        let (kind, code, message) = match refusal {
+            Refusal::Busy => return Self::busy(),
+            Refusal::DiskFull => (
+                Kind::DiskFull,
+                "disk_full",
+                "the disk of the leader, or of a majority of the members, is full, and \
+                 nothing was written: free some space (`holdfast status` names the members), \
+                 then try again; deletes are still accepted while there is room for them"
+                    .to_owned(),
+            ),
+            Refusal::TooLarge => (
+                Kind::TooLarge,
+                "too_large",
+                "the command exceeds the maximum entry size".to_owned(),
+            ),
+            Refusal::NotVoter => (
+                Kind::Conflict,
+                "not_a_voter",
+                "leadership can only be transferred to a voter".to_owned(),
+            ),
+            Refusal::NoAnswer => {
+                (Kind::Unavailable, "unavailable", format!("{refusal}; ask again"))
+            }
+            Refusal::Stopping => (
+                Kind::Unavailable,
+                "not_ready",
+                "the node is stopping; ask another node".to_owned(),
+            ),
+            Refusal::NotLeader { .. } | Refusal::LostLeadership | Refusal::Deadline => {
+                (Kind::Unavailable, "unavailable", unavailable(refusal, write, published))
+            }
+        };
+        Self::new(kind, code, message).not_committed()
+    }
+}
+
+/// The message for a write whose outcome is unknown.
+fn in_doubt(refusal: &Refusal, published: &Published) -> String {
+    let full = published.disk_full().map(|full| format!("; meanwhile {full}")).unwrap_or_default();
+    format!(
+        "{refusal}; the write may still commit later: read before trying again, and expect a \
+         retried create to return topic_exists{full}"
+    )
+}
+
+/// The message for a call that had no effect. It names a fault of this node if there is one, and
+/// otherwise the fault of the cluster that this node sees.
+fn unavailable(refusal: &Refusal, write: bool, published: &Published) -> String {
+    let replica = published.replica.as_ref();
+    let leader = replica.and_then(|r| r.leader.map(|id| r.membership.name_of(id)));
+    let leads = replica.is_some_and(|r| r.role == RoleKind::Leader);
+    let why = match (published.disk_full(), leader) {
+        _ if replica.is_some_and(|r| r.held.is_some()) => {
+            "this member is fenced (`holdfast status` shows why): ask another node".to_owned()
+        }
+        (Some(full), Some(leader)) => format!(
+            "{leader} is the leader, but this node cannot follow: {full}; ask another node meanwhile"
+        ),
+        (None, Some(_)) if leads => {
+            "this node is the leader, but no quorum responded in time; try again".to_owned()
+        }
+        (None, Some(leader)) => {
+            format!("{leader} is the leader, but did not respond to this node in time; try again")
+        }
+        (_, None) => "this node knows no leader with a quorum; try again".to_owned(),
+    };
+    let nothing = if write { "nothing was written; " } else { "" };
+    format!("{refusal}; {nothing}{why}")
+}
+
+impl From<ReadError> for Error {
+    fn from(error: ReadError) -> Self {
+        Self::not_ready(error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_consensus::replica::ReplicaStatus;
+    use holdfast_consensus::traits::Applied;
+    use holdfast_consensus::{HardState, Index, LogId, MemberId, Membership};
+    use holdfast_host::Phase;
+
+    /// A follower of n1, with whatever `change` makes of it.
+    fn follower(change: impl FnOnce(&mut ReplicaStatus)) -> Published {
+        let mut replica = ReplicaStatus {
+            member: MemberId(2),
+            role: RoleKind::Follower,
+            hard: HardState::default(),
+            leader: Some(MemberId(1)),
+            commit: Index(0),
+            last: LogId::default(),
+            durable: LogId::default(),
+            proved: LogId::default(),
+            first: Index(1),
+            applied: Applied::default(),
+            snapshot: Index(0),
+            membership: Membership::of_voters([(MemberId(1), "n1".to_owned())]),
+            peers: Vec::new(),
+            contact: None,
+            not_ready: None,
+            no_space: None,
+            damaged: None,
+            held: None,
+        };
+        change(&mut replica);
+        Published::of(Phase::Running, Some(replica), true)
+    }
+
+    type Change = fn(&mut ReplicaStatus);
+
+    fn words(write: bool, published: &Published) -> String {
+        let error = Error::from_outcome(Outcome::NotCommitted(Refusal::Deadline), write, published);
+        assert_eq!((error.code, error.may_commit), ("unavailable", Some(false)));
+        error.message
+    }
+
+    #[test]
+    fn a_call_that_failed_is_blamed_on_what_failed() {
+        let none = follower(|r| r.leader = None);
+        assert!(words(true, &none).contains("no leader with a quorum"), "{}", words(true, &none));
+        let cases: [(Change, &str); 4] = [
+            (|_| {}, "n1 is the leader, but did not respond"),
+            (|r| r.no_space = Some("0 bytes".into()), "the disk is full: 0 bytes; free some space"),
+            (|r| r.held = Some("row P8".into()), "this member is fenced"),
+            (|r| r.role = RoleKind::Leader, "this node is the leader, but no quorum"),
+        ];
+        for (change, expected) in cases {
+            let text = words(false, &follower(change));
+            assert!(text.contains(expected), "{text}");
+            assert!(!text.contains("no leader with"), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_write_in_doubt_names_the_full_disk_that_holds_it_up() {
+        let text = |node: &Published| in_doubt(&Refusal::Deadline, node);
+        let full = text(&follower(|r| r.no_space = Some("0 bytes".into())));
+        assert!(full.contains("may still commit") && full.contains("is full: 0 bytes"), "{full}");
+        assert!(!text(&follower(|_| {})).contains("full"));
+    }
+
+    #[test]
+    fn only_a_write_is_told_that_nothing_was_written() {
+        let node = follower(|_| {});
+        assert!(words(true, &node).contains("nothing was written"));
+        assert!(!words(false, &node).contains("written"));
+    }
+}

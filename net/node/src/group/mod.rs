@@ -1,0 +1,45 @@
+//! Additional Raft groups: your own state machine, replicated by the nodes of the metadata group.
+//!
+//! Pass a [`Node`] to [`Group::open`]. [`holdfast_host::group`] describes how groups bootstrap and follow the members of
+//! the cluster.
+
+#[doc(hidden)]
+pub mod registered;
+mod registry;
+
+#[doc(hidden)]
+pub use holdfast_host::group::was_bootstrapped;
+pub use holdfast_host::{Group, GroupError, GroupStatus};
+pub(crate) use registry::StoreRegistry;
+#[doc(hidden)]
+pub use registry::{is_taken, record_key};
+
+use crate::node::{Node, RealStore, plan_text, prepare_store};
+use holdfast_fsm::{Started, StoreOptions};
+use holdfast_log::{Home, Identity, RealDisk};
+use std::sync::Arc;
+
+/// False only if the group is known to have no data yet. Call it after a read barrier.
+#[doc(hidden)]
+pub async fn is_bootstrapped(node: &Node, group: u64) -> bool {
+    holdfast_host::group::is_bootstrapped(node.host(), group).await
+}
+
+/// Runs a group with a store like that of the metadata group, which is set aside and rebuilt as that would be.
+pub(crate) async fn open_store(
+    node: &Arc<Node>,
+    group: u64,
+) -> Result<Group<RealStore>, GroupError> {
+    let metrics = Arc::clone(node.metrics());
+    let open = move |home: Home<RealDisk>, disk: &RealDisk| {
+        let Identity { cluster, epoch, .. } = *home.identity();
+        let options = StoreOptions { group, ..StoreOptions::new(cluster, epoch) };
+        let started = holdfast_fsm::start(home, disk.clone(), options);
+        let Started { lock, log, mut store, plan, .. } = started.map_err(|e| e.to_string())?;
+        tracing::info!(group, "group {group}: {}", plan_text(&plan));
+        prepare_store(&mut store, group, &metrics)
+            .map_err(|e| format!("cannot start a thread: {e}"))?;
+        Ok::<_, String>((lock, log, store))
+    };
+    holdfast_host::group::start(node.host(), group, open).await
+}

@@ -1,0 +1,89 @@
+//! What lies in the directory of a copy, as far as a node can tell that does not know the format of the records.
+
+use holdfast_fsm::records::{Assignment, CopyStamp, Owner};
+use holdfast_partitions::plane::Place;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::Path;
+
+/// The node's own file in every such directory.
+const STAMP: &str = "stamp";
+/// A broker that will not write into a copy any more puts the number of its records into this file.
+pub(super) const CLOSED: &str = "closed";
+/// Digits of the largest number, and a line end.
+const CLOSED_MAX: u64 = 21;
+
+/// The copies that this owner has of a partition, or is to have: as its owner, and as the target of a move.
+pub fn wanted<'a>(row: &'a Assignment, me: &'a Owner) -> impl Iterator<Item = CopyStamp> + 'a {
+    let owned = (row.owner == *me).then_some(&row.stamp);
+    let target = row.target.as_ref().filter(|target| target.owner == *me);
+    owned.into_iter().chain(target.map(|target| &target.stamp)).map(|placed| CopyStamp {
+        volume: me.volume,
+        topic: row.topic.clone(),
+        partition: row.partition,
+        placed: placed.clone(),
+    })
+}
+
+/// True if the directory of a copy, below this data directory, holds its stamp and nothing else.
+pub fn is_empty(data_dir: &Path, place: &Place) -> io::Result<bool> {
+    // Whatever its name: a file that is no text in a name may hold records like any other.
+    let names = fs::read_dir(data_dir.join(place.dir()))?.map(|entry| Ok(entry?.file_name()));
+    Ok(names.collect::<io::Result<Vec<_>>>()? == [STAMP])
+}
+
+/// True if the directory of a copy is there.
+pub fn exists(data_dir: &Path, place: &Place) -> bool {
+    data_dir.join(place.dir()).join(STAMP).is_file()
+}
+
+/// The number of records in a copy that nobody writes into any more; `None` if that is not known.
+pub(crate) fn closed_length(data_dir: &Path, place: &Place) -> Option<u64> {
+    if is_empty(data_dir, place).ok()? {
+        return Some(0);
+    }
+    let file = File::open(data_dir.join(place.dir()).join(CLOSED)).ok()?;
+    let mut text = String::new();
+    file.take(CLOSED_MAX).read_to_string(&mut text).ok()?;
+    text.trim().parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_consensus::ClusterId;
+    use holdfast_partitions::stamp::{ResourceKind, Stamp, VolumeId, move_name};
+
+    #[test]
+    fn a_copy_is_empty_or_closed_or_nobody_knows() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let stamp = |kind, name: String| {
+            let (cluster, epoch, group, incarnation) = (ClusterId(1), 0, 0, 2);
+            Stamp { cluster, epoch, group, kind, name, incarnation }
+        };
+        let place = Place::of(&CopyStamp {
+            volume: VolumeId(1),
+            topic: stamp(ResourceKind::Topic, "t".to_owned()),
+            partition: 0,
+            placed: stamp(ResourceKind::Move, move_name("t", 0)),
+        });
+        assert!(
+            is_empty(dir.path(), &place).is_err() && closed_length(dir.path(), &place).is_none()
+        );
+        let path = dir.path().join(place.dir());
+        std::fs::create_dir_all(&path).expect("made");
+        assert!(
+            !is_empty(dir.path(), &place).expect("listed"),
+            "a directory without a stamp is nobody's"
+        );
+        std::fs::write(path.join(STAMP), "").expect("written");
+        assert!(is_empty(dir.path(), &place).expect("listed"));
+        assert_eq!(closed_length(dir.path(), &place), Some(0));
+        std::fs::write(path.join("records"), "abc").expect("written");
+        assert!(!is_empty(dir.path(), &place).expect("listed"));
+        for (text, length) in [("", None), ("12\n", Some(12)), ("-1", None), ("many", None)] {
+            std::fs::write(path.join(CLOSED), text).expect("written");
+            assert_eq!(closed_length(dir.path(), &place), length, "{text:?}");
+        }
+    }
+}

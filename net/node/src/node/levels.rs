@@ -1,0 +1,183 @@
+//! Which entry types each member knows. While a cluster is upgraded its members run different builds, and a type may
+//! be used once all of them know it: whoever does not would stop at its entry.
+//!
+//! The last handshake of each member counts, and is remembered across restarts. Otherwise a
+//! restarted majority could use no new type while another member is down.
+
+use super::Node;
+use holdfast_consensus::Micros;
+use holdfast_consensus::capabilities::OlderMember;
+use holdfast_fsm::command::kind;
+pub(crate) use holdfast_fsm::levels::TYPE_OF_FIRST_RELEASE;
+use holdfast_fsm::levels::{may_use, to_be_known};
+use holdfast_host::clock;
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
+
+/// Pause between two lines about a member that holds others up.
+const SAID_EVERY: Micros = 60_000_000;
+
+/// The entry types of this node, and what was said of them.
+#[derive(Debug)]
+pub(crate) struct Levels {
+    /// The newest one that this node uses and applies: that of its build, unless it acts as an older one.
+    pub(crate) newest: u16,
+    /// The newest one whose first use was told.
+    told: AtomicU16,
+    /// When it was last said that a member holds others up; zero for never.
+    said_at: AtomicU64,
+}
+
+impl Levels {
+    pub(crate) fn new(newest: u16) -> Self {
+        let newest = newest.min(kind::NEWEST);
+        Self { newest, told: AtomicU16::new(TYPE_OF_FIRST_RELEASE), said_at: AtomicU64::new(0) }
+    }
+
+    /// True if this is the first entry of its type that leaves this node.
+    fn is_first(&self, kind: u16) -> bool {
+        self.told.fetch_max(kind, Ordering::Relaxed) < kind
+    }
+
+    /// True once a minute at most.
+    fn may_say(&self, now: Micros) -> bool {
+        let due = |at| (at == 0 || now >= at + SAID_EVERY).then_some(now.max(1));
+        self.said_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok()
+    }
+}
+
+/// What a member runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct Level {
+    #[doc(hidden)]
+    pub name: String,
+    /// Its build and the newest entry type that it knows; `None` if this node has never connected to it.
+    #[doc(hidden)]
+    pub runs: Option<(String, u16)>,
+}
+
+impl Level {
+    /// One that was not heard of may run the first release.
+    fn newest(&self) -> u16 {
+        self.runs.as_ref().map_or(TYPE_OF_FIRST_RELEASE, |(_, newest)| *newest)
+    }
+
+    fn told(&self) -> String {
+        match &self.runs {
+            Some((build, newest)) => {
+                format!("{} (build {build}, which knows entry types up to {newest})", self.name)
+            }
+            None => format!("{} (version unknown: it has not connected to this node)", self.name),
+        }
+    }
+}
+
+/// Which entry types the cluster uses, and which it could use.
+#[derive(Serialize, JsonSchema)]
+#[doc(hidden)]
+pub struct EntryTypes {
+    /// The members whose builds are older than the newest one.
+    #[doc(hidden)]
+    pub held_back_by: Vec<String>,
+    /// The newest type that every member supports.
+    known_to_all: Option<u16>,
+    /// The newest type that any member supports.
+    newest: u16,
+    /// The newest type that this node has applied.
+    used: u16,
+}
+
+/// The build of a member. Both fields are null if this node has never connected to it.
+#[derive(Serialize, JsonSchema)]
+#[doc(hidden)]
+pub struct Build {
+    build: Option<String>,
+    /// The newest entry type that it supports.
+    newest_type: Option<u16>,
+}
+
+impl Build {
+    #[doc(hidden)]
+    pub fn of(levels: &[Level], name: &str) -> Self {
+        let level = levels.iter().find(|level| level.name == name);
+        let (build, newest_type) = level.and_then(|level| level.runs.clone()).unzip();
+        Self { build, newest_type }
+    }
+}
+
+impl Node {
+    /// What each member runs, in the order of their names: this one too, and those whose removal is not committed.
+    #[doc(hidden)]
+    pub fn levels(&self) -> Vec<Level> {
+        let builds = self.host.member_builds().into_iter();
+        builds.map(|it| Level { name: it.name, runs: it.runs }).collect()
+    }
+
+    /// The newest entry type that the store has applied.
+    fn used_type(&self) -> u16 {
+        self.view().and_then(|view| view.newest_type().ok()).unwrap_or(0)
+    }
+
+    /// Whether every member can apply this command: one that cannot would stop at its entry.
+    ///
+    /// # Errors
+    /// A member that runs an older build.
+    pub fn may_propose(&self, command: &[u8]) -> Result<(), OlderMember> {
+        let Some(kind) = to_be_known(command, || self.used_type()) else { return Ok(()) };
+        let levels = self.levels();
+        let members: Vec<_> =
+            levels.iter().map(|it| (it.name.as_str(), Some(it.newest()))).collect();
+        let may = may_use(kind, &self.config.name, &members);
+        self.metrics().unsupported.fetch_add(u64::from(may.is_err()), Ordering::Relaxed);
+        match &may {
+            Ok(()) if self.levels.is_first(kind) => tracing::info!(
+                "entries of type {kind} are used from now on, because every member supports them; older builds can \
+                 no longer join or restart"
+            ),
+            Err(older) if self.levels.may_say(clock::now()) => {
+                let level = levels.iter().find(|level| level.name == older.member);
+                let who = level.map_or_else(|| older.member.clone(), Level::told);
+                tracing::warn!("entries of type {kind} are not used yet, because of {who}");
+            }
+            _ => {}
+        }
+        may
+    }
+
+    /// Which entry types are used, which could be, and who holds the others up.
+    #[doc(hidden)]
+    pub fn entry_types(&self) -> EntryTypes {
+        let levels = self.levels();
+        let newest = levels.iter().map(Level::newest).max().unwrap_or(self.levels.newest);
+        let older = levels.iter().filter(|level| level.newest() < newest);
+        EntryTypes {
+            used: self.used_type(),
+            known_to_all: levels.iter().map(Level::newest).min(),
+            newest,
+            held_back_by: older.map(|level| level.name.clone()).collect::<Vec<_>>(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_first_use_is_told_once_and_who_holds_it_up_once_a_minute() {
+        let levels = Levels::new(kind::NEWEST);
+        assert!(levels.is_first(kind::ONCE) && !levels.is_first(kind::ONCE));
+        assert!(levels.may_say(5));
+        assert!(!levels.may_say(SAID_EVERY));
+        assert!(levels.may_say(SAID_EVERY + 5) && !levels.may_say(SAID_EVERY + 6));
+    }
+
+    #[test]
+    fn who_was_not_heard_of_may_run_the_first_release() {
+        let away = Level { name: "n2".to_owned(), runs: None };
+        assert_eq!(away.newest(), TYPE_OF_FIRST_RELEASE);
+        assert!(away.told().starts_with("n2 (version unknown"));
+    }
+}

@@ -1,0 +1,345 @@
+//! A running node: the metadata store on a host, and the handle that the client protocols use.
+
+mod age;
+#[doc(hidden)]
+pub mod copy;
+mod error;
+mod former;
+pub(crate) mod history;
+#[doc(hidden)]
+pub mod levels;
+mod log_time;
+pub(crate) mod observe;
+mod partitions;
+#[doc(hidden)]
+pub mod report;
+#[doc(hidden)]
+pub mod rules;
+#[doc(hidden)]
+pub mod store;
+#[doc(hidden)]
+pub mod streams;
+pub(crate) mod worker;
+
+pub use error::NodeError;
+#[doc(hidden)]
+pub use history::{Change, History, Missing, Page};
+#[doc(hidden)]
+pub use holdfast_host::internal::{NumberedCall, Outbox, RealLog};
+pub use holdfast_host::{
+    MembershipBlocker, MembershipOutcome, MembershipRequest, Phase, Published, Unfulfilled,
+};
+pub use partitions::Partitions;
+#[doc(hidden)]
+pub use store::plan_text;
+pub(crate) use store::prepare_store;
+
+use crate::auth::{self, Auth};
+use crate::config::Config;
+use crate::traces;
+use bytes::Bytes;
+use holdfast_consensus::Micros;
+use holdfast_consensus::fault::Refusal;
+use holdfast_consensus::job::Call;
+use holdfast_consensus::message::Outcome;
+use holdfast_consensus::types::MemberId;
+use holdfast_fsm::{Metastore, View};
+use holdfast_host::AsHost;
+use holdfast_host::clock::Moment;
+use holdfast_host::internal::{Groups, HostCore, describe};
+use holdfast_host::metrics::Metrics;
+use holdfast_host::peer::Peers;
+use holdfast_host::tls::Security;
+use holdfast_log::RealDisk;
+use hyper::Method;
+use report::Report;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::time::Duration;
+use streams::Streams;
+use tokio::sync::Notify;
+
+/// The state machine of a real node.
+#[doc(hidden)]
+pub type RealStore = Metastore<RealDisk>;
+
+/// The handle of a running node, shared by everything that serves clients.
+pub struct Node {
+    pub(crate) host: Arc<HostCore>,
+    pub(crate) config: Config,
+    pub(crate) auth: Auth,
+    pub(crate) view: OnceLock<View>,
+    pub(crate) history: OnceLock<Arc<History>>,
+    report: RwLock<Arc<Report>>,
+    partitions: RwLock<Option<Partitions>>,
+    /// The file with the keys for the credentials of remotes.
+    remote_keys: OnceLock<PathBuf>,
+    currency: age::Currency,
+    pub(crate) log_clock: log_time::LogClock,
+    /// Notified when the node is asked to stop.
+    pub(crate) stopping: Notify,
+    streams: Streams,
+    /// Which entry types are used.
+    pub(crate) levels: levels::Levels,
+}
+
+impl AsHost for Node {
+    fn core(&self) -> &Arc<HostCore> {
+        &self.host
+    }
+}
+
+impl auth::Local for Node {
+    fn config(&self) -> &Config {
+        &self.config
+    }
+
+    fn metrics(&self) -> &Metrics {
+        &self.host.metrics
+    }
+
+    fn view(&self) -> Option<&View> {
+        self.view.get()
+    }
+
+    fn has_caught_up(&self) -> bool {
+        Self::has_caught_up(self)
+    }
+}
+
+impl Node {
+    pub(crate) fn new(
+        host: Arc<HostCore>,
+        config: Config,
+        auth: Auth,
+        remote_keys: Option<PathBuf>,
+    ) -> Self {
+        Self {
+            config,
+            auth,
+            view: OnceLock::new(),
+            history: OnceLock::new(),
+            report: RwLock::default(),
+            partitions: RwLock::default(),
+            remote_keys: remote_keys.map_or_else(OnceLock::new, OnceLock::from),
+            currency: age::Currency::default(),
+            log_clock: log_time::LogClock::default(),
+            stopping: Notify::new(),
+            streams: Streams::default(),
+            levels: levels::Levels::new(host.settings.newest_type),
+            host,
+        }
+    }
+
+    /// True once this process has applied everything that a leader reported as committed.
+    #[doc(hidden)]
+    pub fn has_caught_up(&self) -> bool {
+        self.published().caught_up || self.age().is_some()
+    }
+
+    /// The `Authorization` header for a request to another member. `None` if the members share no secret yet.
+    #[doc(hidden)]
+    pub async fn vouch(&self, method: &Method, path: &str) -> Option<String> {
+        auth::members::vouch(&self.auth, self, method, path).await
+    }
+
+    #[doc(hidden)]
+    pub const fn host(&self) -> &Arc<HostCore> {
+        &self.host
+    }
+
+    #[doc(hidden)]
+    pub const fn streams(&self) -> &Streams {
+        &self.streams
+    }
+
+    /// The configuration.
+    #[must_use]
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// Returns its certificates, or `None` if it does not use TLS.
+    #[must_use]
+    pub fn security(&self) -> Option<&Arc<Security>> {
+        self.host.settings.security.as_ref()
+    }
+
+    /// Who may do what.
+    #[doc(hidden)]
+    pub fn auth(&self) -> &Auth {
+        &self.auth
+    }
+
+    /// This member; zero while the data directory is being opened.
+    #[must_use]
+    pub fn member(&self) -> MemberId {
+        self.host.peers.me().member
+    }
+
+    /// The counters.
+    #[must_use]
+    pub fn metrics(&self) -> &Arc<Metrics> {
+        &self.host.metrics
+    }
+
+    /// The transport.
+    #[must_use]
+    pub fn peers(&self) -> &Peers {
+        &self.host.peers
+    }
+
+    /// The groups beside group 0.
+    #[doc(hidden)]
+    pub fn groups(&self) -> &Groups {
+        &self.host.groups
+    }
+
+    /// Returns the node's last published status, without waiting for the core loop.
+    #[must_use]
+    pub fn published(&self) -> Arc<Published> {
+        self.host.primary.state.get()
+    }
+
+    /// Local reads, once the store is open.
+    #[must_use]
+    pub fn view(&self) -> Option<&View> {
+        self.view.get()
+    }
+
+    /// Returns the partition directories, for a broker in the same process. They are available from
+    /// when the store opens until the node stops.
+    #[must_use]
+    pub fn partitions(&self) -> Option<Partitions> {
+        self.partitions.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Sets the file with the keys that encrypt the credentials of remotes. It is read whenever the
+    /// keys are needed.
+    ///
+    /// # Errors
+    /// Returns this file if another one was already set.
+    pub fn seal_remotes_with(&self, file: PathBuf) -> Result<(), PathBuf> {
+        self.remote_keys.set(file)
+    }
+
+    #[doc(hidden)]
+    pub fn remote_keys(&self) -> Option<&Path> {
+        self.remote_keys.get().map(PathBuf::as_path)
+    }
+
+    pub(crate) fn set_partitions(&self, partitions: Option<Partitions>) {
+        *self.partitions.write().unwrap_or_else(PoisonError::into_inner) = partitions;
+    }
+
+    /// What was changed lately, once the store is open.
+    #[doc(hidden)]
+    pub fn history(&self) -> Option<&Arc<History>> {
+        self.history.get()
+    }
+
+    /// What the keeper of the data plane last found.
+    #[doc(hidden)]
+    pub fn report(&self) -> Arc<Report> {
+        Arc::clone(&self.report.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(crate) fn set_report(&self, report: Report) {
+        *self.report.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(report);
+    }
+
+    /// Returns a request id that is unique in the cluster.
+    #[must_use]
+    pub fn request_id(&self) -> u128 {
+        self.host.request_id()
+    }
+
+    /// Returns a number that is unique to each query from this process.
+    #[must_use]
+    pub fn nonce(&self) -> u64 {
+        self.host.nonce()
+    }
+
+    /// Proposes a command, forwarding it to the leader if needed, and waits until it is applied
+    /// locally. The command must contain a [`Node::request_id`], so that it takes effect at most
+    /// once even if it is forwarded again. The outcome is `Busy` if some member could not apply it,
+    /// and [`Node::may_propose`] names that member.
+    pub async fn propose(&self, command: Bytes, within: Duration) -> Outcome {
+        if self.may_propose(&command).is_err() {
+            return Outcome::NotCommitted(Refusal::Busy);
+        }
+        self.call(Call::ProposeUnique { command }, within).await
+    }
+
+    /// Waits until this replica has applied everything that was committed before the call.
+    pub async fn barrier(&self, within: Duration) -> Outcome {
+        let begun = Moment::now();
+        let outcome = self.call(Call::Barrier, within).await;
+        self.note_barrier(begun, &outcome);
+        outcome
+    }
+
+    /// Transfers leadership to this member, if this node is the leader.
+    pub async fn transfer(&self, to: MemberId, within: Duration) -> Outcome {
+        self.call(Call::Transfer { to }, within).await
+    }
+
+    /// Sends a query about the state to a confirmed leader ([`Call::Confirm`]). Any outcome other
+    /// than [`Outcome::Confirmed`] means "unknown".
+    pub async fn confirm(&self, question: Bytes, within: Duration) -> Outcome {
+        self.call(Call::Confirm { question }, within).await
+    }
+
+    async fn call(&self, call: Call, within: Duration) -> Outcome {
+        let traced = traces::call(&call);
+        let steps = traced.as_ref().map(|traced| Arc::clone(&traced.steps));
+        let outcome = self.host.primary.call(call, within, steps).await;
+        if let Some(traced) = traced {
+            traced.end(&outcome);
+        }
+        outcome
+    }
+
+    /// Submits the calls of a connection that arrived at `begun`, in order. `outbox` receives their outcomes.
+    #[doc(hidden)]
+    pub async fn call_all(&self, begun: Micros, calls: Vec<NumberedCall>, outbox: &Arc<Outbox>) {
+        self.host.primary.call_all(begun, calls, outbox).await;
+    }
+
+    /// Changes the members step by step until the request is fulfilled or the time is up. It is fulfilled once the
+    /// streams group and every group that is open on this node have followed.
+    ///
+    /// A step that has started is completed by whichever node leads, but no further step starts. The request is
+    /// idempotent: repeat it to continue.
+    pub async fn fulfil(&self, wish: MembershipRequest, within: Duration) -> MembershipOutcome {
+        self.fulfil_explained(wish, within).await.0
+    }
+
+    /// Like [`Node::fulfil`]. If the request waits for another group, also returns which one and why.
+    #[doc(hidden)]
+    pub async fn fulfil_explained(
+        &self,
+        request: MembershipRequest,
+        within: Duration,
+    ) -> (MembershipOutcome, Option<String>) {
+        self.host.change_members(request, within).await
+    }
+
+    /// Lists the voters and learners.
+    #[doc(hidden)]
+    pub fn members_told(&self) -> Option<String> {
+        self.published().replica.as_ref().map(|replica| describe(&replica.membership))
+    }
+
+    /// Describes a divergence between the replicas that no majority settles.
+    #[doc(hidden)]
+    pub fn dispute(&self) -> Option<String> {
+        self.host.primary.state.dispute()
+    }
+
+    /// Starts a graceful shutdown. [`Running::join`](crate::startup::Running::join) returns when it is complete.
+    pub fn stop(&self) {
+        self.stopping.notify_one();
+        self.host.stop();
+    }
+}

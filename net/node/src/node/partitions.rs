@@ -1,0 +1,84 @@
+//! The directories of a node's partitions, as a broker in the same process uses them.
+
+use super::copy::{CLOSED, wanted};
+use super::worker::NodeKeeper;
+use holdfast_fsm::records::{Assignment, CopyStamp, Owner};
+use holdfast_log::RealDisk;
+use holdfast_partitions::guard::{Claim, Keep, Permit};
+use holdfast_partitions::plane::{Place, Plane};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// The node's partition directories, for a broker in the same process. The node creates them, and
+/// removes them when the guard permits it. The broker stores its records in them and must stop
+/// writing before it stops the node. Cheap to clone.
+#[derive(Clone)]
+pub struct Partitions {
+    pub(crate) keeper: Arc<NodeKeeper>,
+    pub(crate) me: Owner,
+}
+
+impl Partitions {
+    /// This node with its disk, as placements name it.
+    #[must_use]
+    pub const fn owner(&self) -> &Owner {
+        &self.me
+    }
+
+    /// Returns the partition storage, for write leases, cursors and operations that take a permit.
+    #[must_use]
+    pub fn plane(&self) -> &Plane<RealDisk> {
+        self.keeper.plane()
+    }
+
+    /// Returns the stamp of this node's copy of a partition that it owns or that is moving to it.
+    #[must_use]
+    pub fn copy_of(&self, row: &Assignment) -> Option<CopyStamp> {
+        wanted(row, &self.me).next()
+    }
+
+    /// Where the records of a copy belong.
+    #[must_use]
+    pub fn directory(&self, copy: &CopyStamp) -> PathBuf {
+        self.keeper.host().data_dir().join(Place::of(copy).dir())
+    }
+
+    /// Reports that a copy whose partition has moved away is no longer written to, and how many
+    /// records it has. It is moved to the trash if the new owner has at least as many.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    pub fn close(&self, copy: &CopyStamp, records: u64) -> io::Result<()> {
+        // Whole or not at all: the first digits of a length would let a longer copy go.
+        let directory = self.directory(copy);
+        let unfinished = directory.join("closing");
+        let mut file = File::create(&unfinished)?;
+        file.write_all(records.to_string().as_bytes())?;
+        file.sync_all()?;
+        fs::rename(unfinished, directory.join(CLOSED))
+    }
+
+    /// True once [`Partitions::close`] was called for this copy.
+    #[must_use]
+    pub fn is_closed(&self, copy: &CopyStamp) -> bool {
+        self.directory(copy).join(CLOSED).exists()
+    }
+
+    /// Requests a permit from the guard.
+    ///
+    /// # Errors
+    /// [`Keep`], which means that the data must be kept. Try again later.
+    ///
+    /// # Panics
+    /// If called from an async task. It may block on the leader, so call it from a thread.
+    ///
+    /// [`Keep`]: keep the data, and ask again later.
+    ///
+    /// # Panics
+    /// In a task of the runtime, since it may wait for the leader: call it from a thread.
+    pub fn permit(&self, claim: Claim) -> Result<Permit, Keep> {
+        self.keeper.ask_permit(claim)
+    }
+}

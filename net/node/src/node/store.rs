@@ -1,0 +1,102 @@
+//! Connects a metastore to the node's threads, log and counters.
+
+use super::RealStore;
+use holdfast_consensus::Index;
+use holdfast_consensus::fault::{REPLACEMENT, StopReason};
+use holdfast_fsm::start::Plan;
+use holdfast_fsm::{Compaction, Notice, Writeback, contradicted};
+use holdfast_host::clock;
+use holdfast_host::internal::Said;
+use holdfast_host::metrics::Metrics;
+use holdfast_log::RealDisk;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::channel;
+use std::thread::Builder;
+
+/// Moves the syncs of a store to a thread, which ends with the store, and reports its events.
+pub(crate) fn prepare_store(
+    store: &mut RealStore,
+    group: u64,
+    metrics: &Arc<Metrics>,
+) -> io::Result<()> {
+    let ((hand, handed), meter) = (channel::<Writeback>(), Arc::clone(metrics));
+    Builder::new().name("holdfast-store".into()).spawn(move || {
+        for due in handed {
+            let begun = clock::now();
+            due.finish();
+            meter.job("writeback", clock::now().saturating_sub(begun));
+        }
+    })?;
+    store.write_behind(move |due| hand.send(due).expect("the thread ends only with the store"));
+    store.report_compactions(|outcome| match outcome {
+        Compaction::Done { before, after } => {
+            tracing::info!("compacted a store file from {before} to {after} bytes");
+        }
+        Compaction::Failed(fault) => {
+            tracing::warn!("failed to compact a store file, will retry: {fault}")
+        }
+        other => tracing::info!("compaction of a store file: {other:?}"),
+    });
+    store.observe(notices(group, metrics));
+    Ok(())
+}
+
+/// The observer for the store of a group.
+fn notices(group: u64, metrics: &Arc<Metrics>) -> impl Fn(Index, Notice) + Send + Sync + use<> {
+    let (metrics, said) = (Arc::clone(metrics), Said::default());
+    move |at, notice| match notice {
+        Notice::Duplicate => {
+            metrics.duplicates.fetch_add(1, Ordering::Relaxed);
+        }
+        Notice::Undecodable => {
+            metrics.undecodable.fetch_add(1, Ordering::Relaxed);
+            if said.is_due("undecodable", "") {
+                tracing::error!(
+                    group,
+                    index = at.0,
+                    "entry {at} cannot be decoded and has no effect on any member; `holdfast log dump` shows it"
+                );
+            }
+        }
+        other => tracing::debug!(group, index = at.0, "{other:?}"),
+    }
+}
+
+/// Logs how the store starts.
+pub(crate) fn report_plan(plan: &Plan) {
+    let text = plan_text(plan);
+    match plan {
+        Plan::Fresh | Plan::Replay { .. } | Plan::Install { .. } => tracing::info!("{text}"),
+        Plan::Look { .. } | Plan::SetAside { .. } | Plan::Refuse(_) => tracing::error!("{text}"),
+    }
+}
+
+/// Describes what a start does with the store.
+pub fn plan_text(plan: &Plan) -> String {
+    match plan {
+        Plan::Fresh => "the store starts empty".to_owned(),
+        Plan::Replay { from } => format!("the log is replayed into the store from {from}"),
+        Plan::Install { snapshot } => {
+            format!("the store is restored from the snapshot through {snapshot}")
+        }
+        Plan::Look { held } => format!(
+            "this member is fenced: {held}. It neither votes nor acknowledges, \
+             does not modify its log or store, and serves its readable entries to peers"
+        ),
+        Plan::SetAside { why } => format!("the store is set aside and rebuilt: {why}"),
+        Plan::Refuse(why) => why.to_string(),
+    }
+}
+
+/// Marks a store that a majority has contradicted for a rebuild, and returns the reason to stop.
+pub(crate) fn diverged(disk: &RealDisk, evidence: &str) -> StopReason {
+    let then = match contradicted(disk, evidence) {
+        Ok(then) => then.remedy().to_owned(),
+        Err(e) => format!(
+            "Its store could not be marked for a rebuild, so the next start will use it again: {e}"
+        ),
+    };
+    StopReason::NeedsOperator(format!("{evidence}. {then}. {REPLACEMENT}"))
+}

@@ -1,0 +1,30 @@
+//! Runs reads of the store without starving the threads that serve sockets.
+
+use crate::error::Error;
+use holdfast_fsm::View;
+use tokio::sync::Semaphore;
+
+/// Threads for sockets, those of clients and of peers; the core loop and the lanes have their own.
+pub const IO_THREADS: usize = 4;
+
+/// Concurrent reads on the threads that serve connections. Half of the threads stay free for peers, because a leader
+/// that waits for a slow disk on all of them would lose its leadership.
+static INLINE_READS: Semaphore = Semaphore::const_new(IO_THREADS / 2);
+
+/// Concurrent reads on blocking threads. Each can hold a page of several MiB that is not yet a response.
+static BLOCKING_READS: Semaphore = Semaphore::const_new(8);
+
+/// Runs a read on this thread, which takes microseconds, or on a blocking thread if too many are running.
+pub async fn reading<T: Send + 'static>(
+    view: &View,
+    read: impl FnOnce(&View) -> T + Send + 'static,
+) -> Result<T, Error> {
+    if let Ok(_permit) = INLINE_READS.try_acquire() {
+        return Ok(read(view));
+    }
+    let _permit = BLOCKING_READS.acquire().await;
+    let view = view.clone();
+    tokio::task::spawn_blocking(move || read(&view))
+        .await
+        .map_err(|e| Error::internal(format!("the state could not be read: {e}")))
+}

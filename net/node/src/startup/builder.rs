@@ -1,0 +1,199 @@
+//! Configures and starts a node.
+
+use crate::auth::Auth;
+use crate::config::Config;
+use crate::group::StoreRegistry;
+use crate::node::{Node, NodeError, Phase};
+use crate::tasks;
+use holdfast_consensus::replica::Lag;
+use holdfast_fsm::command::kind;
+use holdfast_fsm::guard::Keep;
+use holdfast_host::internal::{self as host, Remedies, Settings, Startup};
+use holdfast_host::tls::Security;
+use std::path::PathBuf;
+use std::sync::Arc;
+use tokio::net::TcpListener;
+
+const REMEDIES: Remedies = Remedies {
+    waiting_to_join: "this node is empty and is waiting to join a cluster (`holdfast cluster join`); if it had data \
+        before, stop it and put its directory back; to form a new cluster, start every member with cluster_state = \
+        \"new\"",
+    replace_fenced: "move everything but the folder `data` out of this directory, start the node, and run `holdfast \
+        cluster replace` with its name",
+};
+
+/// Configures and starts a [`Node`].
+#[derive(Debug)]
+#[must_use]
+pub struct NodeBuilder {
+    config: Config,
+    security: Option<Arc<Security>>,
+    newest_type: u16,
+    lag: Lag,
+    remote_keys: Option<PathBuf>,
+}
+
+impl Node {
+    /// Returns a builder for a node with this configuration.
+    pub fn builder(config: Config) -> NodeBuilder {
+        let (newest_type, lag) = (kind::NEWEST, Lag::default());
+        NodeBuilder { config, security: None, newest_type, lag, remote_keys: None }
+    }
+}
+
+impl NodeBuilder {
+    /// The node's TLS certificates.
+    pub fn security(self, security: Option<Arc<Security>>) -> Self {
+        Self { security, ..self }
+    }
+
+    /// Acts as an older build with this newest entry type. The node announces that type so that the cluster uses no
+    /// newer one, and it rejects a store that already has.
+    pub fn newest_entry_type(self, newest_type: u16) -> Self {
+        Self { newest_type: newest_type.min(kind::NEWEST), ..self }
+    }
+
+    /// The node is ready only while it lags its leader by no more than this.
+    pub fn ready_lag(self, lag: Lag) -> Self {
+        Self { lag, ..self }
+    }
+
+    /// The file with the keys that encrypt the credentials of remotes. It is read whenever the keys are needed.
+    pub fn remote_key_file(self, remote_keys: Option<PathBuf>) -> Self {
+        Self { remote_keys, ..self }
+    }
+
+    /// Starts the node. Call it inside a tokio runtime.
+    ///
+    /// The handle is usable immediately, while the core thread opens the data directory and reads the log. If the
+    /// directory is unusable, it is left unmodified and [`Running::join`] returns the error. A panic in the event loop
+    /// or in a storage job stops the node, and [`Running::join`] returns that too.
+    ///
+    /// # Errors
+    /// [`NodeError`] if the directory cannot be created or a thread cannot be started.
+    pub fn start(self, peer_listener: TcpListener) -> Result<Running, NodeError> {
+        // This checks whether the directory is new, so it comes before anything is created there.
+        let auth = Auth::new(&self.config, self.security.is_some()).map_err(NodeError::Random)?;
+        let startup = Startup::new(self.settings())?;
+        startup.host.metrics.declare("holdfast_keeps_total", "reason", &Keep::CODES);
+        let node =
+            Arc::new(Node::new(Arc::clone(&startup.host), self.config, auth, self.remote_keys));
+        node.host.set_registry(StoreRegistry(Arc::downgrade(&node)));
+        tasks::spawn(&node, startup.disk.clone());
+        let (shared, runtime) = (Arc::clone(&node), tokio::runtime::Handle::current());
+        let host = startup
+            .spawn(move |startup| super::start::run(&shared, startup, peer_listener, runtime))?;
+        Ok(Running { node, host })
+    }
+
+    fn settings(&self) -> Settings {
+        let config = &self.config;
+        Settings {
+            name: config.name.clone(),
+            data_dir: config.data_dir.clone(),
+            members: config.peers(),
+            bootstrap: config.forming(),
+            peer_addr: config.peer_addr.to_string(),
+            api: config.http_advertise.clone(),
+            token: config.token.clone(),
+            security: self.security.clone(),
+            reload_on_sighup: true,
+            timing: config.timing,
+            snapshot_entries: config.snapshot_entries,
+            kept_entries: config.kept_entries,
+            segment_bytes: config.segment_bytes,
+            scrub_mib_per_s: config.scrub_mib_per_s,
+            write_timeout: config.write_timeout,
+            newest_type: self.newest_type,
+            lag: self.lag,
+            remedies: REMEDIES,
+        }
+    }
+}
+
+/// A running node.
+pub struct Running {
+    /// The handle for clients.
+    pub node: Arc<Node>,
+    host: host::Running<NodeError>,
+}
+
+impl Running {
+    /// Waits until the node has stopped. Returns `Ok` after a graceful shutdown.
+    ///
+    /// # Errors
+    /// [`NodeError`] if the replica stopped itself.
+    pub async fn join(self) -> Result<(), NodeError> {
+        let Self { node, host } = self;
+        let stopped_while_opening = async {
+            node.stopping.notified().await;
+            if node.published().phase != Phase::Starting {
+                std::future::pending::<()>().await;
+            }
+        };
+        tokio::select! {
+            end = host.join() => {
+                node.host.groups.ended().await;
+                end
+            }
+            // Reading a long log is not worth waiting for. The node has promised nothing yet, and an
+            // interrupted open can be repeated.
+            () = stopped_while_opening => Ok(()),
+        }
+    }
+}
+
+/// Starts a node.
+///
+/// # Errors
+/// As [`NodeBuilder::start`].
+#[deprecated(note = "use `Node::builder`")]
+pub fn start(config: Config, peer_listener: TcpListener) -> Result<Running, NodeError> {
+    Node::builder(config).start(peer_listener)
+}
+
+/// Starts a node.
+///
+/// # Errors
+/// As [`NodeBuilder::start`].
+#[deprecated(note = "use `Node::builder`")]
+pub fn start_with(
+    config: Config,
+    security: Option<Arc<Security>>,
+    peer_listener: TcpListener,
+) -> Result<Running, NodeError> {
+    Node::builder(config).security(security).start(peer_listener)
+}
+
+/// Starts a node.
+///
+/// # Errors
+/// As [`NodeBuilder::start`].
+#[deprecated(note = "use `Node::builder`")]
+pub fn start_as(
+    config: Config,
+    security: Option<Arc<Security>>,
+    peer_listener: TcpListener,
+    newest_type: u16,
+) -> Result<Running, NodeError> {
+    Node::builder(config).security(security).newest_entry_type(newest_type).start(peer_listener)
+}
+
+/// Starts a node.
+///
+/// # Errors
+/// As [`NodeBuilder::start`].
+#[deprecated(note = "use `Node::builder`")]
+pub fn start_within(
+    config: Config,
+    security: Option<Arc<Security>>,
+    peer_listener: TcpListener,
+    newest_type: u16,
+    lag: Lag,
+) -> Result<Running, NodeError> {
+    Node::builder(config)
+        .security(security)
+        .newest_entry_type(newest_type)
+        .ready_lag(lag)
+        .start(peer_listener)
+}

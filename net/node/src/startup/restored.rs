@@ -1,0 +1,72 @@
+//! Stops a second restored node from serving beside the first.
+//!
+//! `import` and `recover` each create a cluster of one member. If they are run on several nodes, each of those would
+//! accept writes. So they leave a marker file, and at its first start a restored node connects to the other nodes in
+//! `initial_members`. A node listens before it connects, so of two that can reach each other, at least one finds the
+//! other and stops. Surviving members of the source cluster are no reason to stop.
+
+use crate::node::{Node, NodeError};
+use holdfast_consensus::ClusterId;
+use holdfast_consensus::fault::StopReason;
+use holdfast_consensus::handshake::HelloRefusal;
+use holdfast_fsm::header::Header;
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+/// The marker file, in the data directory.
+pub const FILE: &str = "restored.json";
+
+/// The cluster and recovery epoch that the state was restored from.
+#[derive(Serialize, Deserialize)]
+struct Source {
+    cluster: ClusterId,
+    epoch: u64,
+}
+
+impl Source {
+    /// The name of the peer, unless it is a survivor of the source cluster.
+    fn rival<'a>(&self, refusal: &'a HelloRefusal) -> Option<&'a str> {
+        match refusal {
+            HelloRefusal::Cluster { name, .. } => Some(name),
+            HelloRefusal::Epoch { name, theirs, .. } if *theirs != self.epoch => Some(name),
+            _ => None,
+        }
+    }
+}
+
+/// Marks a data directory as restored from this state. The caller syncs the directory.
+pub fn mark(dir: &Path, source: &Header) -> io::Result<()> {
+    let source = Source { cluster: source.cluster, epoch: source.epoch };
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(true).mode(0o600);
+    let mut file = options.open(dir.join(FILE))?;
+    file.write_all(&serde_json::to_vec(&source)?)?;
+    file.sync_all()
+}
+
+/// Fails if this is the first start after a restore, and a listed peer runs a cluster of its own.
+pub(super) fn check(node: &Node) -> Result<(), NodeError> {
+    let dir = &node.config.data_dir;
+    let failed = |error| NodeError::Disk { dir: dir.display().to_string(), error };
+    let source: Source = match fs::read(dir.join(FILE)) {
+        // With a corrupt marker, every foreign peer counts.
+        Ok(text) => serde_json::from_slice(&text)
+            .unwrap_or_else(|_| Source { cluster: node.peers().me().cluster, epoch: 0 }),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(e) => return Err(failed(e)),
+    };
+    let refusals = node.peers().probe_listed(source.cluster);
+    if let Some(rival) = refusals.iter().find_map(|refusal| source.rival(refusal)) {
+        let me = &node.config.name;
+        return Err(NodeError::Stopped(StopReason::NeedsOperator(format!(
+            "{me} was restored as a cluster of one member, but {rival} in initial_members runs a different cluster, \
+             and both would accept writes. Run `import` or `recover` on one node only. Start the other nodes with \
+             empty data directories and add them with `holdfast cluster join`. If {rival} is unrelated, remove it \
+             from initial_members"
+        ))));
+    }
+    fs::remove_file(dir.join(FILE)).and_then(|()| File::open(dir)?.sync_all()).map_err(failed)
+}

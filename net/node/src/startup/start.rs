@@ -1,0 +1,194 @@
+//! The core thread of a node: opens the metadata store, runs it on the host, and closes it.
+
+use super::walk::Walker;
+use super::{private, restored};
+use crate::node::history::History;
+use crate::node::store::{diverged, prepare_store, report_plan};
+use crate::node::worker::Worker;
+use crate::node::{Node, NodeError};
+use holdfast_consensus::fault::StopReason;
+use holdfast_consensus::traits::{LogStore, StateMachine};
+use holdfast_consensus::{ClusterId, Index, LogId, Membership, Recovered};
+use holdfast_fsm::command::kind;
+use holdfast_fsm::plane::Plane;
+use holdfast_fsm::records::VolumeId;
+use holdfast_fsm::startup::{Directory, Member, Partitions, Refusal};
+use holdfast_fsm::{Metastore, StoreOptions};
+use holdfast_host::HostError;
+use holdfast_host::clock;
+use holdfast_host::internal::{self as host, Startup};
+use holdfast_log::{Identity, RealDisk};
+use std::sync::Arc;
+use tokio::net::TcpListener;
+use tokio::runtime::Handle;
+
+/// The data directory of a node.
+struct NodeDirectory<'a> {
+    node: &'a Node,
+    directory: Directory<RealDisk>,
+}
+
+impl host::Directory for NodeDirectory<'_> {
+    type Error = NodeError;
+
+    fn identity(&self) -> &Identity {
+        self.directory.identity()
+    }
+
+    fn is_formed(&self) -> bool {
+        self.directory.is_formed()
+    }
+
+    fn recovered(&mut self) -> Recovered {
+        self.directory.log().recovered()
+    }
+
+    fn create(
+        &mut self,
+        cluster: ClusterId,
+        epoch: u64,
+        first: Membership,
+    ) -> Result<(), NodeError> {
+        // This is recorded first, so that access to the new cluster does not depend on when this node is killed.
+        self.node.auth.founds();
+        Ok(self.directory.found(cluster, epoch, first)?)
+    }
+
+    fn join(
+        &mut self,
+        cluster: ClusterId,
+        epoch: u64,
+        first: Option<&Membership>,
+    ) -> Result<(), NodeError> {
+        // Every initial member records it, because the cluster outlives the node that created it.
+        if first.is_some() {
+            self.node.auth.founds();
+        }
+        Ok(self.directory.join(cluster, epoch, first)?)
+    }
+
+    fn fence(&mut self, why: &str) -> Result<(), NodeError> {
+        Ok(self.directory.hold(why)?)
+    }
+}
+
+/// Runs until the node stops.
+pub(super) fn run(
+    node: &Arc<Node>,
+    startup: Startup,
+    listener: TcpListener,
+    runtime: Handle,
+) -> Result<(), NodeError> {
+    // These errors are not logged, because the caller prints them as the last line of the process.
+    let directory = open_directory(node, startup.disk.clone())?;
+    private::restrict(&node.config.data_dir);
+    reject_newer_store(&startup.disk, directory.identity(), node.levels.newest)?;
+    let mut directory = NodeDirectory { node, directory };
+    startup.listen(&mut directory, listener);
+    run_replica(node, startup, directory, runtime).inspect_err(|error| {
+        if let NodeError::Stopped(reason) = error {
+            node.host.report_stop(0, reason);
+        }
+        tracing::error!("the node stops: {error}");
+    })
+}
+
+/// The member id is durable before the first handshake, so a node that restarts during bootstrap presents the same one.
+fn open_directory(node: &Node, disk: RealDisk) -> Result<Directory<RealDisk>, NodeError> {
+    let options = node.host.settings.home().map_err(NodeError::Random)?;
+    Directory::open(disk, &options, StoreOptions::new, Partitions::Here).map_err(|refusal| {
+        match refusal {
+            Refusal::Directory { why: error, .. } => {
+                NodeError::Home { dir: node.config.data_dir.display().to_string(), error }
+            }
+            other => other.into(),
+        }
+    })
+}
+
+/// A node that acts as an older build does not touch what that build could not read.
+fn reject_newer_store(disk: &RealDisk, of: &Identity, newest_type: u16) -> Result<(), NodeError> {
+    if newest_type == kind::NEWEST {
+        return Ok(());
+    }
+    // The normal start reports any other problem with the store.
+    let found = Metastore::inspect(disk, &StoreOptions::new(of.cluster, of.epoch)).ok().flatten();
+    match found.filter(|header| header.newest_type > newest_type) {
+        Some(header) => Err(NodeError::Stopped(StopReason::NeedsOperator(format!(
+            "the store has applied entries of type {}, but this node is configured to act as \
+             a build that knows types up to {newest_type}; nothing was changed. Raise or \
+             remove upgrade.entry_types",
+            header.newest_type
+        )))),
+        None => Ok(()),
+    }
+}
+
+fn run_replica(
+    node: &Arc<Node>,
+    startup: Startup,
+    mut directory: NodeDirectory<'_>,
+    runtime: Handle,
+) -> Result<(), NodeError> {
+    if directory.directory.is_formed() {
+        restored::check(node)?;
+    }
+    if !startup.admit(&mut directory)? {
+        return Ok(());
+    }
+    let seed = clock::random_u64().map_err(NodeError::Random)?;
+    let config = |identity: &Identity| node.host.settings.replica(identity.member);
+    let member = directory.directory.start(config, seed, clock::now())?;
+    report_plan(&member.plan);
+    let plane = open_plane(&member, node)?;
+    // The lock keeps other processes out until this function returns.
+    let Member { lock: _lock, log, mut store, replica, .. } = member;
+    store.act_as(node.levels.newest);
+    warn_of_new_volume(&plane, log.recovered().last);
+    let (walker, view) = (Walker::start(store.view())?, node.view.get_or_init(|| store.view()));
+    // Watches get half of the connections at most, so that other clients are still served.
+    let (state, most) = (Arc::clone(&node.host.primary.state), node.config.http_connections / 2);
+    node.history.get_or_init(|| Arc::new(History::new(log.reader(), view.clone(), state, most)));
+    prepare_store(&mut store, 0, node.metrics()).map_err(NodeError::Thread)?;
+    let worker =
+        Worker::start(Arc::clone(node), plane, view.clone(), runtime).map_err(NodeError::Thread)?;
+    let disk = startup.disk.clone();
+    let stopped = startup.run(replica, log, store);
+    worker.join();
+    walker.join();
+    let stopped = stopped?;
+    let divergence = stopped.divergence().map(str::to_owned);
+    match (stopped.close(&disk), divergence) {
+        (Err(HostError::Stopped(_)), Some(evidence)) => {
+            Err(NodeError::Stopped(diverged(&disk, &evidence)))
+        }
+        (closed, _) => Ok(closed?),
+    }
+}
+
+/// Opens the directories of the node's partitions, and tells the peers which disk they are on.
+fn open_plane(member: &Member<RealDisk>, node: &Node) -> Result<Plane<RealDisk>, NodeError> {
+    let mut fresh = [0; 16];
+    clock::fill_random(&mut fresh).map_err(NodeError::Random)?;
+    // Zero means "no disk".
+    let fresh = VolumeId(u128::from_le_bytes(fresh).max(1));
+    let plane = member.open_partitions(fresh)?;
+    let volume = plane.volume().volume;
+    node.peers().present(true, |me| me.volume = volume.0);
+    Ok(plane)
+}
+
+/// Warns if an existing member gets a new volume, because the partitions of the old one have no copy here.
+fn warn_of_new_volume(plane: &Plane<RealDisk>, last: LogId) {
+    // The first entry is the configuration that formed the cluster.
+    if plane.is_new() && last.index > Index(1) {
+        tracing::warn!(
+            "the data directory has entries up to {last} but no data plane (the directory \
+             `data`): this node continues with the new volume {}. Partitions on its previous \
+             volume stay assigned to that volume and have no copy here. If you still have the \
+             old `data` directory, stop this node, put it back in place of the new one, and \
+             start again",
+            plane.volume().volume
+        );
+    }
+}

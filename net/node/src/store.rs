@@ -1,0 +1,112 @@
+//! Proposals to the metadata group and reads of its local replica, without access control.
+//!
+//! The node's own tasks use these functions directly. Requests of clients reach them through the service layer.
+
+use crate::error::Error;
+use crate::node::{Node, Phase, Published};
+pub use crate::reading::reading;
+use bytes::Bytes;
+use holdfast_consensus::LogId;
+use holdfast_consensus::message::Outcome;
+use holdfast_fsm::{Answer, Command, View};
+use std::time::Duration;
+
+/// Longest timeout that a caller may ask for.
+const TIMEOUT_MAX: Duration = Duration::from_secs(300);
+
+/// The timeout that applies to a request that asked for `timeout_ms`.
+pub fn timeout(node: &Node, timeout_ms: Option<u64>) -> Duration {
+    timeout_ms.map_or(node.config().write_timeout, Duration::from_millis).min(TIMEOUT_MAX)
+}
+
+/// Validates and proposes a command. Returns its entry and its response.
+pub async fn propose(
+    node: &Node,
+    command: &Command,
+    timeout_ms: Option<u64>,
+) -> Result<(LogId, Answer), Error> {
+    command.validate().map_err(Error::broken)?;
+    let (at, result) = submit(node, encode(node, command)?, timeout_ms).await?;
+    match Answer::decode(&result) {
+        Ok(answer) => Ok((at, answer)),
+        Err(e) => Err(Error::internal(format!("cannot decode the response to entry {at}: {e}"))),
+    }
+}
+
+/// Encodes a command with a new request id.
+pub(crate) fn encode(node: &Node, command: &Command) -> Result<Bytes, Error> {
+    command.encode_unique(None, node.request_id()).map_err(|e| Error::invalid(e.to_string()))
+}
+
+/// Proposes an encoded command. Returns its entry and its encoded response.
+pub async fn submit(
+    node: &Node,
+    command: Bytes,
+    timeout_ms: Option<u64>,
+) -> Result<(LogId, Bytes), Error> {
+    require_serving(node)?;
+    node.may_propose(&command).map_err(Error::older_member)?;
+    committed(node, node.propose(command, timeout(node, timeout_ms)).await)
+}
+
+/// The entry and the encoded response of a proposal, or the reason why it failed.
+pub fn committed(node: &Node, outcome: Outcome) -> Result<(LogId, Bytes), Error> {
+    match outcome {
+        Outcome::Committed { at, result } => Ok((at, result)),
+        other => Err(Error::from_outcome(other, true, &node.published())),
+    }
+}
+
+/// Fails immediately on a node that is fenced, has no cluster or is still opening its files. Waiting for the timeout
+/// would not help the caller, and another node can serve it now.
+pub fn require_serving(node: &Node) -> Result<(), Error> {
+    // A client that tries several nodes needs to know which one responded.
+    let named = |why| Err(Error::not_ready(format!("{}: {why}", node.config().name)));
+    why_not_serving(&node.published()).map_or(Ok(()), named)
+}
+
+fn why_not_serving(published: &Published) -> Option<String> {
+    match &published.phase {
+        Phase::Waiting(why) => {
+            return Some(format!("this node belongs to no cluster ({why}); ask another node"));
+        }
+        Phase::Starting => {
+            return Some("this node is opening its files; ask another node".to_owned());
+        }
+        Phase::Running | Phase::Stopping | Phase::Stopped(_) => {}
+    }
+    let held = published.replica.as_ref()?.held.as_ref()?;
+    Some(format!("this member is fenced: {held}; ask another node"))
+}
+
+/// The view, once it includes everything that was committed before this call.
+pub async fn newest_view(node: &Node, timeout_ms: Option<u64>) -> Result<View, Error> {
+    require_serving(node)?;
+    match node.barrier(timeout(node, timeout_ms)).await {
+        Outcome::Ready { .. } => open_view(node, true),
+        other => Err(Error::from_outcome(other, false, &node.published())),
+    }
+}
+
+/// The view, if this node serves local reads or the read follows a barrier.
+pub fn open_view(node: &Node, after_barrier: bool) -> Result<View, Error> {
+    let published = node.published();
+    match node.view() {
+        Some(view) if after_barrier || published.serves_reads() => Ok(view.clone()),
+        _ => Err(Error::not_ready(published.not_ready().unwrap_or_default())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_is_starting_or_has_no_cluster_does_not_serve() {
+        let published = |phase| Published::of(phase, None, false);
+        let why = why_not_serving(&published(Phase::Starting)).expect("refused");
+        assert!(why.contains("opening its files"), "{why}");
+        assert!(why_not_serving(&published(Phase::Waiting("n2".into()))).is_some());
+        assert_eq!(why_not_serving(&published(Phase::Running)), None);
+    }
+}

@@ -1,0 +1,152 @@
+//! Runs the duties of `holdfast-controller`: observes the node, steps a duty and performs its action.
+
+use crate::group::Group;
+use crate::node::observe::{observe, observe_metadata};
+use crate::node::{Node, Phase, RealStore};
+use futures_util::StreamExt;
+use holdfast_consensus::message::Outcome;
+use holdfast_controller::{Action, Context, Duty, Event, Notice, Observation};
+use holdfast_controller::{Proposal, Reply};
+use holdfast_fsm::View;
+use holdfast_host::internal::Said;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Runs work that may wait for the disk. The async threads serve the peers and must not block.
+/// Returns `None` if the runtime is shutting down.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(value) => Some(value),
+        Err(ended) if ended.is_panic() => std::panic::resume_unwind(ended.into_panic()),
+        Err(_) => None,
+    }
+}
+
+/// The Raft group that a duty runs in.
+#[derive(Clone)]
+struct Target {
+    node: Arc<Node>,
+    /// `None` for the metadata group.
+    group: Option<Group<RealStore>>,
+}
+
+impl Target {
+    fn has_stopped(&self) -> bool {
+        match &self.group {
+            Some(group) => group.status().stopped.is_some(),
+            None => matches!(self.node.published().phase, Phase::Stopping | Phase::Stopped(_)),
+        }
+    }
+
+    fn observe(&self) -> Option<(Observation, &View)> {
+        match &self.group {
+            Some(group) => Some((observe(&self.node, &group.status().replica), group.view())),
+            None => observe_metadata(&self.node).zip(self.node.view()),
+        }
+    }
+
+    async fn barrier(&self, timeout: Duration) -> Outcome {
+        match &self.group {
+            Some(group) => group.barrier(timeout).await,
+            None => self.node.barrier(timeout).await,
+        }
+    }
+
+    async fn propose(&self, proposal: Proposal, timeout: Duration) -> Reply {
+        let command = proposal.encode(self.node.request_id()).map_err(|why| {
+            tracing::error!("a background task cannot encode its entry: {why}");
+            why.to_string()
+        })?;
+        let outcome = match &self.group {
+            Some(group) => group.propose_unique(command, timeout).await,
+            None => {
+                self.node.may_propose(&command).map_err(|older| older.to_string())?;
+                self.node.propose(command, timeout).await
+            }
+        };
+        let Outcome::Committed { result, .. } = outcome else {
+            tracing::debug!("a background task failed to commit an entry, will retry: {outcome:?}");
+            return Err(format!("an entry was not committed: {outcome:?}"));
+        };
+        Ok(result)
+    }
+}
+
+/// Runs one duty.
+pub(crate) struct Runner<D: Duty> {
+    target: Target,
+    /// Absent while a step is running.
+    duty: Option<D>,
+    event: Event<D::Response>,
+    rate_limit: Said,
+}
+
+impl<D: Duty<Request: Send, Response: Send> + Send + 'static> Runner<D> {
+    /// Runs `duty` in the metadata group.
+    pub(crate) fn new(node: &Arc<Node>, duty: D) -> Self {
+        let target = Target { node: Arc::clone(node), group: None };
+        Self { target, duty: Some(duty), event: Event::Timer, rate_limit: Said::default() }
+    }
+
+    /// Runs the duty in this group instead.
+    pub(crate) fn in_group(mut self, group: &Group<RealStore>) -> Self {
+        self.target.group = Some(group.clone());
+        self
+    }
+
+    /// Runs the duty until it has a request, to which the caller must [respond](Self::respond).
+    /// Returns `None` once the group has stopped.
+    pub(crate) async fn run(&mut self) -> Option<D::Request> {
+        let timeout = Duration::from_micros(D::TIMEOUT);
+        while !self.target.has_stopped() {
+            match self.step().await? {
+                Action::Wait(pause) => tokio::time::sleep(Duration::from_micros(pause)).await,
+                Action::Barrier => {
+                    if let Outcome::Ready { .. } = self.target.barrier(timeout).await {
+                        self.event = Event::Confirmed;
+                    }
+                }
+                Action::Propose(proposals) => {
+                    let calls = proposals.into_iter().map(|it| self.target.propose(it, timeout));
+                    let calls = futures_util::stream::iter(calls.collect::<Vec<_>>());
+                    self.event = Event::Proposed(calls.buffered(D::IN_FLIGHT).collect().await);
+                }
+                Action::Request(request) => return Some(request),
+            }
+        }
+        None
+    }
+
+    pub(crate) fn respond(&mut self, response: D::Response) {
+        self.event = Event::Response(response);
+    }
+
+    async fn step(&mut self) -> Option<Action<D::Request>> {
+        let (target, mut duty) = (self.target.clone(), self.duty.take()?);
+        let event = std::mem::replace(&mut self.event, Event::Timer);
+        let step = blocking(move || {
+            let Some((observed, view)) = target.observe() else {
+                return (duty, Ok(Action::Wait(D::POLL)), Vec::new());
+            };
+            let mut cx = Context { observed: &observed, view, notices: Vec::new() };
+            let action = duty.step(event, &mut cx);
+            (duty, action, cx.notices)
+        });
+        let (duty, action, notices) = step.await?;
+        self.duty = Some(duty);
+        for notice in notices {
+            match notice {
+                Notice::Info(text) => tracing::info!("{text}"),
+                Notice::Persistent { subject, text } if !self.rate_limit.is_due(subject, &text) => {
+                }
+                Notice::Warning(text) | Notice::Persistent { text, .. } => tracing::warn!("{text}"),
+            }
+        }
+        Some(action.unwrap_or_else(|why| {
+            tracing::debug!("a background task cannot read the store, will retry: {why}");
+            Action::Wait(D::POLL)
+        }))
+    }
+}

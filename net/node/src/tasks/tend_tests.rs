@@ -1,0 +1,158 @@
+//! Automatic replacement on real nodes. Only the passing of time is simulated.
+
+use super::*;
+use crate::config::Settings;
+use crate::node::rules::{Rules, replace_key};
+use crate::startup::Running;
+use holdfast_consensus::replica::ReplicaStatus;
+use holdfast_consensus::{MemberId, Micros};
+use holdfast_controller::records::Codec;
+use holdfast_controller::{Context, Event, Step};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::time::Instant;
+use tokio::net::TcpListener;
+use tokio::runtime::{Builder, Runtime};
+
+const DEADLINE: Duration = Duration::from_secs(60);
+const SILENCE_S: u64 = 600;
+const HOUR_MS: u64 = 3_600_000;
+
+/// The duty with an altered observation: after its first step, `lost` has been silent for long enough.
+struct FastForward {
+    duty: AutoMembership,
+    lost: MemberId,
+    skipped: Micros,
+    wall_skipped_ms: u64,
+}
+
+impl Duty for FastForward {
+    type Request = Request;
+    type Response = ();
+    const POLL: Micros = AutoMembership::POLL;
+
+    fn step(&mut self, event: Event<()>, cx: &mut Context<'_>) -> Step<Request> {
+        let mut observed = cx.observed.clone();
+        observed.now += std::mem::replace(&mut self.skipped, SILENCE_S * 1_000_000);
+        observed.wall_ms += self.wall_skipped_ms;
+        let lost = observed.progress.iter_mut().filter(|peer| peer.member == self.lost);
+        lost.for_each(|peer| peer.silent = None);
+        let mut cx = Context { observed: &observed, view: cx.view, notices: Vec::new() };
+        self.duty.step(event, &mut cx)
+    }
+}
+
+/// A node with threads of its own, so that its connections end with it.
+struct Machine {
+    running: Running,
+    peer: SocketAddr,
+    runtime: Runtime,
+}
+
+impl Machine {
+    /// Starts an empty node: the first one, or one that knows where that is.
+    fn start(dir: &Path, name: &str, first: Option<&Self>) -> Self {
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        let runtime = runtime.expect("a runtime");
+        let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)));
+        let listener = listener.expect("a free port");
+        let peer = listener.local_addr().expect("bound");
+        let (state, n1) = first.map_or(("new", peer), |first| ("existing", first.peer));
+        // The test speaks to the first node, which must not lose its lead on a busy machine.
+        let text = format!(
+            "name = '{name}'\npeer_addr = '{peer}'\ncluster_state = '{state}'\nsegment_bytes = 65536\n\
+             election_min_ms = 600\ninitial_members = [{{ name = 'n1', peer = '{n1}' }}]"
+        );
+        let settings: Settings = toml::from_str(&text).expect("settings");
+        let home = tempfile::tempdir_in(dir).expect("a directory").keep();
+        let config = Settings { data_dir: Some(home), ..settings }.validate().expect("valid");
+        let running = runtime
+            .block_on(async { crate::node::Node::builder(config).start(listener) })
+            .expect("started");
+        Self { running, peer, runtime }
+    }
+
+    fn member(&self) -> MemberId {
+        self.running.node.member()
+    }
+
+    fn end(self) {
+        self.running.node.stop();
+        self.runtime.block_on(self.running.join()).expect("an orderly end");
+    }
+
+    fn replica(&self) -> ReplicaStatus {
+        until(|| self.running.node.published().replica.clone())
+    }
+
+    fn fulfil(&self, request: &MembershipRequest) {
+        until(|| {
+            let end = self.runtime.block_on(self.running.node.fulfil(request.clone(), TIMEOUT));
+            matches!(end, MembershipOutcome::Done { .. }).then_some(())
+        });
+    }
+
+    /// Returns the change that a fresh instance of the duty requests in its first poll.
+    fn change(&self, lost: MemberId, wall_skipped_ms: u64) -> Option<Change> {
+        let duty =
+            FastForward { duty: AutoMembership::default(), lost, skipped: 0, wall_skipped_ms };
+        let mut runner = Runner::new(&self.running.node, duty);
+        self.runtime.block_on(runner.run());
+        runner.respond(());
+        match self.runtime.block_on(runner.run()).expect("the node runs") {
+            Request::Change(change) => Some(change),
+            Request::PreferLeaders(_) => None,
+        }
+    }
+}
+
+fn until<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
+    let begun = Instant::now();
+    loop {
+        if let Some(value) = attempt() {
+            return value;
+        }
+        assert!(begun.elapsed() < DEADLINE, "not within {DEADLINE:?}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+#[test]
+fn a_lost_member_is_replaced_by_itself_and_a_second_one_within_the_hour_only_on_request() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let n1 = Machine::start(dir.path(), "n1", None);
+    let empty = |name| Machine::start(dir.path(), name, Some(&n1));
+    let [n2, n3] = ["n2", "n3"].map(|name| {
+        let machine = empty(name);
+        n1.fulfil(&MembershipRequest::Join { name: name.into(), votes: true });
+        machine
+    });
+    let node = &n1.running.node;
+    let rules = Rules { replace_after_s: Some(SILENCE_S), ..Rules::default() }.encode();
+    assert!(n1.runtime.block_on(replace_key(node, Rules::KEY.into(), None, rules.into())));
+    let is_connected =
+        |member| node.peers().acquaintances().get(&member).is_some_and(|peer| peer.connections > 0);
+
+    let (lost, new_n3) = (n3.member(), empty("n3"));
+    until(|| is_connected(new_n3.member()).then_some(()));
+    assert_eq!(n1.change(lost, 0), None, "it is silent, but still running");
+    n3.end();
+    until(|| {
+        if let Some(change) = n1.change(lost, 0) {
+            n1.runtime.block_on(pursue(node, change, &Said::default()));
+        }
+        let members = n1.replica().membership;
+        (members.is_voter(new_n3.member()) && !members.is_voter(lost)).then_some(())
+    });
+
+    let (lost, new_n2) = (n2.member(), empty("n2"));
+    until(|| is_connected(new_n2.member()).then_some(()));
+    n2.end();
+    until(|| (!is_connected(lost) && n1.replica().membership.outgoing.is_empty()).then_some(()));
+    assert_eq!(n1.change(lost, 0), None, "another member was replaced within the hour");
+    // Only the record of the first replacement prevented it.
+    let later = until(|| n1.change(lost, HOUR_MS));
+    assert_eq!(later, Change::Replace { name: "n2".into(), lost });
+    n1.fulfil(&MembershipRequest::Replace { name: "n2".into(), by: "n2".into() });
+    [new_n2, new_n3, n1].into_iter().for_each(Machine::end);
+}

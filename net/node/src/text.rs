@@ -1,0 +1,111 @@
+//! Text files as editors save them, and words that people misspell.
+
+use std::io::Read;
+use std::path::Path;
+
+/// Largest configuration or secret file.
+const FILE_MAX: u64 = 1 << 20;
+
+/// The remedy where something else stands in the place of a number.
+pub(crate) const WHOLE_NUMBER: &str = "expected a whole number without a sign, a unit or quotes";
+
+/// Words that are less alike than this have nothing to do with each other.
+const ALIKE: f64 = 0.75;
+
+/// The text of a file: UTF-8 with or without a byte order mark, or UTF-16 with one, as some editors on
+/// Windows save it.
+///
+/// # Errors
+/// Why it cannot be read, with the remedy.
+pub fn read_text(path: &Path) -> Result<String, String> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)
+        .and_then(|file| file.take(FILE_MAX + 1).read_to_end(&mut bytes))
+        .map_err(|e| format!("cannot read {}: {e}", path.display()))?;
+    if bytes.len() as u64 > FILE_MAX {
+        return Err(format!("{} is larger than 1 MiB; check the path", path.display()));
+    }
+    // Concatenating files leaves their byte order marks at the start of a line.
+    decode(&bytes)
+        .map(|text| text.replace("\n\u{feff}", "\n"))
+        .ok_or_else(|| format!("{} is not UTF-8 text; save it as UTF-8", path.display()))
+}
+
+/// Decodes UTF-8, or UTF-16 with a byte order mark. The mark is removed.
+pub fn decode(bytes: &[u8]) -> Option<String> {
+    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        let (pairs, odd) = rest.as_chunks::<2>();
+        let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
+        String::from_utf16(&units).ok().filter(|_| odd.is_empty())
+    };
+    match bytes {
+        [0xef, 0xbb, 0xbf, rest @ ..] => std::str::from_utf8(rest).ok().map(str::to_owned),
+        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
+        _ => std::str::from_utf8(bytes).ok().map(str::to_owned),
+    }
+}
+
+/// The one of `known` that somebody may have meant by `word`.
+pub(crate) fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let plain = word.to_ascii_lowercase().replace('-', "_");
+    let likeness = |key: &str| {
+        // Whoever leaves words out means the key that has them all.
+        let whole = plain.split('_').all(|part| key.split('_').any(|word| word == part));
+        if whole { 1.0 } else { strsim::jaro_winkler(&plain, key) }
+    };
+    let rated = known.into_iter().map(|key| (likeness(key), key));
+    rated.filter(|(likeness, _)| *likeness >= ALIKE).max_by(|a, b| a.0.total_cmp(&b.0)).map(|b| b.1)
+}
+
+/// The value of one variable without what a file or a shell left around it: blanks, line ends, a byte
+/// order mark, and one pair of quotes, which it also tells of.
+pub fn tidy(text: &str) -> (&str, bool) {
+    let trim = |c: char| c.is_whitespace() || c.is_control() || c == '\u{feff}';
+    let text = text.trim_matches(trim);
+    let inner = ['"', '\''].iter().find_map(|q| text.strip_prefix(*q)?.strip_suffix(*q));
+    (inner.unwrap_or(text).trim_matches(trim), inner.is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::KEYS;
+
+    #[test]
+    fn what_editors_save_is_the_same_text() {
+        let text = "name = 'n1'\r\n";
+        let wide =
+            |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<_>>();
+        let cases = [
+            text.as_bytes().to_vec(),
+            [&b"\xef\xbb\xbf"[..], text.as_bytes()].concat(),
+            [&b"\xff\xfe"[..], &wide(u16::to_le_bytes)[..]].concat(),
+            [&b"\xfe\xff"[..], &wide(u16::to_be_bytes)[..]].concat(),
+        ];
+        for bytes in cases {
+            assert_eq!(decode(&bytes).as_deref(), Some(text), "{bytes:02x?}");
+        }
+        assert_eq!(decode(b"caf\xe9"), None, "a legacy code page is not guessed");
+        assert_eq!(decode(b"\xff\xfea"), None, "cut short");
+    }
+
+    #[test]
+    fn a_slip_leads_to_the_key_that_was_meant() {
+        let meant = |word| nearest(word, KEYS.iter().copied());
+        for (word, key) in [
+            ("heart_beat_ms", "heartbeat_ms"),
+            ("heartbeat", "heartbeat_ms"),
+            ("data-dir", "data_dir"),
+            ("DATADIR", "data_dir"),
+            ("initial_member", "initial_members"),
+            ("members", "initial_members"),
+            ("token_file", "peer_token_file"),
+            ("loglevel", "log"),
+        ] {
+            assert_eq!(meant(word), Some(key), "{word}");
+        }
+        assert_eq!(meant("version"), None);
+        assert_eq!(meant("build_date"), None);
+    }
+}

@@ -1,0 +1,59 @@
+//! Replaces the module in a build without the `traces` feature. A configuration that asks for traces is rejected.
+
+mod table;
+
+pub use table::TracesTable;
+
+use holdfast_consensus::job::Call;
+use holdfast_consensus::message::Outcome;
+use holdfast_host::config::{ConfigError, wrong};
+use holdfast_host::internal::Steps;
+use hyper::{HeaderMap, Method, StatusCode};
+use std::convert::Infallible;
+use std::sync::{Arc, OnceLock};
+
+pub(crate) enum Traces {}
+pub(crate) enum Followed {}
+
+pub struct Asked {
+    pub(crate) steps: Arc<OnceLock<Steps>>,
+    never: Infallible,
+}
+
+pub(crate) fn check(table: &TracesTable) -> Result<TracesTable, ConfigError> {
+    if table.endpoint.as_ref().is_some_and(|endpoint| !endpoint.trim().is_empty()) {
+        let why = "is set, but this node was built without the `traces` feature; remove it, or use a full build";
+        return Err(wrong("traces.endpoint", why));
+    }
+    Ok(TracesTable::default())
+}
+
+pub fn start(_: &TracesTable, _node: &str) -> Result<Option<Traces>, String> {
+    Ok(None)
+}
+
+pub(crate) fn follow(_: &Method, _route: &'static str, _: &HeaderMap) -> Option<Followed> {
+    None
+}
+
+pub(crate) fn call(_: &Call) -> Option<Asked> {
+    None
+}
+
+impl Traces {
+    pub async fn end(self) {
+        match self {}
+    }
+}
+
+impl Followed {
+    pub async fn until<T>(self, _: impl Future<Output = T>, _: fn(&T) -> StatusCode) -> T {
+        match self {}
+    }
+}
+
+impl Asked {
+    pub fn end(self, _: &Outcome) {
+        match self.never {}
+    }
+}

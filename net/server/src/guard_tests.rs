@@ -1,0 +1,538 @@
+//! Every route with no credentials, with too few rights and with enough, at a node that runs.
+
+mod protocols;
+
+use crate::Server;
+use crate::http::routes::{Access, ROUTES, Right, Route};
+use crate::http::{ApiError, guard};
+use bytes::Bytes;
+use holdfast_client::{Error, Level, Options};
+use holdfast_host::peer::auth::Token;
+use holdfast_node::auth::Shown;
+use holdfast_node::auth::caller::{Origin, Who};
+use holdfast_node::auth::door::Note;
+use holdfast_node::auth::grants::Grant;
+use holdfast_node::auth::records::Strangers;
+use holdfast_node::client::{Answer, Client, once_as};
+use holdfast_node::config::{Config, Settings};
+use holdfast_node::node::Node;
+use holdfast_node::startup::Running;
+use holdfast_service::users::change::{self, NewUser};
+use holdfast_service::{Credentials, Need};
+use hyper::{Method, StatusCode};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+use tempfile::TempDir;
+use tokio::net::TcpListener;
+use tokio::sync::oneshot;
+
+const WITHIN: Duration = Duration::from_secs(20);
+
+/// A cluster of one that is new, and would listen for others.
+struct Alone {
+    node: Arc<Node>,
+    endpoint: String,
+    dir: TempDir,
+    running: Running,
+    _server: oneshot::Sender<()>,
+}
+
+impl Alone {
+    async fn start() -> Self {
+        let alone = Self::begin().await;
+        alone.until(|alone| alone.node.published().not_ready().is_none()).await;
+        alone
+    }
+
+    /// Starts the node, which has yet to find out what is committed.
+    async fn begin() -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        let text = "name = 'n1'\nhttp_addr = '0.0.0.0:7600'\ncluster_state = 'new'\nsegment_bytes = 65536\n\
+             initial_members = [{ name = 'n1', peer = '127.0.0.1:0' }]";
+        let settings: Settings = toml::from_str(text).expect("settings");
+        let settings = Settings { data_dir: Some(dir.path().join("n1")), ..settings };
+        let token = Token::parse("a token that has 32 characters or more").ok();
+        let config = Config { token, ..settings.validate().expect("valid") };
+        let listener =
+            || async { TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port") };
+        let running = Node::builder(config).start(listener().await).expect("started");
+        let node = Arc::clone(&running.node);
+        let listener = listener().await;
+        let endpoint = format!("http://{}", listener.local_addr().expect("bound"));
+        let (server, stop) = oneshot::channel();
+        tokio::spawn(Server::of(listener, &node, 16).run(stop));
+        Self { node, endpoint, dir, running, _server: server }
+    }
+
+    async fn until(&self, is_so: impl Fn(&Self) -> bool) {
+        let wait = async {
+            while !is_so(self) {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(WITHIN, wait).await.expect("in time");
+    }
+
+    /// Makes a user with these grants, and returns its token.
+    async fn user(&self, name: &str, grants: &[&str]) -> String {
+        let administrator = grants == ["admin:cluster"];
+        let grants: Vec<Grant> = grants.iter().map(|text| text.parse().expect("a grant")).collect();
+        change::set_role(&self.node, name, &grants, None).await.expect("a role");
+        let (name, roles) = (name.to_owned(), vec![name.to_owned()]);
+        let new = NewUser { name: name.clone(), password: None, roles, administrator };
+        change::add_user(&self.node, new).await.expect("a user");
+        let made =
+            change::add_token(&self.node, &name, None, String::new()).await.expect("a token");
+        made.token
+    }
+
+    async fn ask(&self, token: Option<&str>, method: &Method, path: &str, body: &str) -> Answer {
+        let mut client = Client::connect(&self.endpoint).await.expect("connected");
+        client.shown = token.map(|token| format!("Bearer {token}"));
+        let body = Bytes::from(body.to_owned());
+        client.request(method.clone(), path, body, WITHIN).await.expect("an answer")
+    }
+
+    async fn stop(self) {
+        self.node.stop();
+        self.running.join().await.expect("an orderly stop");
+        drop(self.dir);
+    }
+}
+
+/// Grants that are just too few for a right, and just enough.
+fn grants(right: Right) -> Option<(&'static str, &'static str)> {
+    Some(match right {
+        Right::Open | Right::Named | Right::User => return None,
+        Right::Key(Access::Read) => ("admin:topics:*", "read:keys:*"),
+        Right::Key(_) => ("read:keys:*", "write:keys:*"),
+        Right::Topic(Access::Read) => ("admin:keys:*", "read:topics:*"),
+        Right::Topic(Access::Write) => ("read:topics:*", "write:topics:*"),
+        Right::Topic(Access::Admin) => ("write:topics:*", "admin:topics:*"),
+        Right::Cluster(Access::Read) => ("admin:keys:*", "read:cluster"),
+        Right::Cluster(_) | Right::Administrator => ("read:cluster", "admin:cluster"),
+    })
+}
+
+fn path(route: &Route) -> String {
+    let path = route.path.replace("{*key}", "a/b").replace("{name}", "nobody");
+    let path = path.replace("{partition}", "0");
+    let path = path.replace("{version}", "1").replace("{topic}", "there");
+    let path = path.replace("{consumer}", "reader");
+    path.replace("{id}", "0123456789abcdef").replace("{verb}", "sing")
+}
+
+#[tokio::test]
+async fn every_route_asks_for_the_right_that_its_table_states() {
+    let alone = Alone::start().await;
+    let mut tokens = std::collections::BTreeMap::new();
+    // The first one must be an administrator.
+    let all = [
+        "admin:cluster",
+        "admin:topics:*",
+        "admin:keys:*",
+        "read:cluster",
+        "read:keys:*",
+        "write:keys:*",
+        "read:topics:*",
+        "write:topics:*",
+    ];
+    for (number, grant) in all.into_iter().enumerate() {
+        tokens.insert(grant, alone.user(&format!("u{number}"), &[grant]).await);
+    }
+    for route in ROUTES {
+        let (path, what) = (path(route), format!("{} {}", route.method, route.path));
+        let stranger = alone.ask(None, &route.method, &path, "{}").await;
+        let is_open = route.right == Right::Open;
+        assert_eq!(stranger.status != StatusCode::UNAUTHORIZED, is_open, "{what}");
+        let unknown = alone.ask(Some("hf_0"), &route.method, &path, "{}").await;
+        assert_eq!(unknown.status != StatusCode::UNAUTHORIZED, is_open, "{what}");
+        let Some((few, enough)) = grants(route.right) else { continue };
+        let few = alone.ask(Some(&tokens[few]), &route.method, &path, "{}").await;
+        assert_eq!(few.status, StatusCode::FORBIDDEN, "{what}");
+        let enough = alone.ask(Some(&tokens[enough]), &route.method, &path, "{}").await;
+        let refused = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN];
+        assert!(!refused.contains(&enough.status), "{what}: {}", enough.status);
+    }
+    alone.stop().await;
+}
+
+#[tokio::test]
+async fn a_grant_for_a_consumer_moves_its_cursor_and_appends_nothing() {
+    let alone = Alone::start().await;
+    let admin = alone.user("admin", &["admin:cluster"]).await;
+    let writer = alone.user("writer", &["write:streams:app-*"]).await;
+    let reader = alone.user("reader", &["read:streams:app-a", "write:streams:app-a/mine"]).await;
+    let other = alone.user("other", &["admin:topics:*", "admin:keys:*", "read:cluster"]).await;
+    let (event, done) = (r#"{"events":[{"value":"e"}]}"#, r#"{"through":1}"#);
+    for (method, path, body, refused, allowed) in [
+        (Method::PUT, "other", "{}", &writer, &admin),
+        (Method::PUT, "app-a", "{}", &reader, &writer),
+        (Method::POST, "app-a/events", event, &reader, &writer),
+        (Method::GET, "app-a/events", "", &other, &reader),
+        (Method::GET, "app-a", "", &other, &reader),
+        (Method::POST, "app-a/consumers/mine", done, &other, &reader),
+        (Method::POST, "app-a/consumers/theirs", done, &reader, &writer),
+        (Method::DELETE, "app-a/consumers/theirs", "", &reader, &writer),
+        (Method::PATCH, "app-a", r#"{"retention_ms":1}"#, &writer, &admin),
+        (Method::DELETE, "app-a", "", &writer, &admin),
+    ] {
+        let path = format!("/v1/streams/{path}");
+        let status = async |token: &str| alone.ask(Some(token), &method, &path, body).await.status;
+        assert_eq!(status(refused).await, StatusCode::FORBIDDEN, "{method} {path}");
+        assert!(status(allowed).await.is_success(), "{method} {path}");
+    }
+    let listed = alone.ask(Some(&writer), &Method::GET, "/v1/streams?limit=1", "").await.json();
+    assert!(listed["streams"] == serde_json::json!([]) && listed["next"].is_null(), "{listed}");
+    alone.stop().await;
+}
+
+#[tokio::test]
+async fn what_a_body_names_is_judged_one_by_one_and_lists_show_no_more() {
+    let alone = Alone::start().await;
+    let admin = alone.user("admin", &["admin:cluster"]).await;
+    let bob = alone.user("bob", &["write:keys:app/*", "write:topics:app-*"]).await;
+    let ask = async |token: &str, method: &Method, path: &str, body: &str| {
+        alone.ask(Some(token), method, path, body).await
+    };
+    let (get, post) = (&Method::GET, &Method::POST);
+    for name in ["app-a", "other"] {
+        let body = format!("{{\"name\":\"{name}\",\"partitions\":1}}");
+        let made = ask(&bob, post, "/v1/topics", &body).await.status;
+        assert_eq!(made == StatusCode::FORBIDDEN, name == "other");
+        ask(&admin, post, "/v1/topics", &body).await;
+    }
+    let listed = ask(&bob, get, "/v1/topics", "").await.json();
+    assert_eq!(listed["topics"].as_array().map(Vec::len), Some(1), "{listed}");
+    let writes = r#"{"writes":[{"put":{"key":"app/a","value":"1"}},{"put":{"key":"b","value":"1"}},
+        {"put":{"key":"_holdfast/members","value":"{}"}},{"delete_topic":{"name":"app-a"}}]}"#;
+    let outcomes = ask(&bob, post, "/v1/batch", writes).await.json();
+    let statuses = [0, 1, 2, 3].map(|at| outcomes["outcomes"][at]["status"].as_u64());
+    assert_eq!(statuses, [Some(200), Some(403), Some(403), Some(403)], "{outcomes}");
+    // Of a transaction every part is judged, also of the branch that is not taken, and nothing of it is done.
+    let part = r#"{"put":{"key":"app/b","value":"1"}}"#;
+    for (status, txn) in [
+        (200, format!(r#"{{"then":[{part}]}}"#)),
+        (403, format!(r#"{{"then":[{part},{{"delete":{{"key":"b"}}}}]}}"#)),
+        (403, format!(r#"{{"then":[{part}],"else":[{{"get":{{"key":"b"}}}}]}}"#)),
+        (403, format!(r#"{{"then":[{part}],"else":[{{"renew":{{"key":"b","ttl_ms":1}}}}]}}"#)),
+        (403, format!(r#"{{"compare":[{{"key":"b","absent":true}}],"then":[{part}]}}"#)),
+        (403, format!(r#"{{"compare":[{{"topic":"other","incarnation":1}}],"then":[{part}]}}"#)),
+        (403, r#"{"then":[{"put":{"key":"_holdfast/members","value":"{}"}}]}"#.to_owned()),
+    ] {
+        let answer = ask(&bob, post, "/v1/txn", &txn).await;
+        assert_eq!(answer.status, status, "{txn}: {}", answer.json());
+    }
+    let rows = ask(&admin, &Method::PUT, "/v1/kv/_holdfast/ttl/of/a", "x").await;
+    assert_eq!(rows.status, StatusCode::FORBIDDEN, "the cluster's own, whoever asks");
+    assert_eq!(ask(&bob, get, "/v1/kv", "").await.status, StatusCode::FORBIDDEN);
+    assert_eq!(ask(&bob, get, "/v1/kv?prefix=app/", "").await.json()["keys"][0]["key"], "app/a");
+    let of_n1 = r#"{"instance":"a","address":"b"}"#;
+    for (method, path) in
+        [(get, "/v1/remotes"), (get, "/v1/brokers"), (&Method::PUT, "/v1/brokers/n1")]
+    {
+        assert_eq!(ask(&bob, method, path, of_n1).await.status, StatusCode::FORBIDDEN, "{path}");
+    }
+    let broker = alone.user("broker", &["write:topics:*"]).await;
+    assert_eq!(
+        ask(&broker, &Method::PUT, "/v1/brokers/n1", of_n1).await.status,
+        StatusCode::CREATED
+    );
+    let gone = r#"{"kind":"topic","name":"other","incarnation":1}"#;
+    assert_eq!(ask(&bob, post, "/v1/confirm", gone).await.status, StatusCode::FORBIDDEN);
+    alone.stop().await;
+}
+
+#[tokio::test]
+async fn a_link_is_shown_to_whoever_may_see_both_of_its_topics() {
+    let alone = Alone::start().await;
+    let admin = alone.user("admin", &["admin:cluster"]).await;
+    let bob = alone.user("bob", &["admin:topics:app-*"]).await;
+    for name in ["app-a", "app-b", "app-c", "aaa", "other"] {
+        let body = format!(r#"{{"name":"{name}","partitions":1}}"#);
+        alone.ask(Some(&admin), &Method::POST, "/v1/topics", &body).await;
+    }
+    for (child, parent) in [("aaa", "app-a"), ("app-b", "other"), ("app-c", "app-a")] {
+        let (path, body) = (format!("/v1/links/{child}"), format!(r#"{{"parent":"{parent}"}}"#));
+        assert_eq!(alone.ask(Some(&admin), &Method::PUT, &path, &body).await.status, 201);
+    }
+    let get = async |path: &str| alone.ask(Some(&bob), &Method::GET, path, "").await;
+    let page = get("/v1/links?limit=1").await.json();
+    assert_eq!([&page["links"][0]["child"], &page["next"]], ["app-c"; 2], "{page}");
+    for (child, status) in [("aaa", 403), ("app-b", 404), ("app-c", 200)] {
+        assert_eq!(get(&format!("/v1/links/{child}")).await.status, status, "{child}");
+    }
+    alone.stop().await;
+}
+
+#[tokio::test]
+async fn users_and_their_hashes_are_out_of_reach_by_every_way() {
+    let alone = Alone::start().await;
+    let admin = alone.user("admin", &["admin:cluster"]).await;
+    let all = alone.user("all", &["admin:keys:*"]).await;
+    alone.ask(Some(&admin), &Method::PUT, "/v1/kv/zoo", "1").await;
+    for path in [
+        "/v1/kv/_holdfast/access/state",
+        "/v1/kv?prefix=_holdfast/",
+        "/v1/kv?prefix=_holdfast/access/users",
+        "/v1/export",
+    ] {
+        assert_eq!(
+            alone.ask(Some(&all), &Method::GET, path, "").await.status,
+            StatusCode::FORBIDDEN,
+            "{path}"
+        );
+    }
+    // They lie in the middle of a list, and are passed over.
+    for path in ["/v1/kv", "/v1/kv?limit=1", "/v1/kv?after=_holdfast/a"] {
+        let listed = alone.ask(Some(&all), &Method::GET, path, "").await.json();
+        assert_eq!(listed["keys"][0]["key"], "zoo", "{path}");
+        assert!(!listed.to_string().contains("_holdfast"), "{listed}");
+    }
+    let write = alone.ask(Some(&admin), &Method::PUT, "/v1/kv/_holdfast/access/state", "{}").await;
+    assert_eq!(write.status, StatusCode::FORBIDDEN, "not even an administrator by accident");
+    let client = |token: &str| {
+        holdfast_client::Client::with_token([&alone.endpoint], Options::default(), token)
+            .expect("an endpoint")
+    };
+    let by_all = client(&all);
+    let refused = |result: Result<_, Error>| match result {
+        Err(Error::Refused { code, .. }) => code,
+        other => panic!("{other:?}"),
+    };
+    let key = "_holdfast/access/state";
+    assert_eq!(refused(by_all.get(key, Level::Linearizable).await.map(drop)), "forbidden");
+    assert_eq!(refused(by_all.put(key, "{}").await.map(drop)), "forbidden");
+    assert_eq!(refused(by_all.keys(key, None, 9, Level::Local).await.map(drop)), "forbidden");
+    let keys = by_all.keys("", None, 9, Level::Local).await.expect("a list");
+    assert_eq!(keys.iter().map(|(key, _)| &key[..]).collect::<Vec<_>>(), [b"zoo"]);
+    assert_eq!(refused(client("hf_0").get("zoo", Level::Local).await.map(drop)), "unauthorized");
+    let nobody = holdfast_client::Client::new([&alone.endpoint]).expect("an endpoint");
+    assert_eq!(refused(nobody.get("zoo", Level::Local).await.map(drop)), "unauthorized");
+    alone.stop().await;
+}
+
+#[tokio::test]
+async fn a_token_ends_when_it_is_revoked_and_with_its_user() {
+    let alone = Alone::start().await;
+    let admin = alone.user("admin", &["admin:cluster"]).await;
+    let bob = alone.user("bob", &["read:keys:*"]).await;
+    let works = async |token: &str| {
+        alone.ask(Some(token), &Method::GET, "/v1/kv", "").await.status.is_success()
+    };
+    assert!(works(&bob).await);
+    let tokens = alone.ask(Some(&bob), &Method::GET, "/v1/tokens", "").await.json();
+    let id = tokens["tokens"][0]["id"].as_str().expect("one of his own").to_owned();
+    let path = format!("/v1/tokens/{id}");
+    assert!(alone.ask(Some(&bob), &Method::DELETE, &path, "").await.status.is_success());
+    assert!(!works(&bob).await, "at once");
+    let made = change::add_token(&alone.node, "bob", None, String::new()).await.expect("a token");
+    let again = &made.token;
+    assert!(works(again).await);
+    assert!(
+        alone.ask(Some(&admin), &Method::DELETE, "/v1/users/bob", "").await.status.is_success()
+    );
+    let new = NewUser {
+        name: "bob".into(),
+        password: None,
+        roles: vec!["bob".into()],
+        administrator: false,
+    };
+    change::add_user(&alone.node, new).await.expect("another bob");
+    assert!(!works(again).await, "a new user of the same name has nothing of the old one");
+    let late =
+        change::add_token(&alone.node, "bob", Some(0), String::new()).await.expect("a token");
+    assert!(!works(&late.token).await, "it has expired");
+    alone.stop().await;
+}
+
+/// What it has applied may be older than the first administrator.
+#[tokio::test]
+async fn a_node_that_is_catching_up_takes_nobody_for_anybody() {
+    let alone = Alone::begin().await;
+    let here = Origin { address: Some([127, 0, 0, 1].into()), is_here: true };
+    let admit = async || {
+        let credentials = Credentials::new(Shown::Nothing, here);
+        holdfast_service::Service::new(Arc::clone(&alone.node))
+            .authenticate(credentials, Need::LocalRead, Duration::ZERO)
+            .await
+    };
+    assert_eq!(
+        admit().await.map(drop).map_err(|why| ApiError::from(why).into_parts().0),
+        Err(StatusCode::SERVICE_UNAVAILABLE)
+    );
+    alone.until(|alone| alone.node.published().not_ready().is_none()).await;
+    assert!(admit().await.is_ok_and(|cx| cx.caller().who == Who::Anybody));
+    alone.stop().await;
+}
+
+#[tokio::test]
+async fn a_new_cluster_refuses_strangers_until_somebody_says_otherwise() {
+    let alone = Alone::start().await;
+    let stranger = Origin { address: Some([10, 0, 0, 1].into()), is_here: false };
+    let here = Origin { is_here: true, ..stranger };
+    let who = async |shown: &Shown, from| {
+        let known = alone.node.auth().identify(&*alone.node, shown, from).await;
+        known.map(|caller| caller.who.clone()).map_err(|why| ApiError::from(why).into_parts())
+    };
+    assert_eq!(who(&Shown::Nothing, here).await, Ok(Who::Anybody));
+    let (status, why) = who(&Shown::Nothing, stranger).await.expect_err("a stranger");
+    assert_eq!(status, StatusCode::UNAUTHORIZED);
+    assert!(
+        why["message"].as_str().is_some_and(|text| text.contains("holdfast user add")),
+        "{why}"
+    );
+    // Whoever holds the directory is an administrator, from wherever it asks.
+    alone.until(|alone| Note::read(&alone.dir.path().join("n1")).is_ok()).await;
+    let note = Note::read(&alone.dir.path().join("n1")).expect("a note");
+    assert_eq!(who(&Shown::Token(note.secret.clone()), stranger).await, Ok(Who::Owner));
+    // So is another member, for the one request that it vouches for.
+    let path = "/v1/status?scope=local";
+    let word = alone.node.vouch(&Method::GET, path).await;
+    let asked =
+        once_as(word.clone(), &alone.endpoint, Method::GET, path, WITHIN).await.expect("an answer");
+    assert_eq!(asked.status, StatusCode::OK);
+    let other =
+        once_as(word, &alone.endpoint, Method::GET, "/v1/export", WITHIN).await.expect("an answer");
+    assert_eq!(other.status, StatusCode::UNAUTHORIZED);
+    change::set_strangers(&alone.node, Strangers::Allowed).await.expect("set");
+    assert_eq!(who(&Shown::Nothing, stranger).await, Ok(Who::Anybody));
+    let made = alone.ask(None, &Method::PUT, "/v1/users/eve", "{\"administrator\":true}").await;
+    assert_eq!(
+        made.status,
+        StatusCode::UNAUTHORIZED,
+        "nobody makes the first administrator from outside"
+    );
+    alone.stop().await;
+}
+
+#[tokio::test]
+async fn members_ask_each_other_for_the_members_and_their_partitions_and_for_nothing_else() {
+    let alone = Alone::start().await;
+    alone.user("admin", &["admin:cluster"]).await;
+    let mut asked = std::collections::BTreeSet::new();
+    for route in ROUTES.iter().filter(|route| route.right != Right::Open) {
+        let path = path(route);
+        let word = alone.node.vouch(&route.method, &path).await;
+        let answer = once_as(word, &alone.endpoint, route.method.clone(), &path, WITHIN).await;
+        if answer.expect("an answer").status != StatusCode::FORBIDDEN {
+            asked.insert(format!("{} {}", route.method, route.path));
+        }
+    }
+    let expected = [
+        "GET /v1/members",
+        "GET /v1/nodes",
+        "GET /v1/nodes/{name}/drain",
+        "GET /v1/partitions",
+        "GET /v1/rebalance",
+        "GET /v1/status",
+        "POST /v1/members/{name}/{verb}",
+        "POST /v1/nodes/{name}/drain",
+        "POST /v1/nodes/{name}/resume",
+        "POST /v1/partitions/{name}/{partition}/move",
+        "POST /v1/rebalance",
+    ];
+    assert_eq!(asked.iter().map(String::as_str).collect::<Vec<_>>(), expected);
+    alone.stop().await;
+}
+
+#[tokio::test]
+async fn the_first_administrator_is_made_once_and_the_last_one_stays() {
+    let alone = Alone::start().await;
+    let new = |name: &str, administrator| NewUser {
+        name: name.to_owned(),
+        password: None,
+        roles: Vec::new(),
+        administrator,
+    };
+    fn code<T>(result: Result<T, holdfast_node::error::Error>) -> Result<(), &'static str> {
+        result.map(drop).map_err(|why| why.code)
+    }
+    let node = &alone.node;
+    assert_eq!(code(change::add_user(node, new("bob", false)).await), Err("no_administrator"));
+    let both = tokio::join!(
+        change::add_user(node, new("a", true)),
+        change::add_user(node, new("b", true))
+    );
+    let both = [code(both.0), code(both.1)];
+    assert_eq!(both.iter().filter(|made| made.is_ok()).count(), 1, "{both:?}");
+    assert!(both.contains(&Err("administrator_exists")), "{both:?}");
+    let first = if both[0].is_ok() { "a" } else { "b" };
+    assert_eq!(code(change::remove_user(node, first).await), Err("last_administrator"));
+    assert_eq!(
+        code(change::set_roles(node, first, Vec::new(), false).await),
+        Err("last_administrator")
+    );
+    assert_eq!(code(change::add_user(node, new("c", true)).await), Ok(()));
+    // Two who remove each other at the same time leave one.
+    let both = tokio::join!(change::remove_user(node, first), change::remove_user(node, "c"));
+    let both = [code(both.0), code(both.1)];
+    assert_eq!(both.iter().filter(|gone| gone.is_ok()).count(), 1, "{both:?}");
+    alone.stop().await;
+}
+
+#[test]
+fn a_route_stands_in_the_table_once() {
+    let mut seen = std::collections::BTreeSet::new();
+    for route in ROUTES {
+        assert!(
+            seen.insert((route.method.as_str(), route.path)),
+            "{} {}",
+            route.method,
+            route.path
+        );
+        assert!(!route.about.is_empty() && !route.about.ends_with('.'), "{}", route.path);
+    }
+    assert!(guard::context().is_err(), "no handler runs here");
+}
+
+#[tokio::test]
+async fn a_topic_lets_its_owner_do_everything_and_no_later_user_of_the_name() {
+    let alone = Alone::start().await;
+    let admin = alone.user("admin", &["admin:cluster"]).await;
+    let (alice, bob) =
+        (alone.user("alice", &[]).await, alone.user("bob", &["write:topics:*"]).await);
+    let ask = async |token: &str, method: &Method, path: &str, body: &str| {
+        alone.ask(Some(token), method, path, body).await
+    };
+    let (get, post, delete) = (&Method::GET, &Method::POST, &Method::DELETE);
+    let (patch, a) = (&Method::PATCH, "/v1/topics/a");
+    let owned = r#"{"name":"a","partitions":1,"owner":"alice"}"#;
+    let made = ask(&bob, post, "/v1/topics", owned).await;
+    assert_eq!(made.status, StatusCode::FORBIDDEN, "he could delete what he gives himself");
+    assert_eq!(ask(&admin, post, "/v1/topics", owned).await.status, StatusCode::CREATED);
+    assert_eq!(ask(&alice, get, a, "").await.json()["owner"], "alice");
+    assert_eq!(ask(&alice, patch, a, r#"{"partitions":2}"#).await.status, StatusCode::OK);
+    assert_eq!(ask(&bob, patch, a, r#"{"partitions":3}"#).await.status, StatusCode::FORBIDDEN);
+    let others = r#"{"name":"b","partitions":1}"#;
+    assert_eq!(ask(&admin, post, "/v1/topics", others).await.status, StatusCode::CREATED);
+    assert_eq!(ask(&alice, delete, "/v1/topics/b", "").await.status, StatusCode::FORBIDDEN);
+
+    // Who may read nothing sees his own topics, and those that everybody may see.
+    let names = async |token: &str| {
+        let listed = ask(token, get, "/v1/topics", "").await.json();
+        let topics = listed["topics"].as_array().expect("a list").iter();
+        topics.map(|t| t["name"].as_str().expect("a name").to_owned()).collect::<Vec<_>>()
+    };
+    assert_eq!(names(&alice).await, ["a"]);
+    let public = r#"{"visibility":"public"}"#;
+    assert_eq!(ask(&admin, patch, "/v1/topics/b", public).await.status, StatusCode::OK);
+    assert_eq!(names(&alice).await, ["a", "b"]);
+    assert_eq!(ask(&alice, get, "/v1/topics/b", "").await.status, StatusCode::OK);
+    assert_eq!(ask(&alice, patch, "/v1/topics/b", public).await.status, StatusCode::FORBIDDEN);
+
+    // Another alice has nothing of hers.
+    assert_eq!(ask(&admin, delete, "/v1/users/alice", "").await.status, StatusCode::OK);
+    let id = |roles| NewUser { name: "alice".into(), password: None, roles, administrator: false };
+    change::add_user(&alone.node, id(Vec::new())).await.expect("another alice");
+    let made = change::add_token(&alone.node, "alice", None, String::new()).await.expect("a token");
+    let later = made.token;
+    assert_eq!(ask(&later, get, a, "").await.status, StatusCode::FORBIDDEN);
+    assert_eq!(ask(&later, delete, a, "").await.status, StatusCode::FORBIDDEN);
+    assert_eq!(ask(&admin, get, a, "").await.json()["owner"], serde_json::Value::Null);
+    let mine = r#"{"owner":"alice"}"#;
+    assert_eq!(ask(&admin, patch, a, mine).await.status, StatusCode::OK);
+    assert_eq!(ask(&later, delete, a, "").await.status, StatusCode::OK);
+    alone.stop().await;
+}

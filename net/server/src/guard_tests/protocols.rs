@@ -1,0 +1,273 @@
+//! The checks of the service, without a protocol and through both protocols.
+
+use super::Alone;
+use bytes::Bytes;
+use holdfast_client::{Client, Error, Level, Options, Session};
+use holdfast_fsm::transaction::{Operation, Transaction};
+use holdfast_node::auth::Shown;
+use holdfast_node::auth::caller::Origin;
+use holdfast_node::auth::members::heard;
+use holdfast_service::keys::{Condition, Put};
+use holdfast_service::leader::Relay;
+use holdfast_service::preconditions::{Preconditions, Tags};
+use holdfast_service::streams::StreamRef;
+use holdfast_service::{Consistency, Context, Credentials, Need, Service};
+use hyper::{Method, StatusCode};
+use serde_json::Value;
+use std::path::Path;
+use std::sync::Arc;
+
+impl Alone {
+    fn service(&self) -> Service {
+        Service::new(Arc::clone(&self.node))
+    }
+
+    async fn unaudited(&self, shown: Shown, need: Need) -> Context {
+        let credentials = Credentials::new(shown, Origin::default());
+        self.service().authenticate(credentials, need, super::WITHIN).await.expect("a caller")
+    }
+
+    async fn context(&self, shown: Shown, need: Need) -> Context {
+        let mut cx = self.unaudited(shown, need).await;
+        self.service()
+            .audit_request(&mut cx, "test".to_owned())
+            .finish(String::new(), "done".to_owned());
+        cx
+    }
+
+    fn client(&self, token: &str) -> Client {
+        Client::with_token([&self.endpoint], Options::default(), token).expect("an endpoint")
+    }
+
+    /// How often the audit log has rejected this action of this user as forbidden.
+    fn rejections(&self, who: &str, action: &str) -> usize {
+        let text = std::fs::read_to_string(self.dir.path().join("n1/refused.jsonl"));
+        let lines = text.iter().flat_map(|text| text.lines());
+        let lines = lines.filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        lines
+            .filter(|l| l["who"] == who && l["did"] == action && l["outcome"] == "forbidden")
+            .count()
+    }
+}
+
+fn code<T>(result: Result<T, holdfast_node::error::Error>) -> &'static str {
+    result.map_or_else(|why| why.code, |_| "done")
+}
+
+fn is_forbidden<T>(result: &Result<T, Error>) -> bool {
+    matches!(result, Err(Error::Refused { code, .. }) if code == "forbidden")
+}
+
+fn put(key: &str, condition: Condition) -> Put {
+    Put { key: key.to_owned(), value: Bytes::from_static(b"v"), condition, ttl_ms: None }
+}
+
+#[tokio::test]
+async fn the_service_checks_rights_without_the_route_table() {
+    let alone = Alone::start().await;
+    let (service, local) = (alone.service(), Consistency::Local);
+    let admin = alone.user("admin", &["admin:cluster"]).await;
+    let admin = alone.context(Shown::Token(admin), Need::Current).await;
+    assert_eq!(code(service.put(&admin, put("k", Condition::None)).await), "done");
+    let nobody = alone.context(Shown::Token(alone.user("bob", &[]).await), Need::Current).await;
+    let proof = alone.node.vouch(&Method::GET, "/").await.expect("a peer token");
+    let member = heard(&proof, &Method::GET, "/").expect("a proof");
+    for cx in [&nobody, &alone.context(member, Need::Current).await] {
+        let absent = Preconditions { matches: None, none_match: Some(Tags::Any) };
+        let codes = [
+            code(service.get(cx, "k", local).await),
+            code(service.put(cx, put("k", Condition::None)).await),
+            // A failed precondition would reveal the value.
+            code(service.put(cx, put("k", Condition::Tags(absent))).await),
+            code(service.renew_key(cx, "k".into(), 1, 1000).await),
+            code(service.delete(cx, "k".into()).await),
+            code(service.delete_prefix(cx, "k".into()).await),
+            code(service.describe_topic(cx, "t".into(), local).await),
+            code(service.schema(cx, "t".into(), "latest", local).await),
+            code(service.link(cx, "t", local).await),
+            code(service.detach(cx, "t".into(), None).await),
+            code(service.list_remotes(cx, local).await),
+            code(service.remote_credential(cx, "far".into(), local).await),
+            code(service.reseal(cx).await),
+            code(service.users(cx).await),
+            code(service.roles(cx).await),
+            code(service.set_role(cx, "bob", &[], None).await),
+            code(service.set_roles(cx, "bob", Vec::new(), true).await),
+            code(service.set_password(cx, "admin", "correct horse".into()).await),
+            code(service.add_token(cx, Some("admin".into()), None, String::new()).await),
+            code(service.remove_user(cx, "admin").await),
+        ];
+        assert!(codes.iter().all(|code| *code == "forbidden"), "{:?}: {codes:?}", cx.caller());
+    }
+    alone.stop().await;
+}
+
+#[tokio::test]
+async fn the_service_checks_rights_to_streams_brokers_and_the_cluster() {
+    let alone = Alone::start().await;
+    let (service, local, relay) = (alone.service(), Consistency::Local, Relay(None));
+    alone.user("admin", &["admin:cluster"]).await;
+    let cx = &alone.context(Shown::Token(alone.user("bob", &[]).await), Need::Current).await;
+    let stream = || StreamRef { name: "s".into(), incarnation: None };
+    let codes = [
+        code(service.status(cx, true).await),
+        code(service.members(cx, &relay).await),
+        code(service.change_member(cx, &relay, "n1", None).await),
+        code(service.nodes(cx, &relay).await),
+        code(service.drain(cx, &relay, "n1", false).await),
+        code(service.resume(cx, &relay, "n1").await),
+        code(service.rebalance(cx, &relay).await),
+        code(service.move_partition(cx, &relay, ("t", 0), "n1", false).await),
+        code(service.complete_move(cx, ("t", 0), 1, 0, false).await),
+        code(service.abort_move(cx, ("t", 0), None).await),
+        code(service.brokers(cx, local).await),
+        code(service.forget_broker(cx, "n1".into()).await),
+        code(service.export(cx, local, false, super::WITHIN).await),
+        code(service.stream(cx, "s".into(), local).await),
+        code(service.delete_stream(cx, stream()).await),
+        code(service.acknowledge(cx, stream(), "c".into(), 0, false).await),
+        code(service.abandon_streams(cx, 1000).await),
+    ];
+    assert!(codes.iter().all(|code| *code == "forbidden"), "{codes:?}");
+    alone.stop().await;
+}
+
+#[tokio::test]
+async fn an_administrative_operation_cannot_avoid_the_audit_log() {
+    let alone = Alone::start().await;
+    let (service, admin) = (alone.service(), alone.user("admin", &["admin:cluster"]).await);
+    let mut cx = alone.unaudited(Shown::Token(admin), Need::Current).await;
+    assert_eq!(code(service.set_role(&cx, "role", &[], None).await), "internal");
+    assert_eq!(code(service.resume(&cx, &Relay(None), "n1").await), "internal");
+    assert_eq!(
+        code(service.export(&cx, Consistency::Local, false, super::WITHIN).await),
+        "internal"
+    );
+    let record = service.audit_request(&mut cx, "set a role".to_owned());
+    assert_eq!(code(service.set_role(&cx, "role", &[], None).await), "done");
+    // This is what happens when the client disconnects before the response.
+    drop(record);
+    let log = |alone: &Alone| std::fs::read_to_string(alone.dir.path().join("n1/audit.jsonl"));
+    alone
+        .until(|alone| {
+            log(alone)
+                .is_ok_and(|log| log.contains(r#""did":"set a role","outcome":"interrupted""#))
+        })
+        .await;
+    alone.stop().await;
+}
+
+#[tokio::test]
+async fn an_operation_rejects_a_caller_that_was_authenticated_on_too_stale_a_replica() {
+    let alone = Alone::start().await;
+    let (service, admin) = (alone.service(), alone.user("admin", &["admin:cluster"]).await);
+    for (need, expected) in [
+        (Need::LastKnown, ["internal", "internal", "internal"]),
+        (Need::LocalRead, ["key_not_found", "internal", "internal"]),
+        (Need::Recent, ["key_not_found", "done", "internal"]),
+        (Need::Current, ["key_not_found", "done", "done"]),
+    ] {
+        let cx = alone.context(Shown::Token(admin.clone()), need).await;
+        let codes = [
+            code(service.get(&cx, "missing", Consistency::Local).await),
+            code(service.put(&cx, put("k", Condition::None)).await),
+            code(service.set_role(&cx, "role", &[], None).await),
+        ];
+        assert_eq!(codes, expected, "{need:?}");
+    }
+    alone.stop().await;
+}
+
+#[tokio::test]
+async fn a_read_reveals_nothing_to_a_caller_that_lost_its_right_after_authentication() {
+    let alone = Alone::start().await;
+    alone.user("admin", &["admin:cluster"]).await;
+    let bob = Shown::Token(alone.user("bob", &["read:keys:*"]).await);
+    let (service, cx) = (alone.service(), alone.context(bob, Need::Read).await);
+    assert_eq!(code(service.get(&cx, "k", Consistency::Linearizable).await), "key_not_found");
+    super::change::set_role(&alone.node, "bob", &[], None).await.expect("a role");
+    assert_eq!(code(service.get(&cx, "k", Consistency::Linearizable).await), "unavailable");
+    alone.stop().await;
+}
+
+#[tokio::test]
+async fn both_protocols_audit_rejected_writes() {
+    let alone = Alone::start().await;
+    let admin = alone.user("admin", &["admin:cluster"]).await;
+    let bob = alone.user("bob", &["write:keys:app/*"]).await;
+    let body = r#"{"then":[{"delete":{"key":"_holdfast/x"}}]}"#;
+    let over_http = alone.ask(Some(&bob), &Method::POST, "/v1/txn", body).await;
+    assert_eq!(over_http.status, StatusCode::FORBIDDEN);
+    let then = vec![Operation::Delete { key: Bytes::from_static(b"_holdfast/x") }];
+    let transaction = Transaction { then, ..Transaction::default() };
+    assert!(is_forbidden(&alone.client(&bob).transact(&transaction).await));
+    alone.until(|alone| alone.rejections("bob", "delete key _holdfast/x") == 2).await;
+    // Only HTTP audits the branch that ran, so only HTTP lets an administrator write a reserved key this way.
+    assert!(is_forbidden(&alone.client(&admin).transact(&transaction).await));
+    alone.until(|alone| alone.rejections("admin", "delete key _holdfast/x") == 1).await;
+    assert_eq!(
+        alone.ask(Some(&admin), &Method::POST, "/v1/txn", body).await.status,
+        StatusCode::OK
+    );
+    assert!(is_forbidden(&Session::new(&alone.client(&bob), 1).put("app/a", "1").await));
+    alone.stop().await;
+}
+
+#[tokio::test]
+async fn a_pipeline_rejects_a_forbidden_write_before_it_validates_it() {
+    use holdfast_client::protocol::{Ask, Request, Said};
+    let alone = Alone::start().await;
+    alone.user("admin", &["admin:cluster"]).await;
+    let bob = alone.user("bob", &[]).await;
+    let body = r#"{"name":"t","partitions":0}"#;
+    let over_http = alone.ask(Some(&bob), &Method::POST, "/v1/topics", body).await;
+    assert_eq!(over_http.status, StatusCode::FORBIDDEN);
+    let (name, retention_ms) = ("t".to_owned(), None);
+    let topic = holdfast_fsm::CreateTopic { name, partitions: 0, retention_ms, created_at_ms: 0 };
+    let command = holdfast_fsm::Command::CreateTopic(topic).encode(None).expect("small");
+    let pipeline = alone.service().pipeline(Credentials::new(Shown::Token(bob), Origin::default()));
+    let request = Request { id: 1, within_ms: 0, ask: Ask::Write(command) };
+    pipeline.submit(holdfast_host::clock::now(), vec![request]).await;
+    let (rejected, _) = pipeline.finish_reads().await;
+    assert!(
+        matches!(&rejected[..], [(1, Said::Refused(why))] if why.code == "forbidden"),
+        "{rejected:?}"
+    );
+    alone.until(|alone| alone.rejections("bob", "create topic t") == 2).await;
+    alone.stop().await;
+}
+
+#[tokio::test]
+async fn the_binary_protocol_authorizes_topics_by_roles_only() {
+    let alone = Alone::start().await;
+    let admin = alone.user("admin", &["admin:cluster"]).await;
+    let alice = alone.user("alice", &[]).await;
+    let owned = r#"{"name":"a","partitions":1,"owner":"alice","visibility":"public"}"#;
+    assert_eq!(alone.ask(Some(&admin), &Method::POST, "/v1/topics", owned).await.status, 201);
+    assert_eq!(alone.ask(Some(&alice), &Method::GET, "/v1/topics/a", "").await.status, 200);
+    let client = alone.client(&alice);
+    assert!(is_forbidden(&client.topic("a", Level::Linearizable).await));
+    assert_eq!(client.topics(None, 9, Level::Linearizable).await, Ok(Vec::new()));
+    assert!(is_forbidden(&client.delete_topic("a", None).await));
+    alone.stop().await;
+}
+
+/// Fails if a source file at or below `path` contains one of `words`. These tests are exempt.
+fn assert_lacks(path: &Path, words: &[&str]) {
+    if path.to_string_lossy().contains("guard_tests") {
+        return;
+    }
+    if path.is_dir() {
+        let entries = path.read_dir().expect("a directory");
+        return entries.for_each(|entry| assert_lacks(&entry.expect("an entry").path(), words));
+    }
+    let text = std::fs::read_to_string(path).expect("a source file");
+    let found: Vec<_> = words.iter().filter(|word| text.contains(**word)).collect();
+    assert!(found.is_empty(), "{} names {found:?}", path.display());
+}
+
+#[test]
+fn the_protocols_reach_the_store_only_through_the_service() {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    assert_lacks(&source, &["::store", "::reading", ".view()", ".propose(", ".auth()"]);
+}

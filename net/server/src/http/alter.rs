@@ -1,0 +1,20 @@
+//! A change of a topic as JSON, for watches and for the command line.
+
+use holdfast_fsm::topics::TopicChange;
+use serde_json::{Map, Value, json};
+
+/// A change as its request had it: what is to be different, and nothing else.
+pub fn changed(change: &TopicChange) -> Map<String, Value> {
+    let TopicChange { partitions, retention_ms, max_record_bytes, visibility, owner, labels } =
+        change;
+    let owner = owner.as_ref().map(|owner| owner.as_ref().map(|owner| &owner.name));
+    let all = [
+        ("partitions", partitions.map(Value::from)),
+        ("retention_ms", retention_ms.map(Value::from)),
+        ("max_record_bytes", max_record_bytes.map(Value::from)),
+        ("visibility", visibility.map(|visibility| json!(visibility))),
+        ("owner", owner.map(|owner| json!(owner))),
+        ("labels", (!labels.is_empty()).then(|| json!(labels))),
+    ];
+    all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+}

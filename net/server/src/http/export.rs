@@ -1,0 +1,38 @@
+//! `GET /v1/export`.
+
+use super::ApiError;
+use super::guard::Authenticated;
+use super::{Level, read_headers};
+use crate::connection::TAKEN_WITHIN;
+use axum::body::Body;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::response::IntoResponse;
+use holdfast_service::Service;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ExportQuery {
+    /// By default the image has every write that was acknowledged before the request. `local` needs no quorum.
+    level: Option<Level>,
+    /// Include the streams. Releases that do not know this parameter cannot read such an image.
+    #[serde(default)]
+    streams: bool,
+    timeout_ms: Option<u64>,
+}
+
+pub(super) async fn export(
+    State(service): State<Service>,
+    Authenticated(cx): Authenticated,
+    query: Result<Query<ExportQuery>, QueryRejection>,
+) -> Result<impl IntoResponse, ApiError> {
+    let Query(ExportQuery { level, streams, timeout_ms }) = query?;
+    let (cx, consistency) =
+        (cx.with_timeout(timeout_ms), level.unwrap_or(Level::Linearizable).with(None));
+    let image = service.export(&cx, consistency, streams, TAKEN_WITHIN).await?;
+    let kind = [(CONTENT_TYPE, "application/octet-stream")];
+    Ok((kind, read_headers(image.applied, image.age), Body::from_stream(image.value)))
+}

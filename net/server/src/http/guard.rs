@@ -1,0 +1,312 @@
+//! Authenticates the caller of a route, and checks the right that the route table states.
+//!
+//! The check rejects a request before its body is read. The service authorizes each of its operations again, with the
+//! keys and topics that the query and the body name. A topic may grant a right that no role does, so the rights of
+//! users to a topic are left to the service.
+
+mod conditions;
+mod freshness;
+
+use super::ApiError;
+use super::intake::unescaped;
+use super::routes::{Right, Route};
+use axum::extract::{FromRequestParts, Request, State};
+use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
+use axum::http::request::Parts;
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use base64ct::{Base64, Encoding};
+use holdfast_node::auth::Shown;
+use holdfast_node::auth::caller::{Caller, Origin, Who};
+use holdfast_node::auth::grants::{Access, Subject};
+use holdfast_node::auth::members::heard;
+use holdfast_node::error::Error;
+use holdfast_node::traces;
+use holdfast_service::{Context, Credentials, Need, Service, confirm};
+use std::net::IpAddr;
+
+/// Headers by which a proxy says that somebody else calls.
+const FORWARDED: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
+
+const REFUSED: &str = "holdfast_http_unauthorized_total";
+
+tokio::task_local! {
+    /// The context of the request whose handler is running.
+    static CONTEXT: Context;
+}
+
+/// The context of the request.
+pub(super) struct Authenticated(pub(super) Context);
+
+impl<S: Sync> FromRequestParts<S> for Authenticated {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(_: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        context().map(Self)
+    }
+}
+
+/// More about what was done, for the audit log. Never a value or a secret.
+#[derive(Clone, Debug)]
+pub(super) struct Detail(pub(super) String);
+
+/// The service, and one of its routes.
+pub(super) type Guarded = (Service, &'static Route);
+
+/// Answers if the caller may have this route, and follows the request if it is traced.
+pub(super) async fn guard(
+    State((service, route)): State<Guarded>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if route.right == Right::Open {
+        return next.run(request).await;
+    }
+    match traces::follow(&route.method, route.path, request.headers()) {
+        Some(followed) => {
+            followed.until(admit(service, route, request, next), Response::status).await
+        }
+        None => admit(service, route, request, next).await,
+    }
+}
+
+/// The response to a request whose caller could not be identified.
+fn unidentified(service: &Service, route: &Route, why: Error) -> Response {
+    match why.code {
+        "not_ready" | "unavailable" if route.path == "/v1/confirm" => {
+            return ApiError::from(confirm::undecided(&why.message)).into_response();
+        }
+        "not_ready" | "unavailable" | "disk_full" => {}
+        _ => service.metrics().count(REFUSED, "reason", "credentials"),
+    }
+    ApiError::from(why).into_response()
+}
+
+/// Runs the handler of an authorized request.
+async fn handle(
+    service: &Service,
+    (route, need): (&Route, Need),
+    cx: &Context,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let pending = conditions::check(route, request.headers())?;
+    let is_read = need != Need::LastKnown && (route.method.is_safe() || need == Need::Read);
+    let answer = CONTEXT.scope(cx.clone(), next.run(request)).await;
+    if is_read && answer.status() != StatusCode::FORBIDDEN {
+        service.recheck(cx).await?;
+    }
+    Ok(pending.apply(answer))
+}
+
+/// Authenticates and authorizes a request, runs its handler, and writes the audit log.
+async fn admit(service: Service, route: &'static Route, request: Request, next: Next) -> Response {
+    let right = route.right;
+    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+    let (from, query) = (origin(&request), request.uri().query().unwrap_or_default());
+    let (need, within) =
+        (freshness::need_of(route, query), freshness::timeout(&service, route, query));
+    let known = match credentials(&request, from) {
+        Ok(shown) => service.authenticate(Credentials::new(shown, from), need, within).await,
+        Err(why) => Err(why),
+    };
+    let mut cx = match known {
+        Ok(cx) => cx,
+        Err(why) => return unidentified(&service, route, why),
+    };
+    let judged = judge(route, cx.caller(), &path);
+    let (was_let_in, action) = (judged.is_ok(), || format!("{method} {path}"));
+    let record =
+        (!was_let_in || is_noted(right, &method)).then(|| service.audit_request(&mut cx, action()));
+    let answer = match judged {
+        Ok(()) => handle(&service, (route, need), &cx, request, next).await.into_response(),
+        Err(why) => ApiError::from(why).into_response(),
+    };
+    let by_topic = matches!(right, Right::Topic(_)) && answer.status() == StatusCode::FORBIDDEN;
+    if !was_let_in || by_topic {
+        service.metrics().count(REFUSED, "reason", "rights");
+    }
+    // The service audits a write that a topic rejects, but not a read.
+    let is_read = by_topic && right == Right::Topic(Access::Read);
+    if let Some(record) =
+        record.or_else(|| is_read.then(|| service.audit_request(&mut cx, action())))
+    {
+        let detail = match answer.extensions().get::<Detail>() {
+            Some(Detail(detail)) if !detail.is_empty() => format!("{}: {detail}", route.about),
+            _ => route.about.to_owned(),
+        };
+        let outcome = match answer.status() {
+            status if status.is_success() => "done".to_owned(),
+            status => status.as_u16().to_string(),
+        };
+        record.finish(detail, outcome);
+    }
+    answer
+}
+
+/// Changes of the cluster and of its users are written down, and exports. What handlers write into the state is
+/// audited by the service.
+fn is_noted(right: Right, method: &Method) -> bool {
+    match right {
+        Right::Cluster(Access::Admin) => true,
+        Right::Administrator | Right::User => !method.is_safe(),
+        _ => false,
+    }
+}
+
+fn origin(request: &Request) -> Origin {
+    let origin = request.extensions().get::<Origin>().copied().unwrap_or_default();
+    // A proxy on this machine is none of its callers.
+    let is_forwarded = FORWARDED.iter().any(|name| request.headers().contains_key(*name));
+    Origin { is_here: origin.is_here && !is_forwarded, ..origin }
+}
+
+/// What a request shows of its caller.
+fn credentials(request: &Request, from: Origin) -> Result<Shown, Error> {
+    let path = request.uri().path_and_query().map_or("", |path| path.as_str());
+    let shown = shown(request.headers(), request.method(), path);
+    // A browser sends a password along whoever made the page that asks, and asks this machine for any page.
+    let by_browser = match shown {
+        Shown::Password { .. } => true,
+        Shown::Nothing | Shown::Unreadable => from.is_here,
+        Shown::Token(_) | Shown::Member { .. } => false,
+    };
+    let (host, is_local) = (
+        request.uri().authority().map(Authority::as_str),
+        !matches!(shown, Shown::Password { .. }),
+    );
+    if by_browser
+        && !request.method().is_safe()
+        && is_of_another_site(request.headers(), host, is_local)
+    {
+        let why =
+            "cross-site request rejected; a program that sends an Origin header must use a token";
+        return Err(Error::forbidden(why));
+    }
+    Ok(shown)
+}
+
+/// True if a page asks that did not come from `host`, which HTTP/2 names in the URI. Where being on this machine
+/// is enough, a name does not do: somebody else may have it lead here. An address and `localhost` do.
+fn is_of_another_site(headers: &HeaderMap, host: Option<&str>, is_local: bool) -> bool {
+    let Some(origin) = headers.get(ORIGIN).map(HeaderValue::as_bytes) else { return false };
+    let host = host.map(str::as_bytes).or(headers.get(HOST).map(HeaderValue::as_bytes));
+    let site = origin.windows(3).position(|at| at == b"://").map(|at| &origin[at + 3..]);
+    site.is_none() || site != host || is_local && !host.is_some_and(is_address)
+}
+
+fn is_address(host: &[u8]) -> bool {
+    let authority = std::str::from_utf8(host).ok().and_then(|host| host.parse::<Authority>().ok());
+    authority.is_some_and(|authority| {
+        let host = authority.host().trim_matches(['[', ']']);
+        host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok()
+    })
+}
+
+/// What the headers show.
+fn shown(headers: &HeaderMap, method: &Method, path: &str) -> Shown {
+    let Some(header) = headers.get(AUTHORIZATION) else { return Shown::Nothing };
+    let read = || {
+        let text = header.to_str().ok()?;
+        let (scheme, rest) = text.split_once(' ')?;
+        if scheme.eq_ignore_ascii_case("bearer") {
+            return Some(Shown::Token(rest.trim().to_owned()));
+        }
+        if scheme.eq_ignore_ascii_case("basic") {
+            let text = String::from_utf8(Base64::decode_vec(rest.trim()).ok()?).ok()?;
+            let (name, password) = text.split_once(':')?;
+            return Some(Shown::Password { name: name.to_owned(), password: password.to_owned() });
+        }
+        heard(text, method, path)
+    };
+    read().unwrap_or(Shown::Unreadable)
+}
+
+/// Whether members ask each other for this: the leader for what it alone may do, and an owner for what it has. What
+/// brokers say of a move is their own business.
+fn is_for_members(route: &Route) -> bool {
+    const UNDER: [&str; 4] = ["/v1/status", "/v1/members", "/v1/nodes", "/v1/rebalance"];
+    const ALONE: [&str; 2] = ["/v1/partitions", "/v1/partitions/{name}/{partition}/move"];
+    ALONE.contains(&route.path) || UNDER.iter().any(|asked| route.path.starts_with(asked))
+}
+
+/// Holds what the path names against what the caller may.
+fn judge(route: &Route, caller: &Caller, path: &str) -> Result<(), Error> {
+    if !is_for_members(route) {
+        caller.must_not_be_member()?;
+    }
+    let named =
+        |route: &str| unescaped(path.strip_prefix(route).unwrap_or_default()).unwrap_or_default();
+    match route.right {
+        Right::Open | Right::Named => Ok(()),
+        Right::Key(access) => caller.must(access, Subject::Key(&named("/v1/kv/"))),
+        Right::Topic(_) if matches!(caller.who, Who::User { .. }) => Ok(()),
+        Right::Topic(access) => caller.must(access, Subject::Topic(&topic_in(path))),
+        Right::Cluster(access) => caller.must(access, Subject::Cluster),
+        Right::User => caller.must_be_user(),
+        Right::Administrator => caller.must_be_administrator(),
+    }
+}
+
+/// The topic that a path names.
+fn topic_in(path: &str) -> String {
+    let rest = path.strip_prefix("/v1/topics/").unwrap_or_default();
+    let name = rest.split('/').next().and_then(unescaped).unwrap_or_default();
+    String::from_utf8_lossy(&name).into_owned()
+}
+
+/// The context of the request whose handler is running.
+pub(crate) fn context() -> Result<Context, ApiError> {
+    let missing = |_| ApiError::internal("a request has reached its handler without a caller");
+    CONTEXT.try_with(Context::clone).map_err(missing)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn headers(pairs: &[(&'static str, &str)]) -> HeaderMap {
+        let header = |(name, value): &(&'static str, &str)| {
+            (
+                axum::http::HeaderName::from_static(name),
+                HeaderValue::from_str(value).expect("plain"),
+            )
+        };
+        pairs.iter().map(header).collect()
+    }
+
+    #[test]
+    fn credentials_are_a_token_or_a_name_with_a_password() {
+        let of = |text| shown(&headers(&[("authorization", text)]), &Method::GET, "/");
+        assert!(matches!(of("Bearer abc"), Shown::Token(token) if token == "abc"));
+        let basic = of("basic YWxpY2U6YTpi");
+        assert!(
+            matches!(basic, Shown::Password { name, password } if name == "alice" && password == "a:b")
+        );
+        for bad in ["", "abc", "Basic ?", "Basic YWxpY2U=", "Digest abc", "Holdfast-Member n1 xy"] {
+            assert!(matches!(of(bad), Shown::Unreadable), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_page_of_another_site_is_told_from_one_of_ours() {
+        let foreign = |host: &str, origin: &str| {
+            is_of_another_site(&headers(&[("origin", origin), ("host", host)]), None, true)
+        };
+        for host in ["127.0.0.1:7600", "localhost:7600", "[::1]:7600"] {
+            assert!(!foreign(host, &format!("http://{host}")), "{host}");
+            for origin in ["http://b:7600", "null", "http://127.0.0.1:7601"] {
+                assert!(foreign(host, origin), "{host} {origin}");
+            }
+        }
+        assert!(foreign("evil:7600", "http://evil:7600"), "its name may lead to any address");
+        let named = headers(&[("origin", "http://a:7600"), ("host", "a:7600")]);
+        assert!(!is_of_another_site(&named, None, false), "a password is kept for its site");
+        assert!(
+            !is_of_another_site(&headers(&[("host", "a:7600")]), None, true),
+            "no browser asks"
+        );
+    }
+}

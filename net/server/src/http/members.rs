@@ -1,0 +1,68 @@
+//! `/v1/members`.
+
+use super::ApiError;
+use super::guard::Authenticated;
+use super::relay::{progress, relay, routed};
+use axum::Json;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::Uri;
+use axum::response::Response;
+use holdfast_host::MembershipRequest;
+use holdfast_service::Service;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct MembersQuery {
+    timeout_ms: Option<u64>,
+    /// Join as a learner, which does not vote (`join`).
+    #[serde(default)]
+    learner: bool,
+    /// Name of the empty node that takes the place (`replace`).
+    with: Option<String>,
+    /// Set by a node that forwards the request to the leader.
+    #[serde(default)]
+    passed: bool,
+}
+
+/// The change that a verb stands for.
+fn request(verb: &str, name: &str, query: &MembersQuery) -> Option<MembershipRequest> {
+    let name = name.to_owned();
+    Some(match verb {
+        "join" => MembershipRequest::Join { name, votes: !query.learner },
+        "promote" => MembershipRequest::Promote { name },
+        "leave" | "forget" => MembershipRequest::Leave { name, lost: verb == "forget" },
+        "replace" => MembershipRequest::Replace {
+            by: query.with.clone().unwrap_or_else(|| name.clone()),
+            name,
+        },
+        _ => return None,
+    })
+}
+
+pub(super) async fn list(
+    State(service): State<Service>,
+    Authenticated(cx): Authenticated,
+    uri: Uri,
+    query: Result<Query<MembersQuery>, QueryRejection>,
+) -> Result<Response, ApiError> {
+    Ok(routed(service.members(&cx, &relay(&uri, query?.passed)).await?, Json))
+}
+
+pub(super) async fn change(
+    State(service): State<Service>,
+    Authenticated(cx): Authenticated,
+    uri: Uri,
+    path: Result<Path<(String, String)>, PathRejection>,
+    query: Result<Query<MembersQuery>, QueryRejection>,
+) -> Result<Response, ApiError> {
+    let (Path((name, verb)), Query(query)) = (path?, query?);
+    let request = match verb.as_str() {
+        "lead" => None,
+        verb => Some(request(verb, &name, &query).ok_or_else(ApiError::no_route)?),
+    };
+    let (cx, relay) = (cx.with_timeout(query.timeout_ms), relay(&uri, query.passed));
+    Ok(routed(service.change_member(&cx, &relay, &name, request).await?, progress))
+}

@@ -1,0 +1,138 @@
+//! `/v1/partitions`.
+
+use super::ApiError;
+use super::guard::Authenticated;
+use super::relay::{progress, relay, routed};
+use super::{Level, read_json};
+use axum::Json;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::Uri;
+use axum::response::{IntoResponse, Response};
+use holdfast_service::Service;
+use holdfast_service::moves::{MoveAborted, MoveCompleted};
+use holdfast_service::partitions::ListPartitions;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ListQuery {
+    /// Only partitions of this topic.
+    topic: Option<String>,
+    /// Only partitions that this node owns, or that move to it.
+    node: Option<String>,
+    /// Only partitions that move.
+    #[serde(default)]
+    moving: bool,
+    /// Only partitions of the node that is asked, with the directory that each has there.
+    #[serde(default)]
+    here: bool,
+    after: Option<String>,
+    limit: Option<usize>,
+    #[serde(default)]
+    level: Level,
+    max_age_ms: Option<u64>,
+    timeout_ms: Option<u64>,
+}
+
+/// Reads `TOPIC/PARTITION`.
+fn partition(text: &str) -> Result<(String, u32), ApiError> {
+    let parts = text.rsplit_once('/');
+    let parts = parts.and_then(|(topic, number)| Some((topic.to_owned(), number.parse().ok()?)));
+    parts.ok_or_else(|| ApiError::invalid(format!("{text:?} is not of the form TOPIC/PARTITION")))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct MoveQuery {
+    /// The node that is to own the partition.
+    to: String,
+    /// The disk of its owner is lost for good: the other node takes over without its records.
+    #[serde(default)]
+    lost: bool,
+    timeout_ms: Option<u64>,
+    /// Set by a node that forwards the request to the leader.
+    #[serde(default)]
+    passed: bool,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct CompleteQuery {
+    /// The number of the move, as the list of partitions has it.
+    #[serde(rename = "move")]
+    of: u64,
+    /// Records in the copy of the new owner, which are durable there.
+    length: u64,
+    /// The copy may lack records of the old owner, which is lost. Its copy is then kept for ever.
+    #[serde(default)]
+    forced: bool,
+    timeout_ms: Option<u64>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AbortQuery {
+    /// Only this move; else whichever is under way.
+    #[serde(rename = "move")]
+    of: Option<u64>,
+    timeout_ms: Option<u64>,
+}
+
+type OfPartition = Result<Path<(String, String)>, PathRejection>;
+
+fn number(text: &str) -> Result<u32, ApiError> {
+    text.parse().map_err(|_| ApiError::invalid(format!("{text:?} is not a partition number")))
+}
+
+pub(super) async fn list(
+    State(service): State<Service>,
+    Authenticated(cx): Authenticated,
+    query: Result<Query<ListQuery>, QueryRejection>,
+) -> Result<impl IntoResponse, ApiError> {
+    let Query(ListQuery { topic, node, moving, here, after, limit, level, max_age_ms, timeout_ms }) =
+        query?;
+    let after = after.as_deref().map(partition).transpose()?;
+    let (cx, list) =
+        (cx.with_timeout(timeout_ms), ListPartitions { topic, node, moving, here, after, limit });
+    Ok(read_json(service.partitions(&cx, list, level.with(max_age_ms)).await?))
+}
+
+pub(super) async fn change(
+    State(service): State<Service>,
+    Authenticated(cx): Authenticated,
+    uri: Uri,
+    path: OfPartition,
+    query: Result<Query<MoveQuery>, QueryRejection>,
+) -> Result<Response, ApiError> {
+    let (Path((topic, text)), Query(query)) = (path?, query?);
+    let (partition, cx) = ((topic.as_str(), number(&text)?), cx.with_timeout(query.timeout_ms));
+    let relay = relay(&uri, query.passed);
+    Ok(routed(
+        service.move_partition(&cx, &relay, partition, &query.to, query.lost).await?,
+        progress,
+    ))
+}
+
+pub(super) async fn complete(
+    State(service): State<Service>,
+    Authenticated(cx): Authenticated,
+    path: OfPartition,
+    query: Result<Query<CompleteQuery>, QueryRejection>,
+) -> Result<Json<MoveCompleted>, ApiError> {
+    let (Path((topic, text)), Query(query)) = (path?, query?);
+    let (partition, cx) = ((topic.as_str(), number(&text)?), cx.with_timeout(query.timeout_ms));
+    Ok(Json(service.complete_move(&cx, partition, query.of, query.length, query.forced).await?))
+}
+
+pub(super) async fn abort(
+    State(service): State<Service>,
+    Authenticated(cx): Authenticated,
+    path: OfPartition,
+    query: Result<Query<AbortQuery>, QueryRejection>,
+) -> Result<Json<MoveAborted>, ApiError> {
+    let (Path((topic, text)), Query(query)) = (path?, query?);
+    let (partition, cx) = ((topic.as_str(), number(&text)?), cx.with_timeout(query.timeout_ms));
+    Ok(Json(service.abort_move(&cx, partition, query.of).await?))
+}

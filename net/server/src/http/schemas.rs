@@ -1,0 +1,89 @@
+//! `/v1/topics/{name}/schemas`.
+
+use super::guard::Authenticated;
+use super::intake::{json_body, unmarked, whole};
+use super::kv::DeleteQuery;
+use super::once::Idempotent;
+use super::preconditions::preconditions;
+use super::topics::ReadQuery;
+use super::{ApiError, number_header, read_headers, read_json};
+use axum::Json;
+use axum::body::Body;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::header::{CONTENT_TYPE, LOCATION};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::IntoResponse;
+use holdfast_fsm::topics::{SCHEMA_MAX, TopicRule};
+use holdfast_node::error::Error;
+use holdfast_service::{Read, Service};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+/// Header with the version of a schema.
+const VERSION: &str = "holdfast-schema-version";
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SchemasQuery {
+    /// Go on behind this version: `next` of the page before.
+    after: Option<u32>,
+    limit: Option<usize>,
+    #[serde(default)]
+    level: super::Level,
+    max_age_ms: Option<u64>,
+    timeout_ms: Option<u64>,
+}
+
+pub(super) async fn add(
+    State(service): State<Service>,
+    path: Result<Path<String>, PathRejection>,
+    query: Result<Query<DeleteQuery>, QueryRejection>,
+    Idempotent(cx): Idempotent,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<impl IntoResponse, ApiError> {
+    let (Path(name), cx) = (path?, cx.with_timeout(query?.timeout_ms));
+    let conditions = preconditions(&headers)?;
+    let larger = Error::too_large(TopicRule::Schema.to_string());
+    let document = unmarked(whole(body, SCHEMA_MAX, larger.into()).await?);
+    let added = service.add_schema(&cx, name, &conditions, document).await?;
+    let location = format!("/v1/topics/{}/schemas/{}", added.name, added.schema);
+    Ok((StatusCode::CREATED, [(LOCATION, location)], Json(added)))
+}
+
+pub(super) async fn list(
+    State(service): State<Service>,
+    Authenticated(cx): Authenticated,
+    path: Result<Path<String>, PathRejection>,
+    query: Result<Query<SchemasQuery>, QueryRejection>,
+) -> Result<impl IntoResponse, ApiError> {
+    let (Path(name), Query(query)) = (path?, query?);
+    let (cx, consistency) = (cx.with_timeout(query.timeout_ms), query.level.with(query.max_age_ms));
+    Ok(read_json(service.list_schemas(&cx, name, query.after, query.limit, consistency).await?))
+}
+
+pub(super) async fn read(
+    State(service): State<Service>,
+    Authenticated(cx): Authenticated,
+    path: Result<Path<(String, String)>, PathRejection>,
+    query: Result<Query<ReadQuery>, QueryRejection>,
+) -> Result<impl IntoResponse, ApiError> {
+    let (Path((name, version)), (cx, consistency)) = (path?, query?.apply(cx));
+    let Read { value, applied, age } = service.schema(&cx, name, &version, consistency).await?;
+    let schema = value.into_inner();
+    let headers = (read_headers(applied, age), [number_header(VERSION, schema.version.into())]);
+    Ok(([(CONTENT_TYPE, "application/schema+json")], headers, schema.document))
+}
+
+pub(super) async fn check(
+    State(service): State<Service>,
+    Authenticated(cx): Authenticated,
+    path: Result<Path<(String, String)>, PathRejection>,
+    query: Result<Query<ReadQuery>, QueryRejection>,
+    body: Body,
+) -> Result<impl IntoResponse, ApiError> {
+    let (Path((name, version)), (cx, consistency)) = (path?, query?.apply(cx));
+    let Read { value, applied, age } = service.schema(&cx, name, &version, consistency).await?;
+    Ok((read_headers(applied, age), Json(value.check(json_body(body).await?).await?)))
+}

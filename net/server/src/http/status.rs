@@ -1,0 +1,36 @@
+//! `/v1/status`.
+
+use super::ApiError;
+use super::guard::Authenticated;
+use axum::Json;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use holdfast_service::Service;
+use holdfast_service::status::Status;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+enum Scope {
+    /// Every member.
+    #[default]
+    Cluster,
+    /// Only the responding node.
+    Local,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct StatusQuery {
+    #[serde(default)]
+    scope: Scope,
+}
+
+pub(super) async fn status(
+    State(service): State<Service>,
+    Authenticated(cx): Authenticated,
+    query: Result<Query<StatusQuery>, QueryRejection>,
+) -> Result<Json<Status>, ApiError> {
+    Ok(Json(service.status(&cx, query?.scope == Scope::Local).await?))
+}

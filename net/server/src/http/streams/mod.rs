@@ -1,0 +1,188 @@
+//! `/v1/streams`.
+//!
+//! Reads are linearizable by default, so that a consumer does not receive again what it acknowledged at another node.
+
+pub(super) mod events;
+
+use super::intake::json_of;
+use super::kv::DeleteQuery;
+use super::once::Idempotent;
+use super::preconditions::preconditions;
+use super::{APPLIED, ApiError, Level, number_header};
+use crate::http::guard::Authenticated;
+use axum::Json;
+use axum::body::Body;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::IntoResponse;
+use holdfast_fsm::streams::{Ack, Change};
+use holdfast_node::auth::grants::Access;
+use holdfast_service::streams::{Abandoned, StreamRef, Written};
+use holdfast_service::topics::given;
+use holdfast_service::{Context, Service};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+const SETTINGS: &str = r#"{"retention_ms"?, "retention_bytes"?, "min_ack"?}"#;
+
+/// What the sender of an append waits for.
+#[derive(Copy, Clone, Default, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+enum Waited {
+    /// For nothing.
+    None,
+    /// Gets `quorum`: the disks of leader and followers write side by side, and an event has no version before.
+    Leader,
+    /// For the disks of a majority.
+    #[default]
+    Quorum,
+}
+
+impl From<Waited> for Ack {
+    fn from(waited: Waited) -> Self {
+        match waited {
+            Waited::None => Self::None,
+            Waited::Leader | Waited::Quorum => Self::Quorum,
+        }
+    }
+}
+
+/// What is left out stays, or is the default of a new stream; null takes a limit away.
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct StreamSettings {
+    /// Events go at this age.
+    #[serde(deserialize_with = "given")]
+    retention_ms: Option<Option<u64>>,
+    /// The oldest event goes while the newer ones have this many bytes without it.
+    #[serde(deserialize_with = "given")]
+    retention_bytes: Option<Option<u64>>,
+    /// An append that waits for less is refused.
+    min_ack: Option<Waited>,
+}
+
+/// The change in a request. A stream has no entity tag, so that a condition in a header could not be kept.
+async fn change(headers: &HeaderMap, body: Body) -> Result<Change, ApiError> {
+    if !preconditions(headers)?.only_demand_existence() {
+        return Err(ApiError::invalid("a stream has no entity tag: name it by ?incarnation="));
+    }
+    let StreamSettings { retention_ms, retention_bytes, min_ack } = json_of(body, SETTINGS).await?;
+    Ok(Change { retention_ms, retention_bytes, min_ack: min_ack.map(Ack::from) })
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct WriteQuery {
+    /// Only if the stream is this incarnation
+    incarnation: Option<u64>,
+    timeout_ms: Option<u64>,
+}
+
+const fn linearizable() -> Level {
+    Level::Linearizable
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ReadQuery {
+    #[serde(default = "linearizable")]
+    level: Level,
+    timeout_ms: Option<u64>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ListQuery {
+    after: Option<String>,
+    limit: Option<usize>,
+    #[serde(default = "linearizable")]
+    level: Level,
+    timeout_ms: Option<u64>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AbandonQuery {
+    /// The number of the group that keeps the streams now, as `/v1/status` shows it
+    group: u64,
+    timeout_ms: Option<u64>,
+}
+
+type Named = Result<Path<String>, PathRejection>;
+type StreamQuery = Result<Query<WriteQuery>, QueryRejection>;
+
+/// The stream that a write names, and the context with its timeout.
+fn target(cx: Context, name: String, query: StreamQuery) -> Result<(Context, StreamRef), ApiError> {
+    let Query(WriteQuery { incarnation, timeout_ms }) = query?;
+    Ok((cx.with_timeout(timeout_ms), StreamRef { name, incarnation }))
+}
+
+pub(super) async fn create(
+    State(service): State<Service>,
+    Idempotent(cx): Idempotent,
+    path: Named,
+    query: Result<Query<DeleteQuery>, QueryRejection>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<(StatusCode, Json<Written>), ApiError> {
+    let (Path(name), cx) = (path?, cx.with_timeout(query?.timeout_ms));
+    service.may_use_stream(&cx, Access::Write, &name, None)?;
+    let settings = change(&headers, body).await?;
+    Ok((StatusCode::CREATED, Json(service.create_stream(&cx, name, settings).await?)))
+}
+
+pub(super) async fn alter(
+    State(service): State<Service>,
+    Idempotent(cx): Idempotent,
+    path: Named,
+    query: StreamQuery,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<Written>, ApiError> {
+    let (cx, stream) = target(cx, path?.0, query)?;
+    service.may_use_stream(&cx, Access::Admin, &stream.name, None)?;
+    Ok(Json(service.alter_stream(&cx, stream, change(&headers, body).await?).await?))
+}
+
+pub(super) async fn delete(
+    State(service): State<Service>,
+    Idempotent(cx): Idempotent,
+    path: Named,
+    query: StreamQuery,
+) -> Result<Json<Written>, ApiError> {
+    let (cx, stream) = target(cx, path?.0, query)?;
+    Ok(Json(service.delete_stream(&cx, stream).await?))
+}
+
+pub(super) async fn describe(
+    State(service): State<Service>,
+    Authenticated(cx): Authenticated,
+    path: Named,
+    query: Result<Query<ReadQuery>, QueryRejection>,
+) -> Result<impl IntoResponse, ApiError> {
+    let (Path(name), Query(ReadQuery { level, timeout_ms })) = (path?, query?);
+    let (applied, stream) =
+        service.stream(&cx.with_timeout(timeout_ms), name, level.with(None)).await?;
+    Ok(([number_header(APPLIED, applied)], Json(stream)))
+}
+
+pub(super) async fn list(
+    State(service): State<Service>,
+    Authenticated(cx): Authenticated,
+    query: Result<Query<ListQuery>, QueryRejection>,
+) -> Result<impl IntoResponse, ApiError> {
+    let Query(ListQuery { after, limit, level, timeout_ms }) = query?;
+    let page =
+        service.streams(&cx.with_timeout(timeout_ms), after, limit, level.with(None)).await?;
+    Ok(([number_header(APPLIED, page.applied)], Json(page)))
+}
+
+pub(super) async fn abandon(
+    State(service): State<Service>,
+    Authenticated(cx): Authenticated,
+    query: Result<Query<AbandonQuery>, QueryRejection>,
+) -> Result<Json<Abandoned>, ApiError> {
+    let Query(AbandonQuery { group, timeout_ms }) = query?;
+    Ok(Json(service.abandon_streams(&cx.with_timeout(timeout_ms), group).await?))
+}

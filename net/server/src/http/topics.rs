@@ -1,0 +1,130 @@
+//! `/v1/topics`.
+
+use super::guard::Authenticated;
+use super::intake::json_body;
+use super::kv::DeleteQuery;
+use super::once::Idempotent;
+use super::preconditions::{TagNamesOnly, preconditions};
+use super::{ApiError, Level, read_json};
+use axum::body::Body;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::header::{ETAG, LOCATION};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::IntoResponse;
+use axum::{Extension, Json};
+use holdfast_fsm::DeleteTopic;
+use holdfast_node::error::Error;
+use holdfast_service::topics::{NewTopic, TopicDeleted, tag};
+use holdfast_service::{Consistency, Context, Service};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ListQuery {
+    after: Option<String>,
+    limit: Option<usize>,
+    #[serde(default)]
+    level: Level,
+    max_age_ms: Option<u64>,
+    timeout_ms: Option<u64>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ReadQuery {
+    #[serde(default)]
+    pub(super) level: Level,
+    pub(super) max_age_ms: Option<u64>,
+    pub(super) timeout_ms: Option<u64>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct CreateQuery {
+    timeout_ms: Option<u64>,
+    /// Wait this long for the leader to give every partition an owner, and show them.
+    owners_within_ms: Option<u64>,
+}
+
+impl ReadQuery {
+    /// The context with the timeout of this query, and the consistency that it asks for.
+    pub(super) fn apply(&self, cx: Context) -> (Context, Consistency) {
+        (cx.with_timeout(self.timeout_ms), self.level.with(self.max_age_ms))
+    }
+}
+
+pub(super) async fn list(
+    State(service): State<Service>,
+    Authenticated(cx): Authenticated,
+    query: Result<Query<ListQuery>, QueryRejection>,
+) -> Result<impl IntoResponse, ApiError> {
+    let Query(ListQuery { after, limit, level, max_age_ms, timeout_ms }) = query?;
+    let cx = cx.with_timeout(timeout_ms);
+    Ok(read_json(service.list_topics(&cx, after, limit, level.with(max_age_ms)).await?))
+}
+
+pub(super) async fn create(
+    State(service): State<Service>,
+    query: Result<Query<CreateQuery>, QueryRejection>,
+    Idempotent(cx): Idempotent,
+    body: Body,
+) -> Result<impl IntoResponse, ApiError> {
+    let (Query(query), body) = (query?, json_body(body).await?);
+    // Whatever the content type says: `curl -d` sends none of ours.
+    let new: NewTopic = serde_json::from_slice(&body).map_err(|e| {
+        ApiError::invalid(format!(
+            "the body must be {{\"name\", \"partitions\", \"retention_ms\"?, ...}}: {e}"
+        ))
+    })?;
+    let cx = cx.with_timeout(query.timeout_ms);
+    let created = service.create_topic(&cx, new, &body, query.owners_within_ms).await?;
+    // A topic name has no character that a path would escape.
+    let location = format!("/v1/topics/{}", created.name);
+    let headers = [(LOCATION, location), (ETAG, tag(created.incarnation, created.incarnation))];
+    Ok((StatusCode::CREATED, headers, Json(created)))
+}
+
+pub(super) async fn describe(
+    State(service): State<Service>,
+    Authenticated(cx): Authenticated,
+    path: Result<Path<String>, PathRejection>,
+    query: Result<Query<ReadQuery>, QueryRejection>,
+) -> Result<impl IntoResponse, ApiError> {
+    let (Path(name), (cx, consistency)) = (path?, query?.apply(cx));
+    let read = service.describe_topic(&cx, name, consistency).await?;
+    let tag = [(ETAG, tag(read.value.incarnation, read.value.version))];
+    Ok((Extension(TagNamesOnly), tag, read_json(read)))
+}
+
+pub(super) async fn alter(
+    State(service): State<Service>,
+    path: Result<Path<String>, PathRejection>,
+    query: Result<Query<DeleteQuery>, QueryRejection>,
+    Idempotent(cx): Idempotent,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<impl IntoResponse, ApiError> {
+    let (Path(name), cx) = (path?, cx.with_timeout(query?.timeout_ms));
+    let (conditions, body) = (preconditions(&headers)?, json_body(body).await?);
+    let change = serde_json::from_slice(&body).map_err(|e| {
+        Error::invalid(format!(
+            "the body must list the fields to change, as in {{\"partitions\": 12}}: {e}"
+        ))
+    });
+    let altered = service.alter_topic(&cx, name, &conditions, change, &body).await?;
+    Ok(([(ETAG, tag(altered.incarnation, altered.version))], Json(altered)))
+}
+
+pub(super) async fn delete(
+    State(service): State<Service>,
+    path: Result<Path<String>, PathRejection>,
+    query: Result<Query<DeleteQuery>, QueryRejection>,
+    Idempotent(cx): Idempotent,
+    headers: HeaderMap,
+) -> Result<Json<TopicDeleted>, ApiError> {
+    let (Path(name), cx) = (path?, cx.with_timeout(query?.timeout_ms));
+    let incarnation = preconditions(&headers)?.incarnation()?;
+    Ok(Json(service.delete_topic(&cx, DeleteTopic { name, incarnation }).await?))
+}

@@ -1,0 +1,17 @@
+//! The client protocols of a node: HTTP and the binary protocol, on one port. They decode a request, call
+//! `holdfast-service` and encode its result.
+//!
+//! This crate is a part of `holdfast-net`, which re-exports its stable interface.
+#![forbid(unsafe_code)]
+
+mod binary;
+mod connection;
+mod error;
+mod event_source;
+#[cfg(test)]
+mod guard_tests;
+pub mod http;
+mod listener;
+mod sending;
+
+pub use listener::Server;

@@ -1,0 +1,285 @@
+//! A connection that speaks HTTP/2: many requests at once, under the same guarantees as one after the
+//! other.
+//!
+//! What hyper and h2 see to by themselves: a head that is too large is answered with 431; a client that
+//! keeps opening and resetting requests before they are taken (20 at a time), or that breaks the protocol
+//! (1024 times), loses its connection; and so does one whose frames carry next to nothing.
+
+use crate::connection::{
+    HEAD_MAX, HEAD_WITHIN, LINGER, Phase, Pulse, READ_WITHIN, SILENT, Socket, linger, note,
+};
+use crate::error::ApiError;
+use crate::sending::Asked;
+use crate::sending::sealed;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use holdfast_node::auth::caller::Origin;
+use http_body_util::BodyExt;
+use hyper::body::{Body as _, Frame, Incoming, SizeHint};
+use hyper::server::conn::http2;
+use hyper::service::{Service, service_fn};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use std::convert::Infallible;
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+use tokio::io::AsyncWriteExt;
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::timeout;
+
+/// Requests of one connection at once: no fewer than the standard recommends (RFC 9113, section 6.5.2).
+const STREAMS: u32 = 100;
+/// Bytes of bodies that a client may send before a handler reads them: of one request, and of all.
+const REQUEST_WINDOW: u32 = 128 << 10;
+const CONNECTION_WINDOW: u32 = 512 << 10;
+/// Bytes of an answer that are copied ahead of a client that reads slowly.
+const SEND_AHEAD: usize = 64 << 10;
+/// A client is asked for a sign of life this often. It cannot give one in the middle of a head, so a head
+/// that takes for ever ends the connection as a client that is gone does.
+const ASK_EVERY: Duration = Duration::from_secs(10);
+
+/// How long a connection that gives its place up is heard for requests that crossed the wish. Whoever
+/// waits for the place waits longer.
+const CROSS_WITHIN: Duration = Duration::from_secs(1);
+
+fn builder() -> http2::Builder<TokioExecutor> {
+    let mut builder = http2::Builder::new(TokioExecutor::new());
+    builder
+        .timer(TokioTimer::new())
+        .max_concurrent_streams(STREAMS)
+        .initial_stream_window_size(REQUEST_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_send_buf_size(SEND_AHEAD)
+        .max_header_list_size(u32::try_from(HEAD_MAX).unwrap_or(u32::MAX))
+        .keep_alive_interval(ASK_EVERY)
+        .keep_alive_timeout(HEAD_WITHIN.saturating_sub(ASK_EVERY));
+    builder
+}
+
+/// A request under way. The connection is at work while there are any.
+struct UnderWay {
+    count: Arc<Mutex<usize>>,
+    pulse: Arc<Pulse>,
+}
+
+impl UnderWay {
+    fn new(count: &Arc<Mutex<usize>>, pulse: &Arc<Pulse>) -> Self {
+        // The phase changes under the lock: it always follows the count.
+        let mut requests = count.lock().unwrap_or_else(PoisonError::into_inner);
+        *requests += 1;
+        // A request may cross the wish to close, and is answered all the same.
+        pulse.enter(Phase::Busy, &[Phase::Idle, Phase::Closing]);
+        drop(requests);
+        Self { count: Arc::clone(count), pulse: Arc::clone(pulse) }
+    }
+}
+
+impl Drop for UnderWay {
+    fn drop(&mut self) {
+        let mut requests = self.count.lock().unwrap_or_else(PoisonError::into_inner);
+        *requests -= 1;
+        if *requests == 0 {
+            self.pulse.enter(Phase::Idle, &[Phase::Busy]);
+        }
+    }
+}
+
+/// The body of a request. What its handler leaves is read and forgotten: a reset of the request may follow
+/// the answer (RFC 9113, section 8.1), but clients that are still sending take it for a fault and drop both.
+struct Received(Option<Incoming>);
+
+impl hyper::body::Body for Received {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        self.0.as_mut().map_or(Poll::Ready(None), |body| Pin::new(body).poll_frame(cx))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.as_ref().is_none_or(Incoming::is_end_stream)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.0.as_ref().map_or_else(SizeHint::default, Incoming::size_hint)
+    }
+}
+
+impl Drop for Received {
+    fn drop(&mut self) {
+        let rest = self.0.take().filter(|body| !body.is_end_stream());
+        // A runtime that is gone has no connections either.
+        if let (Some(body), Ok(runtime)) = (rest, Handle::try_current()) {
+            runtime.spawn(forget(body));
+        }
+    }
+}
+
+async fn forget(mut body: Incoming) {
+    let read = async { while matches!(timeout(SILENT, body.frame()).await, Ok(Some(Ok(_)))) {} };
+    if timeout(LINGER, read).await.is_err() {
+        tracing::debug!("an HTTP client kept sending after its response");
+    }
+}
+
+/// Bytes of an answer. The request keeps its place until they are sent.
+struct Unsent {
+    bytes: Bytes,
+    _place: Arc<(OwnedSemaphorePermit, Option<UnderWay>)>,
+}
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// Answers the requests of one connection.
+struct Requests {
+    app: TowerToHyperService<Router>,
+    pulse: Arc<Pulse>,
+    count: Arc<Mutex<usize>>,
+    places: Arc<Semaphore>,
+    from: Origin,
+}
+
+impl Service<Request<Incoming>> for Requests {
+    type Response = Response;
+    type Error = Infallible;
+    type Future = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
+
+    fn call(&self, request: Request<Incoming>) -> Self::Future {
+        let mut request = request.map(|body| Body::new(Received(Some(body))));
+        request.extensions_mut().insert(self.from);
+        let asked = Asked::of(&request);
+        let Ok(place) = Arc::clone(&self.places).try_acquire_owned() else {
+            let busy = sealed(ApiError::busy().into_response());
+            return Box::pin(async move { Ok(asked.prepare(busy).await) });
+        };
+        let under_way = UnderWay::new(&self.count, &self.pulse);
+        let answer = self.app.call(request);
+        Box::pin(async move {
+            let answer = asked.prepare(answer.await?).await;
+            // One whose length nobody knows is under way until its end.
+            let under_way = Some(under_way).filter(|_| answer.body().size_hint().exact().is_none());
+            let place = Arc::new((place, under_way));
+            let keep = move |bytes| Bytes::from_owner(Unsent { bytes, _place: Arc::clone(&place) });
+            Ok(answer.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&keep)))))
+        })
+    }
+}
+
+/// As [`super::http1::serve`].
+pub(super) async fn serve(
+    mut socket: Socket,
+    app: Router,
+    pulse: Arc<Pulse>,
+    places: Arc<Semaphore>,
+    mut stop: watch::Receiver<()>,
+) -> io::Result<()> {
+    let (app, count) = (TowerToHyperService::new(app), Arc::default());
+    let from = Origin::of(socket.stream.socket());
+    let requests = Requests { app, pulse: Arc::clone(&pulse), count, places, from };
+    let mut connection = builder().serve_connection(TokioIo::new(&mut socket), requests);
+    let ended = tokio::select! {
+        ended = &mut connection => Some(ended),
+        _ = pulse.overdue() => None,
+        _ = stop.changed() => None,
+    };
+    match ended {
+        Some(ended) => note(ended),
+        None => {
+            // The client learns which of its requests will be answered, and sends no more.
+            Pin::new(&mut connection).graceful_shutdown();
+            tokio::select! {
+                ended = &mut connection => note(ended),
+                () = rested(&pulse) => {}
+            }
+        }
+    }
+    drop(connection);
+    match pulse.state().0 {
+        Phase::Closing => socket.stream.shutdown().await,
+        _ => linger(&mut socket.stream).await,
+    }
+}
+
+/// Returns once a connection that is to close has had no request under way for as long as a client may
+/// take to read its answers.
+async fn rested(pulse: &Pulse) {
+    let asked = Instant::now();
+    loop {
+        let (phase, since) = pulse.state();
+        let rest = since.max(asked).elapsed();
+        let left = match phase {
+            Phase::Busy | Phase::Sending => READ_WITHIN,
+            Phase::Closing => CROSS_WITHIN.saturating_sub(rest),
+            Phase::Idle | Phase::Head => READ_WITHIN.saturating_sub(rest),
+        };
+        if left.is_zero() {
+            return;
+        }
+        tokio::time::sleep(left).await;
+    }
+}
+
+/// Answers a connection that has no place with this error, whatever it asks for.
+pub(super) async fn refuse(mut socket: Socket, error: ApiError) -> io::Result<()> {
+    let asked = Arc::new(Notify::new());
+    let told = Arc::clone(&asked);
+    let answer = service_fn(move |request: Request<Incoming>| {
+        told.notify_one();
+        let asked = Asked::of(&request);
+        drop(Received(Some(request.into_body())));
+        let answer = sealed(error.clone().into_response());
+        async move { Ok::<_, Infallible>(asked.prepare(answer).await) }
+    });
+    let mut connection = builder().serve_connection(TokioIo::new(&mut socket), answer);
+    // A client that is told to go away before it has asked never learns why.
+    let ended = tokio::select! {
+        ended = &mut connection => Some(ended),
+        () = asked.notified() => None,
+    };
+    match ended {
+        Some(ended) => note(ended),
+        None => {
+            Pin::new(&mut connection).graceful_shutdown();
+            note((&mut connection).await);
+        }
+    }
+    drop(connection);
+    linger(&mut socket.stream).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connection_rests_once_its_last_request_is_answered() {
+        let (pulse, count) = (Arc::new(Pulse::new()), Arc::default());
+        let request = || UnderWay::new(&count, &pulse);
+        let (one, two) = (request(), request());
+        drop(one);
+        pulse.close();
+        assert_eq!(pulse.state().0, Phase::Busy, "it is at work, and keeps its place");
+        drop(two);
+        assert_eq!(pulse.state().0, Phase::Idle);
+        pulse.close();
+        assert_eq!(pulse.state().0, Phase::Closing);
+        let crossing = request();
+        assert_eq!(pulse.state().0, Phase::Busy, "a request that crossed the wish is answered");
+        drop(crossing);
+        assert_eq!(pulse.state().0, Phase::Idle);
+    }
+}

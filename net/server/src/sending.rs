@@ -1,0 +1,128 @@
+//! The path of every response from its handler to the connection.
+//!
+//! Both HTTP versions send responses through [`Asked::prepare`], so a new route gets the [memory budget](budget)
+//! without any code of its own.
+
+pub(crate) mod budget;
+mod metered;
+
+use crate::connection::{Phase, Pulse};
+use crate::error::ApiError;
+use crate::event_source::{EventSource, is_transient};
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use axum::http::HeaderValue;
+use axum::http::header::RETRY_AFTER;
+use axum::http::header::{CACHE_CONTROL, X_CONTENT_TYPE_OPTIONS};
+use axum::response::{IntoResponse, Response};
+use budget::{BUDGET, SMALL};
+use bytes::Bytes;
+use holdfast_node::error::{Error, Kind};
+use hyper::body::{Body as _, Frame, SizeHint};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+/// The properties of a request that decide how its response is sent.
+pub(crate) struct Asked {
+    /// The request has no effect, so its response can be replaced by an error.
+    is_safe: bool,
+    source: Option<EventSource>,
+}
+
+impl Asked {
+    pub(crate) fn of<B>(request: &Request<B>) -> Self {
+        Self { is_safe: request.method().is_safe(), source: EventSource::of(request) }
+    }
+
+    /// Turns the response of a handler into the response to send.
+    pub(crate) async fn prepare(self, response: Response) -> Response {
+        if let Some(source) = self.source.filter(|_| is_transient(response.status())) {
+            return sealed(source.retry(response).await);
+        }
+        if is_small(&response) {
+            return response;
+        }
+        if response.body().size_hint().exact().is_none() {
+            return response.map(metered::stream);
+        }
+        let (head, body) = response.into_parts();
+        let bytes = match to_bytes(body, usize::MAX).await {
+            Ok(bytes) => bytes,
+            Err(e) => return sealed(ApiError::internal(e.to_string()).into_response()),
+        };
+        let unsent = if self.is_safe { BUDGET.try_hold(bytes) } else { Some(BUDGET.hold(bytes)) };
+        match unsent {
+            Some(unsent) => Response::from_parts(head, metered::buffer(unsent)),
+            None => {
+                let retry = [(RETRY_AFTER, HeaderValue::from_static("1"))];
+                sealed((retry, ApiError::from(over_budget())).into_response())
+            }
+        }
+    }
+}
+
+/// The error for a read whose response does not fit into the budget.
+pub(crate) fn over_budget() -> Error {
+    let why = "too many large responses are in flight; retry shortly, or request fewer items with `limit`";
+    Error::new(Kind::Busy, "busy", why).not_committed()
+}
+
+fn is_small(response: &Response) -> bool {
+    response.body().size_hint().exact().is_some_and(|length| length <= SMALL as u64)
+}
+
+/// A body that reports the progress of its client to the connection.
+struct Sending {
+    body: Body,
+    pulse: Arc<Pulse>,
+}
+
+/// Keeps the connection busy while a large or streamed response is sent. Returns true for such a response.
+pub(crate) fn keeps_busy(answer: Response, pulse: &Arc<Pulse>) -> (Response, bool) {
+    if is_small(&answer) {
+        return (answer, false);
+    }
+    let pulse = Arc::clone(pulse);
+    pulse.enter(Phase::Sending, &[Phase::Busy]);
+    (answer.map(|body| Body::new(Sending { body, pulse })), true)
+}
+
+impl hyper::body::Body for Sending {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        // The client has taken what was there.
+        self.pulse.enter(Phase::Sending, &[Phase::Sending]);
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+impl Drop for Sending {
+    fn drop(&mut self) {
+        self.pulse.enter(Phase::Idle, &[Phase::Sending]);
+    }
+}
+
+/// An answer with the headers that all have.
+pub(crate) fn sealed(mut answer: Response) -> Response {
+    let headers = answer.headers_mut();
+    // The next answer may be another one, and what is stored may be a secret.
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    // A value is what somebody stored: no browser makes a page of it.
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    answer
+}

@@ -1,0 +1,196 @@
+//! One memory budget for the unsent responses of all connections and protocols.
+//!
+//! The budget owns the bytes of a large response, and its connection copies them out one chunk at a time. Evicting a
+//! response therefore frees its memory immediately, even while the connection is blocked on a client that does not
+//! read. That client finds a truncated response and a closed connection.
+//!
+//! Invariant: the held bytes exceed the limit only if they are a single response.
+
+use bytes::Bytes;
+use holdfast_host::internal::Said;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Responses up to this size bypass the budget; the connection limit bounds them. It is also the size of a chunk.
+pub(crate) const SMALL: usize = 64 << 10;
+/// A response is stalled if its client has not taken a chunk for this long.
+const STALLED_AFTER: Duration = Duration::from_secs(2);
+
+/// The budget of this process.
+pub(crate) static BUDGET: Budget = Budget::new(64 << 20);
+static LOGGED: LazyLock<Said> = LazyLock::new(Said::default);
+
+pub(crate) struct Budget(Mutex<Ledger>);
+
+struct Ledger {
+    limit: usize,
+    used: usize,
+    last_id: u64,
+    held: BTreeMap<u64, Held>,
+}
+
+struct Held {
+    bytes: Bytes,
+    /// When the client last took a chunk.
+    read_at: Instant,
+}
+
+/// A response that the budget holds. Dropping it releases the memory.
+pub(crate) struct Unsent {
+    budget: &'static Budget,
+    id: u64,
+    sent: usize,
+    length: usize,
+}
+
+impl Ledger {
+    /// Evicts responses that were idle for at least `idle`, the longest idle first, until `bytes` more fit. Evicts
+    /// nothing and returns false if that would not be enough.
+    fn make_room(&mut self, bytes: usize, idle: Duration, now: Instant) -> bool {
+        let mut missing = (self.used + bytes.min(self.limit)).saturating_sub(self.limit);
+        if missing == 0 {
+            return true;
+        }
+        let mut victims: Vec<_> =
+            self.held.iter().map(|(id, held)| (held.read_at, *id, held.bytes.len())).collect();
+        victims.retain(|(read_at, ..)| now.saturating_duration_since(*read_at) >= idle);
+        if victims.iter().map(|(.., length)| length).sum::<usize>() < missing {
+            return false;
+        }
+        victims.sort_unstable();
+        for (_, id, length) in victims {
+            if missing == 0 {
+                break;
+            }
+            self.release(id);
+            missing = missing.saturating_sub(length);
+        }
+        true
+    }
+
+    fn release(&mut self, id: u64) {
+        self.used -= self.held.remove(&id).map_or(0, |held| held.bytes.len());
+    }
+}
+
+impl Budget {
+    const fn new(limit: usize) -> Self {
+        Self(Mutex::new(Ledger { limit, used: 0, last_id: 0, held: BTreeMap::new() }))
+    }
+
+    fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Locks the ledger once `bytes` more fit into it, and logs if they did not fit without eviction.
+    fn with_room(&self, bytes: usize, idle: Duration) -> Option<MutexGuard<'_, Ledger>> {
+        let mut ledger = self.ledger();
+        if ledger.used + bytes > ledger.limit && LOGGED.is_due("responses", "full") {
+            tracing::warn!(
+                "unsent responses have reached the budget of {} MiB; disconnecting stalled clients and rejecting \
+                 large reads",
+                ledger.limit >> 20
+            );
+        }
+        let fits = ledger.make_room(bytes, idle, Instant::now());
+        fits.then_some(ledger)
+    }
+
+    /// True if `bytes` more fit now, after evicting stalled responses if needed. Reserves nothing.
+    pub(crate) fn make_room(&self, bytes: usize) -> bool {
+        self.with_room(bytes, STALLED_AFTER).is_some()
+    }
+
+    /// Holds a response that the client can request again. Returns `None` if clients that are still reading use the
+    /// budget.
+    pub(crate) fn try_hold(&'static self, bytes: Bytes) -> Option<Unsent> {
+        self.insert(bytes, STALLED_AFTER)
+    }
+
+    /// Holds a response that cannot be rejected, such as the result of a write. Evicts the slowest readers if needed.
+    pub(crate) fn hold(&'static self, bytes: Bytes) -> Unsent {
+        self.insert(bytes, Duration::ZERO).expect("every other response can be evicted")
+    }
+
+    fn insert(&'static self, bytes: Bytes, idle: Duration) -> Option<Unsent> {
+        let length = bytes.len();
+        let mut ledger = self.with_room(length, idle)?;
+        let id = ledger.last_id + 1;
+        ledger.last_id = id;
+        ledger.used += length;
+        ledger.held.insert(id, Held { bytes, read_at: Instant::now() });
+        Some(Unsent { budget: self, id, sent: 0, length })
+    }
+}
+
+impl Unsent {
+    pub(crate) const fn remaining(&self) -> usize {
+        self.length - self.sent
+    }
+
+    /// The next chunk, or `None` at the end. Fails if the response was evicted.
+    pub(crate) fn chunk(&mut self) -> io::Result<Option<Bytes>> {
+        let end = self.length.min(self.sent + SMALL);
+        if end == self.sent {
+            return Ok(None);
+        }
+        let mut ledger = self.budget.ledger();
+        let held = ledger.held.get_mut(&self.id).ok_or_else(too_slow)?;
+        held.read_at = Instant::now();
+        let chunk = held.bytes.slice(self.sent..end);
+        if end == self.length {
+            ledger.release(self.id);
+        }
+        drop(ledger);
+        self.sent = end;
+        // A slice would keep the whole allocation alive.
+        Ok(Some(Bytes::copy_from_slice(&chunk)))
+    }
+}
+
+impl Drop for Unsent {
+    fn drop(&mut self) {
+        self.budget.ledger().release(self.id);
+    }
+}
+
+pub(super) fn too_slow() -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, "the client reads its response too slowly")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chunks(count: usize) -> Bytes {
+        vec![7; count * SMALL].into()
+    }
+
+    #[test]
+    fn only_stalled_responses_are_evicted_for_a_read() {
+        static FOUR: Budget = Budget::new(4 * SMALL);
+        let (mut first, mut second) = (FOUR.hold(chunks(2)), FOUR.hold(chunks(2)));
+        let start = Instant::now();
+        let later = start + STALLED_AFTER;
+        FOUR.ledger().held.get_mut(&first.id).expect("held").read_at = later;
+        assert!(!FOUR.ledger().make_room(3 * SMALL, STALLED_AFTER, later));
+        assert_eq!(FOUR.ledger().used, 4 * SMALL, "a rejected read evicts nothing");
+        assert!(FOUR.ledger().make_room(SMALL, STALLED_AFTER, later));
+        assert!(second.chunk().is_err());
+        let sent: Vec<_> = std::iter::from_fn(|| first.chunk().expect("held")).collect();
+        assert_eq!(sent.concat(), chunks(2));
+        assert_eq!(FOUR.ledger().used, 0);
+    }
+
+    #[test]
+    fn a_response_that_cannot_be_rejected_evicts_others_even_if_it_exceeds_the_limit() {
+        static TWO: Budget = Budget::new(2 * SMALL);
+        let (mut small, large) = (TWO.hold(chunks(1)), TWO.hold(chunks(3)));
+        assert!(small.chunk().is_err());
+        assert_eq!(TWO.ledger().used, 3 * SMALL);
+        drop((small, large));
+        assert_eq!(TWO.ledger().used, 0);
+    }
+}

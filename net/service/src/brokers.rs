@@ -1,0 +1,324 @@
+//! The leases of brokers that run beside their nodes.
+
+use super::transactions::{Executed, propose};
+use super::{Consistency, Read};
+use super::{Context, Need, Service};
+use holdfast_consensus::MemberId;
+use holdfast_controller::records::PartitionGoals;
+use holdfast_controller::records::brokers::{
+    self, Broker, Registration as Record, lease_key, record_key,
+};
+use holdfast_fsm::transaction::{Compare, Operation, Outcome, Transaction};
+use holdfast_fsm::{ReadError, View};
+use holdfast_node::auth::caller::Caller;
+use holdfast_node::auth::grants::{Access, Subject};
+use holdfast_node::error::{Error, Kind};
+use holdfast_node::node::Node;
+use holdfast_node::store::{newest_view, open_view, reading};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde::Serialize;
+use std::ops::RangeInclusive;
+
+/// An election must fit into the shortest lease.
+const LEASES_MS: RangeInclusive<u64> = 2000..=3_600_000;
+const USUAL_LEASE_MS: u64 = 30_000;
+/// Longest text of a record, in bytes.
+const TEXT_MAX: usize = 256;
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Registration {
+    /// A text that the broker has drawn at its start. Whoever sends the same one again gets the same lease.
+    instance: String,
+    /// Where its clients reach it.
+    address: String,
+    #[serde(default)]
+    build: String,
+    /// How long it lives behind a heartbeat; 30000 if this is absent.
+    lease_ms: Option<u64>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Fenced {
+    /// The number that the registration was answered with.
+    fence: u64,
+    /// As it was registered: numbers begin anew in a cluster that was restored.
+    instance: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct Lease {
+    /// Higher than that of every earlier lease.
+    fence: u64,
+    /// The broker may serve for so long, counted from before it sent this request.
+    serve_for_ms: u64,
+    heartbeat_every_ms: u64,
+    /// The node is to own no partitions.
+    draining: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct Ended {
+    node: String,
+    index: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct Brokers {
+    brokers: Vec<Listed>,
+    applied: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Listed {
+    node: String,
+    /// `alive`, `draining` or `dead`.
+    state: &'static str,
+    address: String,
+    build: String,
+    fence: u64,
+    lease_ms: u64,
+}
+
+impl Registration {
+    fn checked(self, member: MemberId) -> Result<Record, Error> {
+        let Self { instance, address, build, lease_ms } = self;
+        for (what, text, least) in
+            [("instance", &instance, 1), ("address", &address, 1), ("build", &build, 0)]
+        {
+            if !(least..=TEXT_MAX).contains(&text.len()) || text.contains(char::is_control) {
+                let why =
+                    format!("{what}: give {least} to {TEXT_MAX} bytes without control characters");
+                return Err(Error::invalid(why));
+            }
+        }
+        let lease_ms = lease_ms.unwrap_or(USUAL_LEASE_MS);
+        if !LEASES_MS.contains(&lease_ms) {
+            let (least, most) = LEASES_MS.into_inner();
+            return Err(Error::invalid(format!("lease_ms: give {least} to {most}")));
+        }
+        Ok(Record { member: member.0, instance, address, build, lease_ms })
+    }
+}
+
+fn goals(view: &View) -> Result<PartitionGoals, ReadError> {
+    let mut goals = PartitionGoals::read(view)?;
+    goals.retain(&view.held()?.membership);
+    Ok(goals)
+}
+
+async fn granted(view: &View, name: &str, record: &Record, fence: u64) -> Result<Lease, Error> {
+    let draining = reading(view, goals).await??.drains(name);
+    let (serve_for_ms, heartbeat_every_ms) = (record.serves_for_ms(), record.beats_every_ms());
+    Ok(Lease { fence, serve_for_ms, heartbeat_every_ms, draining })
+}
+
+fn lease_lost(name: &str, fence: u64) -> Error {
+    let why = format!(
+        "this instance does not hold lease {fence} of {name}: it must not serve unless it registers again"
+    );
+    Error::new(Kind::Conflict, "lease_lost", why)
+}
+
+/// Does something with a lease if it is still that of this fencing number; the index of the entry.
+async fn while_held(
+    node: &Node,
+    (name, fence): (&str, u64),
+    operation: Operation,
+    timeout_ms: Option<u64>,
+) -> Result<u64, Error> {
+    let compare = vec![Compare::Modified { key: lease_key(name), index: fence }];
+    let asked = Transaction { compare, then: vec![operation], otherwise: Vec::new() };
+    let Executed { at, succeeded: is_held, .. } = propose(node, &asked, None, timeout_ms).await?;
+    is_held.then_some(at.index.0).ok_or_else(|| lease_lost(name, fence))
+}
+
+async fn renew(
+    node: &Node,
+    name: &str,
+    record: &Record,
+    fence: u64,
+    timeout_ms: Option<u64>,
+) -> Result<u64, Error> {
+    let renewal = Operation::Renew { key: lease_key(name), ttl_ms: record.lease_ms };
+    while_held(node, (name, fence), renewal, timeout_ms).await
+}
+
+/// The record of the broker that asks, if it has registered last.
+async fn own_record(
+    node: &Node,
+    name: &str,
+    Fenced { fence, instance }: &Fenced,
+    timeout_ms: Option<u64>,
+) -> Result<(View, Record), Error> {
+    let mut view = open_view(node, false)?;
+    for is_newest in [false, true] {
+        // This node may be behind the one that took the registration.
+        if is_newest {
+            view = newest_view(node, timeout_ms).await?;
+        }
+        let key = record_key(name);
+        let row = reading(&view, move |view| view.kv_get(&key)).await??.value;
+        let record = row.filter(|row| row.modified == *fence).map(|row| Record::parse(&row.value));
+        if let Some(record) = record.filter(|record| record.instance == *instance) {
+            return Ok((view, record));
+        }
+    }
+    Err(lease_lost(name, *fence))
+}
+
+/// Rejects a broker whose node has left the cluster or was replaced.
+async fn must_be_of_member(
+    view: &View,
+    name: &str,
+    record: &Record,
+    fence: u64,
+) -> Result<(), Error> {
+    let members = reading(view, View::held).await??.membership;
+    record.is_of(name, &members).then_some(()).ok_or_else(|| lease_lost(name, fence))
+}
+
+fn listing(view: &View) -> Result<(u64, Brokers), ReadError> {
+    let (found, goals) = (brokers::all(view)?, goals(view)?);
+    let listed = |Broker { node, record, fence, is_alive }| {
+        let state = match (is_alive, goals.drains(&node)) {
+            (false, _) => "dead",
+            (true, true) => "draining",
+            (true, false) => "alive",
+        };
+        let Record { address, build, lease_ms, .. } = record;
+        Listed { node, state, address, build, fence, lease_ms }
+    };
+    let (brokers, applied) = (found.value.into_iter().map(listed).collect(), found.applied.0);
+    Ok((applied, Brokers { brokers, applied }))
+}
+
+impl Service {
+    /// A broker may be given a partition of any topic. A protocol may call this before it reads the request.
+    pub fn may_act_as_broker(&self, cx: &Context) -> Result<(), Error> {
+        let caller = cx.client(Need::Recent)?;
+        match caller.may(Access::Write, Subject::Topic("")) {
+            true => Ok(()),
+            false => Err(caller.forbidden(Access::Write, "all topics, as a broker does")),
+        }
+    }
+
+    pub async fn brokers(
+        &self,
+        cx: &Context,
+        consistency: Consistency,
+    ) -> Result<Read<Brokers>, Error> {
+        let authorize = |caller: &Caller| caller.must(Access::Read, Subject::Cluster);
+        self.read(cx, consistency, authorize, |view, _| async move {
+            Ok(reading(&view, listing).await??)
+        })
+        .await
+    }
+
+    /// Acquires the lease of a node's broker. The flag is false if this instance already held it.
+    pub async fn register_broker(
+        &self,
+        cx: &Context,
+        name: String,
+        asked: Registration,
+    ) -> Result<(bool, Lease), Error> {
+        self.may_act_as_broker(cx)?;
+        let (node, timeout_ms) = (&*self.node, cx.timeout_ms());
+        let view = newest_view(node, timeout_ms).await?;
+        let members = reading(&view, View::held).await??.membership;
+        let Some(member) = brokers::member_named(&name, &members) else {
+            let why = format!(
+                "{name:?} is not a member; a broker must register under the name of its node"
+            );
+            return Err(Error::new(Kind::NotFound, "not_found", why));
+        };
+        let record = asked.checked(member)?;
+        let value = serde_json::to_vec(&record).map_err(|e| Error::internal(e.to_string()))?;
+        let (lease, ttl_ms) = (lease_key(&name), Some(record.lease_ms));
+        let taking = Transaction {
+            compare: vec![Compare::Absent { key: lease.clone() }],
+            then: vec![
+                Operation::Put { key: record_key(&name), value: value.into(), ttl_ms: None },
+                Operation::Put { key: lease, value: bytes::Bytes::new(), ttl_ms },
+            ],
+            otherwise: vec![Operation::Get { key: record_key(&name) }],
+        };
+        let Executed { at, succeeded: was_free, outcomes: mut found } =
+            propose(node, &taking, None, timeout_ms).await?;
+        let (fence, holder) = match found.pop() {
+            _ if was_free => {
+                cx.audit(node, &format!("register the broker of {name}"), "done");
+                return Ok((true, granted(&view, &name, &record, at.index.0).await?));
+            }
+            Some(Outcome::Value { modified, value }) => (modified, Record::parse(&value)),
+            _ => (0, Record::default()),
+        };
+        if holder != record {
+            let why = format!(
+                "the broker at {:?} has the lease of {name}; it ends {} ms after its last heartbeat",
+                holder.address, holder.lease_ms
+            );
+            return Err(Error::new(Kind::Conflict, "lease_held", why));
+        }
+        // The first answer was lost, and this one must be good for as long.
+        renew(node, &name, &record, fence, timeout_ms).await?;
+        Ok((false, granted(&view, &name, &record, fence).await?))
+    }
+
+    /// Renews a lease.
+    pub async fn broker_heartbeat(
+        &self,
+        cx: &Context,
+        name: String,
+        asked: Fenced,
+    ) -> Result<Lease, Error> {
+        self.may_act_as_broker(cx)?;
+        let (node, timeout_ms) = (&*self.node, cx.timeout_ms());
+        let (view, record) = own_record(node, &name, &asked, timeout_ms).await?;
+        must_be_of_member(&view, &name, &record, asked.fence).await?;
+        renew(node, &name, &record, asked.fence, timeout_ms).await?;
+        // The renewal has brought this replica up to date, and the member may have been replaced before it.
+        must_be_of_member(&view, &name, &record, asked.fence).await?;
+        granted(&view, &name, &record, asked.fence).await
+    }
+
+    /// Ends a lease early.
+    pub async fn release_broker(
+        &self,
+        cx: &Context,
+        name: String,
+        asked: Fenced,
+    ) -> Result<Ended, Error> {
+        self.may_act_as_broker(cx)?;
+        let (node, timeout_ms) = (&*self.node, cx.timeout_ms());
+        own_record(node, &name, &asked, timeout_ms).await?;
+        let end = Operation::Delete { key: lease_key(&name) };
+        let index = while_held(node, (&name, asked.fence), end, timeout_ms).await?;
+        Ok(Ended { node: name, index })
+    }
+
+    /// Removes the record of a broker that holds no lease.
+    pub async fn forget_broker(&self, cx: &Context, name: String) -> Result<Ended, Error> {
+        cx.client(Need::Current)?;
+        cx.operator(Need::Current)?;
+        let (node, timeout_ms) = (&*self.node, cx.timeout_ms());
+        let asked = Transaction {
+            compare: vec![Compare::Absent { key: lease_key(&name) }],
+            then: vec![Operation::Delete { key: record_key(&name) }],
+            otherwise: Vec::new(),
+        };
+        match propose(node, &asked, None, timeout_ms).await? {
+            Executed { succeeded: false, .. } => {
+                let why = format!("the broker of {name} still holds its lease; stop it first");
+                Err(Error::new(Kind::Conflict, "lease_held", why))
+            }
+            Executed { outcomes, .. } if outcomes == [Outcome::Missing] => {
+                let why = format!("no broker has registered as {name:?}");
+                Err(Error::new(Kind::NotFound, "broker_not_found", why))
+            }
+            Executed { at, .. } => Ok(Ended { node: name, index: at.index.0 }),
+        }
+    }
+}

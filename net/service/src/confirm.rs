@@ -1,0 +1,185 @@
+//! What is known for certain of an incarnation, for brokers in any language that
+//! are about to destroy something because of metadata.
+//!
+//! An answer is definite or none. *Gone* needs the word of a leader that proved itself and a second
+//! look at this node's own state, which must hold the same tombstone; *live* needs the leader's
+//! word. Everything else is *unknown*, with a reason: keep the data and ask again.
+
+use super::{Context, Need, Service};
+use holdfast_consensus::ClusterId;
+use holdfast_consensus::message::{Confirmation, Outcome};
+use holdfast_fsm::{StateSummary, View};
+use holdfast_node::auth::grants::{Access, Subject};
+use holdfast_node::error::{Error, Kind};
+use holdfast_node::node::Node;
+use holdfast_node::store::{self, reading};
+use holdfast_partitions::Metadata;
+use holdfast_partitions::guard::inquiry::{Question, agrees};
+use holdfast_partitions::guard::{Claim, Keep, Verdict};
+use holdfast_partitions::stamp::{ResourceKind, Stamp};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde::Serialize;
+
+#[derive(Serialize, JsonSchema)]
+pub struct Confirmed {
+    verdict: Fate,
+    kind: &'static str,
+    name: String,
+    incarnation: u64,
+    /// The index of the entry that deleted it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deleted_at: Option<u64>,
+    /// The leader, confirmed by a quorum.
+    leader: String,
+    term: u64,
+    index: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum Fate {
+    Gone,
+    Live,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ConfirmBody {
+    kind: String,
+    name: String,
+    incarnation: u64,
+    /// Cluster and state epoch of the stamp in hexadecimal; those of now if they are absent.
+    cluster: Option<String>,
+    epoch: Option<String>,
+}
+
+/// No definite answer, and why.
+fn unknown(why: impl Into<String>) -> Error {
+    Error::new(Kind::Unavailable, "unknown", why).with("verdict", "unknown")
+}
+
+/// The response of a node that is too stale to authorize the request.
+pub fn undecided(why: &str) -> Error {
+    unknown(why).with("reason", "no-answer").not_committed()
+}
+
+fn kept(keep: &Keep) -> Error {
+    let error = unknown(keep.to_string()).with("reason", keep.code());
+    match keep {
+        Keep::Unwalked | Keep::Rebuilt => error.not_committed(),
+        _ => error,
+    }
+}
+
+impl Service {
+    /// Asks a confirmed leader whether an incarnation exists or was deleted.
+    pub async fn confirm(&self, cx: &Context, body: ConfirmBody) -> Result<Confirmed, Error> {
+        cx.client(Need::Read)?.must(Access::Read, Subject::Topic(&body.name))?;
+        let node = &*self.node;
+        let not_open = || node.published().not_ready().unwrap_or_default();
+        let view = node.view().ok_or_else(|| unknown(not_open()).not_committed())?;
+        let held = reading(view, View::held).await?;
+        let held = held.map_err(|e| unknown(e.to_string()).not_committed())?;
+        let claim = Claim::Gone(stamp(body, &held)?);
+        let question = Question {
+            cluster: held.cluster,
+            epoch: held.state_epoch,
+            asker: node.member(),
+            nonce: node.nonce(),
+            claim,
+        };
+        let bytes = question.encode().map_err(|keep| Error::invalid(keep.to_string()))?;
+        let outcome = node.confirm(bytes, store::timeout(node, cx.timeout_ms())).await;
+        let judged = move |view: &View| (judge(view, &question, &outcome), question);
+        let (answered, question) = reading(view, judged).await?;
+        node.metrics().count(
+            "holdfast_confirmations_total",
+            "verdict",
+            match &answered {
+                Ok((_, Verdict::Gone { .. })) => "gone",
+                Ok(_) => "live",
+                Err(_) => "unknown",
+            },
+        );
+        cx.recheck(node).await?;
+        let (said, verdict) = answered?;
+        Ok(render(node, question.claim.subject(), &said, &verdict))
+    }
+}
+
+/// The stamp that is asked about.
+fn stamp(body: ConfirmBody, held: &StateSummary) -> Result<Stamp, Error> {
+    let kind = [ResourceKind::Topic, ResourceKind::Attachment, ResourceKind::Move]
+        .into_iter()
+        .find(|kind| kind.word() == body.kind);
+    let kind = kind.ok_or_else(|| {
+        Error::invalid(format!("kind: {:?} is not topic, attachment or move", body.kind))
+    })?;
+    let bad =
+        |key: &str, text: &str| Error::invalid(format!("{key}: {text:?} is not a valid hex id"));
+    let cluster = match &body.cluster {
+        None => held.cluster,
+        Some(text) if text.starts_with('+') => return Err(bad("cluster", text)),
+        Some(text) => {
+            u128::from_str_radix(text, 16).map(ClusterId).map_err(|_| bad("cluster", text))?
+        }
+    };
+    let epoch = match &body.epoch {
+        None => held.state_epoch,
+        Some(text) if text.starts_with('+') => return Err(bad("epoch", text)),
+        Some(text) => u64::from_str_radix(text, 16).map_err(|_| bad("epoch", text))?,
+    };
+    Ok(Stamp { cluster, epoch, group: 0, kind, name: body.name, incarnation: body.incarnation })
+}
+
+/// The definite verdict, if there is one.
+fn judge(
+    view: &View,
+    question: &Question,
+    outcome: &Outcome,
+) -> Result<(Confirmation, Verdict), Error> {
+    let said = match outcome {
+        Outcome::Confirmed(said) => said,
+        Outcome::NotCommitted(why) | Outcome::Unknown(why) => {
+            return Err(unknown(format!("the leader gave no answer: {why}"))
+                .with("reason", "no-answer")
+                .not_committed());
+        }
+        Outcome::Committed { .. } | Outcome::Ready { .. } => {
+            return Err(Error::internal("unexpected response to a query"));
+        }
+    };
+    let verdict = question.verdict(said).map_err(|keep| kept(&keep))?;
+    match verdict {
+        // The own state, read again behind the answer, must hold the same tombstone.
+        Verdict::Gone { .. } => {
+            let evidence = Metadata::evidence(view, &question.claim).map_err(|e| unknown(e.0))?;
+            agrees(&question.claim, &verdict, &evidence).map_err(|keep| kept(&keep))?;
+        }
+        Verdict::Live { .. } => {}
+        Verdict::Moved { .. } | Verdict::Unknown => return Err(kept(&Keep::LeaderUnknown)),
+    }
+    Ok((said.clone(), verdict))
+}
+
+fn render(node: &Node, stamp: &Stamp, said: &Confirmation, verdict: &Verdict) -> Confirmed {
+    let leader = match &node.published().replica {
+        Some(replica) => replica.membership.name_of(said.leader),
+        None => said.leader.to_string(),
+    };
+    let (verdict, deleted_at) = match verdict {
+        Verdict::Gone { deleted_at } => (Fate::Gone, Some(*deleted_at)),
+        _ => (Fate::Live, None),
+    };
+    Confirmed {
+        verdict,
+        kind: stamp.kind.word(),
+        name: stamp.name.clone(),
+        incarnation: stamp.incarnation,
+        deleted_at,
+        leader,
+        term: said.term.0,
+        index: said.index.0,
+    }
+}

@@ -1,0 +1,98 @@
+//! An image of the cluster's state, taken while writes continue.
+
+use super::read::view;
+use super::{Consistency, Read, streams};
+use super::{Context, Need, Service};
+use bytes::Bytes;
+use futures_util::stream::{Stream, unfold};
+use holdfast_consensus::traits::SnapshotSource;
+use holdfast_fsm::Image;
+use holdfast_node::error::Error;
+use std::io;
+use std::time::Duration;
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio::time::timeout;
+
+/// Exports at once. Each keeps pages of its moment in the store's file, which grows by what is written
+/// meanwhile.
+static PLACES: Semaphore = Semaphore::const_new(2);
+
+impl Service {
+    /// Returns the chunks of an image, which includes the streams if `with_streams` is set. The export ends if the client
+    /// takes no chunk for `patience`.
+    pub async fn export(
+        &self,
+        cx: &Context,
+        consistency: Consistency,
+        with_streams: bool,
+        patience: Duration,
+    ) -> Result<Read<impl Stream<Item = io::Result<Bytes>> + use<>>, Error> {
+        cx.client(Need::LocalRead)?;
+        cx.operator(Need::LocalRead)?;
+        let place = PLACES.try_acquire().map_err(|_| Error::busy())?;
+        let (node, deadline) = (&*self.node, cx.deadline(&self.node));
+        let (view, age) = view(node, consistency, cx.timeout_ms()).await?;
+        let pinned = tokio::task::spawn_blocking(move || {
+            let image = view.image()?;
+            let group = image.stream_group().map_err(|e| Error::internal(e.to_string()))?;
+            Ok::<_, Error>((image, group))
+        });
+        let (image, group) = pinned.await.map_err(|e| Error::internal(e.to_string()))??;
+        let applied = image.applied().index;
+        let mut images = Vec::new();
+        if let Some(group) = group.filter(|_| with_streams) {
+            let pinned = streams::image(node, group, consistency, deadline.left_ms()).await;
+            images.extend(pinned.map_err(|why| why.with("group", group))?);
+        }
+        // The metadata group ends an image.
+        images.push(image);
+        cx.recheck(node).await?;
+        let (parts, taken) = mpsc::channel(1);
+        tokio::spawn(feed(images, place, parts, patience));
+        let parts = unfold(Some(taken), |taken| async {
+            let mut taken = taken?;
+            match taken.recv().await {
+                Some(Some(part)) => Some((Ok(part), Some(taken))),
+                Some(None) => None,
+                // The answer ends without its end, which whoever reads it notices.
+                None => Some((Err(io::Error::other("the export was cut short")), None)),
+            }
+        });
+        Ok(Read { value: parts, applied: applied.0, age })
+    }
+}
+
+/// Sends the images to a client, then `None`. A client that stops reading releases the images and its place.
+async fn feed(
+    images: Vec<Image>,
+    _place: SemaphorePermit<'static>,
+    parts: mpsc::Sender<Option<Bytes>>,
+    patience: Duration,
+) {
+    let send = |part| timeout(patience, parts.send(part));
+    for mut image in images {
+        loop {
+            let (next, read) = match part(image).await {
+                Ok((next, Some(read))) => (next, read),
+                Ok((_, None)) => break,
+                Err(e) => return tracing::warn!("an export failed: {e}"),
+            };
+            if !matches!(send(Some(read)).await, Ok(Ok(()))) {
+                return;
+            }
+            image = next;
+        }
+    }
+    if !matches!(send(None).await, Ok(Ok(()))) {
+        tracing::debug!("a client left before the end of its export");
+    }
+}
+
+/// The next part. It is read from the disk, on a thread that may wait.
+async fn part(mut image: Image) -> io::Result<(Image, Option<Bytes>)> {
+    let reading = tokio::task::spawn_blocking(move || {
+        let part = image.next_chunk();
+        part.map(|part| (image, part))
+    });
+    reading.await.map_err(io::Error::other)?.map_err(io::Error::other)
+}

@@ -1,0 +1,168 @@
+//! How fresh the local replica must be before it decides who a caller is and what the caller may do.
+//!
+//! Users, roles and tokens are replicated state. A stale replica may have missed the first administrator or a
+//! revocation, so every request has a [`Need`], and a node that cannot meet it rejects the request as unavailable.
+//!
+//! Invariant: a revoked right reads no data committed after the revocation, and changes nothing once
+//! [`WRITE_AGE_MAX`] has passed. In a pipeline that bound also applies to linearizable reads.
+
+use holdfast_consensus::fault::Refusal;
+use holdfast_consensus::message::Outcome;
+use holdfast_fsm::View;
+use holdfast_node::auth::Shown;
+use holdfast_node::auth::caller::{Caller, Origin};
+use holdfast_node::error::Error;
+use holdfast_node::node::Node;
+use holdfast_node::store::{self, newest_view, require_serving};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Oldest state that may authorize a write. A node runs a barrier every second, so a healthy one never waits.
+const WRITE_AGE_MAX: Duration = Duration::from_secs(3);
+/// Timeout of a barrier whose caller has not asked to wait.
+pub const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What a request requires of the replica that authorizes it. Each variant implies the ones before it.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Need {
+    /// The last known state. Operators must be able to see why a node is not catching up.
+    LastKnown,
+    /// The node has caught up since it started. The request does not wait for that.
+    LocalRead,
+    /// The same, but the request waits.
+    Read,
+    /// The state is at most [`WRITE_AGE_MAX`] old.
+    Recent,
+    /// The state includes everything that was committed before the request arrived.
+    Current,
+}
+
+/// What to do before the caller is identified.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+enum Step {
+    Proceed,
+    Barrier,
+    Reject,
+}
+
+impl Need {
+    /// `age` is the time since the last successful barrier started.
+    fn step(self, caught_up: bool, age: Option<Duration>) -> Step {
+        match self {
+            Self::LastKnown => Step::Proceed,
+            Self::LocalRead | Self::Read if caught_up => Step::Proceed,
+            Self::LocalRead => Step::Reject,
+            Self::Recent if age.is_some_and(|age| age <= WRITE_AGE_MAX) => Step::Proceed,
+            Self::Read | Self::Recent | Self::Current => Step::Barrier,
+        }
+    }
+
+    fn step_at(self, node: &Node) -> Step {
+        self.step(node.has_caught_up(), node.age())
+    }
+
+    /// Returns once the replica is fresh enough.
+    pub(super) async fn meet(self, node: &Node, within: Duration) -> Result<(), Error> {
+        match self.step_at(node) {
+            Step::Proceed => Ok(()),
+            Step::Barrier => barrier(node, within).await,
+            Step::Reject => Err(catching_up(node)),
+        }
+    }
+}
+
+async fn barrier(node: &Node, within: Duration) -> Result<(), Error> {
+    let published = node.published();
+    // A leader whose store is out of space applies nothing, so waiting would only hide the cause.
+    let is_full = published.disk_full().is_some() && published.leads_since.is_some();
+    let within = if is_full { within.min(BARRIER_TIMEOUT) } else { within };
+    match newest_view(node, u64::try_from(within.as_millis()).ok()).await {
+        Ok(_) => Ok(()),
+        Err(_) if is_full => {
+            Err(Error::from_outcome(Outcome::NotCommitted(Refusal::DiskFull), true, &published))
+        }
+        Err(why) => Err(why),
+    }
+}
+
+fn catching_up(node: &Node) -> Error {
+    let why = node.published().not_ready();
+    Error::not_ready(why.unwrap_or_else(|| "this node is catching up; try another".to_owned()))
+}
+
+/// Like [`Need::meet`], for the requests of a pipeline.
+pub(super) async fn for_pipeline(node: &Node, need: Need) -> Result<(), Error> {
+    require_serving(node)?;
+    // Identifying the caller checks the need of local reads.
+    if need == Need::LocalRead || need.step_at(node) == Step::Proceed {
+        return Ok(());
+    }
+    let within = store::timeout(node, None);
+    // Local reads on the same connection queue behind this wait, and a partitioned node can still serve them.
+    let published = node.published();
+    let has_leader = published.replica.as_ref().is_some_and(|replica| replica.leader.is_some());
+    barrier(node, if has_leader || !published.caught_up { within } else { Duration::ZERO }).await
+}
+
+/// Identifies a caller on a node that has caught up since it started.
+///
+/// Credentials that the replica does not know may have been created a moment ago on another node. They are rejected
+/// only after a barrier; without a quorum the error is `unavailable`, so that clients try another node.
+pub(super) async fn identify(
+    node: &Node,
+    shown: &Shown,
+    from: Origin,
+) -> Result<Arc<Caller>, Error> {
+    Need::LocalRead.meet(node, Duration::ZERO).await?;
+    let changes = access_changes(node);
+    let rejected = match node.auth().identify(node, shown, from).await {
+        Err(why) if why.code == "unauthorized" => why,
+        decided => return decided,
+    };
+    if !matches!(shown, Shown::Token(_) | Shown::Password { .. }) {
+        return Err(rejected);
+    }
+    if let Err(why) = barrier(node, BARRIER_TIMEOUT).await {
+        let why = format!(
+            "this node does not recognize the credentials and cannot confirm that its list of users is current: {}",
+            why.message
+        );
+        return Err(Error::unavailable(why));
+    }
+    match access_changes(node) == changes {
+        true => Err(rejected),
+        false => node.auth().identify(node, shown, from).await,
+    }
+}
+
+/// A counter that rises whenever users, roles or tokens may have changed.
+pub(super) fn access_changes(node: &Node) -> u64 {
+    node.view().map_or(0, View::reserved_changes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_has_not_caught_up_meets_only_the_weakest_need() {
+        assert_eq!(Need::LastKnown.step(false, None), Step::Proceed);
+        for need in [Need::LocalRead, Need::Read, Need::Recent, Need::Current] {
+            assert_ne!(need.step(false, None), Step::Proceed, "{need:?}");
+        }
+    }
+
+    #[test]
+    fn the_strongest_need_always_runs_a_barrier() {
+        assert_eq!(Need::Current.step(true, Some(Duration::ZERO)), Step::Barrier);
+    }
+
+    #[test]
+    fn an_old_state_authorizes_reads_but_no_writes() {
+        let old = Some(WRITE_AGE_MAX + Duration::from_millis(1));
+        assert_eq!(Need::LocalRead.step(true, old), Step::Proceed);
+        assert_eq!(Need::Recent.step(true, Some(WRITE_AGE_MAX)), Step::Proceed);
+        assert_eq!(Need::Recent.step(true, old), Step::Barrier);
+        assert_eq!(Need::Recent.step(true, None), Step::Barrier);
+    }
+}

@@ -1,0 +1,219 @@
+//! The health of each Raft group, computed from the reports of the members.
+//!
+//! `/v1/status`, the status page, `holdfast status` and `holdfast health` all show the result of [`assess`].
+
+pub(crate) mod local;
+
+use super::report::{ClusterStatus, MemberStatus};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The name of group 0.
+pub(crate) const METADATA: &str = "metadata";
+/// The name of the group that stores the streams.
+pub const STREAMS: &str = "streams";
+/// The name of every group that an embedding program opens.
+const CUSTOM: &str = "custom";
+/// The name of a group that only nodes of earlier releases report.
+const UNNAMED: &str = "additional";
+/// The role of a replica that does not run.
+pub(crate) const STOPPED: &str = "stopped";
+
+/// One node's replica of an additional Raft group.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Replica {
+    /// The number of the group.
+    pub group: u64,
+    /// `streams`, or `custom` for a group of an embedding program.
+    #[serde(default)]
+    pub name: String,
+    /// The leader's name, if this replica knows one.
+    pub leader: Option<String>,
+    pub term: u64,
+    /// Its Raft role, or `stopped` if the group does not run on this node.
+    pub role: String,
+    /// Its member id in this group.
+    pub member: String,
+    pub applied: u64,
+    pub commit: u64,
+    pub last: u64,
+    /// Like `healthy`, but also true while the disk is full.
+    #[serde(skip)]
+    pub ready: bool,
+    pub healthy: bool,
+    /// Why it is not healthy.
+    pub reason: Option<String>,
+}
+
+/// The health of a group. The order is from best to worst.
+#[derive(
+    Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "lowercase")]
+pub enum Health {
+    /// The group has a leader, and every replica is healthy.
+    Healthy,
+    /// The group has a leader, but a replica is unhealthy or unreachable.
+    Degraded,
+    /// The group has no leader, so it accepts no writes.
+    Unavailable,
+}
+
+impl Health {
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::Degraded => "degraded",
+            Self::Unavailable => "unavailable",
+        }
+    }
+}
+
+/// One Raft group across all members.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct GroupHealth {
+    /// The number of the group. The metadata group is 0.
+    pub group: u64,
+    /// `metadata`, `streams`, or `custom` for a group of an embedding program.
+    pub name: String,
+    pub health: Health,
+    /// The leader's name; null if there is none or it does not respond.
+    pub leader: Option<String>,
+    /// The highest term that a replica reports.
+    pub term: u64,
+    pub replicas: Vec<ReplicaHealth>,
+}
+
+/// The health of a group on one node.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ReplicaHealth {
+    /// The name of the node.
+    pub node: String,
+    /// Its Raft role, or a state such as `stopped` or `unreachable`.
+    pub role: String,
+    /// The last applied index; null if it is unknown.
+    pub applied: Option<u64>,
+    pub healthy: bool,
+    /// Why it is not healthy.
+    pub reason: Option<String>,
+}
+
+impl ReplicaHealth {
+    fn of_member(member: &MemberStatus) -> Self {
+        Self {
+            node: member.name.clone(),
+            role: member.role.clone(),
+            applied: member.applied,
+            healthy: member.healthy,
+            reason: member.reason.clone(),
+        }
+    }
+
+    fn of_replica(node: &str, replica: &Replica) -> Self {
+        Self {
+            node: node.to_owned(),
+            role: replica.role.clone(),
+            applied: (replica.role != STOPPED).then_some(replica.applied),
+            healthy: replica.healthy,
+            reason: replica.reason.clone(),
+        }
+    }
+}
+
+impl GroupHealth {
+    fn new(
+        (group, name): (u64, &str),
+        (leader, term): (Option<String>, u64),
+        replicas: Vec<ReplicaHealth>,
+    ) -> Self {
+        let health = match (&leader, replicas.iter().all(|replica| replica.healthy)) {
+            (None, _) => Health::Unavailable,
+            (Some(_), false) => Health::Degraded,
+            (Some(_), true) => Health::Healthy,
+        };
+        Self { group, name: name.to_owned(), health, leader, term, replicas }
+    }
+}
+
+/// The replicas of additional groups that each node reports, by node name.
+pub type Reports = BTreeMap<String, Vec<Replica>>;
+
+/// The health of the metadata group, and of every group that a node reports.
+pub fn assess(cluster: &ClusterStatus, reports: &Reports) -> Vec<GroupHealth> {
+    let members = cluster.members.iter().map(ReplicaHealth::of_member).collect();
+    let metadata = GroupHealth::new((0, METADATA), (cluster.leader.clone(), cluster.term), members);
+    let numbers: BTreeSet<_> = reports.values().flatten().map(|replica| replica.group).collect();
+    let others = numbers.into_iter().map(|group| additional(group, cluster, reports));
+    [metadata].into_iter().chain(others).collect()
+}
+
+fn additional(group: u64, cluster: &ClusterStatus, reports: &Reports) -> GroupHealth {
+    let reported: BTreeMap<&str, &Replica> = reports
+        .iter()
+        .filter_map(|(node, all)| Some((node.as_str(), all.iter().find(|r| r.group == group)?)))
+        .collect();
+    // A healthy member that omits the group runs an earlier release, or does not take part. Neither is a fault.
+    let silent = cluster.members.iter();
+    let silent = silent.filter(|m| !m.healthy && !reported.contains_key(m.name.as_str()));
+    let silent = silent.map(|member| {
+        let role = if member.pid.is_some() { STOPPED } else { member.role.as_str() };
+        ReplicaHealth { role: role.to_owned(), applied: None, ..ReplicaHealth::of_member(member) }
+    });
+    let replicas = reported.iter().map(|(node, replica)| ReplicaHealth::of_replica(node, replica));
+    let mut replicas: Vec<_> = replicas.chain(silent).collect();
+    replicas.sort_by(|a, b| a.node.cmp(&b.node));
+    let term = reported.values().map(|replica| replica.term).max().unwrap_or(0);
+    // Followers name a dead leader until their election timeout.
+    let leader = reported.values().filter(|r| r.term == term).find_map(|r| r.leader.clone());
+    let leader = leader.filter(|it| replicas.iter().all(|r| r.node != *it || r.role == "leader"));
+    let name = reported.values().map(|r| r.name.as_str()).find(|name| !name.is_empty());
+    GroupHealth::new((group, name.unwrap_or(UNNAMED)), (leader, term), replicas)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    /// Three members that n1 leads, one of which may be down.
+    fn cluster(down: &str) -> ClusterStatus {
+        let members = ["n1", "n2", "n3"].map(|name| {
+            let up = name != down;
+            let role = if up { "follower" } else { "unreachable" };
+            json!({ "name": name, "member": "", "role": role, "pid": up.then_some(1), "http": "", "healthy": up })
+        });
+        serde_json::from_value(json!({ "leader": "n1", "term": 2, "members": members }))
+            .expect("a status")
+    }
+
+    /// These nodes report group 7, whose leader is n3.
+    fn reports(nodes: &[&str]) -> Reports {
+        let report = |node: &&str| {
+            let role = if *node == "n3" { "leader" } else { "follower" }.to_owned();
+            let leader = Some("n3".to_owned());
+            let replica = Replica { group: 7, role, leader, healthy: true, ..Replica::default() };
+            ((*node).to_owned(), vec![replica])
+        };
+        nodes.iter().map(report).collect()
+    }
+
+    fn health(down: &str, nodes: &[&str]) -> Vec<Health> {
+        assess(&cluster(down), &reports(nodes)).iter().map(|group| group.health).collect()
+    }
+
+    #[test]
+    fn a_healthy_member_that_reports_no_groups_is_not_a_fault() {
+        assert_eq!(health("", &["n1", "n2"]), [Health::Healthy, Health::Healthy]);
+    }
+
+    #[test]
+    fn a_dead_follower_degrades_every_group() {
+        assert_eq!(health("n2", &["n1", "n3"]), [Health::Degraded, Health::Degraded]);
+    }
+
+    #[test]
+    fn a_dead_leader_does_not_count_while_its_followers_still_name_it() {
+        assert_eq!(health("n3", &["n1", "n2"]), [Health::Degraded, Health::Unavailable]);
+    }
+}

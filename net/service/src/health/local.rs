@@ -1,0 +1,86 @@
+//! This node's replicas of the additional Raft groups: all groups except the metadata group.
+
+use super::Replica;
+use holdfast_consensus::{MemberId, Membership};
+use holdfast_node::group::{GroupStatus, registered};
+use holdfast_node::node::Node;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Status and metrics must respond even when the disk does not.
+const READ_TIMEOUT: Duration = Duration::from_millis(400);
+
+/// Every additional group that runs on this node or should, in the order of their numbers.
+pub(crate) async fn replicas(node: &Node) -> Vec<Replica> {
+    let custom = tokio::time::timeout(READ_TIMEOUT, registered::custom_groups(node)).await;
+    let custom = custom.unwrap_or_else(|e| Err(e.to_string())).unwrap_or_else(|why| {
+        // A failed store already makes the metadata group unhealthy.
+        tracing::debug!("cannot list the registered groups: {why}");
+        Vec::new()
+    });
+    let (statuses, published) = (node.groups().statuses(), node.published());
+    let is_voter = published.replica.as_ref().is_some_and(|r| r.membership.is_voter(r.member));
+    let not_open = "the group is not running on this node: the program has not opened it, or the \
+                    log says why it stopped";
+    let missing = custom.into_iter().map(|group| (group, not_open.to_owned()));
+    let missing = missing.chain(node.streams().missing(&statuses));
+    let all = missing.map(|(group, why)| stopped(group, why));
+    // A running replica replaces the entry from the registry.
+    let all = all.chain(statuses.iter().map(|status| running(status, is_voter)));
+    let all: BTreeMap<_, _> = all.map(|replica| (replica.group, replica)).collect();
+    let streams = node.streams().number();
+    let named = |replica: Replica| {
+        let name = if Some(replica.group) == streams { super::STREAMS } else { super::CUSTOM };
+        Replica { name: name.to_owned(), ..replica }
+    };
+    all.into_values().map(named).collect()
+}
+
+fn stopped(group: u64, why: String) -> Replica {
+    Replica { group, role: super::STOPPED.to_owned(), reason: Some(why), ..Replica::default() }
+}
+
+/// `should_vote` is true if this node is a voter of the metadata group.
+fn running(status: &GroupStatus, should_vote: bool) -> Replica {
+    let replica = &status.replica;
+    let lacks_vote = should_vote && !has_vote(&replica.membership, replica.member);
+    let joining = lacks_vote.then_some("this node is not a voter of the group yet");
+    let not_ready = status.not_ready().or(joining).map(str::to_owned);
+    let ready = not_ready.is_none();
+    let disk_full = replica.no_space.as_ref().map(|why| format!("the disk is full: {why}"));
+    let reason = not_ready.or(disk_full);
+    let role = if status.stopped.is_some() { super::STOPPED } else { replica.role.as_str() };
+    Replica {
+        group: status.group,
+        name: String::new(),
+        leader: status.leader(),
+        term: replica.hard.term.0,
+        role: role.to_owned(),
+        member: replica.member.to_string(),
+        applied: replica.applied.last.index.0,
+        commit: replica.commit.0,
+        last: replica.last.index.0,
+        ready,
+        healthy: reason.is_none(),
+        reason,
+    }
+}
+
+/// A new voter counts only after the joint configuration that adds it has ended.
+fn has_vote(membership: &Membership, member: MemberId) -> bool {
+    membership.is_voter(member)
+        && (membership.outgoing.is_empty() || membership.outgoing.contains(&member))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_voter_counts_after_the_joint_configuration() {
+        let mut members = Membership::of_voters([1, 2].map(|id| (MemberId(id), format!("n{id}"))));
+        assert!(has_vote(&members, MemberId(2)) && !has_vote(&members, MemberId(3)));
+        members.outgoing = vec![MemberId(1)];
+        assert!(has_vote(&members, MemberId(1)) && !has_vote(&members, MemberId(2)));
+    }
+}

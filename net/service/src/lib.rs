@@ -1,0 +1,100 @@
+//! The operations that clients can request, independent of any protocol.
+//!
+//! Each method of [`Service`] authorizes its caller, validates the request, applies the idempotency key, proposes or
+//! reads, and writes the audit log. A protocol only decodes a request, calls a method and encodes the result.
+//!
+//! Invariant: a protocol that holds only a [`Service`] cannot skip a check. The service never hands out its node or a
+//! view of the store, every operation takes a [`Context`], and only authentication creates one.
+//!
+//! This crate is a part of `holdfast-net`, and has no stable interface of its own.
+//!
+//! Clients receive the fields of a response in the order of their declaration, so do not reorder them.
+#![forbid(unsafe_code)]
+#![expect(
+    missing_docs,
+    reason = "the interface is internal, and doc comments of responses become API text"
+)]
+
+pub mod batch;
+pub mod brokers;
+pub mod confirm;
+mod context;
+mod export;
+mod freshness;
+mod goals;
+pub mod health;
+mod idempotency;
+pub mod keys;
+pub mod leader;
+pub mod links;
+pub mod members;
+mod monitoring;
+pub mod moves;
+pub mod nodes;
+pub mod partitions;
+pub mod pipeline;
+pub mod preconditions;
+mod read;
+pub mod remotes;
+pub mod report;
+mod schema;
+pub mod schemas;
+pub mod status;
+pub mod streams;
+pub mod topics;
+pub mod transactions;
+pub mod users;
+pub mod watch;
+mod write;
+
+pub use context::{Context, Credentials};
+pub use freshness::{BARRIER_TIMEOUT, Need};
+pub(crate) use idempotency::settled;
+pub(crate) use read::page_size;
+pub use read::{Age, Consistency, Read};
+pub use schema::schema_worker;
+
+use holdfast_client::protocol::Member;
+use holdfast_consensus::handshake::Hello;
+use holdfast_consensus::{MemberId, Term};
+use holdfast_host::metrics::Metrics;
+use holdfast_node::node::Node;
+use std::sync::Arc;
+
+/// The operations of one node.
+#[derive(Clone)]
+pub struct Service {
+    node: Arc<Node>,
+}
+
+impl Service {
+    pub const fn new(node: Arc<Node>) -> Self {
+        Self { node }
+    }
+
+    /// The node's counters.
+    pub fn metrics(&self) -> &Arc<Metrics> {
+        self.node.metrics()
+    }
+
+    /// The identity of this node. Clients learn it before they authenticate.
+    pub fn identity(&self) -> Hello {
+        self.node.peers().me()
+    }
+
+    /// The current term and its leader, or zero if this node knows none. Clients learn both before they authenticate.
+    pub fn leader(&self) -> (Term, MemberId) {
+        let published = self.node.published();
+        let replica = published.replica.as_ref();
+        replica.map(|known| (known.hard.term, known.leader.unwrap_or_default())).unwrap_or_default()
+    }
+
+    /// The peers that this node has connected to, with their client endpoints.
+    fn peers(&self) -> impl Iterator<Item = Member> {
+        self.node.peers().seen().into_iter().map(|(name, seen)| Member {
+            member: seen.hello.member,
+            name,
+            endpoint: seen.hello.http,
+        })
+    }
+}

@@ -1,0 +1,163 @@
+//! Readiness and metrics. Both are public, and come from what the node has published, without a round trip.
+
+use super::Service;
+use super::health::{self, METADATA, Replica, STOPPED};
+use holdfast_consensus::event::RoleKind;
+use holdfast_host::tls::Expiry;
+use holdfast_node::node::{Node, Phase, Published};
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+impl Service {
+    /// Why the node is not ready, or else its alarm, if it has one. A node with an alarm still votes, serves reads and
+    /// forwards writes.
+    pub fn readiness(&self) -> Result<Option<String>, String> {
+        let published = self.node.published();
+        match published.not_ready() {
+            None => Ok(published.disk_full().or_else(|| self.node.report().alarm())),
+            Some(why) => Err(why),
+        }
+    }
+
+    /// All metrics in the Prometheus text format.
+    pub async fn exposition(&self) -> String {
+        let node = &*self.node;
+        let mut text = gauges(&node.published());
+        for (peer, urgent, bulk) in node.peers().queued() {
+            for (lane, bytes) in [("urgent", urgent), ("bulk", bulk)] {
+                gauge(
+                    &mut text,
+                    &format!("holdfast_peer_queue_bytes{{peer=\"{peer}\",lane=\"{lane}\"}}"),
+                    bytes as u64,
+                );
+            }
+        }
+        let groups = health::local::replicas(node).await;
+        for group in &groups {
+            text.push_str(&gauges_of_group(group));
+            text.push_str(&node.metrics().render_group(group.group, &group.name));
+        }
+        text.push_str(&cluster_gauges(node, &groups));
+        if let Some(bytes) = node.view().and_then(|view| view.file_bytes().ok()) {
+            gauge(&mut text, "holdfast_store_bytes", bytes);
+        }
+        let report = node.report();
+        for (name, value) in [
+            ("holdfast_copies_live", report.live),
+            ("holdfast_copies_kept", report.kept.len()),
+            ("holdfast_copies_quarantined", report.quarantined()),
+            ("holdfast_trash_entries", report.in_trash),
+            ("holdfast_create_gate_open", usize::from(report.gate_open)),
+            ("holdfast_watchers", node.history().map_or(0, |history| history.followers().0)),
+        ] {
+            gauge(&mut text, name, value as u64);
+        }
+        for Expiry { what, until, .. } in node.security().iter().flat_map(|tls| tls.expiry()) {
+            let name = format!("holdfast_tls_expiry_timestamp_seconds{{of=\"{what}\"}}");
+            gauge(&mut text, &name, until);
+        }
+        text.push_str(&node.metrics().render());
+        holdfast_host::exposition::expose(&text)
+    }
+}
+
+fn gauge(out: &mut String, name: &str, value: u64) {
+    // Writing to a string cannot fail.
+    if writeln!(out, "{name} {value}").is_err() {}
+}
+
+/// The gauges of one additional group. A group that does not run here has only the first.
+fn gauges_of_group(replica: &Replica) -> String {
+    let mut out = String::new();
+    let all = [
+        ("ready", u64::from(replica.ready)),
+        ("is_leader", u64::from(replica.role == RoleKind::Leader.as_str())),
+        ("term", replica.term),
+        ("commit_index", replica.commit),
+        ("last_applied_index", replica.applied),
+    ];
+    let shown = if replica.role == STOPPED { 1 } else { all.len() };
+    for (name, value) in all.into_iter().take(shown) {
+        gauge(&mut out, &format!("holdfast_group_{name}{{group=\"{}\"}}", replica.group), value);
+    }
+    out
+}
+
+/// The gauges that alerts aggregate across the nodes of one cluster, so each has the label `cluster_id`.
+fn cluster_gauges(node: &Node, groups: &[Replica]) -> String {
+    let (mut out, published, me) = (String::new(), node.published(), node.peers().me());
+    let Some(status) = published.replica.as_ref().filter(|_| me.cluster.0 != 0) else { return out };
+    let cluster = format!("cluster_id=\"{}\"", me.cluster);
+    let running = published.phase == Phase::Running;
+    let healthy = published.not_ready().or_else(|| published.disk_full()).is_none();
+    let metadata = [running, healthy, running && status.leader.is_some()];
+    let others = groups.iter().map(|it| {
+        (it.group, it.name.as_str(), it.term, [it.role != STOPPED, it.healthy, it.leader.is_some()])
+    });
+    let all = [(0, METADATA, status.hard.term.0, metadata)].into_iter().chain(others);
+    for (group, name, term, flags) in all {
+        let labels = format!("{{{cluster},group=\"{group}\",group_name=\"{name}\"}}");
+        for (metric, value) in ["running", "healthy", "has_leader"].into_iter().zip(flags) {
+            gauge(&mut out, &format!("holdfast_raft_{metric}{labels}"), u64::from(value));
+        }
+        gauge(&mut out, &format!("holdfast_raft_term{labels}"), term);
+    }
+    let (seen, types) = (node.peers().seen(), node.entry_types());
+    let outdated = Some(types.held_back_by).filter(|_| status.role == RoleKind::Leader);
+    // During a replacement two members have the same name. The name is up if either is.
+    let mut members = BTreeMap::<&String, bool>::new();
+    for (id, name) in &status.membership.names {
+        let connected = seen.get(name).is_some_and(|s| s.hello.member == *id && s.connections > 0);
+        *members.entry(name).or_default() |= connected || *id == status.member;
+    }
+    for (name, up) in members {
+        let labels = format!("{{{cluster},member=\"{name}\"}}");
+        let below = outdated.as_ref().is_some_and(|all| all.contains(name));
+        gauge(&mut out, &format!("holdfast_member_up{labels}"), u64::from(up));
+        gauge(&mut out, &format!("holdfast_member_below_floor{labels}"), u64::from(below));
+    }
+    // A hung member keeps its connections, so only the leader notices it.
+    let leading =
+        published.leads_since.map_or(0, |at| holdfast_host::clock::now().saturating_sub(at));
+    let mut silent = BTreeMap::<String, u64>::new();
+    for peer in &status.peers {
+        let micros = peer.silent.unwrap_or(leading);
+        let least = silent.entry(status.membership.name_of(peer.member)).or_insert(micros);
+        *least = micros.min(*least);
+    }
+    for (name, micros) in silent {
+        let series = format!("holdfast_member_silent_seconds{{{cluster},member=\"{name}\"}}");
+        gauge(&mut out, &series, micros / 1_000_000);
+    }
+    out
+}
+
+fn gauges(published: &Published) -> String {
+    let mut out = String::new();
+    gauge(&mut out, "holdfast_ready", u64::from(published.not_ready().is_none()));
+    let Some(status) = &published.replica else { return out };
+    let leads = status.role == RoleKind::Leader;
+    for (name, value) in [
+        ("holdfast_term", status.hard.term.0),
+        ("holdfast_is_leader", u64::from(leads)),
+        ("holdfast_leader_known", u64::from(status.leader.is_some())),
+        ("holdfast_first_log_index", status.first.0),
+        ("holdfast_last_log_index", status.last.index.0),
+        ("holdfast_durable_log_index", status.durable.index.0),
+        ("holdfast_last_applied_index", status.applied.last.index.0),
+        ("holdfast_checkpoint_index", status.applied.durable.index.0),
+        ("holdfast_commit_index", status.commit.0),
+        ("holdfast_snapshot_index", status.snapshot.0),
+        ("holdfast_disk_full", u64::from(status.no_space.is_some())),
+        ("holdfast_damaged_entries", status.damaged.as_ref().map_or(0, |d| d.count as u64)),
+        ("holdfast_held", u64::from(status.held.is_some())),
+    ] {
+        gauge(&mut out, name, value);
+    }
+    for peer in &status.peers {
+        let name = status.membership.name_of(peer.member);
+        let lag = status.last.index.0.saturating_sub(peer.match_index.0);
+        gauge(&mut out, &format!("holdfast_peer_lag_entries{{peer=\"{name}\"}}"), lag);
+    }
+    out
+}

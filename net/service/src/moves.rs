@@ -1,0 +1,259 @@
+//! Moves of single partitions. An operator starts one, and the brokers report when it is complete.
+
+use super::leader::{POLL_EVERY, Pending, Progress, Relay, Routed};
+use super::partitions::Partition;
+use super::{Context, Need, Service};
+use holdfast_controller::moves::{self, LOST_AFTER};
+use holdfast_controller::records::PartitionGoals;
+use holdfast_fsm::command::SetTarget;
+use holdfast_fsm::records::Assignment;
+use holdfast_fsm::{Answer, Command, View, rules};
+use holdfast_host::clock;
+use holdfast_node::auth::grants::{Access, Subject};
+use holdfast_node::error::{Error, Kind};
+use holdfast_node::node::Node;
+use holdfast_node::store::{self, newest_view, reading};
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::time::{Duration, Instant};
+
+/// The partition has reached its new owner.
+#[derive(Serialize, JsonSchema)]
+pub struct Moved {
+    /// False if it was already there.
+    changed: bool,
+    /// Always true.
+    done: bool,
+    #[serde(flatten)]
+    partition: Partition,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct MoveCompleted {
+    /// False if the move was already complete.
+    changed: bool,
+    /// Always true.
+    done: bool,
+    /// The number of the move.
+    #[serde(rename = "move")]
+    of: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct MoveAborted {
+    /// False if no such move was in progress.
+    changed: bool,
+    /// Always true.
+    done: bool,
+    /// The owner of the partition.
+    node: String,
+}
+
+impl Service {
+    /// The current assignment of a partition that the caller may write to.
+    async fn assignment(
+        &self,
+        cx: &Context,
+        (topic, number): (&str, u32),
+    ) -> Result<Assignment, Error> {
+        cx.caller().must(Access::Write, Subject::Topic(topic))?;
+        rules::topic_name(topic).map_err(Error::broken)?;
+        find(&newest_view(&self.node, cx.timeout_ms()).await?, topic, number).await
+    }
+
+    /// Moves a partition to the node `to`, and waits for that. With `lost`, the owner's records are not copied.
+    pub async fn move_partition(
+        &self,
+        cx: &Context,
+        relay: &Relay,
+        (topic, number): (&str, u32),
+        to: &str,
+        lost: bool,
+    ) -> Result<Routed<Progress<Moved>>, Error> {
+        let node = &*self.node;
+        let until = Instant::now() + store::timeout(node, cx.timeout_ms());
+        if let Some(answer) = self.relay_change(cx, relay).await? {
+            return Ok(Routed::Relayed(answer));
+        }
+        let pending = |why| Ok(Routed::Local(Progress::Pending(Pending::new(why))));
+        let row = self.assignment(cx, (topic, number)).await?;
+        while let Some(why) = if lost { too_early(node, &row)? } else { None } {
+            if Instant::now() >= until {
+                return pending(why);
+            }
+            tokio::time::sleep(POLL_EVERY).await;
+        }
+        let changed = begin(self, cx, &row, to, lost).await?;
+        loop {
+            let view = node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
+            let row = find(view, topic, number).await?;
+            if row.owner.node == to && row.target.is_none() {
+                let moved = Moved { changed, done: true, partition: Partition::of(&row) };
+                return Ok(Routed::Local(Progress::Done(moved)));
+            }
+            if row.target.as_ref().is_none_or(|target| target.owner.node != to) {
+                return Err(Error::conflict(format!("the move of {topic}/{number} was aborted")));
+            }
+            if Instant::now() >= until {
+                let from = &row.owner.node;
+                return pending(format!(
+                    "{topic}/{number} is on its way from {from} to {to}, and its records are copied first"
+                ));
+            }
+            tokio::time::sleep(POLL_EVERY).await;
+        }
+    }
+
+    /// Completes the move `of`, because the new owner has `length` durable records. Repeating the call is harmless.
+    pub async fn complete_move(
+        &self,
+        cx: &Context,
+        partition: (&str, u32),
+        of: u64,
+        length: u64,
+        forced: bool,
+    ) -> Result<MoveCompleted, Error> {
+        let caller = cx.client(Need::Recent)?;
+        if forced {
+            caller.must(Access::Admin, Subject::Cluster)?;
+        }
+        let row = self.assignment(cx, partition).await?;
+        let changed = row.stamp.incarnation != of;
+        if changed {
+            moved(self, cx, &moves::complete(&row, of, length, forced)).await?;
+        }
+        Ok(MoveCompleted { changed, done: true, of })
+    }
+
+    /// Aborts the move `of`, or whichever is in progress. The owner keeps the partition.
+    pub async fn abort_move(
+        &self,
+        cx: &Context,
+        partition: (&str, u32),
+        of: Option<u64>,
+    ) -> Result<MoveAborted, Error> {
+        cx.client(Need::Recent)?;
+        let row = self.assignment(cx, partition).await?;
+        if of == Some(row.stamp.incarnation) {
+            return Err(Error::conflict("the move is complete, and can no longer be aborted"));
+        }
+        let running = row.target.as_ref().map(|target| target.stamp.incarnation);
+        let wanted = running.filter(|running| of.is_none_or(|of| of == *running));
+        if let Some(incarnation) = wanted {
+            moved(self, cx, &moves::abort(&row, incarnation)).await?;
+        }
+        Ok(MoveAborted { changed: wanted.is_some(), done: true, node: row.owner.node })
+    }
+}
+
+async fn find(view: &View, topic: &str, number: u32) -> Result<Assignment, Error> {
+    let name = topic.to_owned();
+    let found = reading(view, move |view| view.assignment(&name, number)).await??;
+    found.value.ok_or_else(|| {
+        let why = format!(
+            "{topic}/{number} has no owner: the partition does not exist or is not assigned yet"
+        );
+        Error::new(Kind::NotFound, "not_found", why)
+    })
+}
+
+/// Begins a move, unless it is under way; false if there is nothing to do.
+async fn begin(
+    service: &Service,
+    cx: &Context,
+    row: &Assignment,
+    to: &str,
+    lost: bool,
+) -> Result<bool, Error> {
+    let node = &*service.node;
+    let of = format!("{}/{}", row.topic.name, row.partition);
+    let published = node.published();
+    let replica = published.replica.as_ref().ok_or_else(Error::busy)?;
+    let live = node.live_owners(replica);
+    let owner_answers = live.contains(&row.owner);
+    if row.target.is_none() && row.owner.node == to && owner_answers {
+        return Ok(false);
+    }
+    if lost && owner_answers {
+        let why = format!(
+            "{} is reachable, so it is not lost; move {of} without --lost to keep its records",
+            row.owner.node
+        );
+        return Err(Error::conflict(why));
+    }
+    let incarnation = match &row.target {
+        Some(target) if target.owner.node == to => target.stamp.incarnation,
+        Some(target) => {
+            let why = format!("{of} moves to {} already", target.owner.node);
+            return Err(Error::conflict(format!(
+                "{why}; `holdfast partition abort {of}` ends that"
+            )));
+        }
+        None => {
+            let Some(target) = live.into_iter().find(|owner| owner.node == to) else {
+                let members = &replica.membership;
+                return Err(match members.voters.iter().any(|v| members.name_of(*v) == to) {
+                    true => Error::unavailable(format!("{} does not answer now", to)),
+                    false => Error::conflict(format!("{} is not a voter", to)),
+                });
+            };
+            let view = node.view().ok_or_else(Error::busy)?;
+            if reading(view, PartitionGoals::read).await??.drains(to) {
+                let why = format!("{} is draining", to);
+                return Err(Error::conflict(format!(
+                    "{why}; `holdfast node resume {}` ends that",
+                    to
+                )));
+            }
+            let (of, placed) = (moves::partition_ref(row), row.stamp.incarnation);
+            moved(service, cx, &Command::SetTarget(SetTarget { of, placed, target })).await?
+        }
+    };
+    if lost {
+        moved(service, cx, &moves::complete(row, incarnation, 0, true)).await?;
+    }
+    Ok(true)
+}
+
+/// What a move waits for whose owner is said to be lost: that it has been silent for as long as a drain demands. Who
+/// answers is refused later. A node that answers with another disk has lost this one.
+fn too_early(node: &Node, row: &Assignment) -> Result<Option<String>, Error> {
+    let (published, name) = (node.published(), &row.owner.node);
+    let replica = published.replica.as_ref().ok_or_else(Error::busy)?;
+    if node.live_owners(replica).iter().any(|owner| owner.node == *name) {
+        return Ok(None);
+    }
+    let is_meant = |member| replica.membership.names.get(member).is_some_and(|n| n == name);
+    let Some(peer) = replica.peers.iter().find(|peer| is_meant(&peer.member)) else {
+        return match replica.membership.names.values().any(|n| n == name) {
+            // It does not lead any more.
+            true => Err(Error::busy()),
+            false => Ok(None),
+        };
+    };
+    // A leader that is new may never have heard it.
+    let led_for = published.leads_since.map_or(0, |since| clock::now().saturating_sub(since));
+    let silent = Duration::from_micros(peer.silent.unwrap_or(led_for));
+    let why =
+        || format!("{name} responded recently; it counts as lost after {LOST_AFTER:?} of silence");
+    Ok((silent < LOST_AFTER).then(why))
+}
+
+/// Proposes a command about a move; the number of the move.
+async fn moved(service: &Service, cx: &Context, command: &Command) -> Result<u64, Error> {
+    match service.execute(cx, command).await?.1 {
+        Answer::MoveStarted { incarnation }
+        | Answer::MoveCompleted { incarnation }
+        | Answer::MoveAborted { incarnation } => Ok(incarnation),
+        Answer::NotFound | Answer::WrongIncarnation { .. } => {
+            Err(Error::conflict("the topic was deleted meanwhile"))
+        }
+        Answer::WrongPlacement { .. }
+        | Answer::MoveUnderWay { .. }
+        | Answer::NoMove { .. }
+        | Answer::AlreadyOwner => Err(Error::conflict(
+            "the partition was moved concurrently; check its owner and try again",
+        )),
+        other => Err(Error::unexpected(&other)),
+    }
+}

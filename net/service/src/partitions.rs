@@ -1,0 +1,182 @@
+//! Lists partitions with their owners.
+
+use super::read::{PAGE, view};
+use super::{Consistency, Read, page_size};
+use super::{Context, Need, Service};
+use holdfast_fsm::records::{Assignment, Owner};
+use holdfast_fsm::{ReadError, View};
+use holdfast_node::auth::grants::{Access, Subject};
+use holdfast_node::error::Error;
+use holdfast_node::node::copy::{exists, is_empty, wanted};
+use holdfast_partitions::plane::Place;
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::path::Path;
+use std::sync::Arc;
+
+/// Which partitions to list.
+pub struct ListPartitions {
+    pub topic: Option<String>,
+    /// Only partitions that this node owns, or that are moving to it.
+    pub node: Option<String>,
+    pub moving: bool,
+    /// Only partitions of the responding node, with their directories.
+    pub here: bool,
+    pub after: Option<(String, u32)>,
+    pub limit: Option<usize>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct Partitions {
+    partitions: Vec<Partition>,
+    next: Option<String>,
+    applied: u64,
+    /// The name of the responding node.
+    told_by: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct Partition {
+    topic: String,
+    /// The incarnation of the topic.
+    incarnation: u64,
+    partition: u32,
+    /// Its owner.
+    node: String,
+    volume: String,
+    placed: u64,
+    /// The number of records that the owner had when it took over.
+    length: u64,
+    /// The last forced move, which did not copy the previous owner's records.
+    forced_at: Option<u64>,
+    /// Null unless the partition is moving.
+    moving: Option<Moving>,
+    /// Present only with `here=true`; null if this node has no directory for it yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    here: Option<Option<Here>>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Moving {
+    /// The number of the move.
+    #[serde(rename = "move")]
+    of: u64,
+    node: String,
+    volume: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Here {
+    /// False while the partition is moving to this node.
+    owns: bool,
+    /// Relative to the node's data directory.
+    dir: String,
+    /// True if the directory contains only the node's stamp file.
+    empty: bool,
+}
+
+impl ListPartitions {
+    fn wants(&self, row: &Assignment, me: &Owner) -> bool {
+        let has = |is: &dyn Fn(&Owner) -> bool| {
+            is(&row.owner) || row.target.as_ref().is_some_and(|target| is(&target.owner))
+        };
+        self.topic.as_ref().is_none_or(|topic| *topic == row.topic.name)
+            && (!self.moving || row.target.is_some())
+            && (!self.here || has(&|owner| owner == me))
+            && self.node.as_ref().is_none_or(|node| has(&|owner| owner.node == *node))
+    }
+
+    /// The first `limit` assignments that are `wanted`.
+    fn scan(
+        &self,
+        view: &View,
+        limit: usize,
+        wanted: impl Fn(&Assignment) -> bool,
+    ) -> Result<Vec<Assignment>, ReadError> {
+        let (mut found, mut after) = (Vec::new(), self.after.clone());
+        while found.len() < limit {
+            let from = after.as_ref().map(|(topic, partition)| (topic.as_str(), *partition));
+            let rows = match &self.topic {
+                Some(topic) => {
+                    let from = from.filter(|(name, _)| name == topic).map(|(_, number)| number);
+                    view.assignments(topic, from, PAGE)?.value
+                }
+                None => view.placements(from, PAGE)?.value,
+            };
+            let Some(last) = rows.last() else { break };
+            after = Some((last.topic.name.clone(), last.partition));
+            let room = limit - found.len();
+            found.extend(rows.into_iter().filter(&wanted).take(room));
+        }
+        Ok(found)
+    }
+}
+
+impl Partition {
+    pub(super) fn of(row: &Assignment) -> Self {
+        let moving = row.target.as_ref().map(|target| Moving {
+            of: target.stamp.incarnation,
+            node: target.owner.node.clone(),
+            volume: target.owner.volume.to_string(),
+        });
+        Self {
+            topic: row.topic.name.clone(),
+            incarnation: row.topic.incarnation,
+            partition: row.partition,
+            node: row.owner.node.clone(),
+            volume: row.owner.volume.to_string(),
+            placed: row.stamp.incarnation,
+            length: row.length,
+            forced_at: row.forced_at,
+            moving,
+            here: None,
+        }
+    }
+}
+
+impl Here {
+    /// The directory that this node has for a partition, as its owner or else as the target of a move.
+    fn of(row: &Assignment, me: &Owner, data_dir: &Path) -> Option<Self> {
+        let place = Place::of(&wanted(row, me).next()?);
+        exists(data_dir, &place).then(|| {
+            let empty = is_empty(data_dir, &place).is_ok_and(|is_empty| is_empty);
+            Self { owns: row.owner == *me, dir: place.dir(), empty }
+        })
+    }
+}
+
+impl Service {
+    /// One page of the partitions of the topics that the caller may read.
+    pub async fn partitions(
+        &self,
+        cx: &Context,
+        list: ListPartitions,
+        consistency: Consistency,
+    ) -> Result<Read<Partitions>, Error> {
+        let (caller, limit) =
+            (Arc::clone(cx.client_or_member(Need::LocalRead)?), page_size(list.limit)?);
+        let (view, age) = view(&self.node, consistency, cx.timeout_ms()).await?;
+        let (me, data_dir) = (self.node.owner(), self.node.config().data_dir.clone());
+        // This may read every assignment and many directories, so it runs on a blocking thread.
+        let read = tokio::task::spawn_blocking(move || {
+            let applied = view.applied()?.0.index.0;
+            let may = |row: &Assignment| caller.may(Access::Read, Subject::Topic(&row.topic.name));
+            let rows = list.scan(&view, limit, |row| list.wants(row, &me) && may(row))?;
+            let next =
+                rows.get(limit - 1).map(|row| format!("{}/{}", row.topic.name, row.partition));
+            let shown = |row| Partition {
+                here: list.here.then(|| Here::of(row, &me, &data_dir)),
+                ..Partition::of(row)
+            };
+            Ok::<_, ReadError>(Partitions {
+                partitions: rows.iter().map(shown).collect(),
+                next,
+                applied,
+                told_by: me.node.clone(),
+            })
+        });
+        let value = read.await.map_err(|e| Error::internal(format!("the list failed: {e}")))??;
+        cx.recheck(&self.node).await?;
+        Ok(Read { applied: value.applied, value, age })
+    }
+}

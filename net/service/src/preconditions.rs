@@ -1,0 +1,130 @@
+//! Conditions on the entity tag of a resource, as in `If-Match` and `If-None-Match` (RFC 9110, section 13).
+//!
+//! The entity tag of a value is a digest of its bytes, not the index that wrote it. Equal tags therefore mean equal
+//! values, which the state machine can compare. A condition holds at the entry that depends on it, even if the value
+//! was replaced and restored in the meantime.
+
+use holdfast_node::error::Error;
+use holdfast_node::hex::hex;
+use sha2::{Digest, Sha256};
+
+/// Bytes of the digest that a tag shows.
+const TAG_BYTES: usize = 16;
+
+/// The entity tag of a value, with its quotes.
+pub fn tag(value: &[u8]) -> String {
+    format!("\"{}\"", hex(&Sha256::digest(value)[..TAG_BYTES]))
+}
+
+/// The entity tags that one condition lists.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Tags {
+    /// `*`: any existing resource.
+    Any,
+    /// Opaque tags with their quotes, and whether each is a strong one.
+    These(Vec<(bool, String)>),
+}
+
+impl Tags {
+    /// True if the current tag is listed. With `strong`, weak tags do not match.
+    fn list(&self, current: Option<&str>, strong: bool) -> bool {
+        match self {
+            Self::Any => true,
+            Self::These(tags) => tags
+                .iter()
+                .any(|(is_strong, tag)| Some(&**tag) == current && (*is_strong || !strong)),
+        }
+    }
+}
+
+/// The conditions of a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Preconditions {
+    pub matches: Option<Tags>,
+    pub none_match: Option<Tags>,
+}
+
+/// The condition that failed.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub enum Missed {
+    /// The current tag is not listed in `If-Match`.
+    Match,
+    /// The current tag is listed in `If-None-Match`.
+    NoneMatch,
+}
+
+impl Preconditions {
+    /// A canonical encoding of the conditions.
+    pub fn bytes(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for (what, tags) in [(b'm', &self.matches), (b'n', &self.none_match)] {
+            match tags {
+                None => {}
+                Some(Tags::Any) => bytes.extend([what, b'*']),
+                Some(Tags::These(tags)) => tags.iter().for_each(|(is_strong, tag)| {
+                    bytes.extend([what, u8::from(*is_strong)]);
+                    bytes.extend(tag.as_bytes());
+                }),
+            }
+        }
+        bytes
+    }
+
+    /// The one incarnation of a topic that they allow; `None` if any will do. No topic has the incarnation
+    /// zero: it stands for a tag that none can have.
+    pub fn incarnation(&self) -> Result<Option<u64>, Error> {
+        match (&self.matches, &self.none_match) {
+            (None | Some(Tags::Any), None) => Ok(None),
+            (Some(Tags::These(tags)), None) if tags.len() == 1 => {
+                let (is_strong, tag) = &tags[0];
+                // The topic is the same, however often it was altered since.
+                let tag = tag.trim_matches('"');
+                let number = tag.split('-').next().unwrap_or(tag).parse().ok();
+                let number = number.filter(|_| *is_strong);
+                Ok(Some(number.unwrap_or(0)))
+            }
+            _ => Err(Error::invalid(
+                "deleting a topic takes no If-None-Match, and in If-Match one entity tag: the incarnation in double \
+                 quotes, as ETag shows it",
+            )),
+        }
+    }
+
+    pub fn are_none(&self) -> bool {
+        self.matches.is_none() && self.none_match.is_none()
+    }
+
+    /// True if the conditions require at most that the resource exists.
+    pub fn only_demand_existence(&self) -> bool {
+        self.none_match.is_none() && matches!(self.matches, None | Some(Tags::Any))
+    }
+
+    /// True for `If-None-Match: *` alone.
+    pub fn only_demand_absence(&self) -> bool {
+        self.matches.is_none() && self.none_match == Some(Tags::Any)
+    }
+
+    /// For a resource without an entity tag: whether it must exist, must not exist, or `None` if either will do.
+    pub fn existence(&self) -> Result<Option<bool>, Error> {
+        match (&self.matches, &self.none_match) {
+            (None, None) => Ok(None),
+            (Some(Tags::Any), None) => Ok(Some(true)),
+            (None, Some(Tags::Any)) => Ok(Some(false)),
+            _ => Err(Error::invalid(
+                "nothing was changed: this resource has no entity tag; send `If-Match: *`, `If-None-Match: *` or neither",
+            )),
+        }
+    }
+
+    /// Evaluates the conditions for a resource with this tag, or for a missing resource.
+    pub fn hold(&self, current: Option<&str>) -> Result<(), Missed> {
+        let there = current.is_some();
+        if self.matches.as_ref().is_some_and(|tags| !there || !tags.list(current, true)) {
+            return Err(Missed::Match);
+        }
+        if self.none_match.as_ref().is_some_and(|tags| there && tags.list(current, false)) {
+            return Err(Missed::NoneMatch);
+        }
+        Ok(())
+    }
+}

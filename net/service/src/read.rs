@@ -1,0 +1,125 @@
+//! Read consistency: when a local read is enough, and how stale its result may be.
+
+use super::{Context, Need, Service};
+use holdfast_fsm::View;
+use holdfast_node::auth::caller::Caller;
+use holdfast_node::error::{Error, Kind};
+use holdfast_node::node::Node;
+use holdfast_node::store::{newest_view, open_view};
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use holdfast_client::protocol::Level as Consistency;
+
+/// Items in one page, unless the caller asks for fewer.
+pub(super) const PAGE: usize = 1000;
+
+/// The number of items in a page for which the caller gave `limit`.
+pub(crate) fn page_size(limit: Option<usize>) -> Result<usize, Error> {
+    match limit {
+        Some(0) => Err(Error::invalid("limit must be at least 1")),
+        _ => Ok(limit.unwrap_or(PAGE).min(PAGE)),
+    }
+}
+
+/// A staleness bound: the state includes everything committed this many milliseconds before the read started.
+/// `None` if the node knows no bound.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub struct Age(pub Option<u64>);
+
+impl Age {
+    /// The age after a barrier that started after the read arrived.
+    pub(super) const CURRENT: Self = Self(Some(0));
+
+    /// The age of a local read that is made after this call.
+    pub(super) fn local(node: &Node) -> Self {
+        Self::of(node.age_for_local_read())
+    }
+
+    /// Rounds up, because the age is a bound.
+    fn of(age: Option<Duration>) -> Self {
+        Self(age.and_then(|age| u64::try_from(age.as_micros().div_ceil(1000)).ok()))
+    }
+
+    /// The age of the local state if it satisfies `consistency`, or `None` if the read needs a barrier.
+    pub(super) fn without_barrier(
+        consistency: Consistency,
+        local: impl FnOnce() -> Self,
+    ) -> Option<Self> {
+        match consistency {
+            Consistency::Local => Some(local()),
+            // Zero demands a linearizable read, even within one tick of the clock.
+            Consistency::MaxAgeMs(max) => {
+                Some(local()).filter(|age| max > 0 && age.0.is_some_and(|age| age <= max))
+            }
+            Consistency::Linearizable => None,
+        }
+    }
+
+    /// Adds the age to an error that reports the state in which something is missing.
+    pub(super) fn add_to(self, error: Error) -> Error {
+        match self.0 {
+            Some(age) if error.details.contains_key("applied") => error.with("age_ms", age),
+            _ => error,
+        }
+    }
+}
+
+/// The result of a read, with the state that it was read from.
+pub struct Read<T> {
+    pub value: T,
+    pub applied: u64,
+    pub age: Age,
+}
+
+/// A view that satisfies `consistency`, and its age. This checks no rights.
+pub(crate) async fn view(
+    node: &Node,
+    consistency: Consistency,
+    timeout_ms: Option<u64>,
+) -> Result<(View, Age), Error> {
+    match Age::without_barrier(consistency, || Age::local(node)) {
+        Some(age) => Ok((open_view(node, false)?, age)),
+        None => Ok((newest_view(node, timeout_ms).await?, Age::CURRENT)),
+    }
+}
+
+impl Service {
+    /// Runs a read: `authorize` first, then `read` on a view that satisfies `consistency`. `read` returns the applied
+    /// index and the value.
+    ///
+    /// Invariant: a caller that lost a right in the meantime learns nothing, not even that something is missing.
+    pub(super) async fn read<T, F: Future<Output = Result<(u64, T), Error>>>(
+        &self,
+        cx: &Context,
+        consistency: Consistency,
+        authorize: impl FnOnce(&Caller) -> Result<(), Error>,
+        read: impl FnOnce(View, Arc<Caller>) -> F,
+    ) -> Result<Read<T>, Error> {
+        let caller = cx.client(Need::LocalRead)?;
+        authorize(caller)?;
+        let (view, age) = view(&self.node, consistency, cx.timeout_ms()).await?;
+        let result = read(view, Arc::clone(caller)).await;
+        if !result.as_ref().is_err_and(|why| why.kind == Kind::Forbidden) {
+            cx.recheck(&self.node).await?;
+        }
+        let (applied, value) = result.map_err(|why| age.add_to(why))?;
+        Ok(Read { value, applied, age })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_age_is_rounded_up_and_an_unknown_age_satisfies_no_bound() {
+        let is_within =
+            |age, max| Age::without_barrier(Consistency::MaxAgeMs(max), || age).is_some();
+        let age = Age::of(Some(Duration::from_micros(20_001)));
+        assert_eq!(age, Age(Some(21)));
+        assert!(is_within(age, 21) && !is_within(age, 20) && !is_within(Age::CURRENT, 0));
+        assert!(!is_within(Age::of(None), u64::MAX));
+        assert_eq!(Age::without_barrier(Consistency::Linearizable, || Age::CURRENT), None);
+    }
+}

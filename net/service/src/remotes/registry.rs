@@ -1,0 +1,197 @@
+//! Other clusters, and the topics that brokers feed to them.
+//!
+//! All of it is JSON under reserved keys. One of these, the head, is written with every change, and each change is a
+//! transaction that compares it: so what was checked of the whole, by whichever node, still holds when it takes
+//! effect.
+
+mod edit;
+
+pub(crate) use edit::Edit;
+pub use edit::{FeedChange, NewFeed, NewRemote, RemoteChange};
+
+use axum::http::Uri;
+use bytes::Bytes;
+use holdfast_consensus::Index;
+use holdfast_fsm::records::KvValue;
+use holdfast_fsm::view::LIST_MAX;
+use holdfast_fsm::{At, View};
+use holdfast_node::error::{Error, Kind};
+use holdfast_node::seal::Sealed;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+
+const HEAD: &str = "_holdfast/remotes/head";
+const REMOTES: &str = "_holdfast/remotes/remote/";
+const FEEDS: &str = "_holdfast/remotes/feed/";
+
+/// Another cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Remote {
+    /// Random: a later remote of the same name has none of this one's feeds.
+    id: String,
+    pub url: String,
+    pub user: String,
+    pub note: String,
+    pub sealed: Sealed,
+    /// What a later build has added.
+    #[serde(flatten)]
+    later: Map<String, Value>,
+}
+
+impl Remote {
+    /// What its credential is sealed for.
+    pub(crate) fn purpose(&self, name: &str) -> Vec<u8> {
+        purpose(name, &self.url, &self.user)
+    }
+}
+
+/// None of the three holds a line end.
+fn purpose(name: &str, url: &str, user: &str) -> Vec<u8> {
+    format!("{name}\n{url}\n{user}").into_bytes()
+}
+
+/// A topic of this cluster whose records go to a topic of a remote.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Feed {
+    pub remote: String,
+    remote_id: String,
+    /// The topic there.
+    pub topic: String,
+    pub parent: String,
+    pub parent_incarnation: u64,
+    /// The index of the entry that made it. That entry does not know its index, and writes zero.
+    pub attachment: u64,
+    pub paused: bool,
+    /// For each partition the first record that is sent; 0 for those that are missing.
+    pub from: BTreeMap<u32, u64>,
+    #[serde(flatten)]
+    later: Map<String, Value>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Head {
+    /// Random, and never changed: one key file gives each cluster other keys.
+    salt: String,
+}
+
+/// All remotes and feeds.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Registry {
+    head: Option<KvValue>,
+    /// All up to this entry is in it.
+    pub applied: Index,
+    /// `None` before the first remote.
+    pub(crate) salt: Option<String>,
+    /// By name, each with the entry that wrote it last.
+    pub remotes: BTreeMap<String, (Remote, u64)>,
+    pub feeds: Vec<Feed>,
+    /// Keys of feeds whose parent or remote is gone. They count for nothing, and go with the next changes.
+    orphans: Vec<Bytes>,
+}
+
+impl Registry {
+    /// Reads all of it: not on a thread that serves others.
+    pub(crate) fn read(view: &View) -> Result<Self, Error> {
+        // First, so that a change behind it is noticed.
+        let At { value: head, applied } = view.kv_get(HEAD.as_bytes())?;
+        let salt = head.as_ref().map(|row| parsed::<Head>(HEAD.as_bytes(), row)).transpose()?;
+        let mut registry =
+            Self { head, applied, salt: salt.map(|head| head.salt), ..Self::default() };
+        for (key, row) in rows(view, REMOTES)? {
+            let name = String::from_utf8_lossy(&key[REMOTES.len()..]).into_owned();
+            registry.remotes.insert(name, (parsed(&key, &row)?, row.modified));
+        }
+        for (key, row) in rows(view, FEEDS)? {
+            let mut feed: Feed = parsed(&key, &row)?;
+            if feed.attachment == 0 {
+                feed.attachment = row.modified;
+            }
+            let parent = view.topic(&feed.parent)?.value.map(|topic| topic.stamp.incarnation);
+            let remote = registry.remotes.get(&feed.remote).map(|(remote, _)| &remote.id);
+            match parent == Some(feed.parent_incarnation) && remote == Some(&feed.remote_id) {
+                true => registry.feeds.push(feed),
+                false => registry.orphans.push(key),
+            }
+        }
+        registry.feeds.sort_by(|a, b| (&a.remote, &a.topic).cmp(&(&b.remote, &b.topic)));
+        Ok(registry)
+    }
+
+    /// The remote of this name, and the entry that wrote it last.
+    pub(crate) fn remote(&self, name: &str) -> Result<&(Remote, u64), Error> {
+        let why = || format!("there is no remote {name:?}; `holdfast remote list` shows them");
+        let missing = || Error::new(Kind::NotFound, "remote_not_found", why());
+        self.remotes.get(name).ok_or_else(missing)
+    }
+}
+
+fn rows(view: &View, prefix: &str) -> Result<Vec<(Bytes, KvValue)>, Error> {
+    let mut all: Vec<(Bytes, KvValue)> = Vec::new();
+    loop {
+        let after = all.last().map(|(key, _)| &key[..]);
+        let page = view.kv_scan(prefix.as_bytes(), after, LIST_MAX)?.value;
+        if page.is_empty() {
+            return Ok(all);
+        }
+        all.extend(page);
+    }
+}
+
+fn parsed<T: DeserializeOwned>(key: &[u8], row: &KvValue) -> Result<T, Error> {
+    serde_json::from_slice(&row.value).map_err(|e| {
+        let key = String::from_utf8_lossy(key);
+        Error::internal(format!("the key {key} is not valid ({e}); correct or delete it"))
+    })
+}
+
+fn remote_key(name: &str) -> Bytes {
+    format!("{REMOTES}{name}").into()
+}
+
+/// The two names together may be longer than a key.
+fn feed_key(remote: &str, topic: &str) -> Bytes {
+    format!("{FEEDS}{remote}/{}", holdfast_node::hex::hex(&Sha256::digest(topic)[..16])).into()
+}
+
+/// Host and port of a URL, written so that two ways to name the same compare equal.
+fn place(url: &str) -> Result<(String, u16), Error> {
+    // The URL is not repeated: it may hold a password.
+    let wrong = |why: &str| Error::invalid(format!("url: {why}, as in https://other.example:7600"));
+    let uri: Uri = url.parse().map_err(|_| wrong("give a URL"))?;
+    let (Some(scheme), Some(at)) = (uri.scheme_str(), uri.authority()) else {
+        return Err(wrong("give a scheme and a host"));
+    };
+    if at.as_str().contains('@') {
+        return Err(wrong(
+            "pass the user and the credential separately, so that the credential is encrypted",
+        ));
+    }
+    let usual =
+        [("http", 80), ("https", 443)].into_iter().find(|(of, _)| scheme.eq_ignore_ascii_case(of));
+    let port = match at.as_str() == at.host() {
+        true => usual.map(|(_, port)| port),
+        false => at.port_u16(),
+    };
+    let host = at.host().trim_end_matches('.').trim_matches(['[', ']']).to_ascii_lowercase();
+    let host = host.parse::<std::net::IpAddr>().map_or(host, |ip| ip.to_canonical().to_string());
+    let port = port.filter(|port| *port != 0 && !host.is_empty());
+    Ok((host, port.ok_or_else(|| wrong("give a host and its port"))?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_ways_to_write_one_place_are_equal_and_a_password_is_not_repeated() {
+        let at = |url| place(url).map_err(|why| why.message);
+        assert_eq!(at("HTTPS://Other.Example./v1"), Ok(("other.example".to_owned(), 443)));
+        assert_eq!(at("kafka://[0:0::1]:9092"), Ok(("::1".to_owned(), 9092)));
+        for bad in ["", "other:1", "kafka://other", "http://a:99999", "http://:1", "http://a:b@c"] {
+            assert!(at(bad).is_err_and(|why| !why.contains("a:b")), "{bad}");
+        }
+    }
+}

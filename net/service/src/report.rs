@@ -1,0 +1,105 @@
+//! The status of members, as they report it to clients and to each other.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The status that a member reports, or what is known about it if it is unreachable.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct MemberStatus {
+    /// Node name.
+    pub name: String,
+    /// Member id.
+    pub member: String,
+    /// Role, or `unreachable`, or `waiting` before there is a cluster.
+    pub role: String,
+    /// Process id; null if unreachable.
+    pub pid: Option<u32>,
+    /// Base URL of its API.
+    pub http: String,
+    /// Last applied index; read together with `digest`.
+    pub applied: Option<u64>,
+    /// Commit index.
+    pub commit: Option<u64>,
+    /// Last index of the log.
+    pub last: Option<u64>,
+    /// Index of the newest snapshot; 0 if there is none.
+    pub snapshot_index: Option<u64>,
+    /// State digest at `applied`, in hex.
+    pub digest: Option<String>,
+    /// True if its replica of the metadata group is ready, has disk space and has no alarm.
+    pub healthy: bool,
+    /// Why it is not healthy.
+    pub reason: Option<String>,
+    /// Corrupt log entries that are being fetched from other members; null if there are none.
+    #[serde(default)]
+    pub damaged: Option<DamageView>,
+    /// Why it is fenced; null if it is not. A fenced member neither votes nor acknowledges entries.
+    #[serde(default)]
+    pub held: Option<String>,
+    /// Why it is out of disk space; null if it is not. Such a member avoids leadership. While a majority
+    /// of voters is full, the leader accepts only writes that free space. The condition clears
+    /// automatically when space is available.
+    #[serde(default)]
+    pub disk_full: Option<String>,
+    /// Its partition directories: in use, in the trash, and retained with the reason.
+    /// Null if unreachable.
+    #[serde(default)]
+    pub data: Value,
+}
+
+/// A range of corrupt log entries.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DamageView {
+    /// The lowest index.
+    pub first: u64,
+    /// The highest index.
+    pub last: u64,
+    /// How many there are.
+    pub count: usize,
+}
+
+/// A peer as its leader sees it.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct PeerView {
+    /// Its name.
+    pub name: String,
+    /// Highest index known durable there.
+    pub match_index: u64,
+    /// Milliseconds since its last response; null if it has never responded to this leader.
+    pub silent_ms: Option<u64>,
+    /// `probe`, `replicate` or `snapshot`.
+    pub state: String,
+}
+
+/// The status of one node.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct LocalStatus {
+    /// The leader's name, where known.
+    pub leader: Option<String>,
+    /// Its term.
+    pub term: u64,
+    /// The cluster id in hex; null while there is none.
+    pub cluster: Option<String>,
+    /// Build version.
+    pub build: String,
+    /// The replication progress of the other members; empty unless this node is the leader.
+    #[serde(default)]
+    pub peers: Vec<PeerView>,
+    /// The node itself.
+    #[serde(flatten)]
+    pub member: MemberStatus,
+}
+
+/// The cluster as one node sees it now.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterStatus {
+    /// The leader's name, if any member knows one and it responds.
+    pub leader: Option<String>,
+    /// The highest term that any member reports.
+    pub term: u64,
+    /// The cluster id in hex; null while there is none.
+    pub cluster: Option<String>,
+    /// Every member.
+    pub members: Vec<MemberStatus>,
+}

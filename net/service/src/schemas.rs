@@ -1,0 +1,168 @@
+//! The JSON Schemas of a topic's records. Schemas are added and never replaced.
+
+use super::preconditions::Preconditions;
+use super::topics::{TopicWrite, invisible, rejected};
+use super::{Consistency, Context, Read, Service, page_size};
+use crate::schema::{self, require_usable, valid_json};
+use bytes::Bytes;
+use holdfast_fsm::topics::{AddSchema, TopicAnswer, TopicCommand};
+use holdfast_fsm::view::{At, Schema, WholeTopic};
+use holdfast_fsm::{View, rules};
+use holdfast_node::auth::caller::Caller;
+use holdfast_node::auth::grants::Access;
+use holdfast_node::auth::topics::may;
+use holdfast_node::error::{Error, Kind};
+use holdfast_node::store::reading;
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::sync::Arc;
+
+#[derive(Serialize, JsonSchema)]
+pub struct Schemas {
+    applied: u64,
+    /// Pass this as `after` to get the next page; null on the last page.
+    next: Option<String>,
+    schemas: Vec<SchemaListed>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct SchemaListed {
+    /// The index of the entry that added it.
+    added: u64,
+    bytes: u64,
+    version: u32,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct SchemaAdded {
+    pub incarnation: u64,
+    pub index: u64,
+    pub name: String,
+    /// Its version.
+    pub schema: u32,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct Checked {
+    /// A JSON pointer to the invalid part of the document.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    at: Option<String>,
+    fits: bool,
+    /// The schema version that the document was validated against.
+    schema: u32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    why: Option<String>,
+}
+
+/// A schema that the caller has read, and may therefore validate documents against.
+pub struct Readable(Schema);
+
+impl Readable {
+    pub fn into_inner(self) -> Schema {
+        self.0
+    }
+
+    pub async fn check(self, document: Bytes) -> Result<Checked, Error> {
+        let document = valid_json("the document", document)?;
+        let misfit =
+            schema::check(valid_json("the schema", self.0.document)?, Some(document)).await?;
+        let (at, why) = misfit.map(|misfit| (misfit.at, misfit.why)).unzip();
+        Ok(Checked { fits: at.is_none(), at, schema: self.0.version, why })
+    }
+}
+
+impl Service {
+    pub async fn add_schema(
+        &self,
+        cx: &Context,
+        name: String,
+        preconditions: &Preconditions,
+        document: Bytes,
+    ) -> Result<SchemaAdded, Error> {
+        rules::topic_name(&name).map_err(Error::broken)?;
+        let write = TopicWrite {
+            action: "add a schema to topic",
+            name: &name,
+            access: Access::Write,
+            preconditions,
+            ticket: cx.key.ticket_of("add schema", &[name.as_bytes(), &document]),
+        };
+        let command = |topic: &WholeTopic, (): &()| {
+            let (name, incarnation) = (name.clone(), topic.topic.stamp.incarnation);
+            TopicCommand::AddSchema(AddSchema { name, incarnation, document: document.clone() })
+        };
+        match self.write_topic(cx, &write, require_usable(&document), command).await? {
+            (at, TopicAnswer::SchemaAdded { incarnation, schema }) => {
+                Ok(SchemaAdded { incarnation, index: at.index.0, name, schema })
+            }
+            (_, other) => Err(rejected(&name, other)),
+        }
+    }
+
+    pub async fn list_schemas(
+        &self,
+        cx: &Context,
+        name: String,
+        after: Option<u32>,
+        limit: Option<usize>,
+        consistency: Consistency,
+    ) -> Result<Read<Schemas>, Error> {
+        let (limit, after) = (page_size(limit)?, after.unwrap_or(0));
+        let read = |view: View, caller: Arc<Caller>| async move {
+            let wanted = name.clone();
+            let found = reading(&view, move |view| view.schemas(&wanted, after, limit)).await??;
+            let (applied, topic, schemas) = visible(&caller, &name, found)?;
+            // A page may also end early, at its limit of bytes.
+            let last = schemas.last().map(|schema| schema.version);
+            let next =
+                last.filter(|last| *last < topic.schemas.latest).map(|next| next.to_string());
+            let listed = |Schema { version, document, added, .. }| SchemaListed {
+                added,
+                bytes: document.len() as u64,
+                version,
+            };
+            Ok((
+                applied,
+                Schemas { applied, next, schemas: schemas.into_iter().map(listed).collect() },
+            ))
+        };
+        self.read(cx, consistency, |_| Ok(()), read).await
+    }
+
+    /// Reads a schema. `version` is a number or `latest`.
+    pub async fn schema(
+        &self,
+        cx: &Context,
+        name: String,
+        version: &str,
+        consistency: Consistency,
+    ) -> Result<Read<Readable>, Error> {
+        let invalid = |_| Error::invalid("a schema version is a positive integer or latest");
+        let number = (version != "latest").then(|| version.parse().map_err(invalid)).transpose()?;
+        let read = |view: View, caller: Arc<Caller>| async move {
+            let wanted = name.clone();
+            let found = reading(&view, move |view| view.schema(&wanted, number)).await??;
+            let (applied, _, schema) = visible(&caller, &name, found)?;
+            let missing = || {
+                let why = format!(
+                    "topic {name} has no schema {version} in the state that this node has applied"
+                );
+                Error::new(Kind::NotFound, "schema_not_found", why).with("applied", applied)
+            };
+            Ok((applied, Readable(schema.ok_or_else(missing)?)))
+        };
+        self.read(cx, consistency, |_| Ok(()), read).await
+    }
+}
+
+/// The applied index, the topic and what was found under it, if the caller may read the topic.
+fn visible<T>(
+    caller: &Caller,
+    name: &str,
+    found: At<Option<(WholeTopic, T)>>,
+) -> Result<(u64, WholeTopic, T), Error> {
+    let applied = found.applied.0;
+    let found = found.value.filter(|(topic, _)| may(topic, caller, Access::Read));
+    let (topic, found) = found.ok_or_else(|| invisible(caller, Access::Read, name, applied))?;
+    Ok((applied, topic, found))
+}

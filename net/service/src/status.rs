@@ -1,0 +1,323 @@
+//! The status of this node, and of the whole cluster.
+
+use super::health::{self, GroupHealth, Replica, Reports};
+use super::report::{ClusterStatus, DamageView, LocalStatus, MemberStatus, PeerView};
+use super::{Context, Need, Service};
+use holdfast_consensus::MemberId;
+use holdfast_consensus::replica::{DamageStatus, PeerStatus, ReplicaStatus};
+use holdfast_node::auth::grants::{Access, Subject};
+use holdfast_node::client;
+use holdfast_node::error::Error;
+use holdfast_node::node::Node;
+use holdfast_node::node::Phase;
+use holdfast_node::node::levels::{Build, EntryTypes};
+use hyper::{Method, StatusCode};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde::Serialize;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The request that a member sends to each other member.
+const LOCAL: &str = "/v1/status?scope=local";
+/// How long another member may take to respond.
+pub(super) const PEER_WITHIN: Duration = Duration::from_millis(800);
+
+/// What one member reports to another.
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct LocalReport {
+    #[serde(flatten)]
+    status: LocalStatus,
+    /// This node's replicas of the Raft groups other than the metadata group. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    groups: Vec<Replica>,
+}
+
+/// The response for the whole cluster.
+#[derive(Serialize, JsonSchema)]
+pub struct ClusterReport {
+    /// The leader's name, if any member knows one and it responds.
+    leader: Option<String>,
+    /// The highest term that any member reports.
+    term: u64,
+    /// The cluster id in hex; null while there is none.
+    cluster: Option<String>,
+    members: Vec<MemberReport>,
+    entry_types: EntryTypes,
+    /// The responding node's replicas of the Raft groups other than the metadata group. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    groups: Vec<Replica>,
+    /// The health of every Raft group across all members, starting with the metadata group.
+    raft_groups: Vec<GroupHealth>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct MemberReport {
+    #[serde(flatten)]
+    status: MemberStatus,
+    #[serde(flatten)]
+    build: Build,
+}
+
+/// The response with `scope=local`.
+#[derive(Serialize, JsonSchema)]
+pub struct NodeReport {
+    #[serde(flatten)]
+    report: LocalReport,
+    /// The newest entry type that this node supports.
+    newest_type: u16,
+    entry_types: EntryTypes,
+}
+
+/// The whole cluster, or with `scope=local` one node.
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged)]
+pub enum Status {
+    Cluster(Box<ClusterReport>),
+    Local(Box<NodeReport>),
+}
+
+impl Service {
+    /// The status of this node, or else that of every member. It is available before the node has caught up.
+    pub async fn status(&self, cx: &Context, only_local: bool) -> Result<Status, Error> {
+        cx.client_or_member(Need::LastKnown)?.must(Access::Read, Subject::Cluster)?;
+        let node = &self.node;
+        let groups = health::local::replicas(node).await;
+        if !only_local {
+            return Ok(Status::Cluster(Box::new(cluster(node, groups).await)));
+        }
+        let (report, newest_type) =
+            (LocalReport { status: local(node), groups }, node.peers().me().newest_type);
+        Ok(Status::Local(Box::new(NodeReport {
+            report,
+            newest_type,
+            entry_types: node.entry_types(),
+        })))
+    }
+}
+
+fn local(node: &Node) -> LocalStatus {
+    let published = node.published();
+    let me = node.peers().me();
+    let disk_full = published.disk_full();
+    let report = node.report();
+    let reason = published.not_ready().or_else(|| disk_full.clone()).or_else(|| node.dispute());
+    let reason = reason.or_else(|| report.alarm());
+    let replica = published.replica.as_ref();
+    let role = match (&published.phase, replica) {
+        (Phase::Stopped(_), _) => "stopped",
+        (Phase::Stopping, _) => "stopping",
+        (Phase::Running, Some(replica)) => replica.role.as_str(),
+        (Phase::Waiting(_), _) => "waiting",
+        (Phase::Starting | Phase::Running, _) => "starting",
+    };
+    let index = |get: fn(&ReplicaStatus) -> u64| replica.map(get);
+    let peers = replica.map(|r| r.peers.iter().map(|p| peer_view(r, p)).collect());
+    let named = (me.cluster.0 != 0).then(|| me.cluster.to_string());
+    LocalStatus {
+        leader: replica.and_then(|r| r.leader.map(|id| r.membership.name_of(id))),
+        term: replica.map_or(me.term.0, |r| r.hard.term.0),
+        cluster: named,
+        build: me.build,
+        peers: peers.unwrap_or_default(),
+        member: MemberStatus {
+            name: me.name,
+            member: me.member.to_string(),
+            role: role.to_owned(),
+            pid: Some(std::process::id()),
+            http: me.http,
+            applied: index(|r| r.applied.last.index.0),
+            commit: index(|r| r.commit.0),
+            last: index(|r| r.last.index.0),
+            snapshot_index: index(|r| r.snapshot.0),
+            digest: replica.map(|r| format!("{:032x}", r.applied.digest)),
+            healthy: reason.is_none(),
+            reason,
+            damaged: replica.and_then(|r| r.damaged.as_ref()).map(damage_view),
+            held: replica.and_then(|r| r.held.clone()),
+            disk_full,
+            data: report.json(),
+        },
+    }
+}
+
+fn damage_view(damage: &DamageStatus) -> DamageView {
+    DamageView { first: damage.first.0, last: damage.last.0, count: damage.count }
+}
+
+fn peer_view(replica: &ReplicaStatus, peer: &PeerStatus) -> PeerView {
+    PeerView {
+        name: replica.membership.name_of(peer.member),
+        match_index: peer.match_index.0,
+        silent_ms: peer.silent.map(|micros| micros / 1000),
+        state: peer.state.to_owned(),
+    }
+}
+
+/// Where the others are: the configuration in force, or `initial_members` before there is one.
+fn others(node: &Node) -> Vec<(String, Option<MemberId>, Option<String>)> {
+    let seen = node.peers().seen();
+    let published = node.published();
+    let mut names: BTreeMap<String, Option<MemberId>> =
+        node.config().members.iter().map(|m| (m.name.clone(), None)).collect();
+    if let Some(replica) = published.replica.as_ref().filter(|r| !r.membership.names.is_empty()) {
+        names = replica.membership.names.iter().map(|(id, n)| (n.clone(), Some(*id))).collect();
+    }
+    names.remove(&node.config().name);
+    let configured = |name: &str| {
+        node.config().members.iter().find(|m| m.name == name).and_then(|m| m.http.clone())
+    };
+    names
+        .into_iter()
+        .map(|(name, id)| {
+            let hello = seen.get(&name).map(|s| &s.hello);
+            // What an authenticated peer says of itself replaces the configured hint.
+            let http = hello.map(|h| h.http.clone()).filter(|h| !h.is_empty());
+            let http = http.or_else(|| configured(&name));
+            (name, id.or_else(|| hello.map(|h| h.member)), http)
+        })
+        .collect()
+}
+
+async fn cluster(node: &Arc<Node>, groups: Vec<Replica>) -> ClusterReport {
+    let (mine, word) = (local(node), node.vouch(&Method::GET, LOCAL).await);
+    let asked: Vec<_> = others(node)
+        .into_iter()
+        .map(|(name, id, http)| {
+            tokio::spawn(ask(name, id, http, mine.cluster.clone(), word.clone()))
+        })
+        .collect();
+    let mut members = vec![mine.member.clone()];
+    let mut views = vec![(mine.term, mine.leader.clone())];
+    let mut reports = Reports::from([(mine.member.name.clone(), groups.clone())]);
+    for task in asked {
+        match task.await {
+            Ok((member, report)) => {
+                if let Some(LocalReport { status, groups }) = report {
+                    views.push((status.term, status.leader));
+                    reports.insert(member.name.clone(), groups);
+                }
+                members.push(member);
+            }
+            Err(e) => tracing::error!("a status request failed: {e}"),
+        }
+    }
+    members.sort_by(|a, b| a.name.cmp(&b.name));
+    let term = views.iter().map(|(term, _)| *term).max().unwrap_or(0);
+    // Only the newest term's leader counts, and only if it answers.
+    let leader = views
+        .into_iter()
+        .filter(|(t, _)| *t == term)
+        .find_map(|(_, leader)| leader)
+        .filter(|name| members.iter().any(|m| m.name == *name && m.pid.is_some()));
+    let status = ClusterStatus { leader, term, cluster: mine.cluster, members };
+    let (raft_groups, levels) = (health::assess(&status, &reports), node.levels());
+    let ClusterStatus { leader, term, cluster, members } = status;
+    let with_build =
+        |status: MemberStatus| MemberReport { build: Build::of(&levels, &status.name), status };
+    let members = members.into_iter().map(with_build).collect();
+    ClusterReport {
+        leader,
+        term,
+        cluster,
+        members,
+        entry_types: node.entry_types(),
+        groups,
+        raft_groups,
+    }
+}
+
+async fn ask(
+    name: String,
+    id: Option<MemberId>,
+    http: Option<String>,
+    cluster: Option<String>,
+    word: Option<String>,
+) -> (MemberStatus, Option<LocalReport>) {
+    let endpoint = http.clone().unwrap_or_default();
+    let failure = match http {
+        None => "its HTTP address is not known yet".to_owned(),
+        Some(endpoint) => match fetch(&endpoint, word).await {
+            Ok(report) => match misplaced(&name, cluster.as_deref(), &report.status) {
+                None => return (report.status.member.clone(), Some(report)),
+                Some(why) => format!("{endpoint} {why}"),
+            },
+            Err(why) => why,
+        },
+    };
+    let id = id.map(|id| id.to_string()).unwrap_or_default();
+    (unreachable(name, id, endpoint, failure), None)
+}
+
+/// The status of a member that does not respond.
+fn unreachable(name: String, member: String, http: String, reason: String) -> MemberStatus {
+    MemberStatus {
+        name,
+        member,
+        role: "unreachable".to_owned(),
+        pid: None,
+        http,
+        applied: None,
+        commit: None,
+        last: None,
+        snapshot_index: None,
+        digest: None,
+        healthy: false,
+        reason: Some(reason),
+        damaged: None,
+        held: None,
+        disk_full: None,
+        data: Value::Null,
+    }
+}
+
+/// Why the node at a member's address is not that member, if so. An empty node with the right name is
+/// accepted, because it reports its own problem.
+fn misplaced(name: &str, cluster: Option<&str>, found: &LocalStatus) -> Option<String> {
+    let theirs = found.cluster.as_deref();
+    if found.member.name != name {
+        return Some(format!("is answered by a node that calls itself {}", found.member.name));
+    }
+    let foreign = theirs.zip(cluster).is_some_and(|(theirs, ours)| theirs != ours);
+    foreign.then(|| format!("is answered by a node of cluster {}", theirs.unwrap_or_default()))
+}
+
+async fn fetch(endpoint: &str, word: Option<String>) -> Result<LocalReport, String> {
+    let asked = client::once_as(word, endpoint, Method::GET, LOCAL, PEER_WITHIN);
+    let answer = asked.await.map_err(|e| e.to_string())?;
+    if answer.status == StatusCode::UNAUTHORIZED {
+        let why = "does not know this node for a member; all members need the same peer_token_file";
+        return Err(format!("{endpoint} {why}"));
+    }
+    serde_json::from_slice(&answer.body)
+        .map_err(|e| format!("{endpoint} returned an invalid status: {e}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn found(name: &str, cluster: Option<&str>) -> LocalStatus {
+        LocalStatus {
+            leader: None,
+            term: 1,
+            cluster: cluster.map(str::to_owned),
+            build: String::new(),
+            peers: Vec::new(),
+            member: unreachable(name.to_owned(), String::new(), String::new(), String::new()),
+        }
+    }
+
+    #[test]
+    fn what_answers_at_a_members_address_must_be_that_member() {
+        let why = |name, cluster| misplaced("n2", Some("c1"), &found(name, cluster));
+        assert_eq!(why("n2", Some("c1")), None);
+        assert_eq!(why("n2", None), None, "an emptied one says itself what is wrong");
+        assert!(why("n3", Some("c1")).is_some_and(|text| text.contains("calls itself n3")));
+        assert!(why("n2", Some("c9")).is_some_and(|text| text.contains("of cluster c9")));
+        // Before there is a cluster, nobody is foreign.
+        assert_eq!(misplaced("n2", None, &found("n2", Some("c1"))), None);
+    }
+}

@@ -1,0 +1,338 @@
+//! Streams of events, which a Raft group of their own stores.
+
+mod calls;
+pub mod events;
+mod quorum;
+
+use super::read::PAGE;
+use super::{Consistency, page_size};
+use super::{Context, Need, Service};
+use calls::{Way, broken, done, not_found};
+use holdfast_fsm::records::Stream;
+use holdfast_fsm::streams::{self, Ack, Append, Change, Settings, StreamCommand, StreamOperation};
+use holdfast_fsm::{Image, Ticket, View};
+use holdfast_host::clock;
+use holdfast_node::auth::grants::{Access, Subject};
+use holdfast_node::error::{Error, Kind};
+use holdfast_node::group::{Group, is_bootstrapped};
+use holdfast_node::node::Node;
+use holdfast_node::node::RealStore;
+use holdfast_node::store::{self, newest_view, reading};
+use quorum::Verdict;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// The stream that a request writes to.
+pub struct StreamRef {
+    pub name: String,
+    /// The write fails unless the stream is this incarnation.
+    pub incarnation: Option<u64>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct Abandoned {
+    /// The one that keeps the streams from now on.
+    group: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct Written {
+    name: String,
+    incarnation: u64,
+    version: u64,
+    /// Of the entry, in the log of the streams' group.
+    index: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Listed {
+    name: String,
+    incarnation: u64,
+    /// That of its last event; 0 before the first.
+    version: u64,
+    /// How many are there: the last ones.
+    events: u64,
+    bytes: u64,
+    retention_ms: Option<u64>,
+    retention_bytes: Option<u64>,
+    #[schemars(with = "String")]
+    min_ack: Ack,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct Described {
+    #[serde(flatten)]
+    stream: Listed,
+    consumers: Vec<Consumer>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Consumer {
+    name: String,
+    /// It is done with all events up to this version.
+    through: u64,
+    /// Events that it has yet to read.
+    behind: u64,
+    /// Events that retention has removed before it was done with them.
+    missed: u64,
+}
+
+#[derive(Default, Serialize, JsonSchema)]
+pub struct Streams {
+    streams: Vec<Listed>,
+    next: Option<String>,
+    pub applied: u64,
+}
+
+impl Listed {
+    fn of(name: String, stream: &Stream) -> Self {
+        let Stream { incarnation, version, trimmed, bytes, settings, .. } = *stream;
+        let Settings { retention_ms, retention_bytes, min_ack } = settings;
+        let events = version.saturating_sub(trimmed);
+        Self { name, incarnation, version, events, bytes, retention_ms, retention_bytes, min_ack }
+    }
+}
+
+/// An authorized write to a stream.
+struct Target<'a> {
+    node: &'a Node,
+    way: Way<'a>,
+    name: String,
+    incarnation: Option<u64>,
+    cx: &'a Context,
+}
+
+impl Target<'_> {
+    async fn group(&self) -> Result<Group<RealStore>, Error> {
+        self.way.group().await?.ok_or_else(|| not_found(&self.name))
+    }
+
+    fn command(&self, deed: StreamOperation) -> Result<(Option<Ticket>, StreamCommand), Error> {
+        let (name, incarnation) = (self.name.clone(), self.incarnation);
+        let command = StreamCommand::With { name, incarnation, deed };
+        Ok((ticket(self.cx, &command)?, command))
+    }
+
+    async fn write(&self, deed: StreamOperation) -> Result<Written, Error> {
+        let (ticket, command) = self.command(deed)?;
+        written(&self.way, &self.group().await?, &self.name, ticket, &command).await
+    }
+
+    /// Like [`Self::write`], with a line in the audit log.
+    async fn audited(&self, action: &str, deed: StreamOperation) -> Result<Written, Error> {
+        let written = self.write(deed).await;
+        self.cx.audit_result(self.node, &format!("{action} stream {}", self.name), &written);
+        written
+    }
+}
+
+/// What names a command that is sent again, whichever node takes it and when.
+fn ticket(cx: &Context, command: &StreamCommand) -> Result<Option<Ticket>, Error> {
+    command.validate().map_err(broken)?;
+    let timeless = || {
+        let mut command = command.clone();
+        if let StreamCommand::With { deed: StreamOperation::Append(Append { at_ms, .. }), .. }
+        | StreamCommand::Create { at_ms, .. } = &mut command
+        {
+            *at_ms = 0;
+        }
+        command.encode(None, 0)
+    };
+    cx.key.ticket_for(0, timeless, b"")
+}
+
+async fn written(
+    way: &Way<'_>,
+    group: &Group<RealStore>,
+    name: &str,
+    ticket: Option<Ticket>,
+    command: &StreamCommand,
+) -> Result<Written, Error> {
+    let (at, answer) = way.write(group, ticket, command).await?;
+    let (incarnation, version) = done(name, answer)?;
+    Ok(Written { name: name.to_owned(), incarnation, version, index: at.index.0 })
+}
+
+/// Pins the state of the streams group for an export. `None` if the group has never held data.
+pub(super) async fn image(
+    node: &Node,
+    number: u64,
+    level: Consistency,
+    timeout_ms: Option<u64>,
+) -> Result<Option<Image>, Error> {
+    if !is_bootstrapped(node, number).await {
+        return Ok(None);
+    }
+    let way = Way::new(node, timeout_ms);
+    let group = way.running(number).await?;
+    way.fresh(&group, level).await?;
+    Ok(Some(reading(group.view(), View::image).await??))
+}
+
+impl Service {
+    /// Validates the names and authorizes the caller. A protocol may call this before it reads the request.
+    pub fn may_use_stream(
+        &self,
+        cx: &Context,
+        access: Access,
+        name: &str,
+        consumer: Option<&str>,
+    ) -> Result<(), Error> {
+        [name].into_iter().chain(consumer).try_for_each(streams::name).map_err(broken)?;
+        let need = if access == Access::Read { Need::LocalRead } else { Need::Recent };
+        cx.client(need)?.must(access, Subject::Stream(name, consumer))
+    }
+
+    /// Authorizes a write to a stream, or to the cursor of one of its consumers.
+    fn target<'a>(
+        &'a self,
+        cx: &'a Context,
+        access: Access,
+        StreamRef { name, incarnation }: StreamRef,
+        consumer: Option<&str>,
+    ) -> Result<Target<'a>, Error> {
+        self.may_use_stream(cx, access, &name, consumer)?;
+        Ok(Target {
+            node: &self.node,
+            way: Way::new(&self.node, cx.timeout_ms()),
+            name,
+            incarnation,
+            cx,
+        })
+    }
+
+    /// Creates a stream. The first one bootstraps the group.
+    pub async fn create_stream(
+        &self,
+        cx: &Context,
+        name: String,
+        settings: Change,
+    ) -> Result<Written, Error> {
+        self.may_use_stream(cx, Access::Write, &name, None)?;
+        let settings = settings.of(Settings::default());
+        let command =
+            StreamCommand::Create { name: name.clone(), settings, at_ms: clock::wall_millis() };
+        let (ticket, way) = (ticket(cx, &command)?, Way::new(&self.node, cx.timeout_ms()));
+        let created = written(&way, &way.founded().await?, &name, ticket, &command).await;
+        cx.audit_result(&self.node, &format!("create stream {name}"), &created);
+        created
+    }
+
+    pub async fn alter_stream(
+        &self,
+        cx: &Context,
+        stream: StreamRef,
+        change: Change,
+    ) -> Result<Written, Error> {
+        self.target(cx, Access::Admin, stream, None)?
+            .audited("alter", StreamOperation::Alter(change))
+            .await
+    }
+
+    pub async fn delete_stream(&self, cx: &Context, stream: StreamRef) -> Result<Written, Error> {
+        self.target(cx, Access::Admin, stream, None)?
+            .audited("delete", StreamOperation::Delete)
+            .await
+    }
+
+    /// A stream with the cursors of its consumers, and the applied index of its group.
+    pub async fn stream(
+        &self,
+        cx: &Context,
+        name: String,
+        level: Consistency,
+    ) -> Result<(u64, Described), Error> {
+        self.may_use_stream(cx, Access::Read, &name, None)?;
+        let (node, timeout_ms) = (&*self.node, cx.timeout_ms());
+        let (way, wanted) = (Way::new(node, timeout_ms), name.clone());
+        let group = way.group().await?.ok_or_else(|| not_found(&name))?;
+        way.fresh(&group, level).await?;
+        let found = reading(group.view(), move |view| view.stream(&wanted)).await??;
+        cx.recheck(node).await?;
+        let read = found.value.ok_or_else(|| not_found(&name))?;
+        let Stream { version, trimmed, .. } = read.stream;
+        let consumer = |(name, through): (String, u64)| {
+            let behind = version.saturating_sub(through.max(trimmed));
+            Consumer { name, through, behind, missed: trimmed.saturating_sub(through) }
+        };
+        let consumers = read.cursors.into_iter().map(consumer).collect();
+        let described = Described { stream: Listed::of(name, &read.stream), consumers };
+        Ok((found.applied.0, described))
+    }
+
+    /// One page of the streams that the caller may read.
+    pub async fn streams(
+        &self,
+        cx: &Context,
+        mut after: Option<String>,
+        limit: Option<usize>,
+        level: Consistency,
+    ) -> Result<Streams, Error> {
+        let (caller, limit) = (cx.client(Need::LocalRead)?, page_size(limit)?);
+        let (node, timeout_ms) = (&*self.node, cx.timeout_ms());
+        let (way, mut page) = (Way::new(node, timeout_ms), Streams::default());
+        if let Some(group) = way.group().await? {
+            way.fresh(&group, level).await?;
+            // A page goes on until it is full: `next` must not name a stream that the caller may not see.
+            while page.next.is_none() {
+                let from = after.take();
+                let read = move |view: &View| view.streams(from.as_deref(), PAGE);
+                let found = reading(group.view(), read).await??;
+                (after, page.applied) =
+                    (found.value.last().map(|it| it.0.clone()), found.applied.0);
+                let may =
+                    |(name, _): &(String, _)| caller.may(Access::Read, Subject::Stream(name, None));
+                let shown = found.value.into_iter().filter(may).take(limit - page.streams.len());
+                page.streams.extend(shown.map(|(name, stream)| Listed::of(name, &stream)));
+                page.next = page.streams.get(limit - 1).map(|last| last.name.clone());
+                if after.is_none() {
+                    break;
+                }
+            }
+        }
+        cx.recheck(node).await?;
+        Ok(page)
+    }
+
+    /// Discards a streams group that has permanently lost its quorum. Its directories stay.
+    pub async fn abandon_streams(&self, cx: &Context, group: u64) -> Result<Abandoned, Error> {
+        cx.client(Need::Current)?;
+        cx.operator(Need::Current)?;
+        let (node, timeout_ms) = (&*self.node, cx.timeout_ms());
+        let refused = |why: &str| {
+            Error::new(Kind::Conflict, "refused", format!("nothing was changed: {why}"))
+        };
+        let no_streams = || refused("no stream was ever created");
+        let way = Way::new(node, timeout_ms);
+        let view = newest_view(node, timeout_ms).await?;
+        let current = reading(&view, View::stream_group).await??.value.ok_or_else(no_streams)?;
+        if current != group {
+            return Err(refused(&format!(
+                "the streams are in group {current}, not in group {group}"
+            )));
+        }
+        let window = quorum::window(node);
+        if store::timeout(node, timeout_ms) <= window {
+            let ms = window.as_millis();
+            return Err(refused(&format!(
+                "checking the group takes {ms} ms; use a longer timeout"
+            )));
+        }
+        let nodes = reading(&view, View::held).await??.membership;
+        match quorum::poll(node, &nodes, group).await {
+            Verdict::Healthy(name) => Err(refused(&format!(
+                "group {group} has a majority and is healthy on {name}; repair the nodes on which it is not, or delete \
+             its streams one by one"
+            ))),
+            Verdict::Unknown(names) => Err(Error::unavailable(format!(
+                "nothing was changed: cannot confirm that group {group} has lost its quorum, because there is no status \
+             from {}; check that they are running and that their http_advertise is reachable",
+                names.join(", ")
+            ))),
+            Verdict::Lost => {
+                let group = way.place(Some(group)).await?.ok_or_else(no_streams)?;
+                Ok(Abandoned { group })
+            }
+        }
+    }
+}

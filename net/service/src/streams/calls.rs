@@ -1,0 +1,202 @@
+//! The way of a request to the group that keeps the streams.
+
+use crate::Consistency;
+use crate::settled;
+use futures_util::FutureExt;
+use holdfast_consensus::LogId;
+use holdfast_consensus::message::Outcome;
+use holdfast_fsm::streams::{StreamAnswer, StreamCommand, StreamRule};
+use holdfast_fsm::{OnceAnswer, ReadError, Ticket, View};
+use holdfast_node::error::{Error, Kind};
+use holdfast_node::group::{Group, is_taken};
+use holdfast_node::node::{Node, Phase, Published, RealStore};
+use holdfast_node::store::{self, newest_view, open_view, reading, submit};
+use std::time::{Duration, Instant};
+
+/// The first number that is tried for the group: programs that embed a node count theirs from 1.
+const FIRST_GROUP: u64 = 1000;
+
+/// A request on its way.
+pub(super) struct Way<'a> {
+    node: &'a Node,
+    until: Instant,
+}
+
+impl<'a> Way<'a> {
+    pub(super) fn new(node: &'a Node, timeout_ms: Option<u64>) -> Self {
+        Self { node, until: Instant::now() + store::timeout(node, timeout_ms) }
+    }
+
+    fn left(&self) -> Duration {
+        self.until.saturating_duration_since(Instant::now())
+    }
+
+    fn left_ms(&self) -> Option<u64> {
+        u64::try_from(self.left().as_millis()).ok()
+    }
+
+    /// The number of the group. That there is none is believed only of the newest state.
+    pub(super) async fn number(&self) -> Result<Option<u64>, Error> {
+        if let Ok(view) = open_view(self.node, false)
+            && let Some(number) = reading(&view, View::stream_group).await??.value
+        {
+            return Ok(Some(number));
+        }
+        let view = newest_view(self.node, self.left_ms()).await?;
+        Ok(reading(&view, View::stream_group).await??.value)
+    }
+
+    pub(super) async fn running(&self, number: u64) -> Result<Group<RealStore>, Error> {
+        self.node.streams().group(number, self.left()).await.map_err(|why| {
+            let name = &self.node.config().name;
+            Error::not_ready(format!("{name}: group {number}, which keeps the streams: {why}"))
+        })
+    }
+
+    /// The group, if there ever was a stream.
+    pub(super) async fn group(&self) -> Result<Option<Group<RealStore>>, Error> {
+        let Some(number) = self.number().await? else { return Ok(None) };
+        self.running(number).await.map(Some)
+    }
+
+    /// The group, which is founded if there is none.
+    pub(super) async fn founded(&self) -> Result<Group<RealStore>, Error> {
+        let number = match self.number().await? {
+            Some(number) => Some(number),
+            None => self.place(None).await?,
+        };
+        self.running(number.ok_or_else(|| Error::internal("no group keeps the streams"))?).await
+    }
+
+    /// Gives the streams to a group that nobody has used, if this one has them. Returns the one that has them then.
+    pub(super) async fn place(&self, instead_of: Option<u64>) -> Result<Option<u64>, Error> {
+        let view = newest_view(self.node, self.left_ms()).await?;
+        let free = move |view: &View| {
+            let mut group = instead_of.map_or(FIRST_GROUP, |before| before.saturating_add(1));
+            while is_taken(view, group)? && group < u64::MAX {
+                group += 1;
+            }
+            Ok::<_, ReadError>(group)
+        };
+        let group = reading(&view, free).await??;
+        match self.in_metadata(&StreamCommand::Place { group, instead_of }).await? {
+            StreamAnswer::Placed { group } => Ok(group),
+            other => Err(Error::internal(format!("unexpected response {other:?}"))),
+        }
+    }
+
+    /// Carries a command out in the metadata group.
+    pub(super) async fn in_metadata(&self, command: &StreamCommand) -> Result<StreamAnswer, Error> {
+        let (at, result) = submit(self.node, self.encoded(None, command)?, self.left_ms()).await?;
+        Ok(decoded(at, &result)?.1)
+    }
+
+    fn encoded(
+        &self,
+        ticket: Option<Ticket>,
+        command: &StreamCommand,
+    ) -> Result<bytes::Bytes, Error> {
+        command.validate().map_err(broken)?;
+        command.encode(ticket, self.node.request_id()).map_err(|e| Error::invalid(e.to_string()))
+    }
+
+    /// Carries a command out, and returns its place and answer.
+    pub(super) async fn write(
+        &self,
+        group: &Group<RealStore>,
+        ticket: Option<Ticket>,
+        command: &StreamCommand,
+    ) -> Result<(LogId, StreamAnswer), Error> {
+        match group.propose_unique(self.encoded(ticket, command)?, self.left()).await {
+            Outcome::Committed { at, result } => decoded(at, &result),
+            other => Err(failed(group, other, true)),
+        }
+    }
+
+    /// Hands a command to the group, and does not wait for what becomes of it. What is known to be in vain is refused.
+    pub(super) fn hand_over(
+        &self,
+        group: &Group<RealStore>,
+        ticket: Option<Ticket>,
+        command: &StreamCommand,
+    ) -> Result<(), Error> {
+        if let Some(why) = group.status().not_ready() {
+            return Err(Error::not_ready(why));
+        }
+        match group.propose_unique(self.encoded(ticket, command)?, self.left()).now_or_never() {
+            None | Some(Outcome::Committed { .. }) => Ok(()),
+            Some(other) => Err(failed(group, other, true)),
+        }
+    }
+
+    /// Waits until the state of the group may be read at this level.
+    pub(super) async fn fresh(
+        &self,
+        group: &Group<RealStore>,
+        level: Consistency,
+    ) -> Result<(), Error> {
+        if level == Consistency::Local {
+            return group
+                .status()
+                .serves_no_reads()
+                .map_or(Ok(()), |why| Err(Error::not_ready(why)));
+        }
+        match group.barrier(self.left()).await {
+            Outcome::Ready { .. } => Ok(()),
+            other => Err(failed(group, other, false)),
+        }
+    }
+}
+
+fn failed(group: &Group<RealStore>, outcome: Outcome, writes: bool) -> Error {
+    let replica = Some(group.status().replica.clone());
+    let seen = Published::of(Phase::Running, replica, true);
+    Error::from_outcome(outcome, writes, &seen).with("group", group.number())
+}
+
+fn decoded(at: LogId, result: &[u8]) -> Result<(LogId, StreamAnswer), Error> {
+    let strange = |e| Error::internal(format!("undecodable response for entry {at}: {e}"));
+    let (at, answer) = settled(at, OnceAnswer::decode(result).map_err(strange)?)?;
+    Ok((at, StreamAnswer::decode(&answer).map_err(strange)?))
+}
+
+pub(super) fn broken(rule: StreamRule) -> Error {
+    let (status, code) = match rule {
+        StreamRule::Bytes => (Kind::TooLarge, "too_large"),
+        StreamRule::Consumers => (Kind::Conflict, "limit_reached"),
+        _ => return Error::invalid(rule.to_string()),
+    };
+    Error::new(status, code, rule.to_string())
+}
+
+pub(super) fn not_found(name: &str) -> Error {
+    Error::new(Kind::NotFound, "stream_not_found", format!("there is no stream {name}"))
+}
+
+/// Incarnation and version of what was done, or why it was not.
+pub(super) fn done(name: &str, answer: StreamAnswer) -> Result<(u64, u64), Error> {
+    let conflict = |code, why| Error::new(Kind::Conflict, code, why);
+    Err(match answer {
+        StreamAnswer::Done { incarnation, version } => return Ok((incarnation, version)),
+        StreamAnswer::NotFound => not_found(name),
+        StreamAnswer::NoConsumer => {
+            let why = format!("stream {name} has no such consumer");
+            Error::new(Kind::NotFound, "consumer_not_found", why)
+        }
+        StreamAnswer::Exists { incarnation } => {
+            conflict("stream_exists", format!("there is a stream {name} already"))
+                .with("incarnation", incarnation)
+        }
+        StreamAnswer::WrongIncarnation { current } => {
+            let why = format!("{name} is incarnation {current}: the one that was meant is deleted");
+            Error::new(Kind::PreconditionFailed, "wrong_incarnation", why)
+                .with("incarnation", current)
+        }
+        StreamAnswer::WrongVersion { current } => {
+            conflict("wrong_version", format!("nothing was written: {name} has version {current}"))
+                .with("version", current)
+        }
+        StreamAnswer::Invalid(rule) => broken(rule),
+        other => Error::internal(format!("unexpected response {other:?}")),
+    })
+}

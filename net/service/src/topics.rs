@@ -1,0 +1,132 @@
+//! Topics: list, describe, create, alter and delete.
+//!
+//! A topic grants rights of its own, to its owner and to all users if it is public. A write that depends on them, or
+//! on a precondition, first reads the topic after a barrier. Its entry names the version that was read and has no
+//! effect on any other, in which case the write starts again.
+
+mod types;
+mod writes;
+
+pub use types::{
+    AlterBody, NewTopic, Topic, TopicAltered, TopicCreated, TopicDeleted, Topics, given, retention,
+};
+pub(super) use writes::{TopicWrite, created, deleted, rejected};
+
+use super::read::PAGE;
+use super::{Consistency, Context, Read, Service, page_size};
+use holdfast_fsm::records::{self, Assignment};
+use holdfast_fsm::view::{At, WholeTopic};
+use holdfast_fsm::{ReadError, View, rules};
+use holdfast_node::auth::caller::Caller;
+use holdfast_node::auth::grants::{Access, Subject};
+use holdfast_node::auth::topics::{may, owner_name};
+use holdfast_node::error::{Error, Kind};
+use holdfast_node::store::reading;
+use std::sync::Arc;
+
+impl Service {
+    /// Lists the topics that the caller may read.
+    pub async fn list_topics(
+        &self,
+        cx: &Context,
+        after: Option<String>,
+        limit: Option<usize>,
+        consistency: Consistency,
+    ) -> Result<Read<Topics>, Error> {
+        let limit = page_size(limit)?;
+        let read = |view: View, caller: Arc<Caller>| async move {
+            let list = move |view: &View| {
+                let is_visible = |topic: &WholeTopic| may(topic, &caller, Access::Read);
+                let At { value, applied } = page(view, after.as_deref(), limit, is_visible)?;
+                let last = value.last().filter(|_| value.len() == limit);
+                let next = last.map(|last| last.topic.stamp.name.clone());
+                let describe = |topic| Ok(Topic::new(owner_name(view, &topic)?, topic, None));
+                let topics = value.into_iter().map(describe).collect::<Result<_, Error>>()?;
+                Ok((applied.0, Topics { applied: applied.0, next, topics }))
+            };
+            reading(&view, list).await?
+        };
+        self.read(cx, consistency, |_| Ok(()), read).await
+    }
+
+    pub async fn describe_topic(
+        &self,
+        cx: &Context,
+        name: String,
+        consistency: Consistency,
+    ) -> Result<Read<Topic>, Error> {
+        rules::topic_name(&name).map_err(Error::broken)?;
+        let read = |view: View, caller: Arc<Caller>| async move {
+            let describe = move |view: &View| {
+                let At { value, applied } = view.whole_topic(&name)?;
+                let topic = value.filter(|topic| may(topic, &caller, Access::Read));
+                let topic =
+                    topic.ok_or_else(|| invisible(&caller, Access::Read, &name, applied.0))?;
+                let owners = assignments(view, &name, topic.topic.stamp.incarnation)?;
+                let owners = owners.map(Into::into).collect();
+                Ok((applied.0, Topic::new(owner_name(view, &topic)?, topic, Some(owners))))
+            };
+            reading(&view, describe).await?
+        };
+        // The topic itself may grant the right, so the caller is authorized after the read.
+        self.read(cx, consistency, |_| Ok(()), read).await
+    }
+}
+
+/// The entity tag of a topic. It starts with the incarnation, which is unique, and has a version once the topic was
+/// altered.
+pub fn tag(incarnation: u64, version: u64) -> String {
+    match version == incarnation {
+        true => format!("\"{incarnation}\""),
+        false => format!("\"{incarnation}-{version}\""),
+    }
+}
+
+/// Like [`View::whole_topics`], with only the visible topics.
+pub(super) fn page(
+    view: &View,
+    after: Option<&str>,
+    limit: usize,
+    is_visible: impl Fn(&WholeTopic) -> bool,
+) -> Result<At<Vec<WholeTopic>>, ReadError> {
+    let name = |last: &WholeTopic| last.topic.stamp.name.clone();
+    let mut found = view.whole_topics(after, limit)?;
+    let mut last = found.value.last().map(name);
+    let mut full = found.value.len() == limit;
+    found.value.retain(&is_visible);
+    while let Some(after) = last.filter(|_| full && found.value.len() < limit) {
+        let more = view.whole_topics(Some(&after), limit)?.value;
+        (full, last) = (more.len() == limit, more.last().map(name));
+        let room = limit - found.value.len();
+        found.value.extend(more.into_iter().filter(&is_visible).take(room));
+    }
+    Ok(found)
+}
+
+/// The assignments of the first [`PAGE`] partitions of this incarnation. A partition without an owner has none.
+pub(super) fn assignments(
+    view: &View,
+    name: &str,
+    incarnation: u64,
+) -> Result<impl Iterator<Item = Assignment> + use<>, ReadError> {
+    let rows = view.assignments(name, None, PAGE)?.value.into_iter();
+    Ok(rows.filter(move |row| row.topic.incarnation == incarnation))
+}
+
+/// The topic with this name. This checks no rights.
+pub(super) fn existing(view: &View, name: &str) -> Result<records::Topic, Error> {
+    rules::topic_name(name).map_err(Error::broken)?;
+    view.topic(name)?.value.ok_or_else(|| not_found(name))
+}
+
+pub(super) fn not_found(name: &str) -> Error {
+    let why = format!("topic {name} not found in this node's applied state");
+    Error::new(Kind::NotFound, "topic_not_found", why)
+}
+
+/// The error for a topic that is missing or hidden from the caller. A caller without the right to the name does not
+/// learn which of the two it is.
+pub(super) fn invisible(caller: &Caller, access: Access, name: &str, applied: u64) -> Error {
+    let forbidden = caller.must(access, Subject::Topic(name)).err();
+    forbidden.unwrap_or_else(|| not_found(name).with("applied", applied))
+}

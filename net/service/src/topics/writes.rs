@@ -1,0 +1,395 @@
+//! Creating, altering and deleting topics.
+
+use super::types::Owner;
+use super::{
+    AlterBody, NewTopic, TopicAltered, TopicCreated, TopicDeleted, assignments, invisible,
+    not_found, tag,
+};
+use crate::context::Deadline;
+use crate::idempotency::Committed;
+use crate::idempotency::{decode_response, final_attempt, propose_once, undecodable};
+use crate::preconditions::Preconditions;
+use crate::read::PAGE;
+use crate::schema::require_usable;
+use crate::write::outcome_of;
+use crate::{Context, Need, Service, settled};
+use bytes::Bytes;
+use holdfast_consensus::LogId;
+use holdfast_fsm::topics::{
+    AlterTopic, CreateWhole, TopicAnswer, TopicChange, TopicCommand, TopicOwner, TopicRule,
+};
+use holdfast_fsm::view::WholeTopic;
+use holdfast_fsm::{Answer, Command, CreateTopic, DeleteTopic, OnceAnswer, Ticket, View, rules};
+use holdfast_host::clock;
+use holdfast_node::auth::grants::{Access, Subject};
+use holdfast_node::auth::topics::{may, owner};
+use holdfast_node::error::{Error, Kind};
+use holdfast_node::store::{newest_view, reading, submit};
+use std::time::{Duration, Instant};
+
+/// The longest wait for partition owners, and the interval at which they are polled.
+const OWNERS_WITHIN_MAX: Duration = Duration::from_secs(10);
+const POLL_EVERY: Duration = Duration::from_millis(10);
+
+/// A write to an existing topic.
+pub(crate) struct TopicWrite<'a> {
+    /// The action for the audit log, without the name.
+    pub action: &'a str,
+    pub name: &'a str,
+    /// The right that the caller needs.
+    pub access: Access,
+    pub preconditions: &'a Preconditions,
+    pub ticket: Option<Ticket>,
+}
+
+/// What a write finds after its barrier.
+enum Lookup {
+    /// The response to an earlier attempt. It is returned even if the topic or the caller's rights have changed since.
+    Answered(OnceAnswer),
+    /// The topic, to which the caller has the right.
+    Topic(WholeTopic),
+}
+
+impl Service {
+    /// Creates a topic. `request` is the encoded form of `new`, which identifies it for retries. With
+    /// `owners_within_ms`, waits that long for every partition to get an owner.
+    pub async fn create_topic(
+        &self,
+        cx: &Context,
+        new: NewTopic,
+        request: &[u8],
+        owners_within_ms: Option<u64>,
+    ) -> Result<TopicCreated, Error> {
+        cx.client(Need::Recent)?;
+        let NewTopic { name, partitions, retention_ms, .. } = new;
+        let schema = new.schema.map(|schema| Bytes::from(schema.to_string()));
+        if let Some(schema) = &schema {
+            require_usable(schema).await?;
+        }
+        let with = TopicChange {
+            max_record_bytes: new.max_record_bytes.map(Some),
+            visibility: new.visibility,
+            owner: self.find_owner(cx, new.owner).await?.map(Some),
+            labels: new.labels.into_iter().map(|(key, value)| (key, Some(value))).collect(),
+            ..TopicChange::default()
+        };
+        let created_at_ms = clock::wall_millis();
+        let topic = CreateTopic { name, partitions, retention_ms, created_at_ms };
+        let committed = if with == TopicChange::default() && schema.is_none() {
+            // Members of the first release can apply this command.
+            let command = Command::CreateTopic(topic.clone());
+            let repeated = cx.key.ticket(0, &command, b"")?.map(final_attempt);
+            self.write(cx, &command, repeated, cx.timeout_ms()).await
+        } else {
+            let create = CreateWhole { topic: topic.clone(), with, schema };
+            let result = self.create_with_details(cx, create, request).await;
+            cx.audit(&self.node, &format!("create topic {}", topic.name), outcome_of(&result));
+            result
+        };
+        let mut created = created(topic, committed?)?;
+        if let Some(within_ms) = owners_within_ms {
+            // The topic exists even if its owners cannot be read.
+            created.owners = Some(self.wait_for_owners(&created, within_ms).await.ok());
+        }
+        Ok(created)
+    }
+
+    async fn create_with_details(
+        &self,
+        cx: &Context,
+        create: CreateWhole,
+        request: &[u8],
+    ) -> Result<Committed, Error> {
+        let name = create.topic.name.clone();
+        // An owner has every right to the topic, so a caller that may only create topics must not name one.
+        let access = if create.with.owner.is_some() { Access::Admin } else { Access::Write };
+        cx.client(Need::Recent)?.must(access, Subject::Topic(&name))?;
+        let (ticket, command) =
+            (cx.key.ticket_of("create", &[request]), TopicCommand::Create(create));
+        match self.propose_topic(ticket, &command, cx.timeout_ms()).await? {
+            (at, TopicAnswer::Created { incarnation }) => {
+                Ok((at, Answer::TopicCreated { incarnation }))
+            }
+            (at, TopicAnswer::Exists { incarnation }) => {
+                Ok((at, Answer::TopicExists { incarnation }))
+            }
+            (_, other) => Err(rejected(&name, other)),
+        }
+    }
+
+    async fn wait_for_owners(
+        &self,
+        topic: &TopicCreated,
+        within_ms: u64,
+    ) -> Result<Vec<Owner>, Error> {
+        let (wanted, incarnation) = (PAGE.min(topic.partitions as usize), topic.incarnation);
+        let until = Instant::now() + Duration::from_millis(within_ms).min(OWNERS_WITHIN_MAX);
+        loop {
+            let view = self.node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
+            let name = topic.name.clone();
+            let found = reading(view, move |view| assignments(view, &name, incarnation)).await??;
+            let found: Vec<Owner> = found.map(Into::into).collect();
+            if found.len() >= wanted || Instant::now() >= until {
+                return Ok(found);
+            }
+            tokio::time::sleep(POLL_EVERY).await;
+        }
+    }
+
+    /// Looks up the user who is to own a topic. A stale replica might miss the user, or find a deleted one of that name.
+    async fn find_owner(
+        &self,
+        cx: &Context,
+        name: Option<String>,
+    ) -> Result<Option<TopicOwner>, Error> {
+        let Some(name) = name else { return Ok(None) };
+        let (view, wanted) = (newest_view(&self.node, cx.timeout_ms()).await?, name.clone());
+        let found = reading(&view, move |view| owner(view, &wanted)).await??;
+        let why = || format!("the owner {name:?} is not a user; see `holdfast user list`");
+        found.map(Some).ok_or_else(|| Error::new(Kind::NotFound, "not_found", why()))
+    }
+
+    /// Alters a topic. `request` is the encoded form of `body`, which identifies it for retries. A body that could not
+    /// be decoded is reported only to a caller with the right to the topic.
+    pub async fn alter_topic(
+        &self,
+        cx: &Context,
+        name: String,
+        preconditions: &Preconditions,
+        body: Result<AlterBody, Error>,
+        request: &[u8],
+    ) -> Result<TopicAltered, Error> {
+        rules::topic_name(&name).map_err(Error::broken)?;
+        let ticket = cx.key.ticket_of("alter", &[name.as_bytes(), request, &preconditions.bytes()]);
+        let write = TopicWrite {
+            action: "alter topic",
+            name: &name,
+            access: Access::Admin,
+            preconditions,
+            ticket,
+        };
+        let change = async { self.change_of(cx, body?).await };
+        let command = |topic: &WholeTopic, change: &TopicChange| {
+            let (incarnation, version) = (topic.topic.stamp.incarnation, topic.version);
+            let (name, change) = (name.clone(), change.clone());
+            TopicCommand::Alter(AlterTopic { name, incarnation, version, change })
+        };
+        match self.write_topic(cx, &write, change, command).await? {
+            (at, TopicAnswer::Altered { incarnation, version }) => {
+                Ok(TopicAltered { incarnation, index: at.index.0, name, version })
+            }
+            (_, other) => Err(rejected(&name, other)),
+        }
+    }
+
+    async fn change_of(&self, cx: &Context, body: AlterBody) -> Result<TopicChange, Error> {
+        let AlterBody { partitions, retention_ms, max_record_bytes, visibility, owner, labels } =
+            body;
+        let owner = match owner {
+            Some(name) => Some(self.find_owner(cx, name).await?),
+            None => None,
+        };
+        let change =
+            TopicChange { partitions, retention_ms, max_record_bytes, visibility, owner, labels };
+        if change == TopicChange::default() {
+            return Err(Error::invalid(
+                "give at least one field to change: partitions, retention_ms, max_record_bytes, visibility, owner \
+                 or labels",
+            ));
+        }
+        Ok(change)
+    }
+
+    /// Proposes the command that `command` builds from the topic and from the result of `prepare`, and audits the
+    /// result. `prepare` runs only if the caller has the right and no earlier attempt was answered.
+    pub(crate) async fn write_topic<T>(
+        &self,
+        cx: &Context,
+        write: &TopicWrite<'_>,
+        prepare: impl Future<Output = Result<T, Error>>,
+        command: impl Fn(&WholeTopic, &T) -> TopicCommand,
+    ) -> Result<(LogId, TopicAnswer), Error> {
+        let TopicWrite { action, name, access, preconditions, ticket } = *write;
+        let attempts = async {
+            let deadline = cx.deadline(&self.node);
+            let mut found = self.look_up(cx, name, access, ticket, deadline).await?;
+            if let Lookup::Answered(earlier) = found {
+                return decode(LogId::default(), earlier);
+            }
+            let prepared = prepare.await?;
+            loop {
+                let topic = match found {
+                    Lookup::Answered(earlier) => return decode(LogId::default(), earlier),
+                    Lookup::Topic(topic) => topic,
+                };
+                if preconditions
+                    .hold(Some(&tag(topic.topic.stamp.incarnation, topic.version)))
+                    .is_err()
+                {
+                    return Err(precondition_failed(&topic));
+                }
+                match self
+                    .propose_topic(ticket, &command(&topic, &prepared), deadline.left_ms())
+                    .await?
+                {
+                    (
+                        _,
+                        TopicAnswer::WrongVersion { .. } | TopicAnswer::WrongIncarnation { .. },
+                    ) => {}
+                    (_, TopicAnswer::NotFound) => {}
+                    (at, answer) if answer.is_done() => return Ok((at, answer)),
+                    (_, answer) => return Err(rejected(name, answer)),
+                }
+                found = self.look_up(cx, name, access, ticket, deadline).await?;
+            }
+        };
+        let result = attempts.await;
+        cx.audit_result(&self.node, &format!("{action} {name}"), &result);
+        result
+    }
+
+    /// Reads the topic after a barrier, and requires `access` to it.
+    async fn look_up(
+        &self,
+        cx: &Context,
+        name: &str,
+        access: Access,
+        ticket: Option<Ticket>,
+        deadline: Deadline,
+    ) -> Result<Lookup, Error> {
+        let (caller, wanted) = (cx.client(Need::Recent)?, name.to_owned());
+        let read = move |view: &View| view.whole_topic(&wanted);
+        let (earlier, found) = self.read_for_write(ticket, deadline, read).await?;
+        if let Some(earlier) = earlier {
+            return Ok(Lookup::Answered(earlier));
+        }
+        let topic = found.value.filter(|topic| may(topic, caller, access));
+        topic.map(Lookup::Topic).ok_or_else(|| invisible(caller, access, name, found.applied.0))
+    }
+
+    pub async fn delete_topic(
+        &self,
+        cx: &Context,
+        delete: DeleteTopic,
+    ) -> Result<TopicDeleted, Error> {
+        let ticket = cx.key.ticket(0, &Command::DeleteTopic(delete.clone()), b"")?;
+        let committed = self.write_delete(cx, &delete, ticket, cx.timeout_ms()).await?;
+        deleted(delete.name, committed)
+    }
+
+    /// Deletes a topic. A caller whose only right is ownership deletes exactly the incarnation that it owns.
+    pub(crate) async fn write_delete(
+        &self,
+        cx: &Context,
+        delete: &DeleteTopic,
+        ticket: Option<Ticket>,
+        timeout_ms: Option<u64>,
+    ) -> Result<Committed, Error> {
+        let (command, repeated) = (Command::DeleteTopic(delete.clone()), ticket.map(final_attempt));
+        if cx.caller().may(Access::Admin, Subject::Topic(&delete.name)) {
+            return self.write(cx, &command, repeated, timeout_ms).await;
+        }
+        let as_owner = async {
+            let (name, deadline) = (delete.name.clone(), Deadline::after(&self.node, timeout_ms));
+            let owned = match self.look_up(cx, &name, Access::Admin, ticket, deadline).await? {
+                Lookup::Answered(earlier) => return decode_response(LogId::default(), earlier),
+                Lookup::Topic(topic) => topic.topic.stamp.incarnation,
+            };
+            if delete.incarnation.is_some_and(|wanted| wanted != owned) {
+                return Ok((LogId::default(), Answer::WrongIncarnation { current: owned }));
+            }
+            let exact = Command::DeleteTopic(DeleteTopic { name, incarnation: Some(owned) });
+            propose_once(&self.node, &exact, repeated, deadline.left_ms()).await
+        };
+        let result = as_owner.await;
+        self.audit(cx, &command, outcome_of(&result));
+        result
+    }
+
+    /// Validates and proposes a command. This checks no rights.
+    async fn propose_topic(
+        &self,
+        ticket: Option<Ticket>,
+        command: &TopicCommand,
+        timeout_ms: Option<u64>,
+    ) -> Result<(LogId, TopicAnswer), Error> {
+        command.validate().map_err(broken)?;
+        let bytes = command.encode(ticket, self.node.request_id());
+        let bytes = bytes.map_err(|e| Error::invalid(e.to_string()))?;
+        let (at, result) = submit(&self.node, bytes, timeout_ms).await?;
+        decode(at, OnceAnswer::decode(&result).map_err(|e| undecodable(at, &e))?)
+    }
+}
+
+fn decode(at: LogId, answer: OnceAnswer) -> Result<(LogId, TopicAnswer), Error> {
+    let (at, answer) = settled(at, answer)?;
+    Ok((at, TopicAnswer::decode(&answer).map_err(|e| undecodable(at, &e))?))
+}
+
+/// The result of creating a topic.
+pub(crate) fn created(topic: CreateTopic, (at, answer): Committed) -> Result<TopicCreated, Error> {
+    let (CreateTopic { name, partitions, retention_ms, .. }, index) = (topic, at.index.0);
+    match answer {
+        Answer::TopicCreated { incarnation } => {
+            Ok(TopicCreated { incarnation, index, name, owners: None, partitions, retention_ms })
+        }
+        Answer::TopicExists { incarnation } => {
+            let why =
+                format!("topic {name} exists already; choose another name or delete it first");
+            Err(Error::new(Kind::Conflict, "topic_exists", why).with("incarnation", incarnation))
+        }
+        other => Err(Error::unexpected(&other)),
+    }
+}
+
+/// The result of deleting a topic.
+pub(crate) fn deleted(name: String, (at, answer): Committed) -> Result<TopicDeleted, Error> {
+    match answer {
+        Answer::TopicDeleted { incarnation } => {
+            Ok(TopicDeleted { incarnation, index: at.index.0, name })
+        }
+        Answer::NotFound => Err(not_found(&name)),
+        Answer::WrongIncarnation { current } => {
+            let why = format!("nothing was deleted: topic {name} has a different incarnation");
+            let error = Error::new(Kind::PreconditionFailed, "wrong_incarnation", why);
+            Err(error.with("incarnation", current))
+        }
+        other => Err(Error::unexpected(&other)),
+    }
+}
+
+fn precondition_failed(topic: &WholeTopic) -> Error {
+    let name = &topic.topic.stamp.name;
+    let why = format!(
+        "nothing was changed: topic {name} does not match the condition in the request's headers; read it again"
+    );
+    Error::new(Kind::PreconditionFailed, "precondition_failed", why)
+        .with("incarnation", topic.topic.stamp.incarnation)
+        .with("version", topic.version)
+}
+
+fn broken(rule: TopicRule) -> Error {
+    match rule {
+        TopicRule::Topic(rule) => Error::broken(rule),
+        TopicRule::Schema => Error::too_large(rule.to_string()),
+        TopicRule::Labels
+        | TopicRule::SchemaVersions
+        | TopicRule::SchemaBytes
+        | TopicRule::SchemasTotal => Error::new(Kind::Conflict, "limit_reached", rule.to_string()),
+        _ => Error::invalid(rule.to_string()),
+    }
+}
+
+/// Why a command had no effect.
+pub(crate) fn rejected(name: &str, answer: TopicAnswer) -> Error {
+    match answer {
+        TopicAnswer::Invalid(rule) => broken(rule),
+        TopicAnswer::FewerPartitions { partitions } => {
+            let why = format!(
+                "topic {name} has {partitions} partitions; the count cannot be reduced, because records would be lost"
+            );
+            Error::new(Kind::Conflict, "fewer_partitions", why).with("partitions", partitions)
+        }
+        other => Error::internal(format!("unexpected response {other:?}")),
+    }
+}

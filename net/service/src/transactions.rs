@@ -1,0 +1,135 @@
+//! Transactions: several keys are compared and changed atomically.
+
+use super::idempotency::{final_attempt, settled, undecodable};
+use super::{Context, Need, Service};
+use bytes::Bytes;
+use holdfast_consensus::LogId;
+use holdfast_fsm::transaction::{
+    Compare, Operation, Outcome, Repeated, Transaction, TransactionAnswer, TransactionRule,
+};
+use holdfast_fsm::{Command, OnceAnswer};
+use holdfast_node::auth::grants::{Access, Subject};
+use holdfast_node::error::Error;
+use holdfast_node::node::Node;
+use holdfast_node::store::submit;
+
+/// The result of a transaction.
+pub struct Executed {
+    pub at: LogId,
+    /// True if all comparisons were true, so that the `then` branch ran.
+    pub succeeded: bool,
+    /// One for each operation of the branch that ran.
+    pub outcomes: Vec<Outcome>,
+}
+
+impl Service {
+    pub async fn transact(
+        &self,
+        cx: &Context,
+        transaction: &Transaction,
+    ) -> Result<Executed, Error> {
+        // An oversized transaction may not have an encoding for its ticket.
+        transaction.validate().map_err(broken)?;
+        let ticket = cx.key.ticket_for(0, || transaction.encode(None, 0), b"")?;
+        self.run_transaction(cx, transaction, ticket.map(final_attempt), cx.timeout_ms()).await
+    }
+
+    /// Validates a transaction, and requires the rights for every part of both branches. A rejected write is audited.
+    pub(super) fn admit_transaction(
+        &self,
+        cx: &Context,
+        transaction: &Transaction,
+    ) -> Result<(), Error> {
+        transaction.validate().map_err(broken)?;
+        let caller = cx.client(Need::Recent)?;
+        for compare in &transaction.compare {
+            match compare {
+                Compare::Topic { name, .. } => caller.must(Access::Read, Subject::Topic(name))?,
+                Compare::Value { key, .. }
+                | Compare::Absent { key }
+                | Compare::Exists { key }
+                | Compare::Modified { key, .. } => caller.must(Access::Read, Subject::Key(key))?,
+            }
+        }
+        for operation in operations(transaction) {
+            if let Operation::Get { key } = operation {
+                caller.must(Access::Read, Subject::Key(key))?;
+            }
+        }
+        operations(transaction).filter_map(as_write).try_for_each(|write| self.admit(cx, &write))
+    }
+
+    /// Admits and proposes a transaction, and audits its writes.
+    pub(super) async fn run_transaction(
+        &self,
+        cx: &Context,
+        transaction: &Transaction,
+        repeated: Option<Repeated>,
+        timeout_ms: Option<u64>,
+    ) -> Result<Executed, Error> {
+        self.admit_transaction(cx, transaction)?;
+        let result = propose(&self.node, transaction, repeated, timeout_ms).await;
+        let (then, otherwise) = (&transaction.then[..], &transaction.otherwise[..]);
+        let (branches, outcome) = match &result {
+            Ok(Executed { succeeded: true, .. }) => ([then, &[]], "done"),
+            Ok(Executed { succeeded: false, .. }) => ([otherwise, &[]], "done"),
+            Err(why) => ([then, otherwise], why.code),
+        };
+        for write in branches.into_iter().flatten().filter_map(as_write) {
+            self.audit(cx, &write, outcome);
+        }
+        result
+    }
+}
+
+/// The operations of both branches.
+pub(super) fn operations(transaction: &Transaction) -> impl Iterator<Item = &Operation> {
+    transaction.then.iter().chain(&transaction.otherwise)
+}
+
+/// The command that an operation is authorized and audited as, or `None` for a read.
+pub(super) fn as_write(operation: &Operation) -> Option<Command> {
+    match operation {
+        Operation::Put { key, .. } | Operation::Renew { key, .. } => {
+            Some(Command::KvPut { key: key.clone(), value: Bytes::new() })
+        }
+        Operation::Delete { key } => Some(Command::KvDelete { key: key.clone() }),
+        Operation::Get { .. } => None,
+    }
+}
+
+/// Proposes a transaction. This checks no rights.
+pub(crate) async fn propose(
+    node: &Node,
+    transaction: &Transaction,
+    repeated: Option<Repeated>,
+    timeout_ms: Option<u64>,
+) -> Result<Executed, Error> {
+    let bytes = transaction.encode(repeated, node.request_id());
+    let bytes = bytes.map_err(|e| Error::invalid(e.to_string()))?;
+    let (at, result) = submit(node, bytes, timeout_ms).await?;
+    decode(at, OnceAnswer::decode(&result).map_err(|e| undecodable(at, &e))?)
+}
+
+/// The result of the entry that executed a transaction, which may be that of an earlier request.
+pub(super) fn decode(at: LogId, answer: OnceAnswer) -> Result<Executed, Error> {
+    let (at, answer) = settled(at, answer)?;
+    match TransactionAnswer::decode(&answer).map_err(|e| undecodable(at, &e))? {
+        TransactionAnswer::Done { held, outcomes } => {
+            Ok(Executed { at, succeeded: held, outcomes })
+        }
+        TransactionAnswer::Invalid(rule) => Err(broken(rule)),
+        other => Err(Error::internal(format!("unexpected response {other:?}"))),
+    }
+}
+
+/// The error for a transaction that violates `rule`.
+pub fn broken(rule: TransactionRule) -> Error {
+    match rule {
+        TransactionRule::Common(rule) => Error::broken(rule),
+        TransactionRule::Parts | TransactionRule::Bytes | TransactionRule::Reads => {
+            Error::too_large(rule.to_string()).not_committed()
+        }
+        other => Error::invalid(other.to_string()),
+    }
+}

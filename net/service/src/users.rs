@@ -1,0 +1,198 @@
+//! Users, roles, tokens and the access policy.
+//!
+//! Invariant: every change requires [`Need::Current`], because [`change`] decides on the local replica.
+
+pub mod change;
+pub mod responses;
+
+pub use change::{NewUser, unique};
+
+use super::status::PEER_WITHIN;
+use super::{Context, Need, Service};
+use futures_util::future::join_all;
+use holdfast_client::protocol::Member;
+use holdfast_fsm::streams::StreamCommand;
+use holdfast_node::auth::caller::{Caller, Who};
+use holdfast_node::auth::grants::{Access, Grant};
+use holdfast_node::auth::records::Strangers;
+use holdfast_node::client::once_as;
+use holdfast_node::error::Error;
+use holdfast_node::store::submit;
+use hyper::{Method, StatusCode};
+use responses::{
+    AccessPolicy, Made, Named, Role as RoleView, Roles, TokenRevoked, Tokens, UserRemoved,
+    UserRights, Users,
+};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// Longest note on a token, in bytes.
+const NOTE_MAX: usize = 200;
+
+#[derive(Serialize, JsonSchema)]
+pub struct Identity {
+    /// The name of the user; null while authentication is off.
+    user: Option<String>,
+    /// True if the caller may manage users.
+    administrator: bool,
+    /// The grants of all the caller's roles.
+    grants: Vec<String>,
+    /// The id of the cluster.
+    cluster: String,
+}
+
+impl Service {
+    /// The caller as this node has identified it.
+    pub fn whoami(&self, cx: &Context) -> Result<Identity, Error> {
+        let caller = cx.client(Need::LocalRead)?;
+        Ok(Identity {
+            user: (caller.who != Who::Anybody).then(|| caller.name()),
+            administrator: caller.is_administrator(),
+            grants: caller.grants.iter().map(ToString::to_string).collect(),
+            cluster: self.identity().cluster.to_string(),
+        })
+    }
+
+    pub async fn users(&self, cx: &Context) -> Result<Users, Error> {
+        cx.client(Need::LocalRead)?.must_be_administrator()?;
+        let users = change::users(&self.node).await;
+        cx.recheck(&self.node).await.and(users)
+    }
+
+    /// Creates a user. For an administrator, also reports the members whose builds are too old to enforce access.
+    pub async fn add_user(&self, cx: &Context, new: NewUser) -> Result<UserRights, Error> {
+        cx.client(Need::Current)?.must_be_administrator()?;
+        let mut created = change::add_user(&self.node, new).await?;
+        if created.administrator {
+            created.open_members = Some(open_members(self.peers()).await);
+        }
+        Ok(created)
+    }
+
+    pub async fn remove_user(&self, cx: &Context, name: &str) -> Result<UserRemoved, Error> {
+        cx.client(Need::Current)?.must_be_administrator()?;
+        change::remove_user(&self.node, name).await
+    }
+
+    /// The authorization of [`Self::set_password`], for a protocol that rejects a request before it reads the password.
+    pub fn may_set_password(&self, cx: &Context, name: &str) -> Result<(), Error> {
+        may_act_as(cx.client(Need::Current)?, name)
+    }
+
+    pub async fn set_password(
+        &self,
+        cx: &Context,
+        name: &str,
+        password: String,
+    ) -> Result<Named, Error> {
+        self.may_set_password(cx, name)?;
+        change::set_password(&self.node, name, password).await
+    }
+
+    pub async fn set_roles(
+        &self,
+        cx: &Context,
+        name: &str,
+        roles: Vec<String>,
+        administrator: bool,
+    ) -> Result<UserRights, Error> {
+        cx.client(Need::Current)?.must_be_administrator()?;
+        change::set_roles(&self.node, name, roles, administrator).await
+    }
+
+    pub async fn roles(&self, cx: &Context) -> Result<Roles, Error> {
+        cx.client(Need::LocalRead)?.must_be_administrator()?;
+        let roles = change::roles(&self.node).await;
+        cx.recheck(&self.node).await.and(roles)
+    }
+
+    /// Creates a role or replaces its grants. `must_exist` restricts the call to one of the two.
+    pub async fn set_role(
+        &self,
+        cx: &Context,
+        name: &str,
+        grants: &[Grant],
+        must_exist: Option<bool>,
+    ) -> Result<RoleView, Error> {
+        cx.client(Need::Current)?.must_be_administrator()?;
+        if grants.iter().any(Grant::is_of_streams) {
+            // A build without streams cannot read such a grant. This entry keeps those builds out of the cluster.
+            let command = StreamCommand::Trim.encode(None, self.node.request_id());
+            submit(&self.node, command.map_err(|e| Error::invalid(e.to_string()))?, None).await?;
+        }
+        change::set_role(&self.node, name, grants, must_exist).await
+    }
+
+    pub async fn remove_role(&self, cx: &Context, name: &str) -> Result<Named, Error> {
+        cx.client(Need::Current)?.must_be_administrator()?;
+        change::remove_role(&self.node, name).await
+    }
+
+    /// The caller's tokens, or all tokens for an administrator.
+    pub async fn tokens(&self, cx: &Context) -> Result<Tokens, Error> {
+        let caller = cx.client(Need::LocalRead)?;
+        caller.must_be_user()?;
+        let user = (!caller.is_administrator()).then(|| caller.name());
+        let tokens = change::tokens(&self.node, user.as_deref()).await;
+        cx.recheck(&self.node).await.and(tokens)
+    }
+
+    /// Creates a token for `user`, or for the caller. Without `lasts_s` it is valid until it is revoked.
+    pub async fn add_token(
+        &self,
+        cx: &Context,
+        user: Option<String>,
+        lasts_s: Option<u64>,
+        note: String,
+    ) -> Result<Made, Error> {
+        let caller = cx.client(Need::Current)?;
+        let name = user.unwrap_or_else(|| caller.name());
+        may_act_as(caller, &name)?;
+        if note.len() > NOTE_MAX || note.chars().any(char::is_control) {
+            let why = format!("a note has at most {NOTE_MAX} bytes, and no control characters");
+            return Err(Error::invalid(why));
+        }
+        let lasts_ms = lasts_s.map(|lasts| lasts.saturating_mul(1000));
+        change::add_token(&self.node, &name, lasts_ms, note).await
+    }
+
+    pub async fn remove_token(&self, cx: &Context, id: &str) -> Result<TokenRevoked, Error> {
+        let caller = cx.client(Need::Current)?;
+        caller.must_be_user()?;
+        change::remove_token(&self.node, caller, id).await
+    }
+
+    /// Sets whether callers on other hosts need credentials while there is no administrator.
+    pub async fn set_strangers(
+        &self,
+        cx: &Context,
+        strangers: Strangers,
+    ) -> Result<AccessPolicy, Error> {
+        cx.client(Need::Current)?.must_be_administrator()?;
+        change::set_strangers(&self.node, strangers).await
+    }
+}
+
+/// Requires an administrator, or the user `name` with its password. A stolen token must not yield more credentials.
+fn may_act_as(caller: &Caller, name: &str) -> Result<(), Error> {
+    caller.must_be_user()?;
+    let is_self =
+        matches!(&caller.who, Who::User { name: own, by_password: true, .. } if own == name);
+    match caller.is_administrator() || is_self {
+        true => Ok(()),
+        false if caller.name() == name => {
+            Err(Error::forbidden("this request requires your password, not a token"))
+        }
+        false => Err(caller.forbidden(Access::Admin, "other users")),
+    }
+}
+
+/// Members that go on answering everybody: older builds know no users, and no such route.
+async fn open_members(peers: impl Iterator<Item = Member>) -> Vec<String> {
+    let asked = peers.map(|Member { name, endpoint, .. }| async move {
+        let asked = once_as(None, &endpoint, Method::GET, "/v1/roles", PEER_WITHIN);
+        let is_open = asked.await.is_ok_and(|answer| answer.status == StatusCode::NOT_FOUND);
+        is_open.then_some(name)
+    });
+    join_all(asked).await.into_iter().flatten().collect()
+}

@@ -1,0 +1,422 @@
+//! Changes of users, roles and tokens. Each is one write, or a sequence in which every prefix is safe: rights are
+//! granted last and removed first.
+//!
+//! The functions read the local replica, so they must run after a barrier: otherwise "not found" and "nothing to
+//! change" could be stale. The service requires one before every operation that calls them. A compare-and-set that
+//! loses a race returns after the winner was applied here, so its retry needs no second barrier.
+
+use super::responses::{
+    self, AccessPolicy, Made, Named, Role as RoleView, Roles, TokenRevoked, Tokens, UserRemoved,
+    UserRights, Users,
+};
+use bytes::Bytes;
+use holdfast_fsm::{Answer, Command, View};
+use holdfast_host::clock;
+use holdfast_node::auth::caller::{Caller, Who};
+use holdfast_node::auth::grants::Grant;
+use holdfast_node::auth::records::{
+    self, Held, Role, STATE_KEY, State, Strangers, Token, Unread, User, check_name, role_key,
+    token_key, user_key,
+};
+use holdfast_node::auth::token;
+use holdfast_node::error::{Error, Kind};
+use holdfast_node::node::Node;
+use holdfast_node::store::{propose, reading};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::collections::BTreeSet;
+
+/// Rows that are read at once.
+const PAGE: usize = 1000;
+/// Tokens that a new one looks at, to remove those that have expired.
+const SWEPT: usize = 32;
+/// How often a change is tried again because somebody else was quicker.
+const TRIES: usize = 20;
+
+fn conflict(code: &'static str, why: impl Into<String>) -> Error {
+    Error::new(Kind::Conflict, code, why)
+}
+
+fn missing(what: &str, name: &str) -> Error {
+    Error::new(Kind::NotFound, "not_found", format!("there is no {what} {name}"))
+}
+
+fn random<T>(random: std::io::Result<T>) -> Result<T, Error> {
+    random.map_err(|e| Error::internal(format!("no random numbers from the system: {e}")))
+}
+
+async fn find<T: DeserializeOwned + Send + 'static>(
+    node: &Node,
+    key: &str,
+) -> Result<Option<Held<T>>, Error> {
+    let view = node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
+    let key = key.to_owned();
+    Ok(reading(view, move |view| records::read(view, &key)).await??)
+}
+
+/// Every record whose key begins with `prefix`, with the rest of its key.
+async fn all<T: DeserializeOwned + Send + 'static>(
+    node: &Node,
+    prefix: String,
+) -> Result<Vec<(String, T)>, Error> {
+    let view = node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
+    let read = move |view: &View| -> Result<Vec<(String, T)>, Unread> {
+        let (mut found, mut after) = (Vec::new(), None::<Bytes>);
+        loop {
+            let rows = view.kv_scan(prefix.as_bytes(), after.as_deref(), PAGE)?.value;
+            let Some((last, _)) = rows.last() else { return Ok(found) };
+            after = Some(last.clone());
+            for (key, held) in rows {
+                let key = String::from_utf8_lossy(&key).into_owned();
+                let record = records::parse::<T>(&key, held.value)?.record;
+                found.push((key[prefix.len()..].to_owned(), record));
+            }
+        }
+    };
+    Ok(reading(view, read).await??)
+}
+
+/// Writes a record if the key holds what it held; false if somebody was quicker.
+async fn put<T: Serialize>(
+    node: &Node,
+    key: String,
+    expected: Option<Bytes>,
+    record: &T,
+) -> Result<bool, Error> {
+    let value = serde_json::to_vec(record).map_err(|e| Error::internal(e.to_string()))?;
+    let command = Command::KvCas { key: key.into(), expected, value: value.into() };
+    match propose(node, &command, None).await?.1 {
+        Answer::KvStored => Ok(true),
+        Answer::CasMissed { .. } => Ok(false),
+        other => Err(Error::internal(format!("unexpected response {other:?}"))),
+    }
+}
+
+/// True if there was such a key.
+async fn remove(node: &Node, key: String) -> Result<bool, Error> {
+    let removed = propose(node, &Command::KvDelete { key: key.into() }, None).await?.1;
+    Ok(removed == Answer::KvDeleted)
+}
+
+/// Changes the record of the administrators, as often as somebody else is quicker. `change` says why not.
+async fn change_state(
+    node: &Node,
+    change: impl Fn(&mut State) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let secret = random(token::random_hex::<32>())?;
+    for _ in 0..TRIES {
+        let held = find::<State>(node, STATE_KEY).await?;
+        let (mut state, expected) = match held {
+            Some(held) => (held.record, Some(held.bytes)),
+            None => (State::default(), None),
+        };
+        // Where nothing stands the cluster may go by something else than what a new record says.
+        let before = expected.as_ref().map(|_| state.clone());
+        change(&mut state)?;
+        if !state.administrators.is_empty() || state.strangers == Strangers::Refused {
+            // Members that share no token know each other by it.
+            state.members.get_or_insert_with(|| secret.clone());
+        }
+        if before.as_ref() == Some(&state)
+            || put(node, STATE_KEY.to_owned(), expected, &state).await?
+        {
+            return Ok(());
+        }
+    }
+    Err(Error::busy())
+}
+
+/// A user that is to be made.
+pub struct NewUser {
+    pub name: String,
+    pub password: Option<String>,
+    pub roles: Vec<String>,
+    pub administrator: bool,
+}
+
+async fn check_roles(node: &Node, roles: &[String]) -> Result<(), Error> {
+    for role in roles {
+        check_name(role).map_err(Error::invalid)?;
+        if find::<Role>(node, &role_key(role)).await?.is_none() {
+            return Err(missing("role", role));
+        }
+    }
+    Ok(())
+}
+
+async fn hashed(node: &Node, password: Option<String>) -> Result<Option<String>, Error> {
+    let Some(password) = password else { return Ok(None) };
+    Ok(Some(node.auth().hash_password(&password).await?))
+}
+
+/// Makes a user. The first administrator is made once: of two that are made at the same time, one is refused.
+pub async fn add_user(node: &Node, new: NewUser) -> Result<UserRights, Error> {
+    let NewUser { name, password, roles, administrator } = new;
+    check_name(&name).map_err(Error::invalid)?;
+    check_roles(node, &roles).await?;
+    let is_first = find::<State>(node, STATE_KEY)
+        .await?
+        .is_none_or(|held| held.record.administrators.is_empty());
+    if is_first && !administrator {
+        let why = "the first user must be an administrator (--admin): creating a user turns authentication on, and \
+         only an administrator can create more";
+        return Err(conflict("no_administrator", why));
+    }
+    let password = hashed(node, password).await?;
+    let id = random(token::random_hex::<16>())?;
+    let user = User::new(id.clone(), password, roles, clock::wall_millis());
+    if !put(node, user_key(&name), None, &user).await? {
+        return Err(conflict("user_exists", format!("user {name} already exists")));
+    }
+    if administrator {
+        let made = change_state(node, |state| {
+            if is_first && !state.administrators.is_empty() {
+                let why =
+                    "another request has just created the first administrator; log in as that user";
+                return Err(conflict("administrator_exists", why));
+            }
+            state.administrators.insert(name.clone(), id.clone());
+            Ok(())
+        });
+        if let Err(why) = made.await {
+            // One that may still become an administrator is kept: it can be removed by name.
+            if !why.is_in_doubt() {
+                remove(node, user_key(&name)).await?;
+            }
+            return Err(why);
+        }
+    }
+    Ok(UserRights { administrator, name, open_members: None, roles: user.roles })
+}
+
+/// Takes the rights of an administrator away, unless nobody would have them.
+async fn depose(node: &Node, name: &str) -> Result<(), Error> {
+    change_state(node, |state| {
+        if state.administrators.remove(name).is_some() && state.administrators.is_empty() {
+            let why = format!(
+                "{name} is the last administrator: create another one first (`holdfast user add NAME --admin`)"
+            );
+            return Err(conflict("last_administrator", why));
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// Removes a user with its tokens.
+pub async fn remove_user(node: &Node, name: &str) -> Result<UserRemoved, Error> {
+    check_name(name).map_err(Error::invalid)?;
+    let held = find::<User>(node, &user_key(name)).await?.ok_or_else(|| missing("user", name))?;
+    depose(node, name).await?;
+    remove(node, user_key(name)).await?;
+    // They open nothing any more, since the user is gone.
+    let mut revoked = 0;
+    for (hash, token) in all::<Token>(node, token_key("")).await? {
+        if token.user_id == held.record.id && remove(node, token_key(&hash)).await? {
+            revoked += 1;
+        }
+    }
+    Ok(UserRemoved { name: name.to_owned(), tokens_revoked: revoked })
+}
+
+/// Changes the record of a user, as often as somebody else is quicker.
+async fn change_user(node: &Node, name: &str, change: impl Fn(&mut User)) -> Result<User, Error> {
+    check_name(name).map_err(Error::invalid)?;
+    for _ in 0..TRIES {
+        let held =
+            find::<User>(node, &user_key(name)).await?.ok_or_else(|| missing("user", name))?;
+        let mut user = held.record;
+        change(&mut user);
+        if put(node, user_key(name), Some(held.bytes), &user).await? {
+            return Ok(user);
+        }
+    }
+    Err(Error::busy())
+}
+
+pub(crate) async fn set_password(
+    node: &Node,
+    name: &str,
+    password: String,
+) -> Result<Named, Error> {
+    let hash = hashed(node, Some(password)).await?;
+    change_user(node, name, |user| user.password.clone_from(&hash)).await?;
+    Ok(Named { name: name.to_owned() })
+}
+
+/// Gives a user these roles and no others, and makes it an administrator or not.
+pub async fn set_roles(
+    node: &Node,
+    name: &str,
+    roles: Vec<String>,
+    administrator: bool,
+) -> Result<UserRights, Error> {
+    check_roles(node, &roles).await?;
+    if !administrator {
+        depose(node, name).await?;
+    }
+    let user = change_user(node, name, |user| user.roles.clone_from(&roles)).await?;
+    if administrator {
+        change_state(node, |state| {
+            state.administrators.insert(name.to_owned(), user.id.clone());
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(UserRights { administrator, name: name.to_owned(), open_members: None, roles })
+}
+
+pub async fn users(node: &Node) -> Result<Users, Error> {
+    let state = find::<State>(node, STATE_KEY).await?.map(|held| held.record).unwrap_or_default();
+    let users =
+        all::<User>(node, user_key("")).await?.into_iter().map(|(name, user)| responses::User {
+            administrator: state.administrators.get(&name) == Some(&user.id),
+            created_ms: user.created_ms,
+            name,
+            password: user.password.is_some(),
+            roles: user.roles,
+        });
+    Ok(Users { users: users.collect() })
+}
+
+pub(crate) async fn roles(node: &Node) -> Result<Roles, Error> {
+    let roles = all::<Role>(node, role_key("")).await?.into_iter();
+    Ok(Roles { roles: roles.map(|(name, role)| RoleView { grants: role.grants, name }).collect() })
+}
+
+/// Creates a role, or replaces its grants. `must_exist` restricts the call to one of the two.
+pub async fn set_role(
+    node: &Node,
+    name: &str,
+    grants: &[Grant],
+    must_exist: Option<bool>,
+) -> Result<RoleView, Error> {
+    check_name(name).map_err(Error::invalid)?;
+    for _ in 0..TRIES {
+        let held = find::<Role>(node, &role_key(name)).await?.map(|held| held.bytes);
+        if must_exist.is_some_and(|must_exist| must_exist != held.is_some()) {
+            let is = if held.is_some() { "already exists" } else { "does not exist" };
+            let why = format!("nothing was changed: role {name} {is}");
+            return Err(Error::new(Kind::PreconditionFailed, "precondition_failed", why));
+        }
+        if put(node, role_key(name), held, &Role::new(grants)).await? {
+            let grants = grants.iter().map(ToString::to_string).collect();
+            return Ok(RoleView { grants, name: name.to_owned() });
+        }
+    }
+    Err(Error::busy())
+}
+
+/// Removes a role that nobody has.
+pub(crate) async fn remove_role(node: &Node, name: &str) -> Result<Named, Error> {
+    check_name(name).map_err(Error::invalid)?;
+    let users = all::<User>(node, user_key("")).await?;
+    let has = users.iter().filter(|(_, user)| user.roles.iter().any(|role| role == name));
+    let has: Vec<_> = has.map(|(name, _)| name.as_str()).collect();
+    if !has.is_empty() {
+        let why = format!("users have the role {name}: {}", has.join(", "));
+        return Err(conflict("role_in_use", why));
+    }
+    match remove(node, role_key(name)).await? {
+        true => Ok(Named { name: name.to_owned() }),
+        false => Err(missing("role", name)),
+    }
+}
+
+/// Makes a token of a user; shown this once.
+pub async fn add_token(
+    node: &Node,
+    name: &str,
+    lasts_ms: Option<u64>,
+    note: String,
+) -> Result<Made, Error> {
+    check_name(name).map_err(Error::invalid)?;
+    let user = find::<User>(node, &user_key(name)).await?.ok_or_else(|| missing("user", name))?;
+    let shown = random(token::fresh())?;
+    let hash = token::hex(&token::digest(&shown));
+    let now = clock::wall_millis();
+    let expires_ms = lasts_ms.map(|lasts| now.saturating_add(lasts));
+    let record =
+        Token { user: name.to_owned(), user_id: user.record.id, created_ms: now, expires_ms, note };
+    sweep(node, &hash, now).await?;
+    if !put(node, token_key(&hash), None, &record).await? {
+        return Err(Error::internal(
+            "generated a duplicate token: the system's random number generator is broken",
+        ));
+    }
+    Ok(Made { expires_ms, id: id(&hash).to_owned(), token: shown, user: name.to_owned() })
+}
+
+/// Removes some of the tokens that have expired: as many as new ones come, wherever these stand.
+async fn sweep(node: &Node, hash: &str, now: u64) -> Result<(), Error> {
+    let view = node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
+    let (prefix, after) = (token_key(""), token_key(hash));
+    let read = move |view: &View| view.kv_scan(prefix.as_bytes(), Some(after.as_bytes()), SWEPT);
+    for (key, held) in reading(view, read).await??.value {
+        let token = serde_json::from_slice::<Token>(&held.value);
+        if token.is_ok_and(|token| token.expires_ms.is_some_and(|at| at <= now)) {
+            remove(node, String::from_utf8_lossy(&key).into_owned()).await?;
+        }
+    }
+    Ok(())
+}
+
+/// What people call a token by: the beginning of its hash, which opens nothing.
+fn id(hash: &str) -> &str {
+    &hash[..hash.len().min(16)]
+}
+
+/// The tokens of a user, or of all.
+pub(crate) async fn tokens(node: &Node, of: Option<&str>) -> Result<Tokens, Error> {
+    let tokens = all::<Token>(node, token_key("")).await?.into_iter();
+    let tokens = tokens.filter(|(_, token)| of.is_none_or(|name| token.user == name));
+    let tokens = tokens.map(|(hash, Token { user, note, created_ms, expires_ms, .. })| {
+        responses::Token { created_ms, expires_ms, id: id(&hash).to_owned(), note, user }
+    });
+    Ok(Tokens { tokens: tokens.collect() })
+}
+
+/// Revokes the token with this id, if the caller may.
+pub(crate) async fn remove_token(
+    node: &Node,
+    caller: &Caller,
+    wanted: &str,
+) -> Result<TokenRevoked, Error> {
+    // Some give the token itself.
+    let hash = wanted.starts_with(token::MARK).then(|| token::hex(&token::digest(wanted)));
+    let wanted = hash.as_deref().map_or(wanted, id);
+    let is_id = wanted.len() == 16 && wanted.bytes().all(|b| b.is_ascii_hexdigit());
+    let found = match is_id {
+        true => all::<Token>(node, token_key(wanted)).await?,
+        false => Vec::new(),
+    };
+    let own = |token: &Token| {
+        caller.is_administrator()
+            || matches!(&caller.who, Who::User { id, .. } if *id == token.user_id)
+    };
+    // Whose token an id is, is nobody else's business.
+    let Some((rest, token)) = found.into_iter().find(|(_, token)| own(token)) else {
+        return Err(missing("token", wanted));
+    };
+    remove(node, token_key(&format!("{wanted}{rest}"))).await?;
+    Ok(TokenRevoked { id: wanted.to_owned(), user: token.user })
+}
+
+/// Says whether callers from other hosts need credentials while there is no administrator.
+pub async fn set_strangers(node: &Node, strangers: Strangers) -> Result<AccessPolicy, Error> {
+    change_state(node, |state| {
+        if !state.administrators.is_empty() {
+            let why = "the cluster has an administrator, so authentication is always required";
+            return Err(conflict("administrator_exists", why));
+        }
+        state.strangers = strangers;
+        Ok(())
+    })
+    .await?;
+    Ok(AccessPolicy { strangers })
+}
+
+/// Roles that are given twice count once.
+pub fn unique(roles: Vec<String>) -> Vec<String> {
+    roles.into_iter().collect::<BTreeSet<_>>().into_iter().collect()
+}
