@@ -1,9 +1,10 @@
-//! Decisions that a host makes around its replica: membership changes, leadership handover and the rollback check at
-//! startup.
+//! Decisions that a host makes around its replica: membership changes, the members of additional groups, leadership
+//! handover, the lease duration and the rollback check at startup.
 //!
 //! Like the core, each duty takes the time and observations as arguments and returns what to do. None of them reads a
 //! clock or performs I/O. `holdfast-host` runs them, so you need this module only to write a host of your own.
 
+pub mod groups;
 pub mod handover;
 pub mod lease;
 pub mod membership;

@@ -4,15 +4,12 @@
 //! the group. A node that is still running also gives up its vote in the group first: only the leader of that group
 //! knows which of its members work, and it rejects a change that the working members could not commit.
 
-use super::record::{Leaving, Record, read, replace};
+use super::record::{LEAVES_WITHIN_MS, Leaving, Record, read, replace};
 use super::survey::{Confirmed, survey};
 use crate::clock;
 use crate::host_core::HostCore;
 use holdfast_consensus::{MemberId, Membership};
 use std::time::Instant;
-
-/// How long a node stays without its vote after the last request to remove it, in milliseconds.
-pub(super) const LEAVES_WITHIN_MS: u64 = 30_000;
 
 /// The removal of one voter from the cluster.
 pub(crate) struct Departure<'a> {

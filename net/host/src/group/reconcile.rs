@@ -5,15 +5,15 @@
 //! under the next. A pass that would change the members first reads the metadata group after a barrier.
 
 use super::GroupStatus;
-use super::departure::LEAVES_WITHIN_MS;
-use super::record::{Current, Founded, Here, Leaving, Record, read, read_current, replace};
+use super::record::{Current, Here, Record, read, read_current, replace};
 use crate::clock;
 use crate::handle::Handle;
 use crate::handle::inbox::Input;
 use crate::handle::state::Published;
 use crate::host_core::HostCore;
 use crate::peer::groups::Place;
-use holdfast_consensus::{MemberId, Membership};
+use holdfast_consensus::Membership;
+use holdfast_consensus::duty::groups::Reconciliation;
 use holdfast_log::home::group_dir;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ const PASS_EVERY: Duration = Duration::from_secs(1);
 
 /// Runs until the group stops on this node.
 pub(super) async fn run(host: Arc<HostCore>, place: Place, handle: Handle) {
-    let mut reconciler = MemberReconciler { host: &host, place, announced: None };
+    let mut reconciler = MemberReconciler { host: &host, place, duty: Reconciliation::default() };
     let mut last = None;
     loop {
         let now = GroupStatus::of(place.group, &handle);
@@ -52,8 +52,7 @@ pub(super) async fn run(host: Arc<HostCore>, place: Place, handle: Handle) {
 struct MemberReconciler<'a> {
     host: &'a HostCore,
     place: Place,
-    /// The announcement last seen in the record, and when it appeared if this task saw that happen.
-    announced: Option<(Option<Leaving>, Option<Instant>)>,
+    duty: Reconciliation,
 }
 
 impl MemberReconciler<'_> {
@@ -65,7 +64,7 @@ impl MemberReconciler<'_> {
             |record: &Record| record.founded.as_ref().is_some_and(|f| f.epoch != epoch);
         let (here, members) =
             (Here { node: me.member.0, member: member.0 }, &now.replica.membership);
-        let registered = |record: &Record| restored(record, (&me.name, here), members, epoch);
+        let registered = |record: &Record| record.restored((&me.name, here), members, epoch);
         let is_due = self.wanted(&known.record, nodes, now).is_some();
         if !is_due && !is_foreign(&known.record) && registered(&known.record) == known.record {
             return None;
@@ -91,56 +90,10 @@ impl MemberReconciler<'_> {
     fn wanted(
         &mut self,
         record: &Record,
-        mut nodes: Membership,
+        nodes: Membership,
         now: &GroupStatus,
     ) -> Option<Membership> {
-        let (leaving, members) = (self.leaving(record), &now.replica.membership);
-        if !now.leads() || !members.outgoing.is_empty() || !nodes.outgoing.is_empty() {
-            return None;
-        }
-        nodes.learners.extend(nodes.voters.extract_if(.., |node| Some(*node) == leaving));
-        let wanted = record.wanted(&nodes, members);
-        (!wanted.voters.is_empty() && wanted != *members).then_some(wanted)
-    }
-
-    /// The node that must have no vote. A new announcement counts even if this node's wall clock is far ahead.
-    fn leaving(&mut self, record: &Record) -> Option<MemberId> {
-        let (seen, since) = self.announced.get_or_insert((record.leaving, None));
-        if *seen != record.leaving {
-            (*seen, *since) = (record.leaving, Some(Instant::now()));
-        }
-        match since.is_some_and(|at| at.elapsed() < Duration::from_millis(LEAVES_WITHIN_MS)) {
-            true => record.leaving.map(|leaving| MemberId(leaving.node)),
-            false => record.leaves_at(clock::wall_millis()),
-        }
-    }
-}
-
-/// The record with what this member knows for certain. Group 0 may have been taken back to a time before the group
-/// was founded, which must not lead to a second founding.
-fn restored(record: &Record, (name, me): (&str, Here), members: &Membership, epoch: u64) -> Record {
-    let mut next = record.clone();
-    next.here.insert(name.to_owned(), me);
-    if next.founded.is_none() && !members.voters.is_empty() {
-        let voters = members.voters.iter().map(|m| (members.name_of(*m), m.0)).collect();
-        next.founded = Some(Founded { epoch, voters });
-    }
-    next
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_member_restores_a_founding_that_group_0_has_forgotten() {
-        let members = Membership::of_voters([(MemberId(11), "n1".to_owned())]);
-        let me = ("n1", Here { node: 1, member: 11 });
-        let restored_once = restored(&Record::default(), me, &members, 5);
-        let founded = restored_once.founded.as_ref().expect("it was founded");
-        assert_eq!((founded.epoch, founded.membership()), (5, members.clone()));
-        assert_eq!(restored(&restored_once, me, &members, 6), restored_once);
-        // A member that was not taken in yet knows no configuration.
-        assert_eq!(restored(&Record::default(), me, &Membership::default(), 5).founded, None);
+        let leads = now.leads().then_some(&now.replica.membership);
+        self.duty.step((clock::now(), clock::wall_millis()), record, nodes, leads)
     }
 }

@@ -161,6 +161,28 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_stored_bytes_do_not_change() {
+        let user = r#"{"id":"1f","password":"$argon2id$x","roles":["reader"],"created_ms":5}"#;
+        let parsed: User = serde_json::from_str(user).expect("a user");
+        assert_eq!(serde_json::to_string(&parsed).expect("JSON"), user);
+        let token =
+            r#"{"user":"alice","user_id":"1f","created_ms":5,"expires_ms":null,"note":"ci"}"#;
+        let parsed: Token = serde_json::from_str(token).expect("a token");
+        assert_eq!(serde_json::to_string(&parsed).expect("JSON"), token);
+        let role = Role::new(&["read:keys:app/*".parse().expect("a grant")]);
+        assert_eq!(
+            serde_json::to_string(&role).expect("JSON"),
+            r#"{"grants":["read:keys:app/*"]}"#
+        );
+        let keys = [user_key("alice"), role_key("reader"), token_key("ab")];
+        assert_eq!(
+            keys,
+            ["users/alice", "roles/reader", "tokens/ab"]
+                .map(|key| format!("_holdfast/access/{key}"))
+        );
+    }
+
+    #[test]
     fn what_a_later_build_has_written_is_kept() {
         let text =
             r#"{"administrators":{"a":"1"},"strangers":"refused","members":null,"moon":"full"}"#;
