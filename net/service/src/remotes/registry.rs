@@ -186,6 +186,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_stored_bytes_do_not_change() {
+        let remote = r#"{"id":"1f","url":"https://far:1","user":"u","note":"","sealed":{"key":"k","nonce":"n","text":"t"},"later":1}"#;
+        let parsed: Remote = serde_json::from_str(remote).expect("a remote");
+        assert_eq!(serde_json::to_string(&parsed).expect("JSON"), remote);
+        assert_eq!(parsed.purpose("far"), b"far\nhttps://far:1\nu");
+        let feed = r#"{"remote":"far","remote_id":"1f","topic":"t","parent":"p","parent_incarnation":3,"attachment":4,"paused":false,"from":{"0":7}}"#;
+        let parsed: Feed = serde_json::from_str(feed).expect("a feed");
+        assert_eq!(serde_json::to_string(&parsed).expect("JSON"), feed);
+    }
+
+    #[test]
     fn two_ways_to_write_one_place_are_equal_and_a_password_is_not_repeated() {
         let at = |url| place(url).map_err(|why| why.message);
         assert_eq!(at("HTTPS://Other.Example./v1"), Ok(("other.example".to_owned(), 443)));
