@@ -44,7 +44,11 @@ impl LeaseDuration {
             return Some(Action::Grant(wanted));
         }
         let has_expired = now.saturating_sub(self.since) >= EXPIRED_AFTER;
-        (wanted < self.persisted && has_expired).then_some(Action::Persist(wanted))
+        (wanted < self.persisted && has_expired).then(|| {
+            // Even a failed write may have reached the disk. If it has not, the longer duration there is harmless.
+            self.persisted = wanted;
+            Action::Persist(wanted)
+        })
     }
 
     /// Records that an [`Action::Persist`] has succeeded.
@@ -76,5 +80,7 @@ mod tests {
         assert_eq!(lease.step(EXPIRED_AFTER, 0), Some(Action::Grant(0)));
         assert_eq!(lease.step(2 * EXPIRED_AFTER - 1, 0), None);
         assert_eq!(lease.step(2 * EXPIRED_AFTER, 0), Some(Action::Persist(0)));
+        let after_failed_write = lease.step(2 * EXPIRED_AFTER, 200);
+        assert_eq!(after_failed_write, Some(Action::Persist(200)), "the disk may hold 0");
     }
 }

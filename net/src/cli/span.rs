@@ -2,21 +2,15 @@
 
 use std::time::Duration;
 
-/// Reads `500ms`, `30s`, `5m`, `1h` or `7d`.
+/// Reads a whole number of milliseconds, such as `500ms`, `30s`, `1.5h`, `1h 30m` or `7d`.
 pub(super) fn span(text: &str) -> Result<Duration, String> {
-    let wrong = || "write a number with its unit, such as 500ms, 30s, 5m, 1h or 7d".to_owned();
-    let unit = text.find(|c: char| !c.is_ascii_digit()).ok_or_else(wrong)?;
-    let (number, unit) = text.split_at(unit);
-    let millis = match unit {
-        "ms" => 1,
-        "s" => 1000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return Err(wrong()),
+    // The library reads `M` as months, which is easily typed for minutes.
+    let has_unit = text.contains(char::is_alphabetic) && !text.contains('M');
+    let fits = |time: &Duration| {
+        time.subsec_nanos().is_multiple_of(1_000_000) && u64::try_from(time.as_millis()).is_ok()
     };
-    let number: u64 = number.parse().map_err(|_| wrong())?;
-    number.checked_mul(millis).map(Duration::from_millis).ok_or_else(wrong)
+    let time = humantime::parse_duration(text).ok().filter(|time| has_unit && fits(time));
+    time.ok_or_else(|| "write a number with its unit, such as 500ms, 30s, 5m, 1h or 7d".to_owned())
 }
 
 /// The same in milliseconds, for which a bare number stands too.
@@ -48,10 +42,19 @@ mod tests {
 
     #[test]
     fn a_time_has_a_number_and_a_unit() {
-        for (text, millis) in [("500ms", 500), ("30s", 30_000), ("5m", 300_000), ("0s", 0)] {
+        for (text, millis) in [
+            ("500ms", 500),
+            ("30s", 30_000),
+            ("5m", 300_000),
+            ("0s", 0),
+            ("1.5s", 1500),
+            ("1 s", 1000),
+            ("1h30m", 5_400_000),
+            ("1w", 604_800_000),
+        ] {
             assert_eq!(span(text), Ok(Duration::from_millis(millis)), "{text}");
         }
-        for bad in ["", "30", "s", "-1s", "1.5s", "1 s", "1w", "99999999999999999999d"] {
+        for bad in ["", "30", "s", "-1s", "0", "5M", "500us", "99999999999999999999d"] {
             assert!(span(bad).is_err(), "{bad}");
         }
     }

@@ -136,19 +136,9 @@ fn size(text: &str) -> Result<Kept, String> {
     if text == "unlimited" {
         return Ok(Kept(None));
     }
-    let (number, unit) =
-        text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-    let unit: Option<u64> = match unit.trim() {
-        "" | "b" => Some(1),
-        "kb" => Some(1000),
-        "mb" => Some(1_000_000),
-        "gb" => Some(1_000_000_000),
-        "k" | "kib" => Some(1 << 10),
-        "m" | "mib" => Some(1 << 20),
-        "g" | "gib" => Some(1 << 30),
-        _ => None,
-    };
-    let bytes = unit.and_then(|unit| unit.checked_mul(number.parse().ok()?)).filter(|it| *it > 0);
+    // A bare `k`, `m` or `g` is a binary unit here, and a decimal one in the library.
+    let binary = if text.ends_with(['k', 'm', 'g', 't']) { "ib" } else { "" };
+    let bytes = parse_size::parse_size(format!("{text}{binary}")).ok().filter(|it| *it > 0);
     let wrong =
         "write a number of bytes above 0, or with KiB, MiB, GiB, kB, MB or GB, or unlimited";
     bytes.map(|bytes| Kept(Some(bytes))).ok_or_else(|| wrong.to_owned())
@@ -278,7 +268,8 @@ mod tests {
     fn a_size_is_read_as_people_write_it() {
         let read = ["7", "2 KiB", "3mb", "1G", "Unlimited"].map(|text| size(text).map(|it| it.0));
         assert_eq!(read, [Some(7), Some(2048), Some(3_000_000), Some(1 << 30), None].map(Ok));
-        for bad in ["", "MiB", "-1", "1.5GB", "1TB", "99999999999999999999", "99999999999GiB"] {
+        assert_eq!(size("1.5GB").map(|it| it.0), Ok(Some(1_500_000_000)));
+        for bad in ["", "MiB", "-1", "0", "1XB", "99999999999999999999", "99999999999GiB"] {
             assert!(size(bad).is_err(), "{bad}");
         }
     }

@@ -29,33 +29,66 @@ const LEVELS: [(&str, &[&str]); 6] = [
 /// Libraries whose lines somebody may ask for by a bare name.
 const LIBRARIES: [&str; 6] = ["axum", "hyper", "hyper_util", "mio", "redb", "tokio"];
 
-/// Log targets of earlier releases, each with a target that has some of its code now.
-const MOVED: [(&str, &str); 14] = [
-    ("holdfast_net", "holdfast_host"),
-    ("holdfast_net", "holdfast_node"),
-    ("holdfast_net", "holdfast_service"),
-    ("holdfast_net", "holdfast_server"),
-    ("holdfast_net::auth", "holdfast_node::auth"),
-    ("holdfast_net::http", "holdfast_server"),
-    ("holdfast_net::node", "holdfast_node"),
-    ("holdfast_net::plane", "holdfast_node"),
-    ("holdfast_net::peer", "holdfast_host::peer"),
-    ("holdfast_net::tls", "holdfast_host::tls"),
-    ("holdfast_net::group", "holdfast_host::group"),
-    ("holdfast_net::node", "holdfast_host::runner"),
-    ("holdfast_net::node", "holdfast_host::startup"),
-    ("holdfast_net::node", "holdfast_host::membership"),
+/// The modules of `holdfast_net` in earlier releases, and the `holdfast_` targets that have their code now.
+const MOVED: &[(&str, &[&str])] = &[
+    ("", &["host", "node", "service", "server"]),
+    ("::auth", &["node::auth"]),
+    ("::client", &["node::client"]),
+    ("::traces", &["node::traces"]),
+    ("::peer", &["host::peer"]),
+    ("::tls", &["host::tls"]),
+    ("::group", &["host::group", "node::group"]),
+    ("::streams", &["node::tasks::streams"]),
+    ("::http", &["server", "service"]),
+    ("::http::connection", &["server::connection"]),
+    ("::http::server", &["server::listener"]),
+    ("::http::entry", &["server::listener::entry"]),
+    ("::http::http2", &["server::listener::http2"]),
+    ("::http::export", &["service::export"]),
+    ("::http::members", &["service::leader"]),
+    ("::http::status", &["service::status"]),
+    (
+        "::node",
+        &[
+            "host::runner",
+            "host::startup",
+            "host::membership",
+            "host::handle",
+            "node::node",
+            "node::startup",
+            "node::tasks",
+        ],
+    ),
+    ("::node::levels", &["node::node::levels"]),
+    ("::node::start", &["node::startup"]),
+    ("::node::walk", &["node::startup::walk"]),
+    ("::node::lease", &["node::tasks::lease"]),
+    ("::node::preferred", &["node::tasks::preferred"]),
+    ("::node::tend", &["node::tasks::tend"]),
+    (
+        "::plane",
+        &[
+            "node::node::worker",
+            "node::tasks::runner",
+            "node::tasks::reaping",
+            "node::tasks::takeover",
+        ],
+    ),
+    ("::plane::worker", &["node::node::worker"]),
+    ("::plane::reaping", &["node::tasks::reaping"]),
+    ("::plane::takeover", &["node::tasks::takeover"]),
 ];
+/// The modules whose submodules have kept their names.
+const WHOLE: [&str; 4] = ["::auth", "::peer", "::tls", "::traces"];
 
 /// The directives that give moved code the level of this one, so that existing filters keep working.
 fn for_moved_code(directive: &str) -> impl Iterator<Item = String> {
-    MOVED.into_iter().filter_map(move |(old, new)| {
-        let rest = directive.strip_prefix(old)?;
-        // Only these modules kept the names of their submodules.
-        let is_submodule = rest.starts_with("::")
-            && ["peer", "tls", "auth"].iter().any(|kept| old.ends_with(kept));
-        (rest.is_empty() || rest.starts_with('=') || is_submodule).then(|| format!("{new}{rest}"))
-    })
+    let rows = MOVED.iter().filter_map(move |(old, new)| {
+        let rest = directive.strip_prefix("holdfast_net")?.strip_prefix(old)?;
+        let is_submodule = rest.starts_with("::") && WHOLE.contains(old);
+        (rest.is_empty() || rest.starts_with('=') || is_submodule).then_some((*new, rest))
+    });
+    rows.flat_map(|(new, rest)| new.iter().map(move |new| format!("holdfast_{new}{rest}")))
 }
 
 fn level(word: &str) -> Option<&'static str> {
@@ -87,9 +120,14 @@ pub(super) fn directives(text: &str) -> (String, Vec<Note>) {
         }
     }
     let target = |directive: &str| directive.split('=').next().map(str::to_owned);
-    let mut moved: Vec<_> = others.iter().flat_map(|it| for_moved_code(it)).collect();
-    moved.retain(|new| others.iter().all(|given| target(given) != target(new)));
-    others.append(&mut moved);
+    // The most specific directive decides the level of moved code, whatever the order.
+    let mut given = others.clone();
+    given.sort_by_key(|directive| target(directive).map(|target| target.len()));
+    for moved in given.iter().rev().flat_map(|it| for_moved_code(it)) {
+        if others.iter().all(|other| target(other) != target(&moved)) {
+            others.push(moved);
+        }
+    }
     // Whoever asks for one module alone still has to hear of what goes wrong elsewhere.
     let floor = if others.is_empty() || !notes.is_empty() { "info" } else { "warn" };
     others.insert(0, general.unwrap_or(floor).to_owned());
@@ -121,9 +159,13 @@ mod tests {
             ("holdfast_net::peer::dial", "warn,holdfast_net::peer::dial,holdfast_host::peer::dial"),
             (
                 "holdfast_net=info,holdfast_host=debug",
-                "warn,holdfast_net=info,holdfast_node=info,holdfast_service=info,holdfast_server=info,holdfast_host=debug",
+                "warn,holdfast_net=info,holdfast_host=debug,holdfast_node=info,holdfast_service=info,holdfast_server=info",
             ),
-            ("holdfast_net::http=debug", "warn,holdfast_net::http=debug,holdfast_server=debug"),
+            (
+                "holdfast_net::http=debug,holdfast_net=off",
+                "warn,holdfast_net::http=debug,holdfast_net=off,holdfast_server=debug,holdfast_service=debug,\
+                 holdfast_host=off,holdfast_node=off",
+            ),
             ("holdfast_log", "warn,holdfast_log"),
             ("hyper=debug", "warn,hyper=debug"),
             (

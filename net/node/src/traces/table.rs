@@ -29,7 +29,7 @@ pub struct TracesTable {
 }
 
 impl TracesTable {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }

@@ -9,6 +9,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::Uri;
 use axum::response::Response;
 use holdfast_host::MembershipRequest;
+use holdfast_node::config::check_name;
 use holdfast_service::Service;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -59,6 +60,9 @@ pub(super) async fn change(
     query: Result<Query<MembersQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
     let (Path((name, verb)), Query(query)) = (path?, query?);
+    if let Some(with) = &query.with {
+        check_name("name", with).map_err(|e| ApiError::invalid(e.to_string()))?;
+    }
     let request = match verb.as_str() {
         "lead" => None,
         verb => Some(request(verb, &name, &query).ok_or_else(ApiError::no_route)?),
