@@ -39,8 +39,8 @@ impl Release {
         tar::Archive::new(bytes).unpack(into).expect("the archive is intact");
     }
 
-    /// Its binary: the one that `.ci/released/build` made, or `shared/compat/COMMIT/holdfast.xz` beside the checkout.
-    /// Without either, the test is [skipped or fails](prerequisite::missing).
+    /// Its binary: the one that `.ci/released/build` made, or `shared/compat/COMMIT/holdfast.xz` beside the checkout,
+    /// which needs `xz`. Without either, the test is [skipped or fails](prerequisite::missing).
     pub(crate) fn program(self) -> Option<PathBuf> {
         static FOUND: [OnceLock<Option<PathBuf>>; 2] = [OnceLock::new(), OnceLock::new()];
         let found = FOUND[self as usize].get_or_init(|| self.find_program()).clone();
@@ -59,10 +59,13 @@ impl Release {
             return Some(built);
         }
         let packed = fs::File::open(root.join(format!("../shared/compat/{commit}/holdfast.xz")));
-        let mut bytes = XzReader::new(BufReader::new(packed.ok()?), true);
-        let dir = Path::new(env!("CARGO_TARGET_TMPDIR"));
-        let mut file = tempfile::NamedTempFile::new_in(dir).expect("a file");
-        std::io::copy(&mut bytes, &mut file).expect("the archive is intact");
+        let (packed, dir) = (packed.ok()?, Path::new(env!("CARGO_TARGET_TMPDIR")));
+        let file = tempfile::NamedTempFile::new_in(dir).expect("a file");
+        // `XzReader` is generic, so it is not optimised here, and is many times slower on a file of this size.
+        let mut xz = Command::new("xz");
+        xz.arg("--decompress").stdin(packed).stdout(file.reopen().expect("the file is ours"));
+        assert!(xz.status().ok()?.success(), "the archive is intact");
+        drop(xz);
         let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         fs::set_permissions(file.path(), mode).expect("the file is ours");
         let program = dir.join(format!("holdfast-{commit}"));
