@@ -1,8 +1,8 @@
 //! The copies that this node owns, what clients may ask, and one pass over all that there is to do.
 
 pub(crate) mod caution;
-mod fanout;
-mod moves;
+pub(crate) mod fanout;
+pub(crate) mod moves;
 pub(crate) mod outbox;
 
 use crate::Failed;

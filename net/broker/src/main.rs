@@ -6,10 +6,10 @@
 //! | [`wire`] | requests and answers, a line each |
 //! | [`records`] | a file of records |
 //! | [`broker`] | the copies of this node, and one pass over all that there is to do |
-//! | [`moves`] | when a copy accepts records, and how it gets to another node |
-//! | [`outbox`] | records that were accepted for the partitions of others |
-//! | [`fanout`] | records of a parent for its children |
-//! | [`caution`] | all that destroys something: with the guard, and as brokers did it without |
+//! | [`broker::moves`] | when a copy accepts records, and how it gets to another node |
+//! | [`broker::outbox`] | records that were accepted for the partitions of others |
+//! | [`broker::fanout`] | records of a parent for its children |
+//! | [`broker::caution`] | all that destroys something: with the guard, and as brokers did it without |
 #![forbid(unsafe_code)]
 
 mod broker;

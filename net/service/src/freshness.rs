@@ -4,7 +4,7 @@
 //! revocation, so every request has a [`Need`], and a node that cannot meet it rejects the request as unavailable.
 //!
 //! Invariant: a revoked right reads no data committed after the revocation, and changes nothing once
-//! [`WRITE_AGE_MAX`] has passed. In a pipeline that bound also applies to linearizable reads.
+//! `WRITE_AGE_MAX` has passed. In a pipeline that bound also applies to linearizable reads.
 
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::message::Outcome;
@@ -31,7 +31,7 @@ pub enum Need {
     LocalRead,
     /// The same, but the request waits.
     Read,
-    /// The state is at most [`WRITE_AGE_MAX`] old.
+    /// The state is at most `WRITE_AGE_MAX` old.
     Recent,
     /// The state includes everything that was committed before the request arrived.
     Current,

@@ -37,7 +37,7 @@ pub struct ListKeys {
     pub prefix: String,
     pub after: Option<Bytes>,
     pub limit: Option<usize>,
-    /// The caller wants the values, which limits the page to [`PAGE_BYTES`] and excludes reserved keys.
+    /// The caller wants the values, which limits the page to `PAGE_BYTES` and excludes reserved keys.
     pub values: bool,
 }
 

@@ -10,10 +10,7 @@
 //!
 //! Clients receive the fields of a response in the order of their declaration, so do not reorder them.
 #![forbid(unsafe_code)]
-#![expect(
-    missing_docs,
-    reason = "the interface is internal, and doc comments of responses become API text"
-)]
+#![doc(hidden)]
 
 pub mod batch;
 pub mod brokers;

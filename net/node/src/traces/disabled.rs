@@ -12,8 +12,8 @@ use hyper::{HeaderMap, Method, StatusCode};
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 
-pub(crate) enum Traces {}
-pub(crate) enum Followed {}
+pub enum Traces {}
+pub enum Followed {}
 
 pub struct Asked {
     pub(crate) steps: Arc<OnceLock<Steps>>,
@@ -32,7 +32,7 @@ pub fn start(_: &TracesTable, _node: &str) -> Result<Option<Traces>, String> {
     Ok(None)
 }
 
-pub(crate) fn follow(_: &Method, _route: &'static str, _: &HeaderMap) -> Option<Followed> {
+pub fn follow(_: &Method, _route: &'static str, _: &HeaderMap) -> Option<Followed> {
     None
 }
 
