@@ -43,16 +43,20 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
     ("fsm/controller", &["consensus", "log", "fsm", "partitions"]),
     ("fsm/durable", &["consensus", "disk", "log"]),
     ("net/socket", &[]),
+    ("net/env", &["consensus", "disk"]),
     // Runs any state machine, so it must not know the metadata store.
-    ("net/host", &["consensus", "log", "durable", "socket"]),
+    ("net/host", &["consensus", "log", "durable", "env", "socket"]),
     ("net/explain", &["log", "fsm"]),
     ("net/client", &["consensus", "command", "socket"]),
     // Starts nodes as processes, and knows nothing of their insides.
     ("net/chaos", &["consensus", "client", "sim"]),
     // An example of a program that embeds a node.
     ("net/broker", &["consensus", "fsm", "partitions", "net"]),
-    ("net/node", &["consensus", "log", "fsm", "partitions", "controller", "client", "host"]),
-    ("net/service", &["consensus", "fsm", "partitions", "controller", "client", "host", "node"]),
+    ("net/node", &["consensus", "log", "fsm", "partitions", "controller", "client", "env", "host"]),
+    (
+        "net/service",
+        &["consensus", "fsm", "partitions", "controller", "client", "env", "host", "node"],
+    ),
     ("net/server", &["consensus", "fsm", "client", "host", "node", "service"]),
     (
         "net",
@@ -64,6 +68,7 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
             "controller",
             "explain",
             "client",
+            "env",
             "host",
             "node",
             "service",

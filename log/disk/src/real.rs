@@ -9,10 +9,13 @@ mod inode;
 mod map;
 pub mod mapped;
 mod private;
+mod simulated;
 mod space;
 mod standing;
 
-use crate::{Disk, DiskFile, Mode};
+pub use simulated::RealFile;
+
+use crate::{Disk, DiskFile, MemDisk, Mode};
 use bytes::Bytes;
 use inode::Inode;
 use map::Map;
@@ -35,6 +38,8 @@ pub struct RealDisk {
     /// Which directory that was when the disk was opened.
     standing: Standing,
     watch: Option<Arc<dyn Watch>>,
+    /// Replaces the file system in a simulation.
+    memory: Option<MemDisk>,
 }
 
 /// An observer of sync durations. It supplies the clock, because this crate has none.
@@ -58,7 +63,7 @@ impl RealDisk {
             return Err(named("open", &root, &why));
         }
         let standing = Standing::of(&root)?;
-        Ok(Self { root: Arc::new(root), standing, watch: None })
+        Ok(Self { root: Arc::new(root), standing, watch: None, memory: None })
     }
 
     /// Returns the same disk with an observer for the syncs of all files that are opened afterwards.
@@ -128,7 +133,12 @@ impl RealDisk {
     /// needs free space, so any write can fail when the disk is full.
     #[must_use]
     pub fn copies_on_write(&self) -> bool {
-        space::copies_on_write(&self.root)
+        self.memory.is_none() && space::copies_on_write(&self.root)
+    }
+
+    fn opened(&self, file: File, path: PathBuf) -> io::Result<SystemFile> {
+        let (dir, outlived) = (Standing::of(holder(&path))?, AtomicBool::new(false));
+        Ok(SystemFile { file, path, dir, root: self.clone(), map: Mutex::new(None), outlived })
     }
 
     fn path(&self, relative: &str) -> io::Result<PathBuf> {
@@ -176,6 +186,9 @@ impl Disk for RealDisk {
     type File = RealFile;
 
     fn open(&self, path: &str, mode: Mode) -> io::Result<RealFile> {
+        if let Some(memory) = &self.memory {
+            return memory.open(path, mode).map(RealFile::memory);
+        }
         let path = self.path(path)?;
         let mut options = OpenOptions::new();
         match mode {
@@ -188,18 +201,13 @@ impl Disk for RealDisk {
         if mode == Mode::Read && file.metadata().is_ok_and(|meta| meta.is_dir()) {
             return Err(named("open", &path, &io::Error::from(io::ErrorKind::IsADirectory)));
         }
-        let dir = Standing::of(holder(&path))?;
-        Ok(RealFile {
-            file,
-            path,
-            dir,
-            root: self.clone(),
-            map: Mutex::new(None),
-            outlived: AtomicBool::new(false),
-        })
+        self.opened(file, path).map(RealFile::system)
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
+        if let Some(memory) = &self.memory {
+            return memory.list(dir);
+        }
         let path = self.path(dir)?;
         let list = || -> io::Result<Vec<String>> {
             let mut names = Vec::new();
@@ -216,6 +224,9 @@ impl Disk for RealDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        if let Some(memory) = &self.memory {
+            return memory.rename(from, to);
+        }
         let (from, to) = (self.path(from)?, self.path(to)?);
         // The system would let a directory replace an empty one; the seam asks for a free name.
         if from.is_dir() && to.exists() {
@@ -226,11 +237,17 @@ impl Disk for RealDisk {
     }
 
     fn unlink(&self, path: &str) -> io::Result<()> {
+        if let Some(memory) = &self.memory {
+            return memory.unlink(path);
+        }
         let path = self.path(path)?;
         fs::remove_file(&path).map_err(|e| named("remove", &path, &e))
     }
 
     fn make_dir(&self, relative: &str) -> io::Result<()> {
+        if let Some(memory) = &self.memory {
+            return memory.make_dir(relative);
+        }
         let path = self.path(relative)?;
         match private::create_dir(relative, &path) {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
@@ -239,25 +256,40 @@ impl Disk for RealDisk {
     }
 
     fn is_dir(&self, path: &str) -> io::Result<bool> {
+        if let Some(memory) = &self.memory {
+            return memory.is_dir(path);
+        }
         let path = self.path(path)?;
         let meta = fs::symlink_metadata(&path).map_err(|e| named("stat", &path, &e))?;
         Ok(meta.is_dir())
     }
 
     fn remove_dir(&self, path: &str) -> io::Result<()> {
+        if let Some(memory) = &self.memory {
+            return memory.remove_dir(path);
+        }
         let path = self.path(path)?;
         fs::remove_dir(&path).map_err(|e| named("remove directory", &path, &e))
     }
 
     fn sync_dir(&self, path: &str) -> io::Result<()> {
+        if let Some(memory) = &self.memory {
+            return memory.sync_dir(path);
+        }
         sync_directory(&self.path(path)?)
     }
 
     fn lanes(&self) -> usize {
+        if let Some(memory) = &self.memory {
+            return memory.lanes();
+        }
         std::thread::available_parallelism().map_or(1, |cores| cores.get().min(LANES_MAX))
     }
 
     fn permits(&self, path: &str) -> io::Result<()> {
+        if let Some(memory) = &self.memory {
+            return memory.permits(path);
+        }
         use rustix::fs::Access;
         let path = self.path(path)?;
         let search = if path.is_dir() { Access::EXEC_OK } else { Access::empty() };
@@ -266,6 +298,9 @@ impl Disk for RealDisk {
     }
 
     fn lock(&self, path: &str) -> io::Result<Box<dyn Send + Sync>> {
+        if let Some(memory) = &self.memory {
+            return memory.lock(path);
+        }
         let path = self.path(path)?;
         let file = OpenOptions::new()
             .read(true)
@@ -287,9 +322,9 @@ impl Disk for RealDisk {
     }
 }
 
-/// An open file of a [`RealDisk`].
+/// An open file of the file system.
 #[derive(Debug)]
-pub struct RealFile {
+struct SystemFile {
     file: File,
     path: PathBuf,
     /// The directory that it was opened in.
@@ -301,7 +336,7 @@ pub struct RealFile {
     outlived: AtomicBool,
 }
 
-impl RealFile {
+impl SystemFile {
     fn named<T>(&self, operation: &str, result: io::Result<T>) -> io::Result<T> {
         result.map_err(|e| named(operation, &self.path, &e))
     }
@@ -332,7 +367,7 @@ impl RealFile {
     }
 }
 
-impl DiskFile for RealFile {
+impl DiskFile for SystemFile {
     fn len(&self) -> io::Result<u64> {
         self.named("stat", Inode::of(&self.file)).map(|inode| inode.bytes)
     }

@@ -12,6 +12,7 @@ use holdfast_consensus::fault::{Refusal, StopReason};
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::traits::StateMachine;
+use holdfast_env as env;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -51,7 +52,7 @@ impl<M: StateMachine> Host<M> {
     pub(crate) fn new(core: Arc<HostCore>, view: M::View, running: Running<HostError>) -> Self {
         let (ended, end) = watch::channel(None);
         let host = Arc::clone(&core);
-        tokio::spawn(async move {
+        env::spawn(async move {
             let result = running.join().await;
             host.groups.closed().await;
             ended.send_replace(Some(result.map_err(Arc::new)));

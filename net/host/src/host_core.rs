@@ -15,6 +15,7 @@ use holdfast_consensus::MemberId;
 use holdfast_consensus::duty::membership::PendingRequests;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::replica::{Lag, ReplicaConfig};
+use holdfast_env as env;
 use holdfast_log::{HomeOptions, LogOptions};
 use std::collections::BTreeMap;
 use std::io;
@@ -182,7 +183,7 @@ impl HostCore {
         read: impl FnOnce(&dyn Registry) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
         let Some(registry) = self.registry().cloned() else { return Ok(T::default()) };
-        tokio::task::spawn_blocking(move || read(&*registry)).await.map_err(|e| e.to_string())?
+        env::blocking(move || read(&*registry)).await.map_err(|e| e.to_string())?
     }
 
     /// Returns a request id that is unique in the cluster.

@@ -49,7 +49,6 @@
 
 mod app;
 mod builder;
-pub mod clock;
 pub mod config;
 mod error;
 pub mod exposition;
@@ -81,6 +80,7 @@ pub use holdfast_consensus::fault::Refusal;
 pub use holdfast_consensus::message::Outcome;
 pub use holdfast_consensus::traits::StateMachine;
 pub use holdfast_durable::App;
+pub use holdfast_env::clock;
 pub use holdfast_log::RealDisk;
 pub use host::Host;
 pub use host_core::AsHost;
@@ -96,6 +96,7 @@ pub mod internal {
     pub use crate::handle::{Handle, NumberedCall};
     pub use crate::host_core::{HostCore, Remedies, Settings};
     pub use crate::membership::MemberBuild;
+    pub use crate::peer::Listener;
     pub use crate::registry::{Pending, Registry};
     pub use crate::runner::{RealLog, Stopped};
     pub use crate::said::Said;

@@ -80,7 +80,7 @@ pub(crate) async fn start<M: StateMachine, E: Display>(
 ) -> Result<Host<M>, HostError> {
     let startup = Startup::new(settings)?;
     let (host, (send_view, view)) = (Arc::clone(&startup.host), oneshot::channel());
-    let running = startup.spawn(move |startup| {
+    let running = startup.spawn(async move |startup| {
         let options = startup.host.settings.home().map_err(HostError::Random)?;
         let home = Home::open(startup.disk.clone(), &options)?;
         let machine = open(&startup.disk).map_err(|e| HostError::Machine(e.to_string()))?;
@@ -98,7 +98,7 @@ pub(crate) async fn start<M: StateMachine, E: Display>(
             return Ok(());
         }
         let host = Arc::clone(&startup.host);
-        run(startup, listener, PlainDirectory { home, follows_founder: false }, machine).inspect_err(|error| {
+        run(startup, listener, PlainDirectory { home, follows_founder: false }, machine).await.inspect_err(|error| {
             if let HostError::Stopped(reason) = error {
                 host.report_stop(0, reason);
             }
@@ -116,14 +116,14 @@ pub(crate) async fn start<M: StateMachine, E: Display>(
 }
 
 /// Parameters are dropped last to first, so the state machine is closed before the directory is unlocked.
-fn run<M: StateMachine>(
+async fn run<M: StateMachine>(
     startup: Startup,
     listener: TcpListener,
     mut directory: PlainDirectory,
     machine: M,
 ) -> Result<(), HostError> {
-    startup.listen(&mut directory, listener);
-    if !startup.admit(&mut directory)? {
+    startup.listen(&mut directory, listener.into());
+    if !startup.admit(&mut directory).await? {
         return Ok(());
     }
     let (_lock, identity, mut log) = directory.home.into_parts();
@@ -135,5 +135,5 @@ fn run<M: StateMachine>(
     if directory.follows_founder {
         replica.wait_for_founder();
     }
-    startup.run(replica, log, machine)?.close(&disk)
+    startup.run(replica, log, machine).await?.close(&disk)
 }

@@ -1,19 +1,17 @@
-//! Tasks that a node cannot go on without.
+//! Tasks that a host cannot run without.
 
-use std::future::Future;
-use tokio::task::JoinHandle;
+use holdfast_env::{self as env, Pending, Task};
 
-/// Runs a task whose panic ends the process, as that of a thread of the node does: a node that no
-/// longer hears a peer, or takes no request, would be taken for a healthy one.
-pub fn vital(
-    name: &'static str,
-    task: impl Future<Output = ()> + Send + 'static,
-) -> JoinHandle<()> {
-    let task = tokio::spawn(task);
-    tokio::spawn(async move {
-        if let Err(end) = task.await
-            && end.is_panic()
-        {
+/// Runs a task whose panic ends the process. A node that no longer hears a peer, or takes no request, would otherwise
+/// look healthy.
+pub fn vital(name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> Task<()> {
+    guard(name, Box::pin(task))
+}
+
+fn guard(name: &'static str, task: Pending<()>) -> Task<()> {
+    env::spawn(async move {
+        // A simulation reports the panic itself.
+        if env::catch_panic(task).await.is_err() && env::simulation().is_none() {
             tracing::error!("panic in the {name}; aborting to avoid serving incorrect results");
             std::process::abort();
         }

@@ -428,6 +428,17 @@ pub async fn once_as(
     path: &str,
     within: Duration,
 ) -> Result<Answer, ClientError> {
+    if let Some(simulation) = holdfast_env::simulation() {
+        let (endpoint, path) = (endpoint.to_owned(), path.to_owned());
+        let failed =
+            |e: io::Error| ClientError::NoAnswer { endpoint: endpoint.clone(), why: e.to_string() };
+        let request =
+            holdfast_env::Request { endpoint: endpoint.clone(), path, credentials: shown };
+        let response = holdfast_env::timeout(within, simulation.request(request)).await;
+        let (status, body) = response.map_err(io::Error::from).flatten().map_err(failed)?;
+        let status = StatusCode::from_u16(status).map_err(|e| failed(io::Error::other(e)))?;
+        return Ok(Answer { status, headers: HeaderMap::new(), body: body.into() });
+    }
     let mut client = Client::connect(endpoint).await?;
     client.shown = shown;
     client.request(method, path, Bytes::new(), within).await

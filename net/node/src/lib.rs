@@ -16,6 +16,8 @@ pub mod node;
 #[doc(hidden)]
 pub mod reading;
 #[doc(hidden)]
+pub mod restore;
+#[doc(hidden)]
 pub mod seal;
 pub mod startup;
 pub mod stderr;

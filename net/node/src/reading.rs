@@ -1,6 +1,7 @@
 //! Runs reads of the store without starving the threads that serve sockets.
 
 use crate::error::Error;
+use holdfast_env as env;
 use holdfast_fsm::View;
 use tokio::sync::Semaphore;
 
@@ -19,12 +20,16 @@ pub async fn reading<T: Send + 'static>(
     view: &View,
     read: impl FnOnce(&View) -> T + Send + 'static,
 ) -> Result<T, Error> {
-    if let Ok(_permit) = INLINE_READS.try_acquire() {
-        return Ok(read(view));
+    // The simulations of a process must not share these limits.
+    let mut _permit = None;
+    if env::has_threads() {
+        if let Ok(_permit) = INLINE_READS.try_acquire() {
+            return Ok(read(view));
+        }
+        _permit = Some(BLOCKING_READS.acquire().await);
     }
-    let _permit = BLOCKING_READS.acquire().await;
     let view = view.clone();
-    tokio::task::spawn_blocking(move || read(&view))
+    env::blocking(move || read(&view))
         .await
         .map_err(|e| Error::internal(format!("the state could not be read: {e}")))
 }

@@ -3,6 +3,7 @@
 use super::Service;
 use super::freshness::{self, Need, access_changes};
 use super::idempotency::IdempotencyKey;
+use holdfast_host::clock;
 use holdfast_node::auth::Shown;
 use holdfast_node::auth::audit::Deed;
 use holdfast_node::auth::caller::{Caller, Origin};
@@ -63,7 +64,7 @@ impl Context {
             Need::LastKnown => node.auth().identify_for_status(node, shown, from).await?,
             _ => freshness::identify(node, shown, from).await?,
         };
-        let (checked_at, key) = (Instant::now(), IdempotencyKey::default());
+        let (checked_at, key) = (clock::instant(), IdempotencyKey::default());
         Ok(Self {
             caller,
             credentials,
@@ -136,10 +137,10 @@ impl Context {
     /// Identifies the caller again if users or rights have changed, or if its token may have expired.
     pub(super) async fn renew(&mut self, node: &Node) -> Result<(), Error> {
         let changes = access_changes(node);
-        if changes != self.changes || self.checked_at.elapsed() > RENEW_EVERY {
+        if changes != self.changes || clock::since(self.checked_at) > RENEW_EVERY {
             let (shown, from) = (self.credentials.shown(), self.credentials.from);
             self.caller = freshness::identify(node, shown, from).await?;
-            (self.changes, self.checked_at) = (changes, Instant::now());
+            (self.changes, self.checked_at) = (changes, clock::instant());
         }
         Ok(())
     }
@@ -231,11 +232,11 @@ pub(super) struct Deadline(Instant);
 
 impl Deadline {
     pub(super) fn after(node: &Node, timeout_ms: Option<u64>) -> Self {
-        Self(Instant::now() + store::timeout(node, timeout_ms))
+        Self(clock::instant() + store::timeout(node, timeout_ms))
     }
 
     /// The timeout for the next step.
     pub(super) fn left_ms(self) -> Option<u64> {
-        u64::try_from(self.0.saturating_duration_since(Instant::now()).as_millis()).ok()
+        u64::try_from(clock::until(self.0).as_millis()).ok()
     }
 }

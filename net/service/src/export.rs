@@ -6,16 +6,14 @@ use super::{Context, Need, Service};
 use bytes::Bytes;
 use futures_util::stream::{Stream, unfold};
 use holdfast_consensus::traits::SnapshotSource;
+use holdfast_env as env;
+use holdfast_env::timeout;
 use holdfast_fsm::Image;
 use holdfast_node::error::Error;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
-use tokio::time::timeout;
-
-/// Exports at once. Each keeps pages of its moment in the store's file, which grows by what is written
-/// meanwhile.
-static PLACES: Semaphore = Semaphore::const_new(2);
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 impl Service {
     /// Returns the chunks of an image, which includes the streams if `with_streams` is set. The export ends if the client
@@ -29,10 +27,11 @@ impl Service {
     ) -> Result<Read<impl Stream<Item = io::Result<Bytes>> + use<>>, Error> {
         cx.client(Need::LocalRead)?;
         cx.operator(Need::LocalRead)?;
-        let place = PLACES.try_acquire().map_err(|_| Error::busy())?;
+        let place =
+            Arc::clone(self.node.exports()).try_acquire_owned().map_err(|_| Error::busy())?;
         let (node, deadline) = (&*self.node, cx.deadline(&self.node));
         let (view, age) = view(node, consistency, cx.timeout_ms()).await?;
-        let pinned = tokio::task::spawn_blocking(move || {
+        let pinned = env::blocking(move || {
             let image = view.image()?;
             let group = image.stream_group().map_err(|e| Error::internal(e.to_string()))?;
             Ok::<_, Error>((image, group))
@@ -48,7 +47,7 @@ impl Service {
         images.push(image);
         cx.recheck(node).await?;
         let (parts, taken) = mpsc::channel(1);
-        tokio::spawn(feed(images, place, parts, patience));
+        env::spawn(feed(images, place, parts, patience));
         let parts = unfold(Some(taken), |taken| async {
             let mut taken = taken?;
             match taken.recv().await {
@@ -65,7 +64,7 @@ impl Service {
 /// Sends the images to a client, then `None`. A client that stops reading releases the images and its place.
 async fn feed(
     images: Vec<Image>,
-    _place: SemaphorePermit<'static>,
+    _place: OwnedSemaphorePermit,
     parts: mpsc::Sender<Option<Bytes>>,
     patience: Duration,
 ) {
@@ -90,9 +89,9 @@ async fn feed(
 
 /// The next part. It is read from the disk, on a thread that may wait.
 async fn part(mut image: Image) -> io::Result<(Image, Option<Bytes>)> {
-    let reading = tokio::task::spawn_blocking(move || {
+    let reading = env::blocking(move || {
         let part = image.next_chunk();
         part.map(|part| (image, part))
     });
-    reading.await.map_err(io::Error::other)?.map_err(io::Error::other)
+    reading.await.map_err(|e| io::Error::other(e.to_string()))?.map_err(io::Error::other)
 }

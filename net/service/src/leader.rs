@@ -1,6 +1,8 @@
 //! Operations that only the leader can serve. Any other node relays them.
 
 use holdfast_consensus::event::RoleKind;
+use holdfast_env as env;
+use holdfast_host::clock;
 use holdfast_node::client::{self, Answer};
 use holdfast_node::error::Error;
 use holdfast_node::node::Node;
@@ -8,7 +10,7 @@ use holdfast_node::store::require_serving;
 use hyper::Method;
 use schemars::JsonSchema;
 use serde::Serialize;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Added to the timeout of a relayed request, so that the leader can report its own timeout.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
@@ -78,7 +80,7 @@ impl Relay {
         if let Some(answer) = self.send(node, method, within).await {
             return Ok(Some(answer));
         }
-        let until = Instant::now() + within / 2;
+        let until = clock::instant() + within / 2;
         loop {
             if node.published().replica.as_ref().is_none_or(|r| r.role != RoleKind::Leader) {
                 return Err(no_leader(node));
@@ -86,12 +88,12 @@ impl Relay {
             if !node.is_new_leader() {
                 return Ok(None);
             }
-            if Instant::now() >= until {
+            if clock::instant() >= until {
                 return Err(Error::unavailable(
                     "the leader was just elected and has not heard from the members yet",
                 ));
             }
-            tokio::time::sleep(POLL_EVERY).await;
+            env::sleep(POLL_EVERY).await;
         }
     }
 }

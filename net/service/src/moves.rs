@@ -5,6 +5,7 @@ use super::partitions::Partition;
 use super::{Context, Need, Service};
 use holdfast_controller::moves::{self, LOST_AFTER};
 use holdfast_controller::records::PartitionGoals;
+use holdfast_env as env;
 use holdfast_fsm::command::SetTarget;
 use holdfast_fsm::records::Assignment;
 use holdfast_fsm::{Answer, Command, View, rules};
@@ -15,7 +16,7 @@ use holdfast_node::node::Node;
 use holdfast_node::store::{self, newest_view, reading};
 use schemars::JsonSchema;
 use serde::Serialize;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The partition has reached its new owner.
 #[derive(Serialize, JsonSchema)]
@@ -71,17 +72,17 @@ impl Service {
         lost: bool,
     ) -> Result<Routed<Progress<Moved>>, Error> {
         let node = &*self.node;
-        let until = Instant::now() + store::timeout(node, cx.timeout_ms());
+        let until = clock::instant() + store::timeout(node, cx.timeout_ms());
         if let Some(answer) = self.relay_change(cx, relay).await? {
             return Ok(Routed::Relayed(answer));
         }
         let pending = |why| Ok(Routed::Local(Progress::Pending(Pending::new(why))));
         let row = self.assignment(cx, (topic, number)).await?;
         while let Some(why) = if lost { too_early(node, &row)? } else { None } {
-            if Instant::now() >= until {
+            if clock::instant() >= until {
                 return pending(why);
             }
-            tokio::time::sleep(POLL_EVERY).await;
+            env::sleep(POLL_EVERY).await;
         }
         let changed = begin(self, cx, &row, to, lost).await?;
         loop {
@@ -94,13 +95,13 @@ impl Service {
             if row.target.as_ref().is_none_or(|target| target.owner.node != to) {
                 return Err(Error::conflict(format!("the move of {topic}/{number} was aborted")));
             }
-            if Instant::now() >= until {
+            if clock::instant() >= until {
                 let from = &row.owner.node;
                 return pending(format!(
                     "{topic}/{number} is on its way from {from} to {to}, and its records are copied first"
                 ));
             }
-            tokio::time::sleep(POLL_EVERY).await;
+            env::sleep(POLL_EVERY).await;
         }
     }
 

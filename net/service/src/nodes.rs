@@ -13,7 +13,9 @@ use holdfast_consensus::Membership;
 use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_controller::ownership::{LISTED, Ownership};
 use holdfast_controller::records::Drain;
+use holdfast_env as env;
 use holdfast_fsm::records::Owner;
+use holdfast_host::clock;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::client::Answer;
 use holdfast_node::error::{Error, Kind};
@@ -48,7 +50,7 @@ impl Look {
             ));
         }
         let membership = replica.membership.clone();
-        let read = tokio::task::spawn_blocking(move || Ownership::read(&view, &membership)).await;
+        let read = env::blocking(move || Ownership::read(&view, &membership)).await;
         let scene = read.map_err(|e| Error::internal(format!("the look failed: {e}")))??;
         let members = replica.membership.names.values().cloned().collect();
         Ok(Self { scene, live: node.live_owners(replica), members })
@@ -195,14 +197,14 @@ async fn follow(
     left: impl Fn(&Look) -> Option<String>,
 ) -> Result<Progress<Finished>, Error> {
     loop {
-        let begun = Instant::now();
+        let begun = clock::instant();
         let Some(why) = left(&Look::take(node).await?) else {
             return Ok(Progress::Done(Finished { done: true, changed: None }));
         };
-        if Instant::now() >= until {
+        if clock::instant() >= until {
             return Ok(Progress::Pending(Pending::new(why)));
         }
-        tokio::time::sleep(POLL_EVERY.max(REST * begun.elapsed())).await;
+        env::sleep(POLL_EVERY.max(REST * clock::since(begun))).await;
     }
 }
 
@@ -284,7 +286,7 @@ impl Service {
             return Ok(Routed::Relayed(answer));
         }
         let node = &*self.node;
-        let until = Instant::now() + store::timeout(node, cx.timeout_ms());
+        let until = clock::instant() + store::timeout(node, cx.timeout_ms());
         let look = Look::take(node).await?;
         look.check(name, lost)?;
         let published = node.published();
@@ -330,7 +332,7 @@ impl Service {
             return Ok(Routed::Relayed(answer));
         }
         let node = &*self.node;
-        let until = Instant::now() + store::timeout(node, cx.timeout_ms());
+        let until = clock::instant() + store::timeout(node, cx.timeout_ms());
         let is_even = |look: &Look| look.scene.rebalanced(&look.live, 1).is_empty();
         let left = |look: &Look| {
             let is_done =

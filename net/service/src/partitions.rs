@@ -3,6 +3,7 @@
 use super::read::{PAGE, view};
 use super::{Consistency, Read, page_size};
 use super::{Context, Need, Service};
+use holdfast_env as env;
 use holdfast_fsm::records::{Assignment, Owner};
 use holdfast_fsm::{ReadError, View};
 use holdfast_node::auth::grants::{Access, Subject};
@@ -158,7 +159,7 @@ impl Service {
         let (view, age) = view(&self.node, consistency, cx.timeout_ms()).await?;
         let (me, data_dir) = (self.node.owner(), self.node.config().data_dir.clone());
         // This may read every assignment and many directories, so it runs on a blocking thread.
-        let read = tokio::task::spawn_blocking(move || {
+        let read = env::blocking(move || {
             let applied = view.applied()?.0.index.0;
             let may = |row: &Assignment| caller.may(Access::Read, Subject::Topic(&row.topic.name));
             let rows = list.scan(&view, limit, |row| list.wants(row, &me) && may(row))?;

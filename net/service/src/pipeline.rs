@@ -15,6 +15,7 @@ use holdfast_consensus::Micros;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::View;
+use holdfast_host::clock;
 use holdfast_host::clock::Moment;
 use holdfast_node::auth::caller::Caller;
 use holdfast_node::error::Error;
@@ -22,7 +23,7 @@ use holdfast_node::node::{NumberedCall, Outbox};
 use holdfast_node::store::{self, open_view, reading};
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use writes::InFlight;
 
 /// Limits of one round of reads: their number, the bytes of their results and their duration. Responses that are
@@ -229,9 +230,9 @@ impl Pipeline {
         let caller = Arc::clone(&lock(&self.caller));
         let round = move |view: &View| {
             let (mut responses, mut bytes) = (Vec::with_capacity(reads.len()), 0);
-            let started = Instant::now();
+            let started = clock::instant();
             while let Some((id, basis, query)) = reads.pop_front() {
-                let late = started.elapsed() > ROUND_TIME && !responses.is_empty();
+                let late = clock::since(started) > ROUND_TIME && !responses.is_empty();
                 let differs = basis.after_barrier != after_barrier || query == Query::Members;
                 if differs || bytes > ROUND_BYTES || late {
                     reads.push_front((id, basis, query));

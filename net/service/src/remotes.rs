@@ -7,6 +7,7 @@ use super::{Consistency, Context, Need, Read, Service, transactions};
 use crate::remotes::registry::{
     Edit, Feed, FeedChange, NewFeed, NewRemote, Registry, Remote, RemoteChange,
 };
+use holdfast_env as env;
 use holdfast_fsm::View;
 use holdfast_node::auth::caller::Caller;
 use holdfast_node::auth::grants::{Access, Subject};
@@ -241,7 +242,7 @@ impl Service {
         read: impl FnOnce(&Node, &View, &Registry) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let node = Arc::clone(&self.node);
-        let task = tokio::task::spawn_blocking(move || read(&node, &view, &Registry::read(&view)?));
+        let task = env::blocking(move || read(&node, &view, &Registry::read(&view)?));
         task.await.map_err(|e| Error::internal(format!("the remotes could not be read: {e}")))?
     }
 }

@@ -5,6 +5,7 @@ use super::report::{ClusterStatus, DamageView, LocalStatus, MemberStatus, PeerVi
 use super::{Context, Need, Service};
 use holdfast_consensus::MemberId;
 use holdfast_consensus::replica::{DamageStatus, PeerStatus, ReplicaStatus};
+use holdfast_env as env;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::client;
 use holdfast_node::error::Error;
@@ -185,9 +186,7 @@ async fn cluster(node: &Arc<Node>, groups: Vec<Replica>) -> ClusterReport {
     let (mine, word) = (local(node), node.vouch(&Method::GET, LOCAL).await);
     let asked: Vec<_> = others(node)
         .into_iter()
-        .map(|(name, id, http)| {
-            tokio::spawn(ask(name, id, http, mine.cluster.clone(), word.clone()))
-        })
+        .map(|(name, id, http)| env::spawn(ask(name, id, http, mine.cluster.clone(), word.clone())))
         .collect();
     let mut members = vec![mine.member.clone()];
     let mut views = vec![(mine.term, mine.leader.clone())];

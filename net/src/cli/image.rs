@@ -1,27 +1,23 @@
 //! `holdfast export`, `verify` and `import`: backup and restore.
 
 mod import;
-pub(super) mod offline;
 mod output;
 
-pub(super) use import::{ImportArgs, import, restore};
-pub(super) use output::Written;
+pub(super) use import::{ImportArgs, import};
+use output::Written;
 
 use super::{ClientArgs, Failure, print_line};
 use clap::Args;
-use holdfast_consensus::MemberId;
 use holdfast_fsm::backup::{BackupError, Contents, Verifier};
 use holdfast_fsm::records::TableId;
-use holdfast_host::clock;
-use holdfast_log::{HomeError, HomeOptions, LogOptions};
 use holdfast_node::client::{Answer, Client, ClientError};
+use holdfast_node::restore::{RestoreError, offline};
 use holdfast_node::stderr::say;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -134,37 +130,31 @@ fn unwritten(path: &Path, error: &io::Error) -> Failure {
 }
 
 pub(super) fn failed(error: BackupError) -> Failure {
-    match error {
-        BackupError::Read(_)
-        | BackupError::Store(_)
-        | BackupError::Log(_)
-        | BackupError::Home(HomeError::Disk(_)) => Failure::environment(error.to_string()),
-        BackupError::Image(_) | BackupError::Home(_) | BackupError::Refused(_) => {
-            Failure::check(error.to_string())
+    RestoreError::from(error).into()
+}
+
+impl From<RestoreError> for Failure {
+    fn from(error: RestoreError) -> Self {
+        match error {
+            RestoreError::Environment(why) => Self::environment(why),
+            RestoreError::Rejected(why) => Self::check(why),
         }
     }
 }
 
-/// Files that another user makes in a directory keep its node from starting.
-pub(super) fn owned(dir: &Path) -> Result<(), Failure> {
-    let about = fs::metadata(dir).map_err(|e| unwritten(dir, &e))?;
-    if about.uid() == rustix::process::geteuid().as_raw() {
-        return Ok(());
+/// Warns if a state lacks entries, or has some that may not have been committed.
+fn warn_of_tail(what: &str, state: &offline::State) {
+    if let Some((from, to)) = state.lost {
+        say(format_args!(
+            "{what}: entries {from} to {to} are corrupt, so the image ends before them"
+        ));
     }
-    let why =
-        "belongs to another user: run this command as the user that the node runs as (`sudo -u`)";
-    Err(Failure::check(format!("{} {why}", dir.display())))
-}
-
-fn home(name: String) -> Result<HomeOptions, Failure> {
-    let fresh_member = MemberId(random()?);
-    Ok(HomeOptions { name, fresh_member, log: LogOptions::default() })
-}
-
-/// Never zero, which means "nobody" and "none".
-pub(super) fn random() -> Result<u64, Failure> {
-    let number = clock::random_u64();
-    number.map(|n| n.max(1)).map_err(|e| Failure::environment(format!("no random numbers: {e}")))
+    if state.last.index > state.committed {
+        say(format_args!(
+            "{what}: entries after {} are in the image, and may never have been acknowledged",
+            state.committed
+        ));
+    }
 }
 
 pub(super) async fn export(args: ExportArgs) -> Result<(), Failure> {
@@ -187,16 +177,16 @@ pub(super) async fn export(args: ExportArgs) -> Result<(), Failure> {
 
 fn export_directory(args: &ExportArgs, dir: &Path) -> Result<Contents, Failure> {
     let mut metadata = offline::state(dir, 0, false)?;
-    offline::warn_of_tail("metadata", &metadata);
+    warn_of_tail("metadata", &metadata);
     let streams = match args.without_streams {
         true => None,
         false => offline::streams(dir, &mut metadata, false)?,
     };
-    let mut streams = streams.map(|streams| streams.state).transpose().map_err(|failure| {
-        let message = format!("{}; --without-streams exports the rest", failure.message);
-        Failure { message, ..failure }
-    })?;
-    streams.iter().for_each(|state| offline::warn_of_tail("streams", state));
+    let mut streams = streams
+        .map(|streams| streams.state)
+        .transpose()
+        .map_err(|error| error.map(|why| format!("{why}; --without-streams exports the rest")))?;
+    streams.iter().for_each(|state| warn_of_tail("streams", state));
     let states = streams.iter_mut().chain([&mut metadata]);
     Written::create(&args.file)?.all(states.map(|state| &mut state.image))
 }

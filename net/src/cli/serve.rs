@@ -186,7 +186,7 @@ fn serve_http(
     listeners: Vec<TcpListener>,
     node: &Arc<Node>,
     connections: usize,
-) -> Vec<(oneshot::Sender<()>, JoinHandle<()>)> {
+) -> Vec<(oneshot::Sender<()>, holdfast_env::Task<()>)> {
     let mut servers: Vec<holdfast_server::Server> = Vec::new();
     for listener in listeners {
         let server = match servers.first() {

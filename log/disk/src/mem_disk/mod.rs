@@ -368,6 +368,10 @@ impl Drop for MemFile {
 }
 
 impl MemFile {
+    pub(crate) const fn inode(&self) -> u64 {
+        self.ino.0
+    }
+
     fn check_writable(&self) -> io::Result<()> {
         if self.writable {
             return Ok(());

@@ -4,7 +4,7 @@
 //! write returns an error.
 
 use super::map::Store;
-use super::{RealDisk, RealFile, named};
+use super::{RealDisk, RealFile};
 use crate::layer::{DiskLayer, FileLayer};
 use crate::{Disk, DiskFile, Mode};
 use std::io;
@@ -71,7 +71,7 @@ impl State {
         };
         if self.store.as_ref().is_none_or(|store| store.len() < end) {
             self.flush(inner)?;
-            self.store = Some(Store::new(&inner.file, len)?);
+            self.store = Some(Store::new(&inner.as_system()?.file, len)?);
         }
         let Some(store) = &mut self.store else { return Ok(false) };
         store.put(start, data);
@@ -97,7 +97,7 @@ impl MappedFile {
     }
 
     fn named<T>(&self, operation: &str, result: io::Result<T>) -> io::Result<T> {
-        result.map_err(|e| named(operation, &self.inner.path, &e))
+        self.inner.as_system()?.named(operation, result)
     }
 }
 

@@ -2,9 +2,11 @@
 //!
 //! Other directories follow the umask, because a broker that runs as another user may share the partition data.
 
-use std::fs::{self, DirBuilder, Permissions};
+use super::RealFile;
+use crate::{Disk, DiskFile, Mode};
+use std::fs::{self, DirBuilder, OpenOptions, Permissions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 /// The log, the snapshots and the store, relative to the root of a disk.
@@ -25,11 +27,61 @@ impl super::RealDisk {
     /// # Errors
     /// The first directory whose mode could not be changed. The others are still restricted.
     pub fn restrict_to_owner(&self) -> io::Result<()> {
+        if self.memory.is_some() {
+            return Ok(());
+        }
         let results = PRIVATE.map(|name| {
             let path = self.root.join(name);
             restrict(&path).map_err(|e| super::named("restrict access to", &path, &e))
         });
         results.into_iter().collect()
+    }
+
+    /// Creates a file that only its owner can read. An existing file is removed first, because it would keep its mode.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    #[doc(hidden)]
+    pub fn create_private(&self, path: &str) -> io::Result<RealFile> {
+        match self.unlink(path) {
+            Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
+            _ if self.memory.is_some() => return self.open(path, Mode::CreateNew),
+            _ => {}
+        }
+        let path = self.path(path)?;
+        let file =
+            OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path);
+        let file = file.map_err(|e| super::named("open", &path, &e))?;
+        self.opened(file, path).map(RealFile::system)
+    }
+
+    /// Atomically and durably replaces a file in the root directory with one that only its owner can read. The
+    /// temporary name is `path.new`.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    #[doc(hidden)]
+    pub fn replace_private(&self, path: &str, bytes: &[u8]) -> io::Result<()> {
+        let fresh = format!("{path}.new");
+        let file = self.create_private(&fresh)?;
+        file.write_at(0, bytes)?;
+        file.sync()?;
+        self.rename(&fresh, path)?;
+        self.sync_dir("")
+    }
+
+    /// Creates a directory that only its owner can use, unless it exists.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    #[doc(hidden)]
+    pub fn make_private_dir(&self, path: &str) -> io::Result<()> {
+        if self.memory.is_some() {
+            return self.make_dir(path);
+        }
+        let path = self.path(path)?;
+        let created = DirBuilder::new().recursive(true).mode(0o777 & !NOT_OWNER).create(&path);
+        created.map_err(|e| super::named("create directory", &path, &e))
     }
 }
 

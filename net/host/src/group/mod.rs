@@ -30,6 +30,7 @@ pub use start::start;
 
 pub use crate::groups::{GroupError, GroupStatus};
 
+use crate::clock;
 use crate::handle::Handle;
 use crate::handle::inbox::Input;
 use crate::handle::state::{Phase, Published};
@@ -39,6 +40,7 @@ use holdfast_consensus::Index;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::traits::StateMachine;
+use holdfast_env as env;
 use holdfast_log::{Home, RealDisk};
 use std::fmt::Display;
 use std::sync::Arc;
@@ -139,8 +141,8 @@ impl<M: StateMachine> Group<M> {
         let is_beyond =
             |it: &Published| it.replica.as_ref().is_some_and(|it| it.applied.last.index > index);
         let next = self.handle.state.wait_for(|it| has_stopped(it) || is_beyond(it));
-        let left = until.saturating_duration_since(Instant::now());
-        !left.is_zero() && tokio::time::timeout(left, next).await.is_ok_and(|it| !has_stopped(&it))
+        let left = clock::until(until);
+        !left.is_zero() && env::timeout(left, next).await.is_ok_and(|it| !has_stopped(&it))
     }
 
     /// Waits until this node has applied everything that was committed in this group before the call.

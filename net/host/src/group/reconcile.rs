@@ -14,9 +14,10 @@ use crate::host_core::HostCore;
 use crate::peer::groups::Place;
 use holdfast_consensus::Membership;
 use holdfast_consensus::duty::groups::Reconciliation;
+use holdfast_env as env;
 use holdfast_log::home::group_dir;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Pause between two checks whether anything has changed. Membership commands wait for this loop.
 const POLL_EVERY: Duration = Duration::from_millis(100);
@@ -32,8 +33,8 @@ pub(super) async fn run(host: Arc<HostCore>, place: Place, handle: Handle) {
         let nodes = host.primary.state.get().replica.as_ref().map(|r| r.membership.clone());
         let changes = host.registry().and_then(|registry| registry.changes());
         let seen = (changes, nodes.clone(), now.replica.membership.clone(), now.leads());
-        if last.as_ref().is_none_or(|(same, due)| *same != seen || Instant::now() >= *due) {
-            last = Some((seen, Instant::now() + PASS_EVERY));
+        if last.as_ref().is_none_or(|(same, due)| *same != seen || clock::instant() >= *due) {
+            last = Some((seen, clock::instant() + PASS_EVERY));
             if let Some(input) = reconciler.pass(&now, nodes.unwrap_or_default()).await {
                 // The group rejects a step while a new member catches up.
                 last = None;
@@ -43,7 +44,7 @@ pub(super) async fn run(host: Arc<HostCore>, place: Place, handle: Handle) {
             }
         }
         let ended = handle.state.wait_for(Published::is_ending);
-        if tokio::time::timeout(POLL_EVERY, ended).await.is_ok() {
+        if env::timeout(POLL_EVERY, ended).await.is_ok() {
             return;
         }
     }
@@ -69,7 +70,7 @@ impl MemberReconciler<'_> {
         if !is_due && !is_foreign(&known.record) && registered(&known.record) == known.record {
             return None;
         }
-        let until = Instant::now() + host.settings.write_timeout;
+        let until = clock::instant() + host.settings.write_timeout;
         let Current { known, nodes } = read_current(host, group, until).await?;
         if is_foreign(&known.record) {
             return Some(Input::Fail(format!(

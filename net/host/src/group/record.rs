@@ -8,6 +8,8 @@ pub(super) use holdfast_consensus::duty::groups::{
 };
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::{ClusterId, Membership};
+use holdfast_env as env;
+use holdfast_log::Disk;
 use holdfast_log::home::group_dir;
 use std::io;
 use std::time::Instant;
@@ -44,7 +46,8 @@ pub fn was_bootstrapped(value: Option<&[u8]>, cluster: ClusterId) -> bool {
 /// False only if the group is known to have no data yet. Call it after a read barrier.
 pub async fn is_bootstrapped(host: &HostCore, group: u64) -> bool {
     // After a restore the group has data before it has a record.
-    host.settings.data_dir.join(group_dir(group)).join("formed").exists()
+    env::open_disk(&host.settings.data_dir.join(group_dir(group)))
+        .is_ok_and(|disk| disk.is_dir("formed").is_ok())
         || read(host, group).await.is_none_or(|known| known.record.founded.is_some())
 }
 
@@ -64,7 +67,7 @@ pub async fn has_joined(host: &HostCore, group: u64) -> Option<bool> {
 impl HostCore {
     /// Runs a read barrier in group 0.
     pub(crate) async fn catch_up(&self, until: Instant) -> Result<(), String> {
-        let within = until.saturating_duration_since(Instant::now());
+        let within = clock::until(until);
         match self.primary.background_barrier(within).await {
             Outcome::Ready { .. } => Ok(()),
             _ => Err(UNCONFIRMED.to_owned()),

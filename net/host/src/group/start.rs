@@ -6,7 +6,7 @@ use super::{Group, GroupError, reconcile};
 use crate::clock;
 use crate::error::HostError;
 use crate::handle::Handle;
-use crate::handle::inbox::{Inbox, Input, inbox};
+use crate::handle::inbox::{Inbox, Input, Sleeper, inbox};
 use crate::handle::state::Phase;
 use crate::host_core::HostCore;
 use crate::peer::groups::{Place, Port};
@@ -18,12 +18,13 @@ use crate::said::Said;
 use holdfast_consensus::ClusterId;
 use holdfast_consensus::replica::Replica;
 use holdfast_consensus::traits::{LogStore, StateMachine};
+use holdfast_env as env;
 use holdfast_log::home::group_dir;
 use holdfast_log::{Home, HomeError, HomeOptions, Identity, RealDisk};
 use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::watch;
 
 /// The pause between two checks while a group waits to start.
@@ -51,7 +52,7 @@ async fn blocking<T: Send + 'static>(
     group: u64,
     work: impl FnOnce() -> Result<T, GroupError> + Send + 'static,
 ) -> Result<T, GroupError> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = env::blocking(work).await;
     done.unwrap_or(Err(GroupError::Panicked(group)))
 }
 
@@ -85,7 +86,7 @@ pub async fn start<M: StateMachine, E: Display>(
         Ok((Opened { replica: replica.map_err(GroupError::Replica)?, log, machine }, lock, disk))
     })
     .await?;
-    let (sender, inbox) = inbox();
+    let (sender, inbox) = inbox(Sleeper::Task);
     // Each group has counters of its own, so that its latencies do not distort those of group 0.
     let handle = Handle::new(sender, Arc::default(), CALL_BYTES);
     let to_loop = handle.clone();
@@ -99,11 +100,11 @@ pub async fn start<M: StateMachine, E: Display>(
     host.peers.open_port(&port);
     let (view, link) =
         (opened.machine.view(), Link::additional(Arc::clone(host), group, port, account));
-    let workers = Workers::Pool(tokio::runtime::Handle::current());
+    let workers = Workers::pooled();
     let runner = Runner::start(opened, link, handle.clone(), workers);
     host.groups.register(group, &handle);
-    tokio::spawn(reconcile::run(Arc::clone(host), place, handle.clone()));
-    tokio::spawn(run(runner, inbox, handle.clone(), (disk, lock), reservation));
+    env::spawn(reconcile::run(Arc::clone(host), place, handle.clone()));
+    env::spawn(run(runner, inbox, handle.clone(), (disk, lock), reservation));
     Ok(Group { number: group, host: Arc::clone(host), view, handle })
 }
 
@@ -115,9 +116,9 @@ async fn run<M: StateMachine>(
     (disk, lock): (RealDisk, Lock),
     reservation: Reservation,
 ) {
-    let (mut stopped, group) = (runner.run_async(inbox).await, reservation.group);
-    stopped.join_scrubber().await;
-    let closed = tokio::task::spawn_blocking(move || {
+    let (mut stopped, group) = (runner.run(inbox).await, reservation.group);
+    stopped.join().await;
+    let closed = env::blocking(move || {
         let closed = stopped.close(&disk);
         drop(lock);
         closed
@@ -173,7 +174,7 @@ async fn host_runs(host: &HostCore, group: u64) -> Result<(), GroupError> {
 }
 
 async fn pause(stopping: &mut watch::Receiver<bool>, group: u64) -> Result<(), GroupError> {
-    match tokio::time::timeout(POLL_EVERY, stopping.wait_for(|stopping| *stopping)).await {
+    match env::timeout(POLL_EVERY, stopping.wait_for(|stopping| *stopping)).await {
         Ok(_) => Err(GroupError::Stopping(group)),
         Err(_) => Ok(()),
     }
@@ -189,7 +190,7 @@ fn open_home(
     options: &HomeOptions,
 ) -> Result<(RealDisk, Home<RealDisk>), GroupError> {
     let disk =
-        RealDisk::create(dir).map_err(|error| GroupError::Disk { dir: shown(dir), error })?;
+        env::create_disk(dir).map_err(|error| GroupError::Disk { dir: shown(dir), error })?;
     let home = Home::open_group(disk.clone(), group, options).map_err(|e| of_home(dir, e))?;
     Ok((disk, home))
 }
@@ -226,7 +227,7 @@ async fn form(
     let here = Here { node: me.member.0, member: home.identity().member.0 };
     let (said, mut stopping) = (Said::default(), host.groups.stopping());
     loop {
-        let until = Instant::now() + host.settings.write_timeout;
+        let until = clock::instant() + host.settings.write_timeout;
         if let Some(Current { known, nodes }) = read_current(host, group, until).await {
             let announced = known.record.here.get(&me.name) == Some(&here);
             if let Some(founded) = known.record.founded.clone().filter(|_| announced) {

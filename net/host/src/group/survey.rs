@@ -4,10 +4,12 @@
 
 use super::GroupStatus;
 use super::record::{Current, Record, UNCONFIRMED, is_bootstrapped, read_current};
+use crate::clock;
 use crate::handle::state::Published;
 use crate::host_core::HostCore;
 use holdfast_consensus::Membership;
 use holdfast_consensus::message::Outcome;
+use holdfast_env as env;
 use std::collections::BTreeSet;
 use std::time::Instant;
 
@@ -64,13 +66,13 @@ async fn members(
     if let Some(why) = GroupStatus::of(group, &handle).not_ready() {
         return Err(unavailable(why));
     }
-    let within = until.saturating_duration_since(Instant::now());
+    let within = clock::until(until);
     let Outcome::Ready { applied, .. } = handle.background_barrier(within).await else {
         return Err(unconfirmed());
     };
     let covers =
         |it: &Published| it.replica.as_ref().is_some_and(|it| it.applied.last.index >= applied);
-    let published = tokio::time::timeout_at(until.into(), handle.state.wait_for(covers)).await;
+    let published = env::timeout_at(until, handle.state.wait_for(covers)).await;
     let published = published.map_err(|_| unconfirmed())?;
     Ok(published.replica.as_ref().filter(|_| published.is_settled).map(|it| it.membership.clone()))
 }

@@ -6,6 +6,7 @@ pub use status::{GroupError, GroupStatus};
 
 use crate::handle::Handle;
 use crate::handle::inbox::Input;
+use holdfast_env as env;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -89,7 +90,7 @@ impl Groups {
     /// Waits a limited time for all groups to stop. A group that takes longer replays more at its next start.
     pub async fn ended(&self) {
         let mut open = self.open.subscribe();
-        if tokio::time::timeout(END_WITHIN, open.wait_for(BTreeMap::is_empty)).await.is_err() {
+        if env::timeout(END_WITHIN, open.wait_for(BTreeMap::is_empty)).await.is_err() {
             tracing::warn!(
                 "a group did not stop within {END_WITHIN:?}; its next start takes longer"
             );

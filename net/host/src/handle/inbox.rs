@@ -8,6 +8,7 @@ use super::membership::Asked;
 use crate::peer::PeerEvent;
 use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::{Membership, Micros};
+use holdfast_env as env;
 use std::any::Any;
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -41,8 +42,11 @@ pub(crate) enum Input {
 pub(crate) struct Ended;
 
 /// How the loop waits.
-enum Sleeper {
+#[derive(Copy, Clone)]
+pub(crate) enum Sleeper {
+    /// It blocks its own thread.
     Thread,
+    /// It yields to other tasks.
     Task,
 }
 
@@ -73,12 +77,12 @@ impl Shared {
 pub(crate) struct Sender(Arc<Shared>);
 
 /// The receiving side.
-pub(crate) struct Inbox(Arc<Shared>);
+pub(crate) struct Inbox(Arc<Shared>, Sleeper);
 
-/// An empty inbox.
-pub(crate) fn inbox() -> (Sender, Inbox) {
+/// An empty inbox, for a loop that waits in this way.
+pub(crate) fn inbox(sleeper: Sleeper) -> (Sender, Inbox) {
     let shared = Arc::new(Shared::default());
-    (Sender(Arc::clone(&shared)), Inbox(shared))
+    (Sender(Arc::clone(&shared)), Inbox(shared, sleeper))
 }
 
 fn is_call(input: &Input) -> bool {
@@ -128,15 +132,15 @@ impl Sender {
 impl Inbox {
     /// Moves what is there to `into`, but no more calls than `calls`. Sleeps up to `nap` while there is
     /// nothing.
-    pub(crate) fn take(&self, into: &mut Vec<Input>, calls: usize, nap: Duration) {
-        let mut queues = self.filled(nap);
+    pub(crate) async fn take(&self, into: &mut Vec<Input>, calls: usize, nap: Duration) {
+        let mut queues = self.filled(nap).await;
         into.extend(queues.first.drain(..));
         let calls = calls.min(queues.calls.len());
         into.extend(queues.calls.drain(..calls));
     }
 
     /// Waits up to `nap` for an input, without blocking the thread.
-    pub(crate) async fn wait(&self, nap: Duration) {
+    async fn wait(&self, nap: Duration) {
         let is_empty = {
             let mut queues = self.0.lock();
             let is_empty = queues.first.is_empty() && queues.calls.is_empty();
@@ -145,20 +149,30 @@ impl Inbox {
         };
         if is_empty && !nap.is_zero() {
             // A timeout is a normal wake-up.
-            tokio::time::timeout(nap, self.0.arrived_for_task.notified()).await.ok();
+            env::timeout(nap, self.0.arrived_for_task.notified()).await.ok();
         } else {
-            tokio::task::yield_now().await;
+            env::yield_now().await;
         }
     }
 
     /// The next input, if one comes within `nap`.
-    pub(crate) fn next(&self, nap: Duration) -> Option<Input> {
-        let mut queues = self.filled(nap);
+    pub(crate) async fn next(&self, nap: Duration) -> Option<Input> {
+        let mut queues = self.filled(nap).await;
         queues.first.pop_front().or_else(|| queues.calls.pop_front())
     }
 
     /// The queues as soon as there is something in them, or after `nap`.
-    fn filled(&self, nap: Duration) -> MutexGuard<'_, Queues> {
+    async fn filled(&self, nap: Duration) -> MutexGuard<'_, Queues> {
+        match self.1 {
+            Sleeper::Thread => self.block(nap),
+            Sleeper::Task => {
+                self.wait(nap).await;
+                self.0.lock()
+            }
+        }
+    }
+
+    fn block(&self, nap: Duration) -> MutexGuard<'_, Queues> {
         let mut queues = self.0.lock();
         let mut until = None;
         while queues.first.is_empty() && queues.calls.is_empty() {
@@ -201,13 +215,14 @@ mod tests {
 
     fn taken(inbox: &Inbox, calls: usize, nap: Duration) -> Vec<bool> {
         let mut inputs = Vec::new();
-        inbox.take(&mut inputs, calls, nap);
+        let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
+        assert!(std::pin::pin!(inbox.take(&mut inputs, calls, nap)).poll(&mut cx).is_ready());
         inputs.iter().map(is_call).collect()
     }
 
     #[test]
     fn calls_come_last_and_never_all_at_once() {
-        let (sender, inbox) = inbox();
+        let (sender, inbox) = inbox(Sleeper::Thread);
         for input in [Input::Stop, Input::Stop, news(), Input::Stop, news()] {
             assert_eq!(sender.send(input), Ok(()));
         }
@@ -221,7 +236,7 @@ mod tests {
 
     #[test]
     fn whoever_sends_wakes_the_sleeper() {
-        let (sender, inbox) = inbox();
+        let (sender, inbox) = inbox(Sleeper::Thread);
         let sleeper = thread::spawn(move || {
             (0..100).map(|_| taken(&inbox, 1, Duration::from_secs(60)).len()).sum::<usize>()
         });

@@ -12,6 +12,7 @@ use holdfast_consensus::Micros;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
+use holdfast_env as env;
 use inbox::{Input, Sender};
 use milestones::Steps;
 use reply::{Outbox, Reply};
@@ -142,7 +143,7 @@ impl Handle {
         let call = ClientCall { call, deadline, reply, called, is_batched: false, permit };
         self.metrics.inbox_depth.fetch_add(1, Ordering::Relaxed);
         self.inbox.send(Input::Call(Box::new(call))).map_err(|_| Refusal::Stopping)?;
-        Ok(match tokio::time::timeout(within.saturating_add(GRACE), outcome).await {
+        Ok(match env::timeout(within.saturating_add(GRACE), outcome).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Outcome::Unknown(Refusal::Stopping),
             Err(_) => Outcome::Unknown(Refusal::Deadline),
@@ -156,7 +157,7 @@ impl Handle {
         let total = total.expect("a frame is far smaller");
         let longest = calls.iter().map(|call| call.within).max().unwrap_or_default();
         let room = Arc::clone(&self.batches).acquire_many_owned(total);
-        let Ok(Ok(mut room)) = tokio::time::timeout(longest, room).await else {
+        let Ok(Ok(mut room)) = env::timeout(longest, room).await else {
             self.metrics.dropped("calls_full");
             let busy = || Outcome::NotCommitted(Refusal::Busy);
             return calls.iter().for_each(|call| outbox.tell(call.number, busy()));

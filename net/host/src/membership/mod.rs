@@ -16,6 +16,7 @@ use holdfast_consensus::duty::membership::{
     Attempt, MembershipBlocker, MembershipOutcome, MembershipRequest, PendingRequests, Progress,
     Removal,
 };
+use holdfast_env as env;
 use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
@@ -33,7 +34,7 @@ impl HostCore {
         request: MembershipRequest,
         within: Duration,
     ) -> (MembershipOutcome, Option<String>) {
-        let until = Instant::now() + within;
+        let until = clock::instant() + within;
         let mut progress = self.pending().resume(&request, clock::now());
         loop {
             let (outcome, detail) =
@@ -46,10 +47,10 @@ impl HostCore {
                 return (outcome, None);
             }
             self.pending().save(&request, progress, clock::now());
-            if Instant::now() + RETRY_EVERY >= until {
+            if clock::instant() + RETRY_EVERY >= until {
                 return (outcome, detail);
             }
-            tokio::time::sleep(RETRY_EVERY).await;
+            env::sleep(RETRY_EVERY).await;
         }
     }
 
@@ -127,7 +128,7 @@ impl HostCore {
         let name = from.name_of(*member);
         // This comes first, because the verdict of the groups must be fresh when the removal starts.
         if let Some(registry) = self.registry()
-            && tokio::time::timeout(GROUPS_GRACE, registry.removing(*member, &name)).await.is_err()
+            && env::timeout(GROUPS_GRACE, registry.removing(*member, &name)).await.is_err()
         {
             tracing::debug!("the removal of {name} was not recorded in time");
         }
@@ -137,7 +138,7 @@ impl HostCore {
         let has_turn = self.pending().take_turn(request, progress, clock::now());
         let is_lost = request.removes_lost_member();
         let departure = Departure { voter: *member, next: to, is_lost, has_turn };
-        let prepared = tokio::time::timeout_at(until.into(), departure.prepare(self, until)).await;
+        let prepared = env::timeout_at(until, departure.prepare(self, until)).await;
         prepared.unwrap_or_else(|_| Err(format!("no quorum confirmed in time that {name} can go")))
     }
 

@@ -7,7 +7,7 @@
 use super::fault::PeerFault;
 use super::remote::Peer;
 use super::session::{self, Met, Standing};
-use super::socket::{TAKEN_WITHIN, prepare};
+use super::socket::{self, Socket, TAKEN_WITHIN};
 use super::twins::Process;
 use super::{PeerEvent, Shared, has_cluster};
 use crate::clock;
@@ -18,16 +18,16 @@ use holdfast_consensus::handshake::{Hello, speaks};
 use holdfast_consensus::message::{Message, SendLane};
 use holdfast_consensus::wire::{Frame, FrameKind, put_frame};
 use holdfast_consensus::{ClusterId, MemberId, Micros};
+use holdfast_env as env;
+use holdfast_env::timeout;
+use holdfast_env::{Connection, Reader, Writer};
 use holdfast_socket::address::HostPort;
-use holdfast_socket::stream::{ReadHalf, Stream, WriteHalf};
 use holdfast_socket::tls::Side;
 use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 /// A host that answers, and refuses, is asked more seldom: its process dials when it starts.
@@ -110,7 +110,8 @@ pub(super) async fn dial_loop(shared: Arc<Shared>, peer: Arc<Peer>, lane: SendLa
             }
         }
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
+            biased;
+            () = env::sleep(pause) => {}
             () = peer.nudge(lane).notified() => {}
             changed = generation.changed() => if changed.is_err() { return },
         }
@@ -125,7 +126,11 @@ fn longest(shared: &Shared, fault: &PeerFault) -> Duration {
 
 /// Connects to one of the addresses behind a name: each has its own time, since one that is dead must not
 /// use up that of the others.
-async fn connect(shared: &Shared, peer: &Peer, way: Way<'_>) -> Result<TcpStream, PeerFault> {
+async fn connect(
+    shared: &Shared,
+    peer: &Peer,
+    way: Way<'_>,
+) -> Result<(Socket, SocketAddr), PeerFault> {
     let within = shared.setup.pace.connect;
     let mut fault = PeerFault::NoAddress;
     let addresses = match way.at {
@@ -133,11 +138,8 @@ async fn connect(shared: &Shared, peer: &Peer, way: Way<'_>) -> Result<TcpStream
         None => peer.names.resolve(way.address, within).await?,
     };
     for address in addresses {
-        match timeout(within, TcpStream::connect(address)).await {
-            Ok(Ok(stream)) => {
-                prepare(&stream)?;
-                return Ok(stream);
-            }
+        match timeout(within, Socket::connect(address)).await {
+            Ok(Ok(stream)) => return Ok((stream, address)),
             Ok(Err(e)) => fault = e.into(),
             Err(_) => fault = too_late(within),
         }
@@ -159,7 +161,7 @@ pub(super) async fn open(
     peer: &Peer,
     way: Way<'_>,
     lane: SendLane,
-) -> Result<(Stream, SocketAddr, Met), PeerFault> {
+) -> Result<(Connection, SocketAddr, Met), PeerFault> {
     open_as(shared, peer, way, lane, None).await
 }
 
@@ -170,14 +172,13 @@ pub(super) async fn open_as(
     way: Way<'_>,
     lane: SendLane,
     cluster: Option<ClusterId>,
-) -> Result<(Stream, SocketAddr, Met), PeerFault> {
+) -> Result<(Connection, SocketAddr, Met), PeerFault> {
     loop {
         let mut papers = shared.papers();
         papers.me.cluster = cluster.unwrap_or(papers.me.cluster);
         papers.me.protocol = peer.protocol();
         let protocol = papers.me.protocol;
-        let stream = connect(shared, peer, way).await?;
-        let source = stream.peer_addr()?;
+        let (stream, source) = connect(shared, peer, way).await?;
         let handshake = async {
             let mut stream = protect(shared, peer, way, stream).await?;
             let met = session::dialer(&mut stream, papers, lane.into()).await;
@@ -214,7 +215,7 @@ pub(super) async fn reach(
     peer: &Peer,
     address: &str,
     lane: SendLane,
-) -> Result<(Stream, SocketAddr, Met), PeerFault> {
+) -> Result<(Connection, SocketAddr, Met), PeerFault> {
     let (stream, source, met) = open(shared, peer, Way { address, at: None }, lane).await?;
     if met.standing == Standing::Admitted
         && let Some(refusal) = shared.twin_of(Process::of(&met.peer, &met.said), Some(source)).await
@@ -229,24 +230,27 @@ async fn protect(
     shared: &Shared,
     peer: &Peer,
     way: Way<'_>,
-    stream: TcpStream,
-) -> Result<Stream, PeerFault> {
+    stream: Socket,
+) -> Result<Connection, PeerFault> {
     let security = shared.setup.security.as_ref().filter(|security| security.plan().peers());
-    let Some(security) = security else { return Ok(Stream::Plain(stream)) };
+    let (security, stream) = match (security, stream) {
+        (Some(security), Socket::Tcp(stream)) => (security, stream),
+        (_, stream) => return Ok(stream.plain()),
+    };
     let host = HostPort::parse(way.address).map_or_else(|_| way.address.to_owned(), |at| at.host);
     let subject = format!("{} (TLS)", peer.name);
     match security.dial_peer(&host, &peer.name, stream).await {
         Ok(stream) => {
             shared.said.over(&subject);
-            Ok(stream)
+            Ok(socket::connection(stream))
         }
         Err(e) if security.may_be_plain(&e) => {
-            let stream = connect(shared, peer, way).await?;
+            let (stream, _) = connect(shared, peer, way).await?;
             let text = format!("peer {} speaks no TLS yet: using plaintext", peer.name);
             if shared.said.is_news(&subject, &text) {
                 tracing::warn!(peer = %peer.name, "{text}");
             }
-            Ok(Stream::Plain(stream))
+            Ok(stream.plain())
         }
         Err(e) => Err(e.into()),
     }
@@ -280,10 +284,11 @@ async fn connection(
     shared.note_build(hello);
     let mut link = shared.processes.link(&met, Some(source));
     let _presence = shared.arrived(&met);
-    let (reading, writing) = stream.into_split();
+    let (reading, writing) = stream.into_inner();
     match met.standing {
         Standing::Waiting => {
             tokio::select! {
+                biased;
                 () = closed(reading) => {}
                 _ = generation.changed() => {}
                 () = shared.outdated(met.standing, hello.member) => {}
@@ -301,8 +306,9 @@ async fn connection(
             drop(peer.outbox(lane).set_up(true));
             peer.guests(lane).set_up(met.said.understands.knows_groups());
             tracing::debug!(peer = %hello.name, ?lane, "connected");
-            let since = Instant::now();
+            let since = clock::instant();
             tokio::select! {
+                biased;
                 () = closed(reading) => {}
                 _ = generation.changed() => {}
                 _ = wanted.wait_for(|wanted| !*wanted) => {}
@@ -317,7 +323,7 @@ async fn connection(
                     Err(fault) => shared.complain(&peer.name, &fault),
                 },
             }
-            End::WasUp(hello.member, since.elapsed())
+            End::WasUp(hello.member, clock::since(since))
         }
     }
 }
@@ -341,7 +347,7 @@ fn route(shared: &Shared, peer: &Arc<Peer>, member: MemberId) {
 }
 
 /// Returns when the peer closes. The listener sends nothing after its verdict.
-async fn closed(mut reading: ReadHalf) {
+async fn closed(mut reading: Reader) {
     let mut byte = [0; 1];
     match reading.read(&mut byte).await {
         Ok(0) | Err(_) => {}
@@ -359,7 +365,7 @@ const fn wants_answer(message: &Message) -> bool {
 async fn silence(peer: &Peer, asked: Option<Micros>, patience: Duration) {
     if let Some(asked) = asked {
         let since = Duration::from_micros(clock::now().saturating_sub(asked));
-        tokio::time::sleep(patience.saturating_sub(since)).await;
+        env::sleep(patience.saturating_sub(since)).await;
         if peer.heard() < Some(asked) {
             return;
         }
@@ -376,25 +382,33 @@ async fn pump(
     shared: &Shared,
     peer: &Peer,
     lane: SendLane,
-    mut writing: WriteHalf,
+    mut writing: Writer,
     met: &Met,
 ) -> Result<(), PeerFault> {
     let frame = frame_to(&met.me, &met.peer);
     let patience = shared.setup.pace.silent;
     // When it was asked first of all that it has not answered.
     let mut asked: Option<Micros> = None;
+    let mut others_first = false;
     loop {
         let mut others = BytesMut::new();
+        // Group 0 and the other groups take turns at being polled first, so that neither can starve.
+        others_first = !others_first;
         let messages = tokio::select! {
-            messages = peer.outbox(lane).take(COALESCE) => messages,
-            share = peer.guests(lane).take() => {
-                others = share.encode(shared, &met.said.understands);
-                Vec::new()
-            }
+            biased;
             () = peer.outgrows(met.me.protocol) => return Ok(()),
             () = silence(peer, asked, patience) => {
                 peer.silences.send_modify(|silences| *silences += 1);
                 return Err(PeerFault::Silent(millis(patience)));
+            }
+            share = peer.guests(lane).take(), if others_first => {
+                others = share.encode(shared, &met.said.understands);
+                Vec::new()
+            }
+            messages = peer.outbox(lane).take(COALESCE) => messages,
+            share = peer.guests(lane).take(), if !others_first => {
+                others = share.encode(shared, &met.said.understands);
+                Vec::new()
             }
         };
         let heard = peer.heard();

@@ -12,11 +12,11 @@ use holdfast_consensus::message::{Message, SendLane};
 use holdfast_consensus::testimony::{PeerRecord, PeerRecords};
 use holdfast_consensus::wire::Introduction;
 use holdfast_consensus::{MemberId, Membership};
+use holdfast_env as env;
+use holdfast_env::timeout;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::task::JoinSet;
-use tokio::time::timeout;
 
 #[derive(Default)]
 struct Kept {
@@ -109,7 +109,7 @@ async fn ask(shared: Arc<Shared>, peer: Arc<Peer>) -> Vec<(u64, PeerRecord)> {
                 return met.said.in_groups;
             }
         }
-        tokio::time::sleep(shared.setup.pace.retry).await;
+        env::sleep(shared.setup.pace.retry).await;
     }
 }
 
@@ -117,12 +117,12 @@ impl Peers {
     /// What is remembered of a member on this node: here, and by every peer that answers in time.
     pub(crate) async fn ask_about(&self, place: Place, within: Duration) -> Vec<PeerRecord> {
         let Place { group, member, .. } = place;
-        let mut asked = JoinSet::new();
+        let mut asked = Vec::new();
         for peer in self.shared.peers().into_iter().filter(|peer| *peer.wanted.borrow()) {
-            asked.spawn(timeout(within, ask(Arc::clone(&self.shared), peer)));
+            asked.push(env::spawn(timeout(within, ask(Arc::clone(&self.shared), peer))));
         }
         // Who is away is heard when it comes.
-        let answers: Vec<_> = asked.join_all().await.into_iter().flatten().flatten().collect();
+        let answers: Vec<_> = env::join_all(asked).await.into_iter().flatten().flatten().collect();
         about((group, member), &answers).chain(self.shared.in_groups.of(group, member)).collect()
     }
 

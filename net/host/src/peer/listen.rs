@@ -5,20 +5,20 @@ use super::envelope::WireLane;
 use super::fault::PeerFault;
 use super::frames::read_message_frame;
 use super::session::{self, Met, Standing};
-use super::socket::prepare;
+use super::socket::{self, Listener, Socket};
 use super::{PeerEvent, Shared};
 use crate::tls::{HANDSHAKE, NoTls};
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::SendLane;
 use holdfast_consensus::wire::{Frame, FrameError, decode_message};
-use holdfast_socket::stream::Stream;
+use holdfast_env as env;
+use holdfast_env::Connection;
+use holdfast_env::timeout;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
 
 /// Handshakes that may be under way at once: strangers hold no more memory than these.
 const HANDSHAKES_MAX: usize = 64;
@@ -28,37 +28,39 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(3);
 const READ_BUFFER: usize = 64 << 10;
 
 /// Accepts until nobody takes what comes.
-pub(super) async fn accept_loop(shared: Arc<Shared>, listener: TcpListener) {
+pub(super) async fn accept_loop(shared: Arc<Shared>, listener: Listener) {
     const SUBJECT: &str = "the peer listener";
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     let mut deaf = shared.deaf.subscribe();
     loop {
         let Ok(place) = Arc::clone(&handshakes).acquire_owned().await else { return };
         let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
+            biased;
             _ = deaf.wait_for(|deaf| *deaf) => return,
+            accepted = listener.accept() => accepted,
         };
         match accepted {
             Ok((stream, from)) => {
-                tokio::spawn(serve(Arc::clone(&shared), stream, from.ip(), place));
+                env::spawn(serve(Arc::clone(&shared), stream, from.ip(), place));
             }
             Err(e) => {
                 // Out of file descriptors, for example: others may free some.
                 if shared.said.is_due(SUBJECT, &e.to_string()) {
                     tracing::warn!("{SUBJECT} cannot accept: {e}");
                 }
-                tokio::time::sleep(Duration::from_millis(100)).await;
+                env::sleep(Duration::from_millis(100)).await;
             }
         }
     }
 }
 
-async fn serve(shared: Arc<Shared>, stream: TcpStream, from: IpAddr, place: OwnedSemaphorePermit) {
+async fn serve(shared: Arc<Shared>, stream: Socket, from: IpAddr, place: OwnedSemaphorePermit) {
     let mut subject = from.to_string();
     let mut deaf = shared.deaf.subscribe();
     let end = tokio::select! {
-        end = connection(&shared, stream, from, place, &mut subject) => end,
+        biased;
         _ = deaf.wait_for(|deaf| *deaf) => return,
+        end = connection(&shared, stream, from, place, &mut subject) => end,
     };
     if let Err(fault) = end
         && fault.reason().is_some()
@@ -69,18 +71,20 @@ async fn serve(shared: Arc<Shared>, stream: TcpStream, from: IpAddr, place: Owne
 
 async fn connection(
     shared: &Arc<Shared>,
-    stream: TcpStream,
+    stream: Socket,
     from: IpAddr,
     place: OwnedSemaphorePermit,
     subject: &mut String,
 ) -> Result<(), PeerFault> {
-    prepare(&stream)?;
+    let stream = stream.prepared()?;
     let mut generation = shared.generation.subscribe();
     let token = shared.setup.token.as_ref();
     let handshake = async {
-        let mut stream = match &shared.setup.security {
-            Some(security) => security.enter_peer(stream).await?,
-            None => Stream::Plain(stream),
+        let mut stream = match (&shared.setup.security, stream) {
+            (Some(security), Socket::Tcp(stream)) => {
+                socket::connection(security.enter_peer(stream).await?)
+            }
+            (_, stream) => stream.plain(),
         };
         let met = session::listener(
             &mut stream,
@@ -121,13 +125,14 @@ async fn connection(
         }
     };
     tokio::select! {
+        biased;
+        _ = generation.changed() => Ok(()),
+        () = link.displaced() => Ok(()),
+        () = shared.outdated(standing, hello.member) => Ok(()),
         end = messages => match end {
             Err(PeerFault::Closed) => Ok(()),
             other => other,
         },
-        _ = generation.changed() => Ok(()),
-        () = link.displaced() => Ok(()),
-        () = shared.outdated(standing, hello.member) => Ok(()),
     }
 }
 
@@ -144,7 +149,7 @@ fn named(fault: PeerFault) -> PeerFault {
 }
 
 /// A waiting dialler sends nothing: the next byte is the end or a fault.
-async fn wait_for_close(stream: &mut Stream) -> Result<(), PeerFault> {
+async fn wait_for_close(stream: &mut Connection) -> Result<(), PeerFault> {
     match stream.read_u8().await {
         Ok(_) => Err(PeerFault::Unexpected("silence before admission")),
         Err(_) => Ok(()),
@@ -153,7 +158,7 @@ async fn wait_for_close(stream: &mut Stream) -> Result<(), PeerFault> {
 
 async fn read_messages(
     shared: &Shared,
-    stream: Stream,
+    stream: Connection,
     me: &Hello,
     peer: &Hello,
     lane: WireLane,

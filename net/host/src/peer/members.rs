@@ -3,6 +3,7 @@
 
 use super::session::{Met, Standing};
 use super::{PEERS_MAX, PeerAddress, Shared, dial, has_cluster};
+use crate::clock;
 use crate::peer::address::Addresses;
 use crate::peer::remote::Peer;
 use crate::vital::vital;
@@ -11,10 +12,11 @@ use holdfast_consensus::duty::membership::KnownPeer;
 use holdfast_consensus::handshake::{Hello, HelloRefusal, PROTOCOL_VERSION, is_out};
 use holdfast_consensus::message::SendLane;
 use holdfast_consensus::{Index, MemberId, Membership};
+use holdfast_env as env;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How soon it shows that somebody else leads.
 const HANDOVER_LOOK: Duration = Duration::from_millis(5);
@@ -182,9 +184,9 @@ impl Shared {
             let names = &me.membership.names;
             let is_out = configured.committed && !names.is_empty() && !names.contains_key(&member);
             if standing == Standing::Waiting || is_out {
-                let until = Instant::now() + self.setup.pace.silent;
-                while self.may_hand_over(standing, member) && Instant::now() < until {
-                    tokio::time::sleep(HANDOVER_LOOK).await;
+                let until = clock::instant() + self.setup.pace.silent;
+                while self.may_hand_over(standing, member) && clock::instant() < until {
+                    env::sleep(HANDOVER_LOOK).await;
                 }
                 return;
             }
@@ -221,6 +223,7 @@ impl Shared {
             let mut closed = self.closed.subscribe();
             vital("connection to a peer", async move {
                 tokio::select! {
+                    biased;
                     () = dialing => {}
                     _ = closed.wait_for(|closed| *closed) => {}
                 }
@@ -252,8 +255,9 @@ impl Shared {
     /// answers of those to whom it hands over.
     pub(super) fn part_with(self: &Arc<Self>, peer: Arc<Peer>) {
         let shared = Arc::clone(self);
-        self.runtime.spawn(async move {
-            tokio::time::sleep(shared.setup.pace.silent).await;
+        let _entered = self.runtime.enter();
+        env::spawn(async move {
+            env::sleep(shared.setup.pace.silent).await;
             let members = shared.me().membership.names;
             if !members.values().any(|name| *name == peer.name) {
                 peer.wanted.send_if_modified(|wanted| std::mem::replace(wanted, false));

@@ -37,6 +37,8 @@ pub(crate) use members::tests::acquaintance;
 /// The former name of [`KnownPeer`].
 #[deprecated(note = "renamed to `KnownPeer`")]
 pub type Acquaintance = KnownPeer;
+#[doc(hidden)]
+pub use socket::Listener;
 pub use table::Seen;
 
 use crate::clock;
@@ -52,6 +54,7 @@ use holdfast_consensus::message::{Message, SendLane};
 use holdfast_consensus::testimony::{PeerRecord, PeerRecords, acknowledged};
 use holdfast_consensus::wire::Introduction;
 use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership};
+use holdfast_env::Runtime;
 use members::Acquaintances;
 use pace::Pace;
 use queue::Pushed;
@@ -63,7 +66,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use table::Table;
 use tokio::net::TcpListener;
-use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 /// Most peers. A member without a configuration dials back whoever belongs to its cluster.
@@ -161,7 +163,7 @@ struct Shared {
     deliver: Deliver,
     metrics: Arc<Metrics>,
     said: Said,
-    runtime: Handle,
+    runtime: Runtime,
 }
 
 impl Shared {
@@ -320,13 +322,17 @@ impl Peers {
             deliver,
             metrics,
             said: Said::default(),
-            runtime: Handle::current(),
+            runtime: Runtime::current(),
         };
         Self { shared: Arc::new(shared) }
     }
 
     /// Listens and dials from now on.
     pub fn begin(&self, listener: TcpListener) {
+        self.begin_on(listener.into());
+    }
+
+    pub(crate) fn begin_on(&self, listener: Listener) {
         let shared = &self.shared;
         let entered = shared.runtime.enter();
         vital("peer listener", listen::accept_loop(Arc::clone(shared), listener));

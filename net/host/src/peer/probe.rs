@@ -8,8 +8,8 @@ use super::{PeerAddress, Peers, Shared};
 use holdfast_consensus::ClusterId;
 use holdfast_consensus::handshake::HelloRefusal;
 use holdfast_consensus::message::SendLane;
+use holdfast_env as env;
 use std::sync::Arc;
-use tokio::task::JoinSet;
 
 /// A peer that times out may be starting, so it is tried this often.
 const ATTEMPTS: usize = 3;
@@ -18,15 +18,14 @@ impl Peers {
     /// Connects once to each other node in `initial_members`, member or not, and returns why it was rejected.
     ///
     /// A rejection names the peer's recovery epoch only if the cluster ids match, so this node presents the id
-    /// `cluster`. It presents its own epoch, so no peer admits it. Blocks: do not call it on a thread of the runtime.
+    /// `cluster`. It presents its own epoch, so no peer admits it.
     #[doc(hidden)]
-    pub fn probe_listed(&self, cluster: ClusterId) -> Vec<HelloRefusal> {
+    pub async fn probe_listed(&self, cluster: ClusterId) -> Vec<HelloRefusal> {
         let me = self.me().name;
-        self.shared.runtime.block_on(async {
-            let others = self.shared.setup.listed.iter().filter(|at| at.name != me);
-            let probes = others.map(|at| probe(Arc::clone(&self.shared), at.clone(), cluster));
-            probes.collect::<JoinSet<_>>().join_all().await.into_iter().flatten().collect()
-        })
+        let others = self.shared.setup.listed.iter().filter(|at| at.name != me);
+        let probes =
+            others.map(|at| env::spawn(probe(Arc::clone(&self.shared), at.clone(), cluster)));
+        env::join_all(probes.collect()).await.into_iter().flatten().collect()
     }
 }
 

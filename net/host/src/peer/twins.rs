@@ -14,11 +14,11 @@ use holdfast_consensus::MemberId;
 use holdfast_consensus::handshake::{Hello, HelloRefusal};
 use holdfast_consensus::message::SendLane;
 use holdfast_consensus::wire::Introduction;
+use holdfast_env::timeout;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
-use tokio::time::timeout;
 
 /// What collides, as the refusal says it. Older builds could not read a refusal of a kind of its own.
 const RUNS: &str = "running member's id";

@@ -8,52 +8,38 @@ use crate::handle::inbox::{Input, Sender};
 use crate::metrics::Metrics;
 use holdfast_consensus::job::{Done, Job};
 use holdfast_consensus::traits::StateMachine;
+use holdfast_env::Lane;
 use std::any::Any;
 use std::convert::Infallible;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, Mutex};
+use tokio::sync::mpsc;
 
 /// Threads for the side lanes, so that one slow disk read does not delay the next segment.
 const SIDE_THREADS: usize = 3;
 
-type Task = Box<dyn FnOnce() + Send>;
-
-/// Where jobs run.
-pub(crate) enum Workers {
-    /// Dedicated threads for the log, the state machine and the side lanes. Group 0 has these, so that it never waits
-    /// for the pool.
-    Threads([mpsc::Sender<Task>; 3]),
-    /// The blocking pool of a runtime. An idle group then needs no thread.
-    Pool(tokio::runtime::Handle),
+/// Where the jobs of a replica run.
+pub(crate) struct Workers {
+    log: Lane,
+    apply: Lane,
+    side: Lane,
 }
 
 impl Workers {
-    /// Starts dedicated threads. They end when this value is dropped.
-    pub(crate) fn threads() -> io::Result<Self> {
-        let side = threads("holdfast-side", SIDE_THREADS)?;
-        Ok(Self::Threads([threads("holdfast-log", 1)?, threads("holdfast-apply", 1)?, side]))
+    /// Dedicated threads. Group 0 has these, so that it never waits for the pool.
+    pub(crate) fn dedicated() -> io::Result<Self> {
+        Ok(Self {
+            log: Lane::dedicated("holdfast-log", 1)?,
+            apply: Lane::dedicated("holdfast-apply", 1)?,
+            side: Lane::dedicated("holdfast-side", SIDE_THREADS)?,
+        })
     }
 
-    fn run(&self, queue: usize, task: Task) {
-        match self {
-            Self::Threads(queues) => queues[queue].send(task).expect("workers outlive the loop"),
-            Self::Pool(runtime) => drop(runtime.spawn_blocking(task)),
-        }
+    /// The blocking pool of the runtime. An idle group then needs no thread.
+    pub(crate) const fn pooled() -> Self {
+        Self { log: Lane::pooled(), apply: Lane::pooled(), side: Lane::pooled() }
     }
-}
-
-fn threads(name: &str, count: usize) -> io::Result<mpsc::Sender<Task>> {
-    let (sender, tasks) = mpsc::channel::<Task>();
-    let tasks = Arc::new(Mutex::new(tasks));
-    for number in 0..count {
-        let name = if count == 1 { name.to_owned() } else { format!("{name}-{number}") };
-        let tasks = Arc::clone(&tasks);
-        let next = move || tasks.lock().unwrap_or_else(PoisonError::into_inner).recv().ok();
-        let work = move || std::iter::from_fn(next).for_each(|task| task());
-        std::thread::Builder::new().name(name).spawn(work)?;
-    }
-    Ok(sender)
 }
 
 /// The reason to stop after a panic.
@@ -71,7 +57,7 @@ pub(crate) struct Lanes<M> {
     inbox: Sender,
     metrics: Arc<Metrics>,
     /// Each outstanding job holds a clone, so `idle` disconnects when the last one has ended.
-    busy: mpsc::Sender<Infallible>,
+    busy: Option<mpsc::Sender<Infallible>>,
     idle: mpsc::Receiver<Infallible>,
 }
 
@@ -83,8 +69,8 @@ impl<M: StateMachine> Lanes<M> {
         metrics: Arc<Metrics>,
     ) -> Self {
         let (log, machine) = (Arc::new(Mutex::new(log)), Arc::new(Mutex::new(machine)));
-        let (busy, idle) = mpsc::channel();
-        Self { log, machine, workers, inbox, metrics, busy, idle }
+        let (busy, idle) = mpsc::channel(1);
+        Self { log, machine, workers, inbox, metrics, busy: Some(busy), idle }
     }
 
     /// Starts a job. Its result arrives in the inbox.
@@ -93,49 +79,57 @@ impl<M: StateMachine> Lanes<M> {
         match job {
             Job::Log(job) => {
                 let log = Arc::clone(&self.log);
-                self.spawn(0, job.kind(), move || {
+                self.spawn(&self.workers.log, job.kind(), move || {
                     Done::Log(job.run(&mut log.lock().expect(UNPOISONED)))
                 });
             }
             Job::Apply(job) => {
                 let machine = Arc::clone(&self.machine);
-                self.spawn(1, job.kind(), move || {
+                self.spawn(&self.workers.apply, job.kind(), move || {
                     Done::Apply(job.run(&mut machine.lock().expect(UNPOISONED)))
                 });
             }
-            Job::Side(lane, job) => self.spawn(2, job.kind(), move || Done::Side(lane, job.run())),
+            Job::Side(lane, job) => {
+                self.spawn(&self.workers.side, job.kind(), move || Done::Side(lane, job.run()))
+            }
         }
     }
 
     fn spawn(
         &self,
-        queue: usize,
+        lane: &Lane,
         kind: &'static str,
         job: impl FnOnce() -> Done<RealLog, M> + Send + 'static,
     ) {
         let (inbox, metrics, busy) =
             (self.inbox.clone(), Arc::clone(&self.metrics), self.busy.clone());
-        let task = move || {
+        let job = move || {
             let begun = clock::now();
             let input = match catch_unwind(AssertUnwindSafe(job)) {
                 Ok(done) => Input::Done(Box::new(done)),
                 Err(payload) => Input::Fail(panicked(&format!("the {kind} job"), &*payload)),
             };
             metrics.job(kind, clock::now().saturating_sub(begun));
+            input
+        };
+        let report = move |input| {
             if inbox.send(input).is_err() {
                 // The next start finds whatever the job made durable.
                 tracing::debug!("a job ended after the event loop");
             }
             drop(busy);
         };
-        self.workers.run(queue, Box::new(task));
+        lane.run(kind, job, report);
     }
 
-    /// Blocks until the outstanding jobs have ended. Returns `None` if one of them panicked while it used the log or
-    /// the state machine.
-    pub(super) fn join(self) -> Option<(RealLog, M)> {
-        drop((self.busy, self.workers));
-        let Err(mpsc::RecvError) = self.idle.recv();
+    /// Waits until the outstanding jobs have ended.
+    pub(super) async fn join(&mut self) {
+        self.busy = None;
+        let None = self.idle.recv().await;
+    }
+
+    /// Returns `None` if a job panicked while it used the log or the state machine. Call it after [`Lanes::join`].
+    pub(super) fn into_storage(self) -> Option<(RealLog, M)> {
         let log = Arc::into_inner(self.log)?.into_inner().ok()?;
         Some((log, Arc::into_inner(self.machine)?.into_inner().ok()?))
     }

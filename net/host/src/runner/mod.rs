@@ -9,6 +9,7 @@ pub(crate) mod link;
 mod observe;
 mod reconfigure;
 mod scrub;
+mod simulated;
 mod stop;
 
 pub use stop::Stopped;
@@ -29,6 +30,8 @@ use holdfast_consensus::message::{Message, Outcome};
 use holdfast_consensus::replica::Replica;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{Membership, Micros, Ticket};
+use holdfast_env as env;
+use holdfast_env::Task;
 use holdfast_log::{Log, RealDisk};
 use lanes::{Lanes, Workers, panicked};
 use link::{Link, bounce};
@@ -38,7 +41,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::task::JoinHandle;
 
 /// A log on real files.
 pub type RealLog = Log<RealDisk>;
@@ -73,7 +75,7 @@ pub(crate) struct Runner<M: StateMachine> {
     lanes: Lanes<M>,
     link: Link,
     handle: Handle,
-    scrubber: JoinHandle<()>,
+    scrubber: Task<()>,
     waiting: BTreeMap<Ticket, Waiting>,
     milestones: Milestones,
     next_ticket: Ticket,
@@ -107,7 +109,7 @@ impl<M: StateMachine> Runner<M> {
         // The boot number makes tickets unique across restarts, so a late response cannot match a new call.
         let next_ticket = Ticket((log.recovered().boot << 40) + 1);
         let scrubber =
-            tokio::spawn(scrub::run(log.reader().scrub(), Arc::clone(&link.host), handle.clone()));
+            env::spawn(scrub::run(log.reader().scrub(), Arc::clone(&link.host), handle.clone()));
         let lanes =
             Lanes::new((log, machine), workers, handle.inbox.clone(), Arc::clone(&handle.metrics));
         let mut runner = Self {
@@ -144,21 +146,11 @@ impl<M: StateMachine> Runner<M> {
         runner
     }
 
-    /// Runs on this thread until the replica stops.
-    pub(crate) fn run(mut self, inbox: Inbox) -> Stopped<M> {
+    /// Runs until the replica stops.
+    pub(crate) async fn run(mut self, inbox: Inbox) -> Stopped<M> {
         let mut inputs = Vec::new();
         while let Some(nap) = self.turn(&mut inputs) {
-            inbox.take(&mut inputs, CALLS, nap);
-        }
-        self.finish(inbox)
-    }
-
-    /// Runs as a task until the replica stops.
-    pub(crate) async fn run_async(mut self, inbox: Inbox) -> Stopped<M> {
-        let mut inputs = Vec::new();
-        while let Some(nap) = self.turn(&mut inputs) {
-            inbox.wait(nap).await;
-            inbox.take(&mut inputs, CALLS, Duration::ZERO);
+            inbox.take(&mut inputs, CALLS, nap).await;
         }
         self.finish(inbox)
     }
@@ -268,6 +260,7 @@ impl<M: StateMachine> Runner<M> {
             self.publish_at.get_or_insert(self.now + PUBLISH_WITHIN);
         }
         for effect in effects.drain(..) {
+            simulated::report(self.link.group, &effect);
             match effect {
                 ReplicaEffect::Send { to, message, lane } => {
                     if matches!(message, Message::Forward { .. }) {

@@ -10,6 +10,7 @@ use crate::host_core::HostCore;
 use crate::metrics::Metrics;
 use holdfast_consensus::Membership;
 use holdfast_consensus::fault::LogFault;
+use holdfast_env as env;
 use holdfast_log::{Finding, RealDisk, Scrub};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -28,9 +29,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(10);
 pub(super) async fn run(mut scrub: Scrub<RealDisk>, host: Arc<HostCore>, group: Handle) {
     let Some(mut pace) = Pace::of(&host) else { return };
     let mut pause = FIRST_AFTER;
-    while tokio::time::timeout(pause, group.state.wait_for(Published::is_ending)).await.is_err() {
+    while env::timeout(pause, group.state.wait_for(Published::is_ending)).await.is_err() {
         let members = group.state.get().replica.as_ref().map(|replica| replica.membership.clone());
-        let step = tokio::task::spawn_blocking(move || {
+        let step = env::blocking(move || {
             let found = pace.step(&mut scrub, &members.unwrap_or_default());
             (scrub, pace, found)
         });

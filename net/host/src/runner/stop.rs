@@ -12,10 +12,10 @@ use holdfast_consensus::job::{Call, ReplicaEffect, ReplicaInput};
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{Index, LogId, Ticket};
+use holdfast_env::Task;
 use holdfast_log::RealDisk;
 use holdfast_log::home::hold;
 use std::fmt::Arguments;
-use tokio::task::JoinHandle;
 
 impl<M: StateMachine> Runner<M> {
     pub(super) const fn is_stopping(&self) -> bool {
@@ -127,7 +127,7 @@ impl<M: StateMachine> Runner<M> {
 /// A replica whose loop has ended. Its storage is still open.
 pub struct Stopped<M> {
     lanes: Lanes<M>,
-    scrubber: Option<JoinHandle<()>>,
+    scrubber: Option<Task<()>>,
     /// `None` after a graceful stop.
     reason: Option<StopReason>,
     rolled_back: Option<String>,
@@ -148,8 +148,9 @@ impl<M: StateMachine> Stopped<M> {
         self.reason.is_none() && self.progress.is_some()
     }
 
-    /// Waits until the scrubber has released the log.
-    pub(crate) async fn join_scrubber(&mut self) {
+    /// Waits until the outstanding jobs and the scrubber have released the storage.
+    pub(crate) async fn join(&mut self) {
+        self.lanes.join().await;
         if let Some(scrubber) = self.scrubber.take()
             && let Err(e) = scrubber.await
         {
@@ -157,12 +158,12 @@ impl<M: StateMachine> Stopped<M> {
         }
     }
 
-    /// Blocks until the outstanding jobs have ended, and closes the storage. Hold the directory's lock until then.
+    /// Closes the storage. Hold the directory's lock until then.
     ///
     /// # Errors
     /// [`HostError::Stopped`] if the replica stopped itself.
     pub fn close(self, disk: &RealDisk) -> Result<(), HostError> {
-        let storage = self.lanes.join();
+        let storage = self.lanes.into_storage();
         if let Some(why) = self.rolled_back {
             hold(disk, &why)?;
         }

@@ -9,14 +9,17 @@ use crate::said::Said;
 use holdfast_consensus::bootstrap::{Forming, Step, first_epoch};
 use holdfast_consensus::duty::probation::LISTEN_ALONE;
 use holdfast_consensus::{ClusterId, Membership};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How often a waiting host updates its list of unreachable peers.
 const UPDATE_EVERY: Duration = Duration::from_secs(1);
 
 impl Startup {
     /// Returns true once the directory belongs to a cluster, and false if the host was asked to stop first.
-    pub(super) fn bootstrap<D: Directory>(&self, directory: &mut D) -> Result<bool, D::Error> {
+    pub(super) async fn bootstrap<D: Directory>(
+        &self,
+        directory: &mut D,
+    ) -> Result<bool, D::Error> {
         let (settings, said) = (&self.host.settings, Said::default());
         let mut forming =
             Forming::new(&settings.name, directory.identity().member, &settings.bootstrap);
@@ -25,9 +28,9 @@ impl Startup {
         // dial its address, so it listens for them before it creates a second cluster there.
         let is_alone = matches!(step, Step::Found { .. });
         let listens_until =
-            Instant::now() + Duration::from_micros(if is_alone { LISTEN_ALONE } else { 0 });
+            clock::instant() + Duration::from_micros(if is_alone { LISTEN_ALONE } else { 0 });
         loop {
-            let listens = listens_until.checked_duration_since(Instant::now());
+            let listens = Some(clock::until(listens_until)).filter(|left| !left.is_zero());
             match step {
                 Step::Found { .. } if listens.is_some() => {}
                 Step::Found { membership } => {
@@ -48,7 +51,7 @@ impl Startup {
                 Step::Refuse(text) => self.report(&said, text, !settings.bootstrap.is_empty()),
                 Step::Stranger(text) => self.report(&said, text, true),
             }
-            step = match self.next_event(listens.unwrap_or(UPDATE_EVERY)) {
+            step = match self.next_event(listens.unwrap_or(UPDATE_EVERY)).await {
                 Some(Event::Hello(hello)) => forming.hello(&hello),
                 Some(Event::Gone(name)) => {
                     forming.gone(&name);

@@ -12,12 +12,12 @@ mod remembered;
 
 use crate::error::HostError;
 use crate::handle::Handle;
-use crate::handle::inbox::{Inbox, Input, inbox};
+use crate::handle::inbox::{Inbox, Input, Sleeper, inbox};
 use crate::handle::state::{Phase, Published};
 use crate::host_core::{HostCore, Settings};
 use crate::metrics::Metrics;
 use crate::peer::pace::Pace;
-use crate::peer::{PeerEvent, Peers, Setup};
+use crate::peer::{Listener, PeerEvent, Peers, Setup};
 use crate::runner::lanes::Workers;
 use crate::runner::link::Link;
 use crate::runner::{Opened, RealLog, Runner, Stopped};
@@ -29,13 +29,13 @@ use holdfast_consensus::replica::Replica;
 use holdfast_consensus::testimony::Past;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership, Recovered, Term};
+use holdfast_env as env;
 use holdfast_log::disk::Watch;
 use holdfast_log::{Identity, RealDisk};
 use std::fmt::Display;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
 /// Bytes of calls to group 0 that may be unanswered.
@@ -85,7 +85,6 @@ pub struct Startup {
     pub disk: RealDisk,
     inbox: Inbox,
     remembered: remembered::Found,
-    runtime: tokio::runtime::Handle,
 }
 
 /// The result of the core thread.
@@ -102,9 +101,10 @@ impl Startup {
     /// Creates the data directory and the transport. Call it inside a tokio runtime.
     pub fn new(settings: Settings) -> Result<Self, HostError> {
         let dir = &settings.data_dir;
-        let disk = RealDisk::create(dir)
+        let disk = env::create_disk(dir)
             .map_err(|error| HostError::Disk { dir: dir.display().to_string(), error })?;
-        let ((sender, inbox), metrics) = (inbox(), Arc::new(Metrics::default()));
+        let sleeper = if env::has_threads() { Sleeper::Thread } else { Sleeper::Task };
+        let ((sender, inbox), metrics) = (inbox(sleeper), Arc::new(Metrics::default()));
         let disk = disk.watched(Arc::clone(&metrics) as Arc<dyn Watch>);
         let (primary, remembered) =
             (Handle::new(sender, Arc::clone(&metrics), CALL_BYTES), remembered::read(dir));
@@ -123,22 +123,23 @@ impl Startup {
             let state = Arc::clone(&host.primary.state);
             vital("certificate reload", async move {
                 tokio::select! {
+                    biased;
                     () = reload => {}
                     _ = state.wait_for(Published::is_ending) => {}
                 }
             });
         }
-        Ok(Self { host, disk, inbox, remembered, runtime: tokio::runtime::Handle::current() })
+        Ok(Self { host, disk, inbox, remembered })
     }
 
     /// Runs `lifecycle` on the core thread. However it ends, the host then publishes that and closes its connections.
     pub fn spawn<E: From<HostError> + Display + Send + 'static>(
         self,
-        lifecycle: impl FnOnce(Self) -> Result<(), E> + Send + 'static,
+        lifecycle: impl AsyncFnOnce(Self) -> Result<(), E> + Send + 'static,
     ) -> Result<Running<E>, HostError> {
         let (host, (sender, result)) = (Arc::clone(&self.host), oneshot::channel());
-        let core = move || {
-            let end = catch_unwind(AssertUnwindSafe(|| lifecycle(self)));
+        let core = move || async move {
+            let end = env::catch_panic(pin!(lifecycle(self))).await;
             let end = end.unwrap_or_else(|_| Err(HostError::Panicked.into()));
             let phase =
                 end.as_ref().map_or_else(|e| Phase::Stopped(e.to_string()), |()| Phase::Stopping);
@@ -149,15 +150,12 @@ impl Startup {
                 tracing::debug!("no task is waiting for the host to stop");
             }
         };
-        std::thread::Builder::new()
-            .name("holdfast-core".into())
-            .spawn(core)
-            .map_err(HostError::Thread)?;
+        env::thread("holdfast-core", core).map_err(HostError::Thread)?;
         Ok(Running(result))
     }
 
     /// Starts to listen and dial as the member that owns the directory.
-    pub fn listen(&self, directory: &mut impl Directory, listener: TcpListener) {
+    pub fn listen(&self, directory: &mut impl Directory, listener: Listener) {
         let HostCore { peers, settings, .. } = &*self.host;
         let (recovered, identity) = (directory.recovered(), directory.identity());
         let bootstraps = identity.cluster == ClusterId::default() && !settings.bootstrap.is_empty();
@@ -170,41 +168,39 @@ impl Startup {
                 recovered.memberships.last().map(|(_, m)| m.clone()).unwrap_or_default();
         });
         self.remembered.recall(peers);
-        peers.begin(listener);
+        peers.begin_on(listener);
     }
 
-    /// Blocks until the replica may start. Returns false if the host was asked to stop first.
-    pub fn admit<D: Directory>(&self, directory: &mut D) -> Result<bool, D::Error> {
+    /// Waits until the replica may start. Returns false if the host was asked to stop first.
+    pub async fn admit<D: Directory>(&self, directory: &mut D) -> Result<bool, D::Error> {
         // A new member has promised nothing, so it cannot have been rolled back.
         if directory.is_formed() {
-            self.check_for_rollback(directory)
+            self.check_for_rollback(directory).await
         } else {
-            self.bootstrap(directory)
+            self.bootstrap(directory).await
         }
     }
 
     /// Runs the replica on this thread until it stops, then stops the additional groups.
-    pub fn run<M: StateMachine>(
+    pub async fn run<M: StateMachine>(
         self,
         mut replica: Replica<RealLog, M>,
         log: RealLog,
         machine: M,
     ) -> Result<Stopped<M>, HostError> {
-        let Self { host, inbox, runtime, .. } = self;
+        let Self { host, inbox, .. } = self;
         replica.allow_lag(host.settings.lag);
         let link =
             Link::primary(Arc::clone(&host), replica.core().member(), Past::of(&log.recovered()));
-        let workers = Workers::threads().map_err(HostError::Thread)?;
-        let runner = {
-            let _entered = runtime.enter();
-            Runner::start(Opened { replica, log, machine }, link, host.primary.clone(), workers)
-        };
-        let mut stopped = runner.run(inbox);
+        let workers = Workers::dedicated().map_err(HostError::Thread)?;
+        let runner =
+            Runner::start(Opened { replica, log, machine }, link, host.primary.clone(), workers);
+        let mut stopped = runner.run(inbox).await;
         // The additional groups hand over their leadership while they can still hear their peers.
         host.groups.stop();
-        runtime.block_on(host.groups.ended());
+        host.groups.ended().await;
         host.peers.hang_up();
-        runtime.block_on(stopped.join_scrubber());
+        stopped.join().await;
         if stopped.is_clean() {
             remembered::at_end(&host);
         }
@@ -212,8 +208,8 @@ impl Startup {
     }
 
     /// Waits for an input. Calls are rejected, and peer messages are dropped because Raft resends what matters.
-    fn next_event(&self, within: Duration) -> Option<Event> {
-        match self.inbox.next(within)? {
+    async fn next_event(&self, within: Duration) -> Option<Event> {
+        match self.inbox.next(within).await? {
             Input::Peer(PeerEvent::Hello(hello)) => return Some(Event::Hello(hello)),
             Input::Peer(PeerEvent::Gone(name)) => return Some(Event::Gone(name)),
             Input::Stop => return Some(Event::Stop),

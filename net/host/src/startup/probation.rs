@@ -9,7 +9,7 @@ use std::time::Duration;
 impl Startup {
     /// Hears the other voters, and fences the member if they remember more than its directory has. Returns false if
     /// the host was asked to stop first.
-    pub(super) fn check_for_rollback<D: Directory>(
+    pub(super) async fn check_for_rollback<D: Directory>(
         &self,
         directory: &mut D,
     ) -> Result<bool, D::Error> {
@@ -18,7 +18,7 @@ impl Startup {
         let probation = Probation::start(clock::now(), me, &directory.recovered(), election, moved);
         let Some(mut probation) = probation else { return Ok(true) };
         while let Some(remaining) = probation.remaining(clock::now()) {
-            match self.next_event(Duration::from_micros(remaining)) {
+            match self.next_event(Duration::from_micros(remaining)).await {
                 Some(Event::Hello(hello)) => probation.heard(hello.member),
                 Some(Event::Stop) => return Ok(false),
                 Some(Event::Gone(_)) | None => {}

@@ -8,6 +8,7 @@
 //! reach the original cluster by surprise. Promises stay valid in a copy, within the cluster and recovery epoch that the
 //! file names.
 
+use crate::clock;
 use crate::handle::state::Phase;
 use crate::host_core::Builds;
 use crate::host_core::HostCore;
@@ -16,13 +17,13 @@ use crate::said::Said;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::testimony::PeerRecord;
 use holdfast_consensus::{LogId, MemberId, Term};
+use holdfast_env as env;
+use holdfast_log::{Disk, DiskFile, whole};
 use std::fmt::Write as _;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::os::unix::fs::MetadataExt;
+use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const FILE: &str = "peers";
 const FRESH: &str = "peers.new";
@@ -115,11 +116,10 @@ impl Found {
 pub(super) fn read(dir: &Path) -> Found {
     let path = dir.join(FILE);
     let read = || -> io::Result<(u64, String)> {
-        let about = fs::metadata(&path)?;
-        if !about.is_file() || about.len() > BYTES_MAX {
-            return Err(io::ErrorKind::InvalidData.into());
-        }
-        Ok((about.ino(), fs::read_to_string(&path)?))
+        let disk = env::open_disk(dir)?;
+        let inode = disk.inode(FILE)?;
+        let bytes = whole::read(&disk, FILE, BYTES_MAX)?.ok_or(io::ErrorKind::NotFound)?;
+        Ok((inode, String::from_utf8(bytes).map_err(io::Error::other)?))
     };
     match read() {
         Ok((inode, text)) => return parse(inode, &text),
@@ -226,13 +226,12 @@ fn render(inode: u64, memory: &Memory) -> String {
 
 /// Replaces the file whole: a crash leaves the old one or the new one.
 fn write(dir: &Path, memory: &Memory) -> io::Result<()> {
-    let fresh = dir.join(FRESH);
-    let mut file = File::create(&fresh)?;
-    let inode = file.metadata()?.ino();
-    file.write_all(render(inode, memory).as_bytes())?;
-    file.sync_all()?;
-    fs::rename(fresh, dir.join(FILE))?;
-    File::open(dir)?.sync_all()
+    let disk = env::open_disk(dir)?;
+    let file = disk.create_private(FRESH)?;
+    file.write_at(0, render(disk.inode(FRESH)?, memory).as_bytes())?;
+    file.sync()?;
+    disk.rename(FRESH, FILE)?;
+    disk.sync_dir("")
 }
 
 /// Writes down what is remembered now, and returns it.
@@ -257,9 +256,9 @@ pub(super) fn at_end(host: &HostCore) {
 pub(super) async fn keep(host: Arc<HostCore>, mut written: Option<Memory>) {
     const SUBJECT: &str = "remembered addresses";
     let said = Said::default();
-    let mut written_at = Instant::now();
+    let mut written_at = clock::instant();
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        env::sleep(LOOK_EVERY).await;
         let published = host.primary.state.get();
         match published.phase {
             Phase::Running => {}
@@ -268,14 +267,14 @@ pub(super) async fn keep(host: Arc<HostCore>, mut written: Option<Memory>) {
         }
         let memory = Memory::of(&host);
         let held = published.replica.as_ref().is_none_or(|replica| replica.held.is_some());
-        let due = written_at.elapsed() >= WRITE_EVERY && written.as_ref() != Some(&memory);
+        let due = clock::since(written_at) >= WRITE_EVERY && written.as_ref() != Some(&memory);
         let is_news = written.as_ref().is_none_or(|written| memory.is_news_to(written));
         if held || !due && !is_news {
             continue;
         }
-        written_at = Instant::now();
+        written_at = clock::instant();
         let keeper = Arc::clone(&host);
-        let done = tokio::task::spawn_blocking(move || write_down(&keeper)).await;
+        let done = env::blocking(move || write_down(&keeper)).await;
         match done {
             Ok(Ok(memory)) => written = Some(memory),
             Ok(Err(e)) if said.is_due(SUBJECT, &e.to_string()) => {
@@ -291,6 +290,7 @@ pub(super) async fn keep(host: Arc<HostCore>, mut written: Option<Memory>) {
 mod tests {
     use super::*;
     use crate::peer::acquaintance;
+    use std::fs;
 
     fn known(port: u16) -> Memory {
         let at = |name: &str| PeerAddress { name: name.into(), address: format!("h:{port}") };

@@ -3,6 +3,7 @@
 //! What was refused has a file of its own, so that nobody can push what was done out of the other one.
 
 use super::token::masked;
+use holdfast_env as env;
 use holdfast_fsm::rules::KV_RESERVED;
 use holdfast_fsm::{Answer, Command};
 use holdfast_host::internal::Said;
@@ -98,7 +99,8 @@ struct Line<'a> {
 pub(super) struct Audit {
     node: String,
     said: Said,
-    lines: SyncSender<(bool, Vec<u8>)>,
+    /// `None` in a simulation, which has no thread to write the files.
+    lines: Option<SyncSender<(bool, Vec<u8>)>>,
 }
 
 impl Audit {
@@ -107,12 +109,16 @@ impl Audit {
         let (done, refused) = (sheet("audit.jsonl"), sheet("refused.jsonl"));
         let (lines, written) = sync_channel(LINES_MAX);
         let write = move || keep(&written, done, refused);
-        std::thread::Builder::new().name("holdfast-audit".to_owned()).spawn(write)?;
+        let lines = env::has_threads().then_some(lines);
+        if lines.is_some() {
+            std::thread::Builder::new().name("holdfast-audit".to_owned()).spawn(write)?;
+        }
         Ok(Self { node: node.to_owned(), said: Said::default(), lines })
     }
 
     /// Writes down what was done, or refused.
     pub(super) fn note(&self, deed: &Deed<'_>) {
+        let Some(lines) = &self.lines else { return };
         let mut at = String::new();
         if SystemTime.format_time(&mut Writer::new(&mut at)).is_err() {
             at.clear();
@@ -124,7 +130,7 @@ impl Audit {
         // Serialised, so that no text of a caller can end a line or begin another one.
         let mut line = serde_json::to_vec(&line).unwrap_or_default();
         line.push(b'\n');
-        if self.lines.try_send((matches!(outcome, "done" | "interrupted"), line)).is_err()
+        if lines.try_send((matches!(outcome, "done" | "interrupted"), line)).is_err()
             && self.said.is_due("audit log", "full")
         {
             tracing::warn!("dropped audit log lines because the disk is too slow");

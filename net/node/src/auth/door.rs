@@ -9,16 +9,17 @@ use super::token;
 use crate::client;
 use crate::config::Config;
 use holdfast_client::tls::{Files, Tls};
+use holdfast_env as env;
 use holdfast_host::peer::is_loopback;
+use holdfast_log::{Disk, whole};
 use serde::{Deserialize, Serialize};
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 const FILE: &str = "access.json";
-const FRESH: &str = "access.json.new";
+/// Far more than the file has.
+const BYTES_MAX: u64 = 1 << 20;
 
 /// Which callers need credentials, from the most open policy to the strictest.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -73,7 +74,8 @@ impl Note {
     /// # Errors
     /// What the system says; or the file is none of ours.
     pub fn read(dir: &Path) -> io::Result<Self> {
-        let text = fs::read(dir.join(FILE))?;
+        let text =
+            whole::read(&env::open_disk(dir)?, FILE, BYTES_MAX)?.ok_or(io::ErrorKind::NotFound)?;
         serde_json::from_slice(&text).map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))
     }
 
@@ -143,19 +145,8 @@ impl Door {
 
     /// Writes the file anew.
     pub fn write(&self) {
-        let write = || -> io::Result<()> {
-            let fresh = self.dir.join(FRESH);
-            // A leftover keeps the rights that it has.
-            match fs::remove_file(&fresh) {
-                Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
-                _ => {}
-            }
-            let mut file =
-                OpenOptions::new().create_new(true).write(true).mode(0o600).open(&fresh)?;
-            file.write_all(&serde_json::to_vec(&self.note)?)?;
-            file.sync_all()?;
-            fs::rename(&fresh, self.dir.join(FILE))
-        };
+        let write =
+            || env::open_disk(&self.dir)?.replace_private(FILE, &serde_json::to_vec(&self.note)?);
         if let Err(e) = write() {
             tracing::warn!(
                 "{}: {e}; commands with `--data-dir` cannot authenticate until this node restarts",
@@ -173,10 +164,9 @@ fn refuses_strangers(config: &Config, tls: bool) -> bool {
 
 /// True if the directory has no Raft state. A replacement node keeps its predecessor's partitions in `data`.
 fn is_empty(dir: &Path) -> bool {
-    let is_unrelated =
-        |entry: fs::DirEntry| ["lost+found", "data"].iter().any(|name| entry.file_name() == *name);
-    match fs::read_dir(dir) {
-        Ok(mut entries) => entries.all(|entry| entry.is_ok_and(is_unrelated)),
+    let is_unrelated = |name: &String| ["lost+found", "data"].contains(&name.as_str());
+    match env::open_disk(dir).and_then(|disk| disk.list("")) {
+        Ok(names) => names.iter().all(is_unrelated),
         Err(e) => e.kind() == io::ErrorKind::NotFound,
     }
 }
@@ -196,6 +186,7 @@ mod tests {
     use super::*;
     use crate::config::Settings;
     use holdfast_host::peer::auth::Token;
+    use std::fs;
     use std::os::unix::fs::PermissionsExt;
 
     fn config(dir: &Path) -> Config {

@@ -182,7 +182,7 @@ impl Auth {
                 let door = self.door();
                 let mut read_at = self.read_at.lock().unwrap_or_else(PoisonError::into_inner);
                 let waits = door.is_new
-                    && read_at.get_or_insert_with(Instant::now).elapsed() < WORD_WITHIN
+                    && clock::since(*read_at.get_or_insert_with(clock::instant)) < WORD_WITHIN
                     && view.applied().map_or(true, |(last, _)| last.index.0 < YOUNG);
                 match door.note.founds || waits {
                     true => Policy::Strangers,

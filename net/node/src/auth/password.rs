@@ -6,6 +6,7 @@
 
 use super::token::seal;
 use argon2::{Argon2, PasswordHasher, PasswordVerifier};
+use holdfast_env as env;
 use std::collections::{BTreeMap, HashSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -113,7 +114,7 @@ impl Passwords {
                 Ok(true)
             }
             _ => {
-                tokio::time::sleep(WRONG_AFTER).await;
+                env::sleep(WRONG_AFTER).await;
                 Ok(false)
             }
         }
@@ -130,7 +131,7 @@ impl Passwords {
             let _place = place;
             work()
         };
-        tokio::task::spawn_blocking(work).await.map_err(|e| Unproved::Failed(e.to_string()))
+        env::blocking(work).await.map_err(|e| Unproved::Failed(e.to_string()))
     }
 }
 

@@ -1,6 +1,7 @@
 //! The groups that the metadata group has on record for this node, whether or not they run.
 
 use crate::node::Node;
+use holdfast_env as env;
 use holdfast_fsm::view::LIST_MAX;
 use holdfast_fsm::{ReadError, View};
 use holdfast_host::group::has_joined;
@@ -13,7 +14,7 @@ const FIRST_STREAMS_GROUP: u64 = 1000;
 /// The bootstrapped groups of embedding programs that this node has joined. This is a local read, for monitoring only.
 pub async fn custom_groups(node: &Node) -> Result<Vec<u64>, String> {
     let Some(view) = node.view().cloned() else { return Ok(Vec::new()) };
-    let numbers = tokio::task::spawn_blocking(move || numbers(&view)).await;
+    let numbers = env::blocking(move || numbers(&view)).await;
     let mut joined = Vec::new();
     for group in numbers.map_err(|e| e.to_string())?.map_err(|e| e.to_string())? {
         if has_joined(node.host(), group).await.ok_or("the store cannot be read")? {

@@ -1,9 +1,10 @@
 //! What lies in the directory of a copy, as far as a node can tell that does not know the format of the records.
 
+use holdfast_env as env;
 use holdfast_fsm::records::{Assignment, CopyStamp, Owner};
+use holdfast_log::{Disk, whole};
 use holdfast_partitions::plane::Place;
-use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 
 /// The node's own file in every such directory.
@@ -28,13 +29,18 @@ pub fn wanted<'a>(row: &'a Assignment, me: &'a Owner) -> impl Iterator<Item = Co
 /// True if the directory of a copy, below this data directory, holds its stamp and nothing else.
 pub fn is_empty(data_dir: &Path, place: &Place) -> io::Result<bool> {
     // Whatever its name: a file that is no text in a name may hold records like any other.
-    let names = fs::read_dir(data_dir.join(place.dir()))?.map(|entry| Ok(entry?.file_name()));
-    Ok(names.collect::<io::Result<Vec<_>>>()? == [STAMP])
+    let disk = env::open_disk(&data_dir.join(place.dir()))?;
+    Ok(disk.list("")? == [STAMP] && disk.count("")? == 1)
 }
 
 /// True if the directory of a copy is there.
 pub fn exists(data_dir: &Path, place: &Place) -> bool {
-    data_dir.join(place.dir()).join(STAMP).is_file()
+    has_file(data_dir, place, STAMP)
+}
+
+/// True if the directory of a copy contains this regular file.
+pub(super) fn has_file(data_dir: &Path, place: &Place, name: &str) -> bool {
+    env::open_disk(&data_dir.join(place.dir())).and_then(|disk| disk.inode(name)).is_ok()
 }
 
 /// The number of records in a copy that nobody writes into any more; `None` if that is not known.
@@ -42,10 +48,9 @@ pub(crate) fn closed_length(data_dir: &Path, place: &Place) -> Option<u64> {
     if is_empty(data_dir, place).ok()? {
         return Some(0);
     }
-    let file = File::open(data_dir.join(place.dir()).join(CLOSED)).ok()?;
-    let mut text = String::new();
-    file.take(CLOSED_MAX).read_to_string(&mut text).ok()?;
-    text.trim().parse().ok()
+    let disk = env::open_disk(&data_dir.join(place.dir())).ok()?;
+    let text = whole::read(&disk, CLOSED, CLOSED_MAX).ok()??;
+    str::from_utf8(&text).ok()?.trim().parse().ok()
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use crate::node::rules::replace_key;
 use bytes::Bytes;
 use holdfast_consensus::MemberId;
 use holdfast_controller::records::{Codec, Removed};
+use holdfast_env as env;
 
 impl Node {
     /// True if a member with this name or id was removed recently, as far as this replica knows.
@@ -25,7 +26,7 @@ impl Node {
 
     async fn former(&self) -> Option<(Option<Bytes>, Removed)> {
         let view = self.view()?.clone();
-        let row = tokio::task::spawn_blocking(move || view.kv_get(Removed::KEY.as_bytes())).await;
+        let row = env::blocking(move || view.kv_get(Removed::KEY.as_bytes())).await;
         let value = row.ok()?.ok()?.value.map(|row| row.value);
         let removed = value.as_ref().and_then(|value| Removed::decode(value).ok());
         Some((value, removed.unwrap_or_default()))

@@ -7,6 +7,7 @@ use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::traits::{LogReader, LogStore};
 use holdfast_consensus::{Body, Entry, Index};
+use holdfast_env as env;
 use holdfast_fsm::command::{self, Envelope, kind};
 use holdfast_fsm::expire::Expire;
 use holdfast_fsm::topics::{TopicChange, TopicCommand};
@@ -123,7 +124,7 @@ impl History {
         if from > to {
             return Err(Missing::Now(format!("entry {from} is not yet applied and durable")));
         }
-        let page = tokio::task::spawn_blocking(move || me.read(from, to)).await;
+        let page = env::blocking(move || me.read(from, to)).await;
         let page = Arc::new(page.map_err(|e| Missing::Now(e.to_string()))??);
         if pages.len() >= PAGES_KEPT {
             pages.pop_front();
@@ -161,7 +162,7 @@ impl History {
     pub fn follow(self: &Arc<Self>) -> watch::Receiver<Index> {
         let mut shared = self.readable.lock().unwrap_or_else(PoisonError::into_inner);
         let sender = shared.get_or_insert_with(|| {
-            tokio::spawn(Arc::clone(self).poll());
+            env::spawn(Arc::clone(self).poll());
             watch::Sender::new(self.readable())
         });
         sender.subscribe()
@@ -170,7 +171,7 @@ impl History {
     /// Publishes the readable index while the node runs and has subscribers.
     async fn poll(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(POLL_EVERY).await;
+            env::sleep(POLL_EVERY).await;
             // Checked under the lock, so that no watcher subscribes to a channel that is about to close.
             let mut shared = self.readable.lock().unwrap_or_else(PoisonError::into_inner);
             let runs = self.state.get().phase == Phase::Running;

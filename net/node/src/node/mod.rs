@@ -11,6 +11,7 @@ pub mod levels;
 mod log_time;
 pub(crate) mod observe;
 mod partitions;
+pub(crate) mod periodic;
 #[doc(hidden)]
 pub mod report;
 #[doc(hidden)]
@@ -57,7 +58,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 use streams::Streams;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
+
+/// Concurrent exports. Each keeps old pages in the file of the store, which grows by what is written meanwhile.
+const EXPORTS_MAX: usize = 2;
 
 /// The state machine of a real node.
 #[doc(hidden)]
@@ -79,6 +83,7 @@ pub struct Node {
     /// Notified when the node is asked to stop.
     pub(crate) stopping: Notify,
     streams: Streams,
+    exports: Arc<Semaphore>,
     /// Which entry types are used.
     pub(crate) levels: levels::Levels,
 }
@@ -126,6 +131,7 @@ impl Node {
             log_clock: log_time::LogClock::default(),
             stopping: Notify::new(),
             streams: Streams::default(),
+            exports: Arc::new(Semaphore::new(EXPORTS_MAX)),
             levels: levels::Levels::new(host.settings.newest_type),
             host,
         }
@@ -151,6 +157,12 @@ impl Node {
     #[doc(hidden)]
     pub const fn streams(&self) -> &Streams {
         &self.streams
+    }
+
+    /// A permit for each export that may run.
+    #[doc(hidden)]
+    pub const fn exports(&self) -> &Arc<Semaphore> {
+        &self.exports
     }
 
     /// The configuration.

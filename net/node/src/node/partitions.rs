@@ -1,13 +1,13 @@
 //! The directories of a node's partitions, as a broker in the same process uses them.
 
-use super::copy::{CLOSED, wanted};
+use super::copy::{CLOSED, has_file, wanted};
 use super::worker::NodeKeeper;
+use holdfast_env as env;
 use holdfast_fsm::records::{Assignment, CopyStamp, Owner};
-use holdfast_log::RealDisk;
+use holdfast_log::{RealDisk, whole};
 use holdfast_partitions::guard::{Claim, Keep, Permit};
 use holdfast_partitions::plane::{Place, Plane};
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -52,18 +52,17 @@ impl Partitions {
     /// Any I/O error.
     pub fn close(&self, copy: &CopyStamp, records: u64) -> io::Result<()> {
         // Whole or not at all: the first digits of a length would let a longer copy go.
-        let directory = self.directory(copy);
-        let unfinished = directory.join("closing");
-        let mut file = File::create(&unfinished)?;
-        file.write_all(records.to_string().as_bytes())?;
-        file.sync_all()?;
-        fs::rename(unfinished, directory.join(CLOSED))
+        whole::replace(
+            &env::open_disk(&self.directory(copy))?,
+            CLOSED,
+            records.to_string().as_bytes(),
+        )
     }
 
     /// True once [`Partitions::close`] was called for this copy.
     #[must_use]
     pub fn is_closed(&self, copy: &CopyStamp) -> bool {
-        self.directory(copy).join(CLOSED).exists()
+        has_file(self.keeper.host().data_dir(), &Place::of(copy), CLOSED)
     }
 
     /// Requests a permit from the guard.
@@ -73,11 +72,6 @@ impl Partitions {
     ///
     /// # Panics
     /// If called from an async task. It may block on the leader, so call it from a thread.
-    ///
-    /// [`Keep`]: keep the data, and ask again later.
-    ///
-    /// # Panics
-    /// In a task of the runtime, since it may wait for the leader: call it from a thread.
     pub fn permit(&self, claim: Claim) -> Result<Permit, Keep> {
         self.keeper.ask_permit(claim)
     }

@@ -3,6 +3,7 @@
 use super::RealStore;
 use holdfast_consensus::Index;
 use holdfast_consensus::fault::{REPLACEMENT, StopReason};
+use holdfast_env::Lane;
 use holdfast_fsm::start::Plan;
 use holdfast_fsm::{Compaction, Notice, Writeback, contradicted};
 use holdfast_host::clock;
@@ -12,8 +13,6 @@ use holdfast_log::RealDisk;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::channel;
-use std::thread::Builder;
 
 /// Moves the syncs of a store to a thread, which ends with the store, and reports its events.
 pub(crate) fn prepare_store(
@@ -21,15 +20,16 @@ pub(crate) fn prepare_store(
     group: u64,
     metrics: &Arc<Metrics>,
 ) -> io::Result<()> {
-    let ((hand, handed), meter) = (channel::<Writeback>(), Arc::clone(metrics));
-    Builder::new().name("holdfast-store".into()).spawn(move || {
-        for due in handed {
+    let (lane, meter) = (Lane::dedicated("holdfast-store", 1)?, Arc::clone(metrics));
+    store.write_behind(move |due: Writeback| {
+        let meter = Arc::clone(&meter);
+        let write = move || {
             let begun = clock::now();
             due.finish();
             meter.job("writeback", clock::now().saturating_sub(begun));
-        }
-    })?;
-    store.write_behind(move |due| hand.send(due).expect("the thread ends only with the store"));
+        };
+        lane.run("writeback", write, drop);
+    });
     store.report_compactions(|outcome| match outcome {
         Compaction::Done { before, after } => {
             tracing::info!("compacted a store file from {before} to {after} bytes");

@@ -1,6 +1,7 @@
 //! The state of the streams group on this node.
 
 use super::RealStore;
+use holdfast_env as env;
 use holdfast_host::{Group, GroupStatus};
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +32,7 @@ impl Streams {
         let mut standing = self.0.subscribe();
         let runs = |it: &Standing| matches!(it, Standing::Runs(group) if group.number() == number);
         // What stands there afterwards says how that went.
-        tokio::time::timeout(within, standing.wait_for(runs)).await.ok();
+        env::timeout(within, standing.wait_for(runs)).await.ok();
         match self.0.borrow().clone() {
             Standing::Runs(group) if group.number() == number => Ok(group),
             Standing::Away(away, why) if away == number => Err(why),

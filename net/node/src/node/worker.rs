@@ -1,4 +1,4 @@
-//! The thread that keeps the directories of the partitions that this node owns: made when the node
+//! The task that keeps the directories of the partitions that this node owns: made when the node
 //! is given one, and moved to the trash when the guard permits it.
 //!
 //! Order after a start: the copies are swept before the first new one is made (the create gate),
@@ -8,11 +8,14 @@
 
 use super::copy::{closed_length, wanted};
 use super::partitions::Partitions;
+use super::periodic::Periodic;
 use super::report::{Kept, Report};
 use crate::node::{Node, Phase};
 use bytes::Bytes;
 use holdfast_consensus::Micros;
 use holdfast_consensus::message::Outcome;
+use holdfast_env as env;
+use holdfast_env::Runtime;
 use holdfast_fsm::records::TableId;
 use holdfast_fsm::{ReadError, Trust, View};
 use holdfast_host::clock;
@@ -25,9 +28,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::{JoinHandle, park_timeout};
 use std::time::Duration;
-use tokio::runtime::Handle;
 
 /// Pause between two looks at whether there is something to do.
 const TICK: Duration = Duration::from_millis(100);
@@ -54,33 +55,37 @@ const PAGE: usize = 1000;
 /// The keeper of a real node.
 pub(crate) type NodeKeeper = Reconciler<RealDisk, View, NodeHost>;
 
-/// The thread that keeps the directories.
+/// The task that keeps the directories.
 pub(crate) struct Worker {
+    passes: Periodic,
+    access: Access,
+}
+
+/// Withdraws the partitions from the node when it is dropped. They refer to the node, so neither would be freed.
+struct Access {
     node: Arc<Node>,
     stop: Arc<AtomicBool>,
-    thread: JoinHandle<()>,
+}
+
+impl Drop for Access {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        self.node.set_partitions(None);
+    }
 }
 
 impl Worker {
-    /// Starts it. `handle` is of the runtime that the node's calls run on.
-    ///
-    /// # Errors
-    /// If the thread cannot be started.
-    pub(crate) fn start(
-        node: Arc<Node>,
-        plane: Plane<RealDisk>,
-        view: View,
-        handle: Handle,
-    ) -> std::io::Result<Self> {
+    pub(crate) fn start(node: Arc<Node>, plane: Plane<RealDisk>, view: View) -> Self {
+        let runtime = Runtime::current();
         let stop = Arc::new(AtomicBool::new(false));
         warn_of_copy_on_write(&node);
         let volume = plane.volume();
         let me = Owner { node: volume.node.clone(), volume: volume.volume };
         let trashed = AtomicU64::new(0);
-        let host = NodeHost { node: Arc::clone(&node), handle, stop: Arc::clone(&stop), trashed };
+        let host = NodeHost { node: Arc::clone(&node), runtime, stop: Arc::clone(&stop), trashed };
         let keeper = Arc::new(Reconciler::new(plane, view, host));
         let partitions = Partitions { keeper: Arc::clone(&keeper), me: me.clone() };
-        let passes = Passes {
+        let mut passes = Passes {
             keeper,
             me,
             since: clock::now(),
@@ -90,28 +95,22 @@ impl Worker {
             again: AGAIN,
             report: Report::default(),
         };
-        let thread = std::thread::Builder::new()
-            .name("holdfast-plane".into())
-            .spawn(move || passes.run())?;
+        let passes = Periodic::start("partition reconciler", move || passes.step());
         node.set_partitions(Some(partitions));
-        Ok(Self { node, stop, thread })
+        Self { passes, access: Access { node, stop } }
     }
 
     /// Ends it: afterwards nothing of the data plane is touched.
-    pub(crate) fn join(self) {
-        self.stop.store(true, Ordering::Relaxed);
-        self.node.set_partitions(None);
-        self.thread.thread().unpark();
-        if self.thread.join().is_err() {
-            tracing::error!("the partition reconciler panicked");
-        }
+    pub(crate) async fn join(self) {
+        drop(self.access);
+        self.passes.join().await;
     }
 }
 
 /// Nothing can be set aside on such a file system: whoever runs the node has to know before its disk is full.
 fn warn_of_copy_on_write(node: &Node) {
     let dir = &node.config().data_dir;
-    if RealDisk::open(dir).is_ok_and(|disk| disk.copies_on_write()) {
+    if env::open_disk(dir).is_ok_and(|disk| disk.copies_on_write()) {
         tracing::warn!(
             "{} is on a copy-on-write file system: space cannot be reserved there, and a full \
              disk may stop this node; keep some space free, or use ext4 or XFS",
@@ -123,7 +122,7 @@ fn warn_of_copy_on_write(node: &Node) {
 /// This node, as the keeper sees it.
 pub(crate) struct NodeHost {
     node: Arc<Node>,
-    handle: Handle,
+    runtime: Runtime,
     stop: Arc<AtomicBool>,
     /// Copies that went to the trash since the start.
     trashed: AtomicU64,
@@ -166,7 +165,7 @@ impl Host for NodeHost {
     }
 
     fn ask(&self, question: Bytes) -> Outcome {
-        self.handle.block_on(self.node.confirm(question, CONFIRM_WITHIN))
+        self.runtime.block_on(self.node.confirm(question, CONFIRM_WITHIN))
     }
 
     fn length(&self, place: &Place) -> Option<u64> {
@@ -296,17 +295,16 @@ impl From<ReadError> for Ended {
 }
 
 impl Passes {
-    fn run(mut self) {
-        while !self.keeper.host().stopping() {
-            // It rests behind a sweep, and longer and longer while passes fail.
-            if clock::now() >= self.rest_until {
-                let pass = if self.gate_open { self.pass_if_due() } else { self.first_sweep() };
-                if let Err(ended) = pass {
-                    self.failed(&ended);
-                }
+    /// Makes a pass if one is due. Returns the pause before the next call.
+    fn step(&mut self) -> Duration {
+        // It rests after a sweep, and for longer and longer while passes fail.
+        if !self.keeper.host().stopping() && clock::now() >= self.rest_until {
+            let pass = if self.gate_open { self.pass_if_due() } else { self.first_sweep() };
+            if let Err(ended) = pass {
+                self.failed(&ended);
             }
-            park_timeout(TICK);
         }
+        TICK
     }
 
     /// A pass failed: told once, shown in the node's health, and made again after a growing pause.

@@ -8,7 +8,7 @@ use crate::tasks;
 use holdfast_consensus::replica::Lag;
 use holdfast_fsm::command::kind;
 use holdfast_fsm::guard::Keep;
-use holdfast_host::internal::{self as host, Remedies, Settings, Startup};
+use holdfast_host::internal::{self as host, Listener, Remedies, Settings, Startup};
 use holdfast_host::tls::Security;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -72,6 +72,12 @@ impl NodeBuilder {
     /// # Errors
     /// [`NodeError`] if the directory cannot be created or a thread cannot be started.
     pub fn start(self, peer_listener: TcpListener) -> Result<Running, NodeError> {
+        self.start_on(peer_listener.into())
+    }
+
+    /// Like [`NodeBuilder::start`], with a listener that may be simulated.
+    #[doc(hidden)]
+    pub fn start_on(self, peer_listener: Listener) -> Result<Running, NodeError> {
         // This checks whether the directory is new, so it comes before anything is created there.
         let auth = Auth::new(&self.config, self.security.is_some()).map_err(NodeError::Random)?;
         let startup = Startup::new(self.settings())?;
@@ -80,9 +86,9 @@ impl NodeBuilder {
             Arc::new(Node::new(Arc::clone(&startup.host), self.config, auth, self.remote_keys));
         node.host.set_registry(StoreRegistry(Arc::downgrade(&node)));
         tasks::spawn(&node, startup.disk.clone());
-        let (shared, runtime) = (Arc::clone(&node), tokio::runtime::Handle::current());
+        let shared = Arc::clone(&node);
         let host = startup
-            .spawn(move |startup| super::start::run(&shared, startup, peer_listener, runtime))?;
+            .spawn(async move |startup| super::start::run(&shared, startup, peer_listener).await)?;
         Ok(Running { node, host })
     }
 
@@ -132,6 +138,7 @@ impl Running {
             }
         };
         tokio::select! {
+            biased;
             end = host.join() => {
                 node.host.groups.ended().await;
                 end

@@ -1,5 +1,6 @@
 //! Restricts access to state that an earlier release created world-readable.
 
+use holdfast_env as env;
 use holdfast_log::RealDisk;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,7 +9,10 @@ use std::path::{Path, PathBuf};
 ///
 /// A failure is only logged: some file systems have no modes, and the node works without them.
 pub(super) fn restrict(data_dir: &Path) {
-    if let Err(e) = restrict_below(data_dir) {
+    // A simulated disk has no modes.
+    if env::simulation().is_none()
+        && let Err(e) = restrict_below(data_dir)
+    {
         tracing::warn!(
             "other users may be able to read password hashes and secrets in {}: {e}; make the node's user the \
              owner of this directory and its content",

@@ -9,15 +9,17 @@ use crate::node::{Node, NodeError};
 use holdfast_consensus::ClusterId;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::handshake::HelloRefusal;
+use holdfast_env as env;
 use holdfast_fsm::header::Header;
+use holdfast_log::{Disk, DiskFile, whole};
 use serde::{Deserialize, Serialize};
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::Path;
 
 /// The marker file, in the data directory.
 pub const FILE: &str = "restored.json";
+/// Far more than the marker has.
+const BYTES_MAX: u64 = 64 << 10;
 
 /// The cluster and recovery epoch that the state was restored from.
 #[derive(Serialize, Deserialize)]
@@ -40,25 +42,21 @@ impl Source {
 /// Marks a data directory as restored from this state. The caller syncs the directory.
 pub fn mark(dir: &Path, source: &Header) -> io::Result<()> {
     let source = Source { cluster: source.cluster, epoch: source.epoch };
-    let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(true).mode(0o600);
-    let mut file = options.open(dir.join(FILE))?;
-    file.write_all(&serde_json::to_vec(&source)?)?;
-    file.sync_all()
+    let file = env::open_disk(dir)?.create_private(FILE)?;
+    file.write_at(0, &serde_json::to_vec(&source)?)?;
+    file.sync()
 }
 
 /// Fails if this is the first start after a restore, and a listed peer runs a cluster of its own.
-pub(super) fn check(node: &Node) -> Result<(), NodeError> {
+pub(super) async fn check(node: &Node) -> Result<(), NodeError> {
     let dir = &node.config.data_dir;
     let failed = |error| NodeError::Disk { dir: dir.display().to_string(), error };
-    let source: Source = match fs::read(dir.join(FILE)) {
-        // With a corrupt marker, every foreign peer counts.
-        Ok(text) => serde_json::from_slice(&text)
-            .unwrap_or_else(|_| Source { cluster: node.peers().me().cluster, epoch: 0 }),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(e) => return Err(failed(e)),
-    };
-    let refusals = node.peers().probe_listed(source.cluster);
+    let disk = env::open_disk(dir).map_err(failed)?;
+    let Some(text) = whole::read(&disk, FILE, BYTES_MAX).map_err(failed)? else { return Ok(()) };
+    // With a corrupt marker, every foreign peer counts.
+    let source: Source = serde_json::from_slice(&text)
+        .unwrap_or_else(|_| Source { cluster: node.peers().me().cluster, epoch: 0 });
+    let refusals = node.peers().probe_listed(source.cluster).await;
     if let Some(rival) = refusals.iter().find_map(|refusal| source.rival(refusal)) {
         let me = &node.config.name;
         return Err(NodeError::Stopped(StopReason::NeedsOperator(format!(
@@ -68,5 +66,5 @@ pub(super) fn check(node: &Node) -> Result<(), NodeError> {
              from initial_members"
         ))));
     }
-    fs::remove_file(dir.join(FILE)).and_then(|()| File::open(dir)?.sync_all()).map_err(failed)
+    disk.unlink(FILE).and_then(|()| disk.sync_dir("")).map_err(failed)
 }

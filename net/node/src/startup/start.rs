@@ -1,6 +1,6 @@
 //! The core thread of a node: opens the metadata store, runs it on the host, and closes it.
 
-use super::walk::Walker;
+use super::walk;
 use super::{private, restored};
 use crate::node::history::History;
 use crate::node::store::{diverged, prepare_store, report_plan};
@@ -16,11 +16,9 @@ use holdfast_fsm::startup::{Directory, Member, Partitions, Refusal};
 use holdfast_fsm::{Metastore, StoreOptions};
 use holdfast_host::HostError;
 use holdfast_host::clock;
-use holdfast_host::internal::{self as host, Startup};
+use holdfast_host::internal::{self as host, Listener, Startup};
 use holdfast_log::{Identity, RealDisk};
 use std::sync::Arc;
-use tokio::net::TcpListener;
-use tokio::runtime::Handle;
 
 /// The data directory of a node.
 struct NodeDirectory<'a> {
@@ -73,11 +71,10 @@ impl host::Directory for NodeDirectory<'_> {
 }
 
 /// Runs until the node stops.
-pub(super) fn run(
+pub(super) async fn run(
     node: &Arc<Node>,
     startup: Startup,
-    listener: TcpListener,
-    runtime: Handle,
+    listener: Listener,
 ) -> Result<(), NodeError> {
     // These errors are not logged, because the caller prints them as the last line of the process.
     let directory = open_directory(node, startup.disk.clone())?;
@@ -85,7 +82,7 @@ pub(super) fn run(
     reject_newer_store(&startup.disk, directory.identity(), node.levels.newest)?;
     let mut directory = NodeDirectory { node, directory };
     startup.listen(&mut directory, listener);
-    run_replica(node, startup, directory, runtime).inspect_err(|error| {
+    run_replica(node, startup, directory).await.inspect_err(|error| {
         if let NodeError::Stopped(reason) = error {
             node.host.report_stop(0, reason);
         }
@@ -124,16 +121,15 @@ fn reject_newer_store(disk: &RealDisk, of: &Identity, newest_type: u16) -> Resul
     }
 }
 
-fn run_replica(
+async fn run_replica(
     node: &Arc<Node>,
     startup: Startup,
     mut directory: NodeDirectory<'_>,
-    runtime: Handle,
 ) -> Result<(), NodeError> {
     if directory.directory.is_formed() {
-        restored::check(node)?;
+        restored::check(node).await?;
     }
-    if !startup.admit(&mut directory)? {
+    if !startup.admit(&mut directory).await? {
         return Ok(());
     }
     let seed = clock::random_u64().map_err(NodeError::Random)?;
@@ -145,17 +141,16 @@ fn run_replica(
     let Member { lock: _lock, log, mut store, replica, .. } = member;
     store.act_as(node.levels.newest);
     warn_of_new_volume(&plane, log.recovered().last);
-    let (walker, view) = (Walker::start(store.view())?, node.view.get_or_init(|| store.view()));
+    let (walker, view) = (walk::start(store.view()), node.view.get_or_init(|| store.view()));
     // Watches get half of the connections at most, so that other clients are still served.
     let (state, most) = (Arc::clone(&node.host.primary.state), node.config.http_connections / 2);
     node.history.get_or_init(|| Arc::new(History::new(log.reader(), view.clone(), state, most)));
     prepare_store(&mut store, 0, node.metrics()).map_err(NodeError::Thread)?;
-    let worker =
-        Worker::start(Arc::clone(node), plane, view.clone(), runtime).map_err(NodeError::Thread)?;
+    let worker = Worker::start(Arc::clone(node), plane, view.clone());
     let disk = startup.disk.clone();
-    let stopped = startup.run(replica, log, store);
-    worker.join();
-    walker.join();
+    let stopped = startup.run(replica, log, store).await;
+    worker.join().await;
+    walker.join().await;
     let stopped = stopped?;
     let divergence = stopped.divergence().map(str::to_owned);
     match (stopped.close(&disk), divergence) {

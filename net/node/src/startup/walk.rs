@@ -1,79 +1,42 @@
-//! The walk over every record of the open store: until it has passed, a record may be rotten
-//! unseen, so no permit to delete data rests on this store. It runs in the background, in small steps, again after
-//! every reopening.
+//! Scans every record of the open store in the background, and again after every reopening. Until the scan has passed,
+//! a record may be corrupt, so no permit to delete data rests on this store.
 
-use crate::node::NodeError;
-use holdfast_fsm::{ReadError, Trust, View, WalkStep};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
+use crate::node::periodic::Periodic;
+use holdfast_fsm::{DigestWalk, ReadError, Trust, View, WalkStep};
 use std::time::Duration;
 
-/// Records in one step, and the pause behind it: the walk leaves the disk to others.
+/// Records in one step, and the pause after it, which leaves the disk to others.
 const STEP_ROWS: usize = 2048;
 const PAUSE: Duration = Duration::from_millis(1);
-/// Pause between two looks at whether the store was opened again.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The pause between two checks of whether the store was reopened.
+const POLL_EVERY: Duration = Duration::from_millis(250);
 
-/// The thread that walks.
-pub(super) struct Walker {
-    stop: Arc<AtomicBool>,
-    thread: JoinHandle<()>,
+/// Starts the scan.
+pub(super) fn start(view: View) -> Periodic {
+    let (mut walk, mut last_error) = (None, String::new());
+    Periodic::start("store scan", move || {
+        let error = step(&view, &mut walk).err().map(|e| e.to_string()).unwrap_or_default();
+        if !error.is_empty() && error != last_error {
+            tracing::error!("the store scan failed: {error}");
+        }
+        last_error = error;
+        if walk.is_some() { PAUSE } else { POLL_EVERY }
+    })
 }
 
-impl Walker {
-    /// Starts it.
-    pub(super) fn start(view: View) -> Result<Self, NodeError> {
-        let stop = Arc::new(AtomicBool::new(false));
-        let asked = Arc::clone(&stop);
-        let thread = std::thread::Builder::new()
-            .name("holdfast-walk".into())
-            .spawn(move || walk_for_ever(&view, &asked))
-            .map_err(NodeError::Thread)?;
-        Ok(Self { stop, thread })
-    }
-
-    /// Ends it: afterwards it holds nothing of the store.
-    pub(super) fn join(self) {
-        self.stop.store(true, Ordering::Relaxed);
-        if self.thread.join().is_err() {
-            tracing::error!("the store scan panicked");
+/// Continues the scan in `running`, or starts one if the store has not been scanned.
+fn step(view: &View, running: &mut Option<DigestWalk>) -> Result<(), ReadError> {
+    let mut walk = match running.take() {
+        Some(walk) => walk,
+        None if view.trust()? == Trust::Unwalked => view.walk()?,
+        None => return Ok(()),
+    };
+    match walk.step(STEP_ROWS)? {
+        WalkStep::More => *running = Some(walk),
+        WalkStep::Replaced => {}
+        WalkStep::Passed => {
+            tracing::info!("every record of the store was read and matches its digest")
         }
     }
-}
-
-fn walk_for_ever(view: &View, stop: &AtomicBool) {
-    let mut said = String::new();
-    while !stop.load(Ordering::Relaxed) {
-        match once(view, stop) {
-            Ok(()) => said.clear(),
-            Err(error) => {
-                let text = error.to_string();
-                if said != text {
-                    tracing::error!("the store scan failed: {text}");
-                    said = text;
-                }
-            }
-        }
-        std::thread::sleep(LOOK_EVERY);
-    }
-}
-
-/// Walks the open store if nobody has yet.
-fn once(view: &View, stop: &AtomicBool) -> Result<(), ReadError> {
-    if view.trust()? != Trust::Unwalked {
-        return Ok(());
-    }
-    let mut walk = view.walk()?;
-    loop {
-        match walk.step(STEP_ROWS)? {
-            WalkStep::More if stop.load(Ordering::Relaxed) => return Ok(()),
-            WalkStep::More => std::thread::sleep(PAUSE),
-            WalkStep::Replaced => return Ok(()),
-            WalkStep::Passed => {
-                tracing::info!("every record of the store was read and matches its digest");
-                return Ok(());
-            }
-        }
-    }
+    Ok(())
 }

@@ -7,6 +7,7 @@ use crate::auth::{Auth, token};
 use crate::node::{Node, Phase};
 use crate::store::encode;
 use holdfast_consensus::message::Outcome;
+use holdfast_env as env;
 use holdfast_fsm::Command;
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,7 +69,7 @@ pub(crate) async fn run(node: Arc<Node>) {
                 door.write();
             }
         }
-        tokio::time::sleep(if written.is_some() { LATER } else { SOON }).await;
+        env::sleep(if written.is_some() { LATER } else { SOON }).await;
     }
 }
 

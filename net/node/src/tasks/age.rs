@@ -1,6 +1,7 @@
 //! Runs the barriers that bound the age of local reads.
 
 use crate::node::{Node, Phase};
+use holdfast_env as env;
 use holdfast_host::clock::Moment;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,7 @@ const WITHIN: Duration = Duration::from_secs(1);
 pub(super) async fn run(node: Arc<Node>) {
     let mut left = 0_u32;
     loop {
-        tokio::time::sleep(RENEW_EVERY).await;
+        env::sleep(RENEW_EVERY).await;
         let published = node.published();
         if matches!(published.phase, Phase::Stopping | Phase::Stopped(_)) {
             return;

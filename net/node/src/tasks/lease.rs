@@ -4,6 +4,7 @@ use super::runner::blocking;
 use crate::node::rules::Rules;
 use crate::node::{Node, Phase};
 use holdfast_consensus::duty::lease::{Action, LeaseDuration};
+use holdfast_env as env;
 use holdfast_host::clock;
 use holdfast_log::{RealDisk, promise};
 use std::sync::Arc;
@@ -16,7 +17,7 @@ const POLL_EVERY: Duration = Duration::from_millis(500);
 pub(super) async fn run(node: Arc<Node>, disk: RealDisk) {
     let mut lease = LeaseDuration::new(clock::now(), promise::longest(&disk));
     loop {
-        tokio::time::sleep(POLL_EVERY).await;
+        env::sleep(POLL_EVERY).await;
         let published = node.published();
         if matches!(published.phase, Phase::Stopping | Phase::Stopped(_)) {
             return;

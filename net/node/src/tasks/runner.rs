@@ -7,6 +7,8 @@ use futures_util::StreamExt;
 use holdfast_consensus::message::Outcome;
 use holdfast_controller::{Action, Context, Duty, Event, Notice, Observation};
 use holdfast_controller::{Proposal, Reply};
+use holdfast_env as env;
+use holdfast_env::Interrupted;
 use holdfast_fsm::View;
 use holdfast_host::internal::Said;
 use std::sync::Arc;
@@ -17,10 +19,10 @@ use std::time::Duration;
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
-    match tokio::task::spawn_blocking(work).await {
+    match env::blocking(work).await {
         Ok(value) => Some(value),
-        Err(ended) if ended.is_panic() => std::panic::resume_unwind(ended.into_panic()),
-        Err(_) => None,
+        Err(Interrupted::Panicked(payload)) => std::panic::resume_unwind(payload),
+        Err(Interrupted::Cancelled) => None,
     }
 }
 
@@ -102,7 +104,7 @@ impl<D: Duty<Request: Send, Response: Send> + Send + 'static> Runner<D> {
         let timeout = Duration::from_micros(D::TIMEOUT);
         while !self.target.has_stopped() {
             match self.step().await? {
-                Action::Wait(pause) => tokio::time::sleep(Duration::from_micros(pause)).await,
+                Action::Wait(pause) => env::sleep(Duration::from_micros(pause)).await,
                 Action::Barrier => {
                     if let Outcome::Ready { .. } = self.target.barrier(timeout).await {
                         self.event = Event::Confirmed;

@@ -9,6 +9,7 @@ use crate::group::{Group, GroupError, open_store};
 use crate::node::streams::Standing;
 use crate::node::{Node, Phase, RealStore};
 use holdfast_controller::retention::Retention;
+use holdfast_env as env;
 use holdfast_host::internal::Said;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +37,7 @@ impl Wanted {
         let changes = Some(view.reserved_changes());
         // A closed store is opened again, and looked at next time.
         if changes != self.seen
-            && let Ok(Ok(read)) = tokio::task::spawn_blocking(move || view.stream_group()).await
+            && let Ok(Ok(read)) = env::blocking(move || view.stream_group()).await
         {
             (self.seen, self.number) = (changes, read.value);
         }
@@ -46,7 +47,7 @@ impl Wanted {
     /// Waits until another one is wanted, or the node stops.
     async fn other_than(&mut self, number: Option<u64>) {
         while !ends(&self.node) && self.look().await == number {
-            tokio::time::sleep(LOOK_EVERY).await;
+            env::sleep(LOOK_EVERY).await;
         }
     }
 }
@@ -61,6 +62,7 @@ pub(crate) async fn run(node: Arc<Node>) {
         node.streams().away(number, waits.to_owned());
         // An open that is given up leaves nothing behind that the next one would mind.
         let opened = tokio::select! {
+            biased;
             opened = open_store(&node, number) => opened,
             () = wanted.other_than(Some(number)) => continue,
         };
@@ -68,6 +70,7 @@ pub(crate) async fn run(node: Arc<Node>) {
             Ok(group) => {
                 node.streams().set(Standing::Runs(group.clone()));
                 tokio::select! {
+                    biased;
                     why = trim(&node, &group) => why,
                     () = wanted.other_than(Some(number)) => {
                         group.stop().await;
@@ -82,7 +85,7 @@ pub(crate) async fn run(node: Arc<Node>) {
             tracing::error!("cannot serve streams on this node, will retry: {why}");
         }
         node.streams().away(number, why);
-        tokio::time::timeout(AGAIN, wanted.other_than(Some(number))).await.ok();
+        env::timeout(AGAIN, wanted.other_than(Some(number))).await.ok();
     }
     // The handle of the group holds the node, which holds the handle.
     node.streams().set(Standing::None);

@@ -2,6 +2,7 @@
 
 use super::Replica;
 use holdfast_consensus::{MemberId, Membership};
+use holdfast_env as env;
 use holdfast_node::group::{GroupStatus, registered};
 use holdfast_node::node::Node;
 use std::collections::BTreeMap;
@@ -12,7 +13,7 @@ const READ_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Every additional group that runs on this node or should, in the order of their numbers.
 pub(crate) async fn replicas(node: &Node) -> Vec<Replica> {
-    let custom = tokio::time::timeout(READ_TIMEOUT, registered::custom_groups(node)).await;
+    let custom = env::timeout(READ_TIMEOUT, registered::custom_groups(node)).await;
     let custom = custom.unwrap_or_else(|e| Err(e.to_string())).unwrap_or_else(|why| {
         // A failed store already makes the metadata group unhealthy.
         tracing::debug!("cannot list the registered groups: {why}");

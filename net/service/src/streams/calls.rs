@@ -7,6 +7,7 @@ use holdfast_consensus::LogId;
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::streams::{StreamAnswer, StreamCommand, StreamRule};
 use holdfast_fsm::{OnceAnswer, ReadError, Ticket, View};
+use holdfast_host::clock;
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::group::{Group, is_taken};
 use holdfast_node::node::{Node, Phase, Published, RealStore};
@@ -24,11 +25,11 @@ pub(super) struct Way<'a> {
 
 impl<'a> Way<'a> {
     pub(super) fn new(node: &'a Node, timeout_ms: Option<u64>) -> Self {
-        Self { node, until: Instant::now() + store::timeout(node, timeout_ms) }
+        Self { node, until: clock::instant() + store::timeout(node, timeout_ms) }
     }
 
     fn left(&self) -> Duration {
-        self.until.saturating_duration_since(Instant::now())
+        clock::until(self.until)
     }
 
     fn left_ms(&self) -> Option<u64> {

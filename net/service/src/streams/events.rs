@@ -128,7 +128,7 @@ impl Service {
         let from = query.position()?;
         let limit = query.limit.unwrap_or(PAGE.0).min(PAGE.1);
         let until =
-            Instant::now() + Duration::from_millis(query.wait_ms.unwrap_or(0).min(WAIT_MAX_MS));
+            clock::instant() + Duration::from_millis(query.wait_ms.unwrap_or(0).min(WAIT_MAX_MS));
         let way = Way::new(node, cx.timeout_ms());
         let group = way.group().await?.ok_or_else(|| not_found(&name))?;
         way.fresh(&group, query.level).await?;
@@ -236,11 +236,11 @@ async fn wait(
     applied: Index,
     until: Instant,
 ) -> Result<bool, Error> {
-    let check_at = until.min(Instant::now() + PROGRESS_EVERY);
+    let check_at = until.min(clock::instant() + PROGRESS_EVERY);
     if group.applies_beyond(applied, check_at).await {
         return Ok(true);
     }
-    if check_at == until || Instant::now() < check_at {
+    if check_at == until || clock::instant() < check_at {
         return Ok(false);
     }
     Way::new(node, Some(CONFIRM_WITHIN_MS)).fresh(group, level).await.map(|()| true)

@@ -5,11 +5,13 @@
 
 use futures_util::future::join_all;
 use holdfast_consensus::{MemberId, Membership};
+use holdfast_env as env;
+use holdfast_host::clock;
 use holdfast_node::client;
 use holdfast_node::node::Node;
 use hyper::Method;
 use serde_json::Value;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const LOCAL_STATUS: &str = "/v1/status?scope=local";
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
@@ -68,16 +70,16 @@ pub(super) fn window(node: &Node) -> Duration {
 
 /// Polls all nodes until one round does not confirm the loss, or all rounds of a [`window`] have.
 pub(super) async fn poll(node: &Node, nodes: &Membership, group: u64) -> Verdict {
-    let until = Instant::now() + window(node);
+    let until = clock::instant() + window(node);
     loop {
-        let is_last = Instant::now() >= until;
+        let is_last = clock::instant() >= until;
         let asked =
             nodes.names.keys().map(|id| async move { (*id, report(node, *id, group).await) });
         let verdict = decide(nodes, &join_all(asked).await);
         if verdict != Verdict::Lost || is_last {
             return verdict;
         }
-        tokio::time::sleep(POLL_EVERY).await;
+        env::sleep(POLL_EVERY).await;
     }
 }
 
@@ -93,7 +95,7 @@ async fn report(node: &Node, member: MemberId, group: u64) -> Report {
     let silent = if peer.connections > 0 { Report::Missing } else { Report::Down };
     let proof = node.vouch(&Method::GET, LOCAL_STATUS).await;
     let asked = client::once_as(proof, &peer.hello.http, Method::GET, LOCAL_STATUS, ANSWER_WITHIN);
-    let Ok(Ok(answer)) = tokio::time::timeout(ANSWER_WITHIN, asked).await else { return silent };
+    let Ok(Ok(answer)) = env::timeout(ANSWER_WITHIN, asked).await else { return silent };
     let status = answer.json();
     if status["member"] != member.to_string() {
         return silent;

@@ -15,6 +15,7 @@ use crate::write::outcome_of;
 use crate::{Context, Need, Service, settled};
 use bytes::Bytes;
 use holdfast_consensus::LogId;
+use holdfast_env as env;
 use holdfast_fsm::topics::{
     AlterTopic, CreateWhole, TopicAnswer, TopicChange, TopicCommand, TopicOwner, TopicRule,
 };
@@ -25,7 +26,7 @@ use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::auth::topics::{may, owner};
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::store::{newest_view, reading, submit};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The longest wait for partition owners, and the interval at which they are polled.
 const OWNERS_WITHIN_MAX: Duration = Duration::from_secs(10);
@@ -123,16 +124,16 @@ impl Service {
         within_ms: u64,
     ) -> Result<Vec<Owner>, Error> {
         let (wanted, incarnation) = (PAGE.min(topic.partitions as usize), topic.incarnation);
-        let until = Instant::now() + Duration::from_millis(within_ms).min(OWNERS_WITHIN_MAX);
+        let until = clock::instant() + Duration::from_millis(within_ms).min(OWNERS_WITHIN_MAX);
         loop {
             let view = self.node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
             let name = topic.name.clone();
             let found = reading(view, move |view| assignments(view, &name, incarnation)).await??;
             let found: Vec<Owner> = found.map(Into::into).collect();
-            if found.len() >= wanted || Instant::now() >= until {
+            if found.len() >= wanted || clock::instant() >= until {
                 return Ok(found);
             }
-            tokio::time::sleep(POLL_EVERY).await;
+            env::sleep(POLL_EVERY).await;
         }
     }
 

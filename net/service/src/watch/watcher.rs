@@ -8,13 +8,14 @@ use super::{Encoder, PROGRESS_EVERY, confirm_current};
 use crate::Context;
 use futures_util::stream::{Stream, StreamExt, iter, unfold};
 use holdfast_consensus::Index;
+use holdfast_env::{sleep, timeout_at};
+use holdfast_host::clock;
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::{History, Missing, Node, Page};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, watch};
-use tokio::time::{Instant, sleep, timeout_at};
 
 /// The pause before a failed read of the log is retried, and the number of retries.
 const RETRY: (Duration, usize) = (Duration::from_millis(50), 40);
@@ -63,8 +64,8 @@ impl<E: Encoder> Watcher<E> {
 
     /// Waits for the next changes, or reports progress if there are none for a while.
     async fn chunk(&mut self) -> Result<String, Error> {
-        let progress_at = Instant::now() + PROGRESS_EVERY;
-        while Instant::now() < progress_at {
+        let progress_at = clock::instant() + PROGRESS_EVERY;
+        while clock::instant() < progress_at {
             let next = self.cursor.next();
             let wait = async { self.readable.wait_for(|readable| *readable >= next).await.is_ok() };
             match timeout_at(progress_at, wait).await {

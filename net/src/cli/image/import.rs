@@ -3,16 +3,14 @@
 //! The image is read once, so it may come from a pipe. A marker file is in the data directory from before the first
 //! write until after the last. No node starts while it is there, and the next import discards what a killed one left.
 
-use super::{Failure, Input, failed, home, owned, random, summary, unwritten, warn_of_streams};
+use super::{Failure, Input, failed, summary, unwritten, warn_of_streams};
 use crate::cli::print_line;
 use clap::Args;
 use holdfast_consensus::ClusterId;
-use holdfast_fsm::backup::{self, BackupError, Beginning, Contents, IMPORT};
-use holdfast_fsm::header::Header;
-use holdfast_host::clock;
-use holdfast_log::home::group_dir;
-use holdfast_log::{HomeError, RealDisk};
+use holdfast_fsm::backup::{BackupError, Contents, IMPORT};
+use holdfast_log::RealDisk;
 use holdfast_node::config::check_name;
+use holdfast_node::restore::{self, History, owned, random};
 use holdfast_node::startup::restored;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
@@ -48,7 +46,7 @@ pub(in crate::cli) fn import(args: &ImportArgs) -> Result<(), Failure> {
     let _marker = claim(dir)?;
     let restored = discard(dir)
         .map_err(|e| unwritten(dir, &e))
-        .and_then(|()| restore(image, dir, &args.name, (Some(cluster), epoch)));
+        .and_then(|()| restore(image, dir, &args.name, History { cluster: Some(cluster), epoch }));
     let contents = match restored {
         Ok(contents) => contents,
         Err(failure) => {
@@ -83,26 +81,9 @@ pub(in crate::cli) fn import(args: &ImportArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Restores every group of an image into `dir`, in this recovery epoch. Without a cluster id, that of the image stays.
-pub(in crate::cli) fn restore(
-    mut image: Input,
-    dir: &Path,
-    name: &str,
-    (cluster, epoch): (Option<ClusterId>, u64),
-) -> Result<Contents, Failure> {
-    let (metadata, streams) =
-        ((home(name.to_owned())?, epoch), (home(name.to_owned())?, random()?));
-    let destination = |header: &Header| {
-        let unusable = |e: io::Error| BackupError::Home(HomeError::Disk(e.to_string()));
-        let (options, epoch) = if header.group == 0 { metadata.clone() } else { streams.clone() };
-        if header.group == 0 {
-            restored::mark(dir, header).map_err(unusable)?;
-        }
-        let disk = RealDisk::create(dir.join(group_dir(header.group))).map_err(unusable)?;
-        let (cluster, state_epoch) = (cluster.unwrap_or(header.cluster), clock::wall_millis());
-        Ok((disk, options, Beginning { cluster, epoch, state_epoch }))
-    };
-    backup::restore(&mut image, destination).map_err(|error| match error {
+/// Restores the image as a new cluster.
+fn restore(mut image: Input, dir: &Path, name: &str, new: History) -> Result<Contents, Failure> {
+    restore::restore(&mut image, dir, name, new).map_err(|error| match error {
         BackupError::Image(_) | BackupError::Read(_) => image.failed(error),
         other => failed(other),
     })

@@ -1,9 +1,10 @@
 //! Where an image is written: a file that is replaced atomically, or standard output.
 
-use super::{Failure, Progress, failed, random, unwritten};
+use super::{Failure, Progress, failed, unwritten};
 use holdfast_consensus::traits::SnapshotSource;
 use holdfast_fsm::Image;
 use holdfast_fsm::backup::{Contents, Verifier};
+use holdfast_node::restore::random;
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, IsTerminal, Write};
@@ -15,7 +16,7 @@ use std::path::{Path, PathBuf};
 const PARTIAL: &str = ".partial-";
 
 /// An image that is being written and verified. A file gets its name only once it is complete and synced.
-pub(in crate::cli) struct Written {
+pub(super) struct Written {
     to: PathBuf,
     /// The temporary file; `None` for standard output.
     partial: Option<PathBuf>,
@@ -26,7 +27,7 @@ pub(in crate::cli) struct Written {
 
 impl Written {
     /// `-` means standard output.
-    pub(in crate::cli) fn create(to: &Path) -> Result<Self, Failure> {
+    pub(super) fn create(to: &Path) -> Result<Self, Failure> {
         if to == Path::new("-") {
             return Self::stdout();
         }
@@ -94,7 +95,7 @@ impl Written {
     }
 
     /// Writes these states, of which the metadata group's must be the last.
-    pub(in crate::cli) fn all<'a>(
+    pub(super) fn all<'a>(
         mut self,
         states: impl IntoIterator<Item = &'a mut Image>,
     ) -> Result<Contents, Failure> {

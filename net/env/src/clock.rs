@@ -1,18 +1,58 @@
-//! The clock and the randomness of the real world. Nothing else in the workspace reads either.
+//! The clocks and the source of randomness.
 
+use crate::simulation;
 use holdfast_consensus::Micros;
 use rustix::time::{ClockId, clock_gettime};
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Microseconds of `CLOCK_BOOTTIME`: never goes back and counts suspend, so that a machine that slept
 /// cannot believe in an old lease or an old contact. It does not count the pause of a virtual machine.
 #[must_use]
 pub fn now() -> Micros {
+    if let Some(simulation) = simulation() {
+        return simulation.now();
+    }
     let t = clock_gettime(ClockId::Boottime);
     let seconds = u64::try_from(t.tv_sec).unwrap_or(0);
     let nanos = u64::try_from(t.tv_nsec).unwrap_or(0);
     seconds * 1_000_000 + nanos / 1_000
+}
+
+/// The current time, for deadlines. Use [`until`] and [`since`] with it, because the methods of `Instant` that read
+/// the clock ignore a simulation.
+#[doc(hidden)]
+#[must_use]
+pub fn instant() -> Instant {
+    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    match simulation() {
+        Some(simulation) => *ORIGIN + Duration::from_micros(simulation.now()),
+        None => Instant::now(),
+    }
+}
+
+/// The time that is left until a deadline.
+#[doc(hidden)]
+#[must_use]
+pub fn until(deadline: Instant) -> Duration {
+    deadline.saturating_duration_since(instant())
+}
+
+/// The time that has passed since `earlier`.
+#[doc(hidden)]
+#[must_use]
+pub fn since(earlier: Instant) -> Duration {
+    instant().saturating_duration_since(earlier)
+}
+
+/// Microseconds since 1970.
+fn wall() -> Micros {
+    if let Some(simulation) = simulation() {
+        return simulation.wall();
+    }
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
 }
 
 /// A point in time by two clocks. After the pause of a virtual machine only the wall clock is set right.
@@ -27,8 +67,7 @@ pub struct Moment {
 impl Moment {
     #[doc(hidden)]
     pub fn now() -> Self {
-        let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Self { boot: now(), wall: u64::try_from(wall.as_micros()).unwrap_or(u64::MAX) }
+        Self { boot: now(), wall: wall() }
     }
 
     /// The longer of the two times since an earlier moment. A wall clock that was set back says nothing.
@@ -70,8 +109,7 @@ impl Latest {
 /// never compared.
 #[must_use]
 pub fn wall_millis() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    wall() / 1000
 }
 
 /// Fills `into` with random bytes from the system.
@@ -79,6 +117,10 @@ pub fn wall_millis() -> u64 {
 /// # Errors
 /// What the system says.
 pub fn fill_random(into: &mut [u8]) -> std::io::Result<()> {
+    if let Some(simulation) = simulation() {
+        simulation.fill_random(into);
+        return Ok(());
+    }
     let mut done = 0;
     while done < into.len() {
         done += rustix::rand::getrandom(&mut into[done..], rustix::rand::GetRandomFlags::empty())?;

@@ -1,0 +1,102 @@
+//! Lets a simulator put a [`MemDisk`] behind a [`RealDisk`], so that it can run code that names the real type.
+
+use super::standing::Standing;
+use super::{RealDisk, SystemFile, named};
+use crate::{Disk, DiskFile, MemDisk, MemFile, Mode};
+use bytes::Bytes;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::{fs, io};
+
+impl RealDisk {
+    /// A disk that keeps its files in `memory`. `root` appears only in messages.
+    #[doc(hidden)]
+    pub fn simulated(root: impl Into<PathBuf>, memory: MemDisk) -> Self {
+        let (root, standing) = (Arc::new(root.into()), Standing::default());
+        Self { root, standing, watch: None, memory: Some(memory) }
+    }
+
+    /// The inode number of a regular file, which differs in a copy of the directory.
+    ///
+    /// # Errors
+    /// `InvalidData` if the path is not a regular file, or another I/O error.
+    #[doc(hidden)]
+    pub fn inode(&self, path: &str) -> io::Result<u64> {
+        if let Some(memory) = &self.memory {
+            return Ok(memory.open(path, Mode::Read)?.inode());
+        }
+        let path = self.path(path)?;
+        let about = fs::metadata(&path).map_err(|e| named("stat", &path, &e))?;
+        about.is_file().then(|| about.ino()).ok_or_else(|| io::ErrorKind::InvalidData.into())
+    }
+
+    /// The number of entries in a directory. Unlike [`Disk::list`], this includes names that are not UTF-8.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    #[doc(hidden)]
+    pub fn count(&self, dir: &str) -> io::Result<usize> {
+        if let Some(memory) = &self.memory {
+            return Ok(memory.list(dir)?.len());
+        }
+        let path = self.path(dir)?;
+        let count = || fs::read_dir(&path)?.try_fold(0, |count, entry| entry.map(|_| count + 1));
+        count().map_err(|e| named("list", &path, &e))
+    }
+}
+
+/// An open file of a [`RealDisk`].
+#[derive(Debug)]
+pub struct RealFile(Backing);
+
+#[derive(Debug)]
+enum Backing {
+    System(SystemFile),
+    Memory(MemFile),
+}
+
+impl RealFile {
+    pub(super) const fn system(file: SystemFile) -> Self {
+        Self(Backing::System(file))
+    }
+
+    pub(super) const fn memory(file: MemFile) -> Self {
+        Self(Backing::Memory(file))
+    }
+
+    /// The file of the file system, unless the disk is simulated.
+    pub(super) fn as_system(&self) -> io::Result<&SystemFile> {
+        match &self.0 {
+            Backing::System(file) => Ok(file),
+            Backing::Memory(_) => Err(io::ErrorKind::Unsupported.into()),
+        }
+    }
+}
+
+macro_rules! forward {
+    ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
+        fn $name(&self, $($argument: $type),*) -> $result {
+            match &self.0 {
+                Backing::System(file) => file.$name($($argument),*),
+                Backing::Memory(file) => file.$name($($argument),*),
+            }
+        }
+    )*};
+}
+
+#[deny(clippy::missing_trait_methods)]
+impl DiskFile for RealFile {
+    forward! {
+        fn len() -> io::Result<u64>;
+        fn is_empty() -> io::Result<bool>;
+        fn set_len(len: u64) -> io::Result<()>;
+        fn reserve(end: u64) -> io::Result<bool>;
+        fn read_at(offset: u64, into: &mut [u8]) -> io::Result<()>;
+        fn write_at(offset: u64, data: &[u8]) -> io::Result<()>;
+        fn sync() -> io::Result<()>;
+        fn share(offset: u64, len: usize) -> io::Result<Bytes>;
+        fn forget(offset: u64, len: u64) -> ();
+        fn is_shared() -> bool;
+    }
+}

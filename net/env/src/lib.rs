@@ -1,0 +1,25 @@
+//! The environment of a host: its clock, randomness, tasks, timers, threads and data directory.
+//!
+//! These functions use the operating system and tokio, unless a [`Simulation`] is installed on the calling thread. The
+//! host, the node and the service use nothing else to observe time or to run work concurrently. The simulator can
+//! therefore run them unchanged, on one thread and in virtual time.
+//!
+//! Code that the simulator runs must also write `biased;` in every `select!`, because tokio's own choice is not seeded.
+//!
+//! This crate is a part of `holdfast-host`, and has no stable interface of its own.
+#![forbid(unsafe_code)]
+
+pub mod clock;
+mod disk;
+mod simulation;
+mod task;
+mod thread;
+mod time;
+
+pub use disk::{create_disk, open_disk};
+pub use simulation::{
+    Connection, Pending, Reader, Request, Simulation, Writer, simulate, simulation,
+};
+pub use task::{Interrupted, Runtime, Task, blocking, catch_panic, join_all, spawn, yield_now};
+pub use thread::{Lane, has_threads, thread};
+pub use time::{Elapsed, sleep, timeout, timeout_at};

@@ -1,0 +1,78 @@
+//! The interface through which a simulator replaces the environment.
+
+use holdfast_consensus::event::Event;
+use holdfast_consensus::{Entry, Micros};
+use holdfast_disk::MemDisk;
+use std::cell::Cell;
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::pin::Pin;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, Join};
+
+/// A boxed future.
+pub type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+/// The receiving half of a connection.
+pub type Reader = Box<dyn AsyncRead + Send + Unpin>;
+/// The sending half of a connection.
+pub type Writer = Box<dyn AsyncWrite + Send + Unpin>;
+/// A byte stream to a peer.
+pub type Connection = Join<Reader, Writer>;
+
+/// A `GET` request from one member to the client API of another.
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// The base URL of the other member.
+    pub endpoint: String,
+    /// The path and the query.
+    pub path: String,
+    /// The `Authorization` header.
+    pub credentials: Option<String>,
+}
+
+/// A simulated world. Each method acts for the simulated process whose task is running.
+pub trait Simulation: Sync {
+    /// The monotonic clock of the machine. It is never zero.
+    fn now(&self) -> Micros;
+    /// Its wall clock, since 1970.
+    fn wall(&self) -> Micros;
+    /// Fills the buffer with seeded random bytes.
+    fn fill_random(&self, into: &mut [u8]);
+    /// Starts a task, which ends when the process is killed.
+    fn spawn(&self, task: Pin<Box<dyn Future<Output = ()>>>);
+    /// Completes after this time on the machine's clock.
+    fn sleep(&self, duration: Duration) -> Pending<()>;
+    /// Runs other tasks until the future completes. Unwinds if the process is killed first.
+    fn block_on(&self, future: Pin<&mut dyn Future<Output = ()>>);
+    /// The delays before a blocking job of this kind runs, and before its result arrives.
+    fn latency(&self, job: &'static str) -> (Duration, Duration);
+    /// The disk of the machine, and the path of `dir` on it.
+    fn disk(&self, dir: &Path) -> (MemDisk, String);
+    /// Connects to a peer listener.
+    fn connect(&self, address: SocketAddr) -> Pending<io::Result<Connection>>;
+    /// Listens for peers until the returned function is dropped. Each call of it accepts one connection.
+    fn listen(&self) -> Box<dyn Fn() -> Pending<(Connection, SocketAddr)> + Send + Sync>;
+    /// Returns the status and the body of the response.
+    fn request(&self, request: Request) -> Pending<io::Result<(u16, Vec<u8>)>>;
+    /// Reports an event of the replica of this group.
+    fn observe(&self, group: u64, event: &Event);
+    /// Reports entries that the replica of this group is about to apply.
+    fn committed(&self, group: u64, entries: &[Entry]);
+}
+
+thread_local! {
+    static SIMULATION: Cell<Option<&'static dyn Simulation>> = const { Cell::new(None) };
+}
+
+/// Installs a simulation on this thread, or removes it.
+pub fn simulate(simulation: Option<&'static dyn Simulation>) {
+    SIMULATION.set(simulation);
+}
+
+/// The simulation that is installed on this thread.
+#[inline]
+#[must_use]
+pub fn simulation() -> Option<&'static dyn Simulation> {
+    SIMULATION.get()
+}

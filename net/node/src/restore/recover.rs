@@ -1,0 +1,293 @@
+//! Continues with one member after a majority was permanently lost.
+//!
+//! 1. The member's last state, with its streams, is written to an image in its data directory.
+//! 2. A record of the recovery is written. While it exists no node starts on the directory, and the next attempt resumes
+//!    where it was interrupted.
+//! 3. The files of the old member move into a folder of their own. Nothing is removed.
+//! 4. The image is restored under a new identity.
+//! 5. The image and the record move into that folder too.
+
+use super::offline::{self, State};
+use super::{History, RestoreError, random, restore};
+use holdfast_consensus::LogId;
+use holdfast_consensus::traits::SnapshotSource;
+use holdfast_env as env;
+use holdfast_fsm::Image;
+use holdfast_fsm::backup::{BackupError, RECOVERY, Verifier};
+use holdfast_host::clock;
+use holdfast_log::home::group_dir;
+use holdfast_log::{Disk, DiskFile, IdentityState, Mode, RealDisk, RealFile, inspect, whole};
+use serde::{Deserialize, Serialize};
+use std::io::{self, BufReader, Read};
+use std::path::Path;
+
+const IMAGE: &str = "recovery.image";
+const PARTIAL_IMAGE: &str = "recovery.image.new";
+/// Far more than the record has.
+const RECORD_MAX: u64 = 1 << 20;
+/// How the names of the folders begin. A directory may have seen several recoveries.
+const FOLDER: &str = "before-recovery-";
+/// What belongs to the old member. Its identity goes first: older builds start on nothing without it.
+const OLD: [&str; 8] = ["identity", "formed", "held", "peers", "peers.new", "store", "snap", "log"];
+
+/// What the operator has confirmed.
+#[derive(Copy, Clone, Debug)]
+pub struct Consent {
+    /// A majority is permanently lost, and no other member will run on its old directory again.
+    pub others_are_lost: bool,
+    /// The member may be fenced, have corrupt entries or have lost its streams.
+    pub accept_loss: bool,
+}
+
+/// What is being done with the image.
+#[derive(Copy, Clone, Debug)]
+pub enum Stage {
+    Writing,
+    Restoring,
+}
+
+/// Receives the number of bytes of each part of the image.
+type Progress<'a> = &'a mut dyn FnMut(Stage, usize);
+
+/// The record of a recovery.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Account {
+    /// By the clock of this machine, in milliseconds since 1970.
+    pub at_ms: u64,
+    pub name: String,
+    pub cluster: String,
+    pub old_member: String,
+    /// The recovery epoch whose members are shut out.
+    pub old_epoch: u64,
+    /// That of the new member.
+    pub epoch: u64,
+    /// The last entry of the state, as term and index.
+    pub through: (u64, u64),
+    /// Up to here entries were known to be committed. Later ones may or may not have been acknowledged.
+    pub known_committed: u64,
+    /// Entries that did not verify and are not in the state.
+    pub lost: Option<(u64, u64)>,
+    /// Why the old member was held, if it was.
+    pub held: Option<String>,
+    /// The streams, if the cluster had any. Earlier releases did not recover them.
+    #[serde(default)]
+    pub streams: Option<StreamsAccount>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct StreamsAccount {
+    pub group: u64,
+    /// The last recovered entry of the group, as term and index. `None` if the streams are lost.
+    pub through: Option<(u64, u64)>,
+    /// The loss that `--accept-loss` accepted, if any.
+    pub loss: Option<String>,
+}
+
+/// Recovers the member in `dir`, on which no node may be running. Returns the record of the recovery, and the name of
+/// the folder with the old files.
+pub fn recover(
+    dir: &Path,
+    consent: Consent,
+    progress: Progress<'_>,
+) -> Result<(Account, String), RestoreError> {
+    let failed = |e: io::Error| undone(dir, &e);
+    let disk = env::open_disk(dir).map_err(failed)?;
+    let account = match whole::read(&disk, RECOVERY, RECORD_MAX).map_err(failed)? {
+        Some(text) => serde_json::from_slice(&text).map_err(|e| undone(dir, &e))?,
+        None => take_state(&disk, consent, progress)?,
+    };
+    let identity = inspect::identity(&disk).map_err(|e| undone(dir, &e))?;
+    let is_new = identity.is_some_and(|identity| {
+        identity.state == IdentityState::Formed && identity.epoch == account.epoch
+    });
+    if !is_new {
+        let file = disk.open(IMAGE, Mode::Read).map_err(failed)?;
+        let mut image =
+            BufReader::with_capacity(64 << 10, ImageReader { file, offset: 0, progress });
+        set_aside(&disk, account.streams.as_ref()).map_err(failed)?;
+        let new = History { cluster: None, epoch: account.epoch };
+        restore(&mut image, dir, &account.name, new).map_err(|error| match error {
+            BackupError::Image(_) | BackupError::Read(_) => {
+                RestoreError::from(error).map(|why| format!("{}: {why}", dir.join(IMAGE).display()))
+            }
+            other => other.into(),
+        })?;
+    }
+    Ok((account, finish(&disk).map_err(failed)?))
+}
+
+/// The error for a step that failed and can be repeated.
+pub fn undone(dir: &Path, error: &dyn std::fmt::Display) -> RestoreError {
+    let again = "nothing is lost; run the same command again to resume";
+    RestoreError::Environment(format!("{}: {error}; {again}", dir.display()))
+}
+
+/// Why recovering from this state may lose acknowledged writes that another member has.
+fn risk(state: &State) -> Option<String> {
+    if !state.membership.names.contains_key(&state.identity.member) {
+        return Some(
+            "its log does not list it as a member, so others may have continued without it"
+                .to_owned(),
+        );
+    }
+    let corrupt = state.lost.map(|(from, to)| format!("entries {from} to {to} are corrupt"));
+    corrupt.or_else(|| state.held.as_ref().map(|why| format!("it is fenced: {why}")))
+}
+
+/// Fails unless the operator has confirmed the recovery, and accepted each loss.
+fn confirm(
+    consent: Consent,
+    state: &State,
+    streams: Option<&StreamsAccount>,
+) -> Result<(), RestoreError> {
+    let name = &state.identity.name;
+    let loss = risk(state).or_else(|| streams?.loss.clone());
+    if !consent.others_are_lost {
+        let through = streams.and_then(|streams| streams.through);
+        let streams = through
+            .map(|(term, index)| format!(" and the streams through {}", LogId::new(term, index)));
+        return Err(RestoreError::Rejected(format!(
+            "{name} holds the state through {}{}{}. Compare this with the other surviving members, and recover the one \
+             with the highest term (t), then the highest index (i). Ignore members that have left or were replaced. If a \
+             majority is permanently lost, and no other member will run on its old directory again, confirm with \
+             --others-are-lost",
+            state.last,
+            streams.unwrap_or_default(),
+            loss.map(|loss| format!(", but {loss}")).unwrap_or_default(),
+        )));
+    }
+    match loss.filter(|_| !consent.accept_loss) {
+        Some(loss) => Err(RestoreError::Rejected(format!(
+            "{name}: {loss}. Another member may have more; --accept-loss recovers this one anyway"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Writes the image of the old member's last state, and the record of the recovery.
+fn take_state(
+    disk: &RealDisk,
+    consent: Consent,
+    progress: Progress<'_>,
+) -> Result<Account, RestoreError> {
+    let dir = disk.root();
+    let mut state = offline::state(dir, 0, consent.accept_loss)?;
+    let streams = offline::streams(dir, &mut state, consent.accept_loss)?;
+    let streams_account =
+        streams.as_ref().map(|offline::Streams { group, state }| StreamsAccount {
+            group: *group,
+            through: state.as_ref().ok().map(|state| (state.last.term.0, state.last.index.0)),
+            loss: match state {
+                Ok(state) => {
+                    risk(state).map(|why| format!("in the streams (group {group}), {why}"))
+                }
+                Err(failure) => Some(failure.to_string()),
+            },
+        });
+    confirm(consent, &state, streams_account.as_ref())?;
+    let account = Account {
+        at_ms: clock::wall_millis(),
+        name: state.identity.name.clone(),
+        cluster: state.identity.cluster.to_string(),
+        old_member: state.identity.member.to_string(),
+        old_epoch: state.identity.epoch,
+        epoch: random()?,
+        through: (state.last.term.0, state.last.index.0),
+        known_committed: state.committed.0,
+        lost: state.lost.map(|(from, to)| (from.0, to.0)),
+        held: state.held.clone(),
+        streams: streams_account,
+    };
+    let mut streams = streams.and_then(|streams| streams.state.ok());
+    let states = streams.iter_mut().chain([&mut state]);
+    write_image(disk, states.map(|state| &mut state.image), progress)?;
+    let text = serde_json::to_vec_pretty(&account).map_err(|e| undone(dir, &e))?;
+    disk.replace_private(RECOVERY, &text).map_err(|e| undone(dir, &e))?;
+    Ok(account)
+}
+
+/// Writes and verifies the image. It gets its name only once it is complete and synced.
+fn write_image<'a>(
+    disk: &RealDisk,
+    states: impl Iterator<Item = &'a mut Image>,
+    progress: Progress<'_>,
+) -> Result<(), RestoreError> {
+    let failed = |e: io::Error| undone(disk.root(), &e);
+    let write = || {
+        let file = disk.create_private(PARTIAL_IMAGE).map_err(failed)?;
+        let (mut verifier, mut offset) = (Verifier::default(), 0);
+        for state in states {
+            while let Some(part) = state.next_chunk().map_err(BackupError::from)? {
+                verifier.take(&part)?;
+                file.write_at(offset, &part).map_err(failed)?;
+                offset += part.len() as u64;
+                progress(Stage::Writing, part.len());
+            }
+        }
+        verifier.finish()?;
+        file.sync()
+            .and_then(|()| disk.rename(PARTIAL_IMAGE, IMAGE))
+            .and_then(|()| disk.sync_dir(""))
+            .map_err(failed)
+    };
+    write().inspect_err(|_| {
+        // The next attempt replaces the file, but a full disk needs its space now.
+        if let Err(e) = disk.unlink(PARTIAL_IMAGE) {
+            tracing::debug!("the partial image was not removed: {e}");
+        }
+    })
+}
+
+struct ImageReader<'a> {
+    file: RealFile,
+    offset: u64,
+    progress: Progress<'a>,
+}
+
+impl Read for ImageReader<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let left = self.file.len()?.saturating_sub(self.offset);
+        let length = into.len().min(usize::try_from(left).unwrap_or(usize::MAX));
+        self.file.read_at(self.offset, &mut into[..length])?;
+        self.offset += length as u64;
+        (self.progress)(Stage::Restoring, length);
+        Ok(length)
+    }
+}
+
+/// The highest number of a folder, or zero. Somebody may have removed an older one.
+fn last_folder(disk: &RealDisk) -> io::Result<u32> {
+    let number = |name: &String| name.strip_prefix(FOLDER)?.parse().ok();
+    Ok(disk.list("")?.iter().filter_map(number).max().unwrap_or(0))
+}
+
+/// Moves `name` into the folder `aside` if it exists, and makes that durable.
+fn move_into(disk: &RealDisk, name: &str, aside: &str) -> io::Result<()> {
+    let parent = name.rsplit_once('/').map_or("", |(parent, _)| parent);
+    let target = if parent.is_empty() { aside.to_owned() } else { format!("{aside}/{parent}") };
+    if !parent.is_empty() {
+        disk.make_private_dir(&target)?;
+        disk.sync_dir(aside)?;
+    }
+    match disk.rename(name, &format!("{aside}/{name}")) {
+        Ok(()) => disk.sync_dir(&target).and_then(|()| disk.sync_dir(parent)),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(e) => Err(e),
+    }
+}
+
+/// Moves what is left of the old member, and of a new one that was interrupted, into a new folder.
+fn set_aside(disk: &RealDisk, streams: Option<&StreamsAccount>) -> io::Result<()> {
+    let aside = format!("{FOLDER}{}", last_folder(disk)?.saturating_add(1));
+    disk.make_private_dir(&aside)?;
+    disk.sync_dir("")?;
+    let streams = streams.map(|streams| group_dir(streams.group));
+    OLD.into_iter().chain(streams.as_deref()).try_for_each(|name| move_into(disk, name, &aside))
+}
+
+/// Moves the image and the record to the old files. From then on a node may start.
+fn finish(disk: &RealDisk) -> io::Result<String> {
+    let aside = format!("{FOLDER}{}", last_folder(disk)?);
+    [IMAGE, RECOVERY].into_iter().try_for_each(|name| move_into(disk, name, &aside))?;
+    Ok(aside)
+}
