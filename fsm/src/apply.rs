@@ -1,6 +1,7 @@
 //! What each entry does to the state. Reads nothing but the entry and the state, so that every
 //! replica computes the same records, answers and digest.
 
+mod child;
 mod keys;
 mod links;
 mod placement;
@@ -16,6 +17,7 @@ use crate::rows::Rows;
 use crate::session;
 use crate::tombstones;
 use bytes::Bytes;
+use holdfast_command::assign::AssignToMember;
 use holdfast_command::topics::TopicCommand;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{Body, Entry};
@@ -83,6 +85,8 @@ fn execute(
         kind::EXPIRE => keys::expire(rows, header, entry, envelope)?.encode(),
         kind::REAP => tombstones::reap(rows, header, entry, envelope)?.encode(),
         kind::STREAM => streams::apply(rows, entry, envelope)?.encode(),
+        kind::ASSIGN_TO_MEMBER => assign_to_member(rows, header, entry, envelope)?.encode(),
+        kind::CREATE_CHILD => child::apply(rows, header, entry, envelope)?.encode(),
         kind if TopicCommand::KINDS.contains(&kind) => {
             topics::apply(rows, header, entry, envelope)?.encode()
         }
@@ -132,6 +136,22 @@ fn run(
             let existed = keys::delete(rows, header, &key)?;
             Ok(if existed { Answer::KvDeleted } else { Answer::NotFound })
         }
+    }
+}
+
+/// Runs an assignment unless its owner is missing from the configuration that precedes the entry.
+fn assign_to_member(
+    rows: &mut Rows<'_>,
+    header: &Header,
+    entry: &Entry,
+    envelope: &Envelope<'_>,
+) -> Result<Answer, StoreFault> {
+    let Ok(command) = AssignToMember::open(envelope) else {
+        return Ok(rows.undecodable(Answer::Undecodable));
+    };
+    match command.check_member(&header.membership) {
+        Ok(()) => run(rows, header, entry, Command::AssignPartition(command.assign)),
+        Err(rule) => Ok(Answer::Invalid(rule)),
     }
 }
 

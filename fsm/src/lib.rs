@@ -95,7 +95,8 @@ pub use corruption_marker::{DISTRUST_FILE, distrust};
 pub use effects::Effects;
 pub use holdfast_command::{
     Answer, Command, CreateTopic, Current, DeleteTopic, Once, OnceAnswer, PutMember, Rule,
-    SessionRef, Ticket, answer, command, expire, levels, reap, rules, streams, topics, transaction,
+    SessionRef, Ticket, answer, assign, child, command, expire, levels, reap, rules, streams,
+    topics, transaction,
 };
 pub use holdfast_partitions::clearing;
 pub use image::Image;

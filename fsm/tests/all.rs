@@ -1,6 +1,8 @@
 //! The tests of the store and the guard from outside, in one binary: what they share is compiled once.
 #![forbid(unsafe_code)]
 
+mod assign_to_member;
+mod child;
 mod commands;
 mod common;
 mod compaction;

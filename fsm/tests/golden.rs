@@ -320,6 +320,13 @@ fn everything() -> String {
     for (kind, name, bytes) in crate::streams::samples(ticket) {
         line(kind, &name, &bytes);
     }
+    let assign = crate::assign_to_member::to_member(3, 7, 0x0102);
+    line("command", "assign-to-member", &assign.encode(258).expect("encodes"));
+    let mut child = crate::child::child_of("orders", "retry");
+    line("command", "create-child", &child.encode(None, 258).expect("encodes"));
+    (child.parent_incarnation, child.tails) = (Some(258), Some(vec![5, 6]));
+    line("command", "create-child-tails", &child.encode(Some(ticket), 258).expect("encodes"));
+    line("answer", "topic-wrong-tails", &TopicAnswer::WrongTails { partitions: 3 }.encode());
     text
 }
 

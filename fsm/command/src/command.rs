@@ -67,6 +67,11 @@ pub mod kind {
     pub const REAP: u16 = 1019;
     /// Anything about streams of events ([`StreamCommand`](crate::streams::StreamCommand)).
     pub const STREAM: u16 = 1020;
+    /// Give a partition its first owner, if that is still a member
+    /// ([`AssignToMember`](crate::assign::AssignToMember)).
+    pub const ASSIGN_TO_MEMBER: u16 = 1021;
+    /// Create a topic together with its link ([`CreateChild`](crate::child::CreateChild)).
+    pub const CREATE_CHILD: u16 = 1022;
 
     /// Every type that a [`Command`](super::Command) has, in order.
     pub const KNOWN: [u16; 14] = [
@@ -85,13 +90,16 @@ pub mod kind {
         KV_CAS,
         KV_DELETE,
     ];
-    /// Types with their own payload, added after the variants of [`Command`](super::Command) were
-    /// frozen.
+    /// The types up to [`STREAM`] that have their own payload, because they were added after the
+    /// variants of [`Command`](super::Command) were frozen.
     pub const LATER: [u16; 8] =
         [ONCE, TRANSACTION, EXPIRE, ALTER_TOPIC, ADD_SCHEMA, CREATE_WHOLE_TOPIC, REAP, STREAM];
+    /// The types after [`STREAM`], which also have their own payload. The length of [`LATER`] is
+    /// part of its released type, so new types go here.
+    pub const ADDED: &[u16] = &[ASSIGN_TO_MEMBER, CREATE_CHILD];
     /// The newest type that this build applies. A store or snapshot that has applied a newer type
     /// is rejected.
-    pub const NEWEST: u16 = STREAM;
+    pub const NEWEST: u16 = CREATE_CHILD;
 }
 
 const FLAG_SESSION: u8 = 1;
@@ -334,7 +342,7 @@ impl PutMember {
 /// The envelope of a command, its payload still encoded.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Envelope<'a> {
-    /// The entry type; one of [`kind::KNOWN`] or [`kind::LATER`].
+    /// The entry type; one of [`kind::KNOWN`], [`kind::LATER`] or [`kind::ADDED`].
     pub kind: u16,
     /// The session that the command belongs to, if any.
     pub session: Option<SessionRef>,
@@ -364,7 +372,7 @@ impl<'a> Envelope<'a> {
     pub fn open(bytes: &'a [u8]) -> Result<Self, EnvelopeFault> {
         let (kind, rest) = bytes.split_first_chunk::<2>().ok_or(EnvelopeFault::Malformed)?;
         let kind = u16::from_le_bytes(*kind);
-        if kind::KNOWN.binary_search(&kind).is_err() && !kind::LATER.contains(&kind) {
+        if ![&kind::KNOWN, &kind::LATER[..], kind::ADDED].iter().any(|all| all.contains(&kind)) {
             return Err(EnvelopeFault::Unknown { kind });
         }
         let (flags, mut payload) = rest.split_first().ok_or(EnvelopeFault::Malformed)?;
@@ -393,7 +401,7 @@ impl<'a> Envelope<'a> {
     ///
     /// # Errors
     /// [`CodecError`]; it is the same on every replica, so it is returned as a response. Also for
-    /// the types in [`kind::LATER`].
+    /// the types in [`kind::LATER`] and [`kind::ADDED`].
     pub fn command(&self) -> Result<Command, CodecError> {
         const WHAT: &str = "command";
         let payload = self.payload;

@@ -24,6 +24,8 @@
 #![forbid(unsafe_code)]
 
 pub mod answer;
+pub mod assign;
+pub mod child;
 pub mod command;
 pub mod expire;
 pub mod levels;

@@ -91,6 +91,19 @@ pub struct CreateWhole {
     pub schema: Option<Bytes>,
 }
 
+impl CreateWhole {
+    pub(crate) fn validate(&self) -> Result<(), TopicRule> {
+        crate::rules::topic_name(&self.topic.name)?;
+        crate::rules::partitions(self.topic.partitions)?;
+        crate::rules::retention(self.topic.retention_ms)?;
+        if self.with.partitions.is_some() || self.with.retention_ms.is_some() {
+            return Err(TopicRule::SaidTwice);
+        }
+        self.with.validate()?;
+        self.schema.as_deref().map_or(Ok(()), rules::schema)
+    }
+}
+
 /// A command with a payload of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicCommand {
@@ -140,16 +153,7 @@ impl TopicCommand {
                 crate::rules::topic_name(&c.name)?;
                 rules::schema(&c.document)
             }
-            Self::Create(c) => {
-                crate::rules::topic_name(&c.topic.name)?;
-                crate::rules::partitions(c.topic.partitions)?;
-                crate::rules::retention(c.topic.retention_ms)?;
-                if c.with.partitions.is_some() || c.with.retention_ms.is_some() {
-                    return Err(TopicRule::SaidTwice);
-                }
-                c.with.validate()?;
-                c.schema.as_deref().map_or(Ok(()), rules::schema)
-            }
+            Self::Create(c) => c.validate(),
         }
     }
 
@@ -244,6 +248,11 @@ pub enum TopicAnswer {
     Invalid(TopicRule),
     /// The command's payload could not be decoded; nothing changed.
     Undecodable,
+    /// The link of a new topic needs one tail for each partition of the parent; nothing changed.
+    WrongTails {
+        /// Partitions of the parent.
+        partitions: u32,
+    },
 }
 
 impl TopicAnswer {

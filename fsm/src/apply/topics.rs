@@ -110,7 +110,10 @@ fn change(details: &mut TopicDetails, change: TopicChange) {
     }
 }
 
-fn create(context: &mut ApplyContext<'_, '_>, c: CreateWhole) -> Result<TopicAnswer, StoreFault> {
+pub(super) fn create(
+    context: &mut ApplyContext<'_, '_>,
+    c: CreateWhole,
+) -> Result<TopicAnswer, StoreFault> {
     let key = records::key(TableId::Topics, c.topic.name.as_bytes());
     if let Some(live) = context.rows.get::<Topic>(&key)? {
         return Ok(TopicAnswer::Exists { incarnation: live.stamp.incarnation });

@@ -7,6 +7,7 @@ use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::traits::{LogReader, LogStore};
 use holdfast_consensus::{Body, Entry, Index};
+use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::command::{self, Envelope, kind};
 use holdfast_fsm::expire::Expire;
 use holdfast_fsm::topics::{TopicChange, TopicCommand};
@@ -212,6 +213,11 @@ fn changes_of(entry: &Entry, effects: Option<&Effects>) -> Option<Vec<Change>> {
             let command = TopicCommand::open(&envelope);
             let changes = command.map(|(_, command)| changes_of_topic(command));
             return Some(changes.unwrap_or_default());
+        }
+        // Watchers are not told about links.
+        Ok(envelope) if envelope.kind == kind::CREATE_CHILD => {
+            let command = CreateChild::open(&envelope).map(|(_, c)| TopicCommand::Create(c.child));
+            return Some(command.map(changes_of_topic).unwrap_or_default());
         }
         Ok(envelope) if envelope.kind == kind::ONCE => {
             Once::open(&envelope).map(|(_, command)| command)

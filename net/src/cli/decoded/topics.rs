@@ -20,8 +20,11 @@ fn list(change: &TopicChange) -> String {
 
 /// In words.
 pub(super) fn text(bytes: &[u8]) -> Option<String> {
-    let (ticket, command) = opened(bytes)?;
-    let text = match &command {
+    opened(bytes).map(|(ticket, command)| text_of(ticket, &command))
+}
+
+pub(super) fn text_of(ticket: Option<Ticket>, command: &TopicCommand) -> String {
+    let text = match command {
         TopicCommand::Alter(c) => format!(
             "topic alter {:?} of incarnation {}, version {}{}",
             c.name,
@@ -47,16 +50,19 @@ pub(super) fn text(bytes: &[u8]) -> Option<String> {
             )
         }
     };
-    Some(match ticket {
+    match ticket {
         Some(ticket) => format!("{text} (once for request {:016x})", ticket.key),
         None => text,
-    })
+    }
 }
 
 /// In fields.
 pub(super) fn fields(bytes: &[u8]) -> Option<Value> {
-    let (ticket, command) = opened(bytes)?;
-    let (word, mut fields) = match &command {
+    opened(bytes).map(|(ticket, command)| fields_of(ticket, &command))
+}
+
+pub(super) fn fields_of(ticket: Option<Ticket>, command: &TopicCommand) -> Value {
+    let (word, mut fields) = match command {
         TopicCommand::Alter(c) => (
             "alter_topic",
             json!({
@@ -85,5 +91,5 @@ pub(super) fn fields(bytes: &[u8]) -> Option<Value> {
     if let Some(ticket) = ticket {
         fields["once"] = format!("{:016x}", ticket.key).into();
     }
-    Some(fields)
+    fields
 }

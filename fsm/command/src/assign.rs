@@ -1,0 +1,53 @@
+//! An assignment that takes effect only while its owner is a member.
+//!
+//! A leader plans assignments from the configuration that it sees, and a member may be removed
+//! before they commit. [`Command::AssignPartition`](crate::Command::AssignPartition) cannot check
+//! that, because existing logs must replay to the same state.
+
+use crate::command::{AssignPartition, Envelope, enclose, kind};
+use crate::rules::Rule;
+use bytes::Bytes;
+use holdfast_consensus::codec::{self, CodecError};
+use holdfast_consensus::{MemberId, Membership};
+use serde::{Deserialize, Serialize};
+
+const WHAT: &str = "assignment to a member";
+
+/// Payload of an entry of type [`kind::ASSIGN_TO_MEMBER`].
+///
+/// The response is the [`Answer`](crate::Answer) to `assign`. If the owner is not a member, it is
+/// `Answer::Invalid(Rule::Owner)` and nothing changes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AssignToMember {
+    /// The partition and its owner.
+    pub assign: AssignPartition,
+    /// The owner's member id. Its name is not enough, because a replacement has the same name.
+    pub member: MemberId,
+}
+
+impl AssignToMember {
+    /// Checks that `members` has this member under the owner's name, in any role.
+    ///
+    /// # Errors
+    /// [`Rule::Owner`].
+    pub fn check_member(&self, members: &Membership) -> Result<(), Rule> {
+        let is_member = members.names.get(&self.member) == Some(&self.assign.owner.node);
+        is_member.then_some(()).ok_or(Rule::Owner)
+    }
+
+    /// Encodes the entry with a request id that is unique in the cluster.
+    ///
+    /// # Errors
+    /// If the entry exceeds the codec's limits.
+    pub fn encode(&self, request: u128) -> Result<Bytes, CodecError> {
+        Ok(enclose(kind::ASSIGN_TO_MEMBER, None, Some(request), &codec::encode(WHAT, self)?))
+    }
+
+    /// Decodes the payload of an envelope of type [`kind::ASSIGN_TO_MEMBER`].
+    ///
+    /// # Errors
+    /// [`CodecError`]; it is the same on every replica, so it is returned as a response.
+    pub fn open(envelope: &Envelope<'_>) -> Result<Self, CodecError> {
+        codec::decode(WHAT, envelope.payload())
+    }
+}
