@@ -44,6 +44,7 @@ mod older_builds;
 mod openapi;
 mod page;
 mod permissions;
+mod placement;
 mod plane;
 mod prefixes;
 mod prerequisite;

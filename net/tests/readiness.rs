@@ -44,6 +44,49 @@ fn a_node_that_was_away_is_ready_only_with_what_was_committed_meanwhile() {
 }
 
 #[test]
+fn a_rule_makes_readiness_wait_for_the_first_sweep_and_the_probe_says_why() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Trio::over(dir.path());
+    for node in 0..3 {
+        trio.start(node, binary(), &["--cluster-state", "new"]);
+    }
+    trio.all_ready();
+    trio.stop_all();
+    // Without a quorum, n1 opens its directories and does not sweep them yet.
+    trio.start(0, binary(), &[]);
+    eventually("n1 has opened its directories", || {
+        trio.local_status(0)
+            .filter(|status| status["data"]["volume"].as_str().is_some_and(|id| !id.is_empty()))
+    });
+    let topics = trio.data(0).join("data/topics");
+    std::fs::remove_dir(&topics).expect("it is empty");
+    std::fs::write(&topics, b"in the way").expect("written");
+    trio.start(1, binary(), &[]);
+    trio.start(2, binary(), &[]);
+    trio.all_ready();
+    let port = trio.port;
+    assert_eq!(
+        metric(port, "holdfast_create_gate_open"),
+        0,
+        "by default it is ready before the sweep"
+    );
+
+    let args = trio.args(&["cluster", "rules", "--ready-after-sweep", "on", "--json"]);
+    common::json(&args.iter().map(String::as_str).collect::<Vec<_>>());
+    eventually("the probe reports the failing sweep", || {
+        let (status, said) = http(port, "GET", "/readyz", b"");
+        (status == 503 && said.contains("first sweep") && said.contains("failed")).then_some(())
+    });
+    assert_eq!(metric(port, "holdfast_ready"), 0);
+    assert_eq!(http(port, "GET", "/livez", b"").0, 200);
+    std::fs::remove_file(&topics).expect("removed");
+    std::fs::create_dir(&topics).expect("created");
+    trio.ready(0);
+    assert_eq!(metric(port, "holdfast_create_gate_open"), 1);
+    trio.stop_all();
+}
+
+#[test]
 fn a_node_is_not_ready_while_it_is_further_behind_than_it_may_be() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Trio::over(dir.path());

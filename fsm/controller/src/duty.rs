@@ -4,6 +4,7 @@ use crate::Observation;
 use bytes::Bytes;
 use holdfast_consensus::Micros;
 use holdfast_consensus::codec::CodecError;
+use holdfast_fsm::assign::AssignToMember;
 use holdfast_fsm::expire::Expire;
 use holdfast_fsm::reap::Reap;
 use holdfast_fsm::streams::StreamCommand;
@@ -77,7 +78,7 @@ pub enum Event<R> {
 /// The store's response to a proposal, or why the proposal is not known to be committed.
 pub type Reply = Result<Bytes, String>;
 
-/// Returns the store's answer to a [`Proposal::Command`] that was committed.
+/// Returns the store's answer to a [`Proposal::Command`] or [`Proposal::Assign`] that was committed.
 pub(crate) fn answer(reply: &Reply) -> Option<Answer> {
     Answer::decode(reply.as_ref().ok()?).ok()
 }
@@ -87,6 +88,8 @@ pub(crate) fn answer(reply: &Reply) -> Option<Answer> {
 pub enum Proposal {
     /// An ordinary command.
     Command(Command),
+    /// Assigns a partition, unless its owner has been removed from the cluster.
+    Assign(AssignToMember),
     /// Deletes expired keys.
     Expire(Expire),
     /// Removes tombstones.
@@ -103,6 +106,7 @@ impl Proposal {
     pub fn encode(&self, request: u128) -> Result<Bytes, CodecError> {
         match self {
             Self::Command(command) => command.encode_unique(None, request),
+            Self::Assign(assign) => assign.encode(request),
             Self::Expire(expire) => expire.encode(request),
             Self::Reap(reap) => reap.encode(request),
             Self::Trim => StreamCommand::Trim.encode(None, request),

@@ -16,6 +16,7 @@
 //! | [`moves`] | draining nodes and rebalancing partitions |
 //! | [`takeover`] | completing the moves of empty partitions |
 //! | [`auto_membership`] | adding empty nodes and replacing lost members |
+//! | [`readiness`] | whether a node waits for its first sweep before it is ready |
 //! | [`records`] | the records stored under reserved keys |
 #![forbid(unsafe_code)]
 
@@ -27,9 +28,11 @@ pub mod moves;
 mod observation;
 pub mod ownership;
 pub mod placement;
+pub mod readiness;
 pub mod reaping;
 pub mod records;
 pub mod retention;
+mod separation;
 pub mod takeover;
 
 pub use duty::{Action, Context, Duty, Event, Notice, Proposal, Reply, Step};

@@ -1,4 +1,4 @@
-//! Moves partitions off draining nodes, and towards an even spread on request.
+//! Moves partitions off draining nodes, and towards an even spread on request or for a new voter.
 //!
 //! The duty is level-triggered, so a new leader continues the work of the previous one. A pass by a
 //! deposed leader is harmless: each command names the placement or move that it is based on, and the
@@ -8,14 +8,14 @@
 //! target node completes the move of an empty partition.
 
 use crate::duty::answer;
-use crate::ownership::Ownership;
-use crate::records::{Codec, PartitionGoals, brokers};
+use crate::ownership::{Ownership, eligible};
+use crate::records::{Codec, PartitionGoals, Rules, brokers};
 use crate::{Action, Context, Duty, Event, Notice, Proposal, Reply, Step};
 use bytes::Bytes;
 use holdfast_consensus::{Membership, Micros, Term};
 use holdfast_fsm::command::{AbortMove, CompleteMove, PartitionRef, SetTarget};
 use holdfast_fsm::records::{Assignment, Owner};
-use holdfast_fsm::{Answer, Command};
+use holdfast_fsm::{Answer, Command, ReadError};
 use holdfast_partitions::moves::Move;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -68,6 +68,8 @@ enum InFlight {
     Barrier(Term),
     /// Records that volumes which were declared lost have returned.
     VolumesReturned,
+    /// Starts a rebalance for a new voter.
+    VoterJoined,
     Pass {
         started: Micros,
         ends_rebalance: bool,
@@ -87,6 +89,12 @@ impl Duty for Moves {
             (Event::Proposed(replies), Some(InFlight::VolumesReturned)) => {
                 if !goals_stored(&replies) {
                     self.memory = Memory::default();
+                }
+            }
+            (Event::Proposed(replies), Some(InFlight::VoterJoined)) => {
+                if goals_stored(&replies) {
+                    let text = "started a rebalance, because a new voter can take partitions";
+                    cx.notices.push(Notice::Info(text.to_owned()));
                 }
             }
             (Event::Proposed(replies), Some(InFlight::Pass { started, ends_rebalance })) => {
@@ -113,7 +121,12 @@ impl Moves {
         let mut memory = std::mem::take(&mut self.memory);
         // Read the inputs before the rows, so that a concurrent change triggers another pass.
         let placement_changes = cx.view.placement_changes();
-        let (stored, goals) = PartitionGoals::load(cx)?;
+        let (stored, mut goals) = PartitionGoals::load(cx)?;
+        let voters = voters_to_rebalance(&goals, cx)?;
+        if !goals.rebalance && !voters.is_subset(&goals.rebalanced) {
+            (goals.rebalance, self.in_flight) = (true, Some(InFlight::VoterJoined));
+            return Ok(Action::Propose(vec![Proposal::Command(store_goals(stored, &goals))]));
+        }
         if !goals.rebalance && goals.draining.is_empty() {
             return idle;
         }
@@ -137,7 +150,9 @@ impl Moves {
             commands = plan(&ownership, live, &|owner| memory.silence(owner, observed.now), cx);
             let is_still = commands.is_empty() && ownership.moving.is_empty();
             let ends_rebalance = is_still && ownership.wishes.rebalance;
-            goals.rebalance &= !ends_rebalance;
+            if ends_rebalance {
+                goals.end_rebalance(voters, &inputs.members);
+            }
             // Drop the drained nodes that have left the cluster, so that the record stays small.
             goals.draining.retain(|name, _| {
                 inputs.members.names.values().any(|member| member == name)
@@ -166,6 +181,23 @@ impl Memory {
         let since = self.silent_since.get(owner).copied().unwrap_or(now);
         Duration::from_micros(now.saturating_sub(since))
     }
+}
+
+/// Returns the ids of the voters that can take partitions now, or none unless the rules ask for a
+/// rebalance when one joins. A voter counts as new until a rebalance has ended with it among these,
+/// so it gets its share even if it or the leader fails in between.
+fn voters_to_rebalance(
+    goals: &PartitionGoals,
+    cx: &Context<'_>,
+) -> Result<BTreeSet<String>, ReadError> {
+    if !Rules::read(cx.view)?.rebalance_on_join {
+        return Ok(BTreeSet::new());
+    }
+    let (mut goals, mut live) = (goals.clone(), cx.observed.live_members());
+    goals.retain(&cx.observed.membership);
+    let eligible = eligible(&cx.observed.live_owners(), &goals, &brokers::dead(cx.view)?);
+    live.retain(|owner, _| eligible.contains(owner));
+    Ok(live.values().map(ToString::to_string).collect())
 }
 
 /// Returns the commands that abort, force and start moves.

@@ -4,6 +4,7 @@ use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::replica::PeerStatus;
 use holdfast_consensus::{ClusterId, LogId, MemberId, Membership, Micros, Term};
 use holdfast_fsm::records::{Owner, VolumeId};
+use std::collections::BTreeMap;
 
 /// A voter is available until it has been silent for this long, or for two election timeouts if
 /// that is longer.
@@ -36,6 +37,8 @@ pub struct Observation {
     pub is_fenced: bool,
     /// The last applied entry.
     pub applied: LogId,
+    /// The newest entry type that every member is known to support.
+    pub supported_type: u16,
     /// The latest configuration.
     pub membership: Membership,
     /// The leader's view of the other members. Empty on a follower.
@@ -80,20 +83,23 @@ impl Observation {
     /// by name.
     #[must_use]
     pub fn live_owners(&self) -> Vec<Owner> {
+        self.live_members().into_keys().collect()
+    }
+
+    /// Returns the member id of each of the [`Observation::live_owners`].
+    pub(crate) fn live_members(&self) -> BTreeMap<Owner, MemberId> {
         // An open connection is not enough: it stays open for seconds after its host has vanished.
         let responds = |member| {
             let progress = self.progress.iter().find(|peer| peer.member == member);
             progress.and_then(|peer| peer.silent).is_some_and(|silent| silent <= self.silence_max())
         };
         let peers = self.accepted.iter().filter(|peer| peer.is_connected && responds(peer.member));
-        let mut owners: Vec<Owner> = peers
+        peers
             .map(|peer| (peer.member, &peer.owner))
             .chain([(self.member, &self.owner)])
             .filter(|(member, owner)| self.membership.is_voter(*member) && owner.volume.0 != 0)
-            .map(|(_, owner)| owner.clone())
-            .collect();
-        owners.sort();
-        owners
+            .map(|(member, owner)| (owner.clone(), member))
+            .collect()
     }
 
     /// True while this node has not led long enough to rely on [`Observation::live_owners`]. Some

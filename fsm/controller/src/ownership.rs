@@ -1,10 +1,12 @@
 //! A summary of partition ownership, from which drains and rebalances are planned.
 
-use crate::records::{PartitionGoals, brokers};
+use crate::records::{PartitionGoals, Rules, brokers};
+use crate::separation;
 use holdfast_consensus::Membership;
 use holdfast_fsm::records::{Assignment, Owner};
 use holdfast_fsm::{ReadError, View};
-use holdfast_partitions::moves::{Holding, Move, Placed, drain, rebalance};
+use holdfast_partitions::moves::{Holding, Move, Placed, drain_apart, rebalance_apart};
+use holdfast_partitions::separation::Separation;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of rows in one read.
@@ -25,6 +27,8 @@ pub struct Ownership {
     pub wishes: PartitionGoals,
     /// The nodes whose brokers are dead.
     pub dead: BTreeSet<String>,
+    /// The linked partitions that moves must keep apart.
+    separation: Separation,
 }
 
 /// Returns the live owners that may get partitions: those that are not draining and whose broker is
@@ -45,7 +49,8 @@ impl Ownership {
     /// If the store cannot be read.
     pub fn read(view: &View, members: &Membership) -> Result<Self, ReadError> {
         let (wishes, dead) = (PartitionGoals::read(view)?, brokers::dead(view)?);
-        let mut ownership = Self { wishes, dead, ..Self::default() };
+        let separation = separation::between(&separation::parents(view, &Rules::read(view)?)?);
+        let mut ownership = Self { wishes, dead, separation, ..Self::default() };
         ownership.wishes.retain(members);
         let mut after: Option<(String, u32)> = None;
         loop {
@@ -61,6 +66,7 @@ impl Ownership {
 
     /// Adds a partition to the summary.
     pub fn add(&mut self, row: Assignment) {
+        separation::locate(&mut self.separation, &row);
         *self.owned.entry(row.owner.clone()).or_default() += 1;
         if let Some(target) = &row.target {
             self.held.entry(target.owner.clone()).or_default().count += 1;
@@ -99,12 +105,12 @@ impl Ownership {
             goals.is_lost(owner) || goals.drains(&owner.node) && live.contains(owner)
         };
         let leaving: Vec<_> = self.held.keys().filter(leaves).cloned().collect();
-        drain(&self.held, &leaving, &self.staying(live), limit)
+        drain_apart(&self.held, &leaving, &self.staying(live), limit, &self.separation)
     }
 
     /// Plans up to `limit` moves towards an even spread.
     #[must_use]
     pub fn rebalanced(&self, live: &[Owner], limit: usize) -> Vec<Move> {
-        rebalance(&self.held, &self.staying(live), limit)
+        rebalance_apart(&self.held, &self.staying(live), limit, &self.separation)
     }
 }

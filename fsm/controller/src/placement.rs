@@ -2,18 +2,22 @@
 //!
 //! The duty is level-triggered: each pass reads the state and proposes what is missing. A pass by a
 //! deposed leader is harmless, because the store rejects an assignment if the partition has an owner
-//! or the topic is another incarnation.
+//! or the topic is another incarnation. Under [`Rules::check_owners`] it also rejects an owner that is
+//! no longer a member.
 
 use crate::duty::answer;
 use crate::ownership::eligible;
-use crate::records::{PartitionGoals, brokers};
+use crate::records::{PartitionGoals, Rules, brokers};
+use crate::separation::{self, Parents};
 use crate::{Action, Context, Duty, Event, Notice, Proposal, Step};
 use holdfast_consensus::{Index, Micros, Term};
-use holdfast_fsm::command::{AssignPartition, PartitionRef};
+use holdfast_fsm::assign::AssignToMember;
+use holdfast_fsm::command::{AssignPartition, PartitionRef, kind};
 use holdfast_fsm::records::{Counts, Owner, Topic};
 use holdfast_fsm::{Answer, Command, ReadError, View};
-use holdfast_partitions::spread::{Planned, Unowned, plan};
-use std::collections::BTreeMap;
+use holdfast_partitions::separation::Separation;
+use holdfast_partitions::spread::{Planned, Unowned, plan_apart};
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
 /// The longest time between two passes.
@@ -80,17 +84,24 @@ impl Duty for Placement {
             self.settled = Some((inputs, now));
             return idle;
         }
-        Ok(Action::Propose(planned.into_iter().map(assignment).collect()))
+        Ok(Action::Propose(proposals(planned, cx)?))
     }
 }
 
 fn pass(live: &[Owner], cx: &mut Context<'_>) -> Result<Vec<Planned>, ReadError> {
     let (unowned, owned) = read_topics(cx.view)?;
+    if unowned.is_empty() {
+        return Ok(Vec::new());
+    }
+    // Read after the topics, so that a topic that was created with its link is never seen without it.
+    let parents = separation::parents(cx.view, &Rules::read(cx.view)?)?;
+    let separation = read_locations(cx.view, &parents, &unowned)?;
     let (_, mut goals) = PartitionGoals::load(cx)?;
     goals.retain(&cx.observed.membership);
     let dead = brokers::dead(cx.view)?;
-    let planned = plan(&unowned, &eligible(live, &goals, &dead), &owned, PER_PASS);
-    if planned.is_empty() && !unowned.is_empty() {
+    let (due, eligible) = (parents_first(&unowned, &parents), eligible(live, &goals, &dead));
+    let planned = plan_apart(&due, &eligible, &owned, PER_PASS, &separation);
+    if eligible.is_empty() {
         let why = match (live.is_empty(), dead.is_empty()) {
             (true, _) => "no voter is available",
             (false, true) => "all voters drain",
@@ -102,9 +113,60 @@ fn pass(live: &[Owner], cx: &mut Context<'_>) -> Result<Vec<Planned>, ReadError>
     Ok(planned)
 }
 
-fn assignment(Planned { topic, incarnation, partition, owner }: Planned) -> Proposal {
-    let to = PartitionRef { topic, incarnation, partition };
-    Proposal::Command(Command::AssignPartition(AssignPartition { to, owner }))
+/// Omits each partition of a child until the same partition of its parent has an owner. If one pass
+/// planned both, another leader's pass could give the parent the owner that was meant for the child.
+fn parents_first(unowned: &[Unowned], parents: &Parents) -> Vec<Unowned> {
+    let waiting: BTreeMap<_, _> = unowned.iter().map(|it| (&it.topic, &it.partitions)).collect();
+    let mut due = unowned.to_vec();
+    for child in &mut due {
+        if let Some(parent) = parents.get(&child.topic).and_then(|parent| waiting.get(parent)) {
+            child.partitions.retain(|partition| parent.binary_search(partition).is_err());
+        }
+    }
+    due
+}
+
+/// Returns the constraints for `unowned`, with the locations of the topics that are linked to them.
+fn read_locations(
+    view: &View,
+    parents: &Parents,
+    unowned: &[Unowned],
+) -> Result<Separation, ReadError> {
+    let waiting: BTreeSet<_> = unowned.iter().map(|it| &it.topic).collect();
+    let pairs = parents.iter().flat_map(|(child, parent)| [(child, parent), (parent, child)]);
+    let linked = pairs.filter_map(|(topic, other)| waiting.contains(topic).then_some(other));
+    let mut separation = separation::between(parents);
+    for topic in linked.collect::<BTreeSet<_>>() {
+        let mut rows = view.assignments(topic, None, PAGE)?.value;
+        while let Some(last) = rows.last().map(|row| row.partition) {
+            rows.iter().for_each(|row| separation::locate(&mut separation, row));
+            rows = view.assignments(topic, Some(last), PAGE)?.value;
+        }
+    }
+    Ok(separation)
+}
+
+/// Returns the entries for these assignments. They name the owner's member id if the rules ask for
+/// that and every member can apply it. Placement must not stop during a rolling upgrade.
+fn proposals(planned: Vec<Planned>, cx: &mut Context<'_>) -> Result<Vec<Proposal>, ReadError> {
+    let is_wanted = Rules::read(cx.view)?.check_owners;
+    let supported = cx.observed.supported_type.max(cx.view.newest_type()?);
+    let is_checked = is_wanted && supported >= kind::ASSIGN_TO_MEMBER;
+    if is_wanted && !is_checked {
+        let text = "partitions are assigned without checking that their owner is still a member, \
+                    because a member runs an older build; see `holdfast status` and upgrade it";
+        cx.notices.push(Notice::Persistent { subject: "check_owners", text: text.to_owned() });
+    }
+    let members = cx.observed.live_members();
+    let proposal = |Planned { topic, incarnation, partition, owner }| {
+        let member = *members.get(&owner).expect("only live members get partitions");
+        let assign = AssignPartition { to: PartitionRef { topic, incarnation, partition }, owner };
+        match is_checked {
+            true => Proposal::Assign(AssignToMember { assign, member }),
+            false => Proposal::Command(Command::AssignPartition(assign)),
+        }
+    };
+    Ok(planned.into_iter().map(proposal).collect())
 }
 
 /// Returns the partitions without an owner, and the number of partitions of each owner.

@@ -18,6 +18,7 @@
 //! | [`clearing`] | finding the tombstones that a node no longer needs |
 //! | [`spread`] | assigning owners to new partitions |
 //! | [`moves`] | planning partition moves |
+//! | [`separation`] | keeping the partitions of linked topics on different nodes |
 //!
 //! # Example
 //!
@@ -60,6 +61,7 @@ pub mod keeper;
 pub mod metadata;
 pub mod moves;
 pub mod plane;
+pub mod separation;
 pub mod spread;
 pub mod stamp;
 

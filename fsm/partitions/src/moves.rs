@@ -5,8 +5,9 @@
 //! by another leader. Each move names the placement it was planned from and has no effect if that
 //! has changed.
 
+use crate::separation::{Conflicts, Separation};
 use crate::stamp::Owner;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A partition and its placement at the time it was read.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,49 +51,101 @@ pub fn drain(
     staying: &[Owner],
     most: usize,
 ) -> Vec<Move> {
-    let of = |owner: &Owner| held.get(owner).map_or(&[][..], |holding| &holding.movable);
+    drain_apart(held, leaving, staying, most, &Separation::default())
+}
+
+/// Like [`drain`], but a partition goes to a node with a linked partition only if every staying
+/// owner has one.
+#[must_use]
+pub fn drain_apart(
+    held: &BTreeMap<Owner, Holding>,
+    leaving: &[Owner],
+    staying: &[Owner],
+    most: usize,
+    separation: &Separation,
+) -> Vec<Move> {
     let given = leaving.iter().filter(|owner| !staying.contains(owner));
-    let given = given.flat_map(|owner| of(owner).iter().map(move |placed| (owner, placed)));
-    hand_out(given.take(most), held, staying)
+    let given = given.flat_map(|owner| movable(held, owner).iter().map(move |of| (owner, of)));
+    let (mut load, mut separation) = (load(held, staying), separation.clone());
+    let mut moves = Vec::new();
+    for (from, of) in given.take(most) {
+        let Some(to) = separation.choose((&of.topic, of.partition), &mut load) else { break };
+        moves.push(begin(of, from, to, &mut separation));
+    }
+    moves
 }
 
 /// Plans the fewest moves, up to `most`, that bring the owners in `among` within one partition of
 /// each other.
 #[must_use]
 pub fn rebalance(held: &BTreeMap<Owner, Holding>, among: &[Owner], most: usize) -> Vec<Move> {
-    let mut load: Vec<_> = among.iter().map(|owner| (count(held, owner), owner)).collect();
+    rebalance_apart(held, among, most, &Separation::default())
+}
+
+/// Like [`rebalance`], but never moves a partition to a node with a linked partition, even if the
+/// spread then stays uneven. Each move narrows the gap between two owners, so repeated plans end.
+#[must_use]
+pub fn rebalance_apart(
+    held: &BTreeMap<Owner, Holding>,
+    among: &[Owner],
+    most: usize,
+    separation: &Separation,
+) -> Vec<Move> {
+    let (mut load, mut separation) = (load(held, among), separation.clone());
     // Who has most keeps one more where it does not come out even: that saves a move.
     load.sort_by(|(a, first), (b, second)| b.cmp(a).then(first.cmp(second)));
     let (total, owners) = (load.iter().map(|(count, _)| count).sum::<u64>(), among.len() as u64);
-    let share = |rank: u64| total / owners + u64::from(rank < total % owners);
-    let mut given = Vec::new();
-    for (rank, (count, owner)) in (0_u64..).zip(&load) {
-        let movable = held.get(*owner).map_or(&[][..], |holding| &holding.movable);
-        let surplus = usize::try_from(count.saturating_sub(share(rank))).unwrap_or(usize::MAX);
-        let surplus = surplus.min(movable.len());
-        // From all over the list, which is ordered by topic: else one topic would go as a whole.
-        given.extend((0..surplus).map(|n| (*owner, &movable[n * movable.len() / surplus])));
-    }
-    hand_out(given.into_iter().take(most), held, among)
-}
-
-fn count(held: &BTreeMap<Owner, Holding>, owner: &Owner) -> u64 {
-    held.get(owner).map_or(0, |holding| holding.count)
-}
-
-fn hand_out<'a>(
-    given: impl Iterator<Item = (&'a Owner, &'a Placed)>,
-    held: &BTreeMap<Owner, Holding>,
-    to: &[Owner],
-) -> Vec<Move> {
-    let mut load: Vec<_> = to.iter().map(|owner| (count(held, owner), owner)).collect();
     let mut moves = Vec::new();
-    for (from, of) in given {
-        let Some(least) = load.iter_mut().min() else { break };
-        least.0 += 1;
-        moves.push(Move { of: of.clone(), from: from.clone(), to: least.1.clone() });
+    for rank in 0..load.len() {
+        let share = total / owners + u64::from((rank as u64) < total % owners);
+        let (count, from) = load[rank];
+        let (movable, mut moved) = (movable(held, from), BTreeSet::new());
+        let surplus = usize::try_from(count.saturating_sub(share)).unwrap_or(usize::MAX);
+        let surplus = surplus.min(movable.len());
+        for n in 0..surplus.min(most - moves.len()) {
+            // From all over the list, which is ordered by topic: else one topic would go as a whole.
+            let (before, after) = movable.split_at(n * movable.len() / surplus);
+            let candidates = after.iter().chain(before).filter(|of| !moved.contains(of));
+            let Some((of, to)) = next_move(&load, rank, candidates, &separation) else { break };
+            load[rank].0 -= 1;
+            load[to].0 += 1;
+            moved.insert(of);
+            moves.push(begin(of, from, load[to].1, &mut separation));
+        }
     }
     moves
+}
+
+/// Finds the least loaded owner that has at least two partitions fewer than `load[from]` and can take
+/// a candidate without a conflict. Returns the first such candidate and the owner's position.
+fn next_move<'a>(
+    load: &[(u64, &Owner)],
+    from: usize,
+    candidates: impl Iterator<Item = &'a Placed> + Clone,
+    separation: &Separation,
+) -> Option<(&'a Placed, usize)> {
+    let mut targets: Vec<_> = (0..load.len()).filter(|to| load[*to].0 + 1 < load[from].0).collect();
+    targets.sort_by_key(|to| load[*to]);
+    targets.into_iter().find_map(|to| {
+        let conflicts =
+            |of: &Placed| separation.conflicts(&of.topic, of.partition, &load[to].1.node);
+        Some((candidates.clone().find(|of| conflicts(of) == Conflicts::default())?, to))
+    })
+}
+
+fn movable<'a>(held: &'a BTreeMap<Owner, Holding>, owner: &Owner) -> &'a [Placed] {
+    held.get(owner).map_or(&[], |holding| &holding.movable)
+}
+
+/// Returns each owner with its number of partitions.
+fn load<'a>(held: &BTreeMap<Owner, Holding>, owners: &'a [Owner]) -> Vec<(u64, &'a Owner)> {
+    owners.iter().map(|owner| (held.get(owner).map_or(0, |it| it.count), owner)).collect()
+}
+
+/// Returns the move, and records it so that the rest of the plan takes it into account.
+fn begin(of: &Placed, from: &Owner, to: &Owner, separation: &mut Separation) -> Move {
+    separation.locate(&of.topic, of.partition, &from.node, Some(&to.node));
+    Move { of: of.clone(), from: from.clone(), to: to.clone() }
 }
 
 #[cfg(test)]
@@ -210,6 +263,47 @@ mod tests {
                 assert!(after == before || *after <= least + 1, "{before} {after} {least}");
             }
         }
+    }
+
+    #[test]
+    fn a_rebalance_of_linked_topics_ends_and_never_puts_them_on_one_node() {
+        let mut rng = SplitMix64::new(3);
+        let mut moved = 0;
+        for _ in 0..500 {
+            // A parent and two children, which start on some of the nodes.
+            let (used, mut held) = (rng.between(2, 4), BTreeMap::<Owner, Holding>::new());
+            let owners = owners(used + rng.between(0, 2));
+            for partition in 0..12 {
+                let parent = rng.between(0, used - 1);
+                let mut child = || (parent + rng.between(1, used - 1)) % used;
+                for (topic, node) in [("parent", parent), ("a", child()), ("b", child())] {
+                    let (topic, holding) = (topic.to_owned(), held.entry(owner(node)).or_default());
+                    holding.count += 1;
+                    holding.movable.push(Placed { topic, incarnation: 1, partition, placed: 2 });
+                }
+            }
+            for round in 0.. {
+                assert!(round < 100, "the rebalance does not end");
+                let mut separation = Separation::default();
+                ["a", "b"].iter().for_each(|child| separation.link(child, "parent"));
+                let all =
+                    || held.iter().flat_map(|(at, it)| it.movable.iter().map(move |of| (at, of)));
+                all().for_each(|(at, of)| {
+                    separation.locate(&of.topic, of.partition, &at.node, None)
+                });
+                for (at, of) in all() {
+                    let conflicts = separation.conflicts(&of.topic, of.partition, &at.node);
+                    assert_eq!(conflicts, Conflicts::default(), "{of:?} on {at:?}");
+                }
+                let moves = rebalance_apart(&held, &owners, 5, &separation);
+                if moves.is_empty() {
+                    break;
+                }
+                moved += moves.len();
+                carry_out(&mut held, &moves);
+            }
+        }
+        assert!(moved > 2000, "{moved}");
     }
 
     #[test]

@@ -6,6 +6,7 @@
 //! have no owner. An existing owner is kept even while it is down, because its disk may have the
 //! only copy of the records.
 
+use crate::separation::Separation;
 use crate::stamp::Owner;
 use std::collections::BTreeMap;
 
@@ -43,14 +44,28 @@ pub fn plan(
     owned: &BTreeMap<Owner, u64>,
     most: usize,
 ) -> Vec<Planned> {
+    plan_apart(unowned, live, owned, most, &Separation::default())
+}
+
+/// Like [`plan`], but a partition goes to a node with a linked partition only if every owner in
+/// `live` has one. Partitions are placed in the order of `unowned`.
+#[must_use]
+pub fn plan_apart(
+    unowned: &[Unowned],
+    live: &[Owner],
+    owned: &BTreeMap<Owner, u64>,
+    most: usize,
+    separation: &Separation,
+) -> Vec<Planned> {
+    let mut separation = separation.clone();
     let count = |owner: &Owner| owned.get(owner).copied().unwrap_or(0);
     let mut load: Vec<(u64, &Owner)> = live.iter().map(|owner| (count(owner), owner)).collect();
     let wanted = unowned.iter().flat_map(|topic| topic.partitions.iter().map(move |p| (topic, *p)));
     let mut planned = Vec::new();
     for (topic, partition) in wanted.take(most) {
-        let Some(least) = load.iter_mut().min() else { break };
-        least.0 += 1;
-        let (name, owner) = (topic.topic.clone(), least.1.clone());
+        let Some(owner) = separation.choose((&topic.topic, partition), &mut load) else { break };
+        separation.locate(&topic.topic, partition, &owner.node, None);
+        let (name, owner) = (topic.topic.clone(), owner.clone());
         planned.push(Planned { topic: name, incarnation: topic.incarnation, partition, owner });
     }
     planned

@@ -3,6 +3,7 @@
 //! `/v1/status`, the status page, `holdfast status` and `holdfast health` all show the result of [`assess`].
 
 pub(crate) mod local;
+pub(crate) mod sweep;
 
 use super::report::{ClusterStatus, MemberStatus};
 use schemars::JsonSchema;

@@ -1,7 +1,7 @@
 //! Links: which topic is fed from which. A child has one parent, and the brokers forward the records.
 
 use super::read::PAGE;
-use super::topics::{existing, not_found};
+use super::topics::{existing, not_found, other_incarnation, wrong_tails};
 use super::{Consistency, Context, Need, Read, Service, page_size};
 use holdfast_fsm::command::{AttachChild, DetachChild};
 use holdfast_fsm::{Answer, Command, View, records, rules};
@@ -222,9 +222,7 @@ fn not_attached(child: &str, parent: &str, answer: &Answer) -> Error {
         Answer::WouldFeedItself => {
             conflict("would_feed_itself", format!("the link would create a cycle through {child}"))
         }
-        Answer::WrongTails { partitions } => Error::invalid(format!(
-            "tails: give one number for each partition of {parent}, which has {partitions}"
-        )),
+        Answer::WrongTails { partitions } => wrong_tails(parent, partitions),
         Answer::NotFound => not_found(&format!("{child} or {parent}")),
         Answer::WrongIncarnation { current } => other_incarnation(
             format!("nothing was attached: {child} or {parent} has a different incarnation"),
@@ -232,8 +230,4 @@ fn not_attached(child: &str, parent: &str, answer: &Answer) -> Error {
         ),
         _ => Error::unexpected(answer),
     }
-}
-
-fn other_incarnation(why: String, current: u64) -> Error {
-    Error::new(Kind::PreconditionFailed, "wrong_incarnation", why).with("incarnation", current)
 }

@@ -11,9 +11,12 @@ use std::fmt::Write;
 impl Service {
     /// Why the node is not ready, or else its alarm, if it has one. A node with an alarm still votes, serves reads and
     /// forwards writes.
-    pub fn readiness(&self) -> Result<Option<String>, String> {
+    pub async fn readiness(&self) -> Result<Option<String>, String> {
         let published = self.node.published();
-        match published.not_ready() {
+        if let Some(why) = published.not_ready() {
+            return Err(why);
+        }
+        match health::sweep::blocks_readiness(&self.node).await {
             None => Ok(published.disk_full().or_else(|| self.node.report().alarm())),
             Some(why) => Err(why),
         }
@@ -22,7 +25,8 @@ impl Service {
     /// All metrics in the Prometheus text format.
     pub async fn exposition(&self) -> String {
         let node = &*self.node;
-        let mut text = gauges(&node.published());
+        let is_ready = self.readiness().await.is_ok();
+        let mut text = gauges(&node.published(), is_ready);
         for (peer, urgent, bulk) in node.peers().queued() {
             for (lane, bytes) in [("urgent", urgent), ("bulk", bulk)] {
                 gauge(
@@ -132,9 +136,9 @@ fn cluster_gauges(node: &Node, groups: &[Replica]) -> String {
     out
 }
 
-fn gauges(published: &Published) -> String {
+fn gauges(published: &Published, is_ready: bool) -> String {
     let mut out = String::new();
-    gauge(&mut out, "holdfast_ready", u64::from(published.not_ready().is_none()));
+    gauge(&mut out, "holdfast_ready", u64::from(is_ready));
     let Some(status) = &published.replica else { return out };
     let leads = status.role == RoleKind::Leader;
     for (name, value) in [

@@ -4,6 +4,7 @@
 //! on a precondition, first reads the topic after a barrier. Its entry names the version that was read and has no
 //! effect on any other, in which case the write starts again.
 
+mod child;
 mod types;
 mod writes;
 
@@ -129,4 +130,14 @@ pub(super) fn not_found(name: &str) -> Error {
 pub(super) fn invisible(caller: &Caller, access: Access, name: &str, applied: u64) -> Error {
     let forbidden = caller.must(access, Subject::Topic(name)).err();
     forbidden.unwrap_or_else(|| not_found(name).with("applied", applied))
+}
+
+pub(super) fn wrong_tails(parent: &str, partitions: u32) -> Error {
+    Error::invalid(format!(
+        "tails: give one number for each partition of {parent}, which has {partitions}"
+    ))
+}
+
+pub(super) fn other_incarnation(why: String, current: u64) -> Error {
+    Error::new(Kind::PreconditionFailed, "wrong_incarnation", why).with("incarnation", current)
 }

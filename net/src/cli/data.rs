@@ -1,6 +1,7 @@
 //! `holdfast topic` and `holdfast kv`.
 
 mod alter;
+mod child;
 mod prefix;
 mod txn;
 mod values;
@@ -13,6 +14,7 @@ use super::{ClientArgs, Failure, print_line};
 use alter::{AlterArgs, MoreArgs};
 pub(super) use alter::{Kept, kept, time};
 use bytes::Bytes;
+use child::ChildArgs;
 use clap::Subcommand;
 use holdfast_fsm::Rule;
 use holdfast_fsm::rules::KV_RESERVED;
@@ -44,6 +46,8 @@ pub(super) enum TopicCommand {
         retention: Option<Kept>,
         #[command(flatten)]
         more: Box<MoreArgs>,
+        #[command(flatten)]
+        child: Box<ChildArgs>,
         #[command(flatten)]
         client: ClientArgs,
     },
@@ -242,10 +246,11 @@ pub(super) fn done(client: &ClientArgs, answer: &Answer, text: &str) {
 pub(super) async fn topic(command: TopicCommand) -> Result<(), Failure> {
     match command {
         TopicCommand::Alter(args) => alter::alter(*args).await?,
-        TopicCommand::Create { name, partitions, retention_ms, retention, more, client } => {
+        TopicCommand::Create { name, partitions, retention_ms, retention, more, child, client } => {
             let mut body = more.fields();
             body.insert("name".to_owned(), name.as_str().into());
             body.insert("partitions".to_owned(), partitions.into());
+            body.extend(child.link().map(|link| ("link".to_owned(), link)));
             let kept = retention_ms.or(retention.and_then(|Kept(ms)| ms));
             body.extend(kept.map(|ms| ("retention_ms".to_owned(), ms.into())));
             // Behind a change of leaders the owners take a second. A program may need them; a person

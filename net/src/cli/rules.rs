@@ -3,7 +3,7 @@
 use super::ask::{Ask, ask, expect_success};
 use super::span::span;
 use super::{ClientArgs, Failure, print_line};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use holdfast_node::client::escape;
 use holdfast_node::node::rules::{Joining, Kept, MEMBERS_KEY, Rules, SILENCE_MIN};
 use hyper::{Method, StatusCode};
@@ -31,8 +31,40 @@ pub(super) struct RulesArgs {
     /// Minimum time to keep tombstones, which confirm deletions to brokers: 1s or more, such as 7d, or `forever`
     #[arg(long, value_name = "TIME", value_parser = kept)]
     keep_tombstones: Option<Kept>,
+    /// Reject the assignment of a partition if its owner was removed before it committed. The first such assignment
+    /// uses entry type 1021, which prevents a downgrade to a build without it
+    #[arg(long, value_enum)]
+    check_owners: Option<Switch>,
+    /// Keep the partitions of every child topic off the nodes of its parent in assignments, drains and rebalances
+    #[arg(long, value_enum)]
+    separate_children: Option<Switch>,
+    /// Rebalance the partitions now, and whenever a new voter can take some
+    #[arg(long, value_enum)]
+    rebalance_on_join: Option<Switch>,
+    /// Make /readyz wait until a starting node has swept its partition directories
+    #[arg(long, value_enum)]
+    ready_after_sweep: Option<Switch>,
     #[command(flatten)]
     pub(super) client: ClientArgs,
+}
+
+#[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
+enum Switch {
+    On,
+    Off,
+}
+
+impl RulesArgs {
+    /// The switches that were given, by their field in the stored rules.
+    fn switches(&self) -> impl Iterator<Item = (&'static str, bool)> {
+        let all = [
+            ("check_owners", self.check_owners),
+            ("separate_children", self.separate_children),
+            ("rebalance_on_join", self.rebalance_on_join),
+            ("ready_after_sweep", self.ready_after_sweep),
+        ];
+        all.into_iter().filter_map(|(field, given)| Some((field, given? == Switch::On)))
+    }
 }
 
 /// Lengths of a lease that make sense, in milliseconds.
@@ -136,7 +168,11 @@ pub(super) async fn rules(args: &RulesArgs) -> Result<(), Failure> {
         || args.lease_reads.is_some()
         || args.prefer_leaders.is_some()
         || args.keep_tombstones.is_some()
+        || args.switches().next().is_some()
     {
+        for (field, is_on) in args.switches() {
+            said[field] = is_on.into();
+        }
         if let Some(Kept(ms)) = args.keep_tombstones {
             said["keep_tombstones_ms"] = ms.into();
         }
@@ -190,10 +226,31 @@ fn described(rules: &Rules) -> String {
         None => "stay forever".to_owned(),
         Some(ms) => format!("stay for at least {}", in_words(ms)),
     };
+    let switches = described_switches(rules);
     format!(
         "an empty node with a new name {join}\nan empty node with the name of a member {replace}\nthe leader {reads}\n\
-         leadership {leads}\ntombstones {tombstones}"
+         leadership {leads}\ntombstones {tombstones}\n{switches}"
     )
+}
+
+fn described_switches(rules: &Rules) -> String {
+    let owners = match rules.check_owners {
+        true => "an assignment is rejected if its owner is no longer a member",
+        false => "an assignment does not check that its owner is still a member",
+    };
+    let children = match rules.separate_children {
+        true => "every child topic avoids the nodes of its parent",
+        false => "only a topic created with --parent avoids the nodes of its parent",
+    };
+    let voters = match rules.rebalance_on_join {
+        true => "a new voter starts a rebalance",
+        false => "a new voter waits for `holdfast node rebalance`",
+    };
+    let ready = match rules.ready_after_sweep {
+        true => "readiness waits for the first sweep of partition directories",
+        false => "readiness does not wait for the first sweep of partition directories",
+    };
+    [owners, children, voters, ready].join("\n")
 }
 
 #[cfg(test)]
@@ -212,8 +269,8 @@ mod tests {
         assert_eq!([kept("Forever"), kept("36h")], [Ok(Kept(None)), Ok(Kept(Some(129_600_000)))]);
         assert!(["7", "0s", "999ms", "never", ""].into_iter().all(|bad| kept(bad).is_err()));
         let told = |text| described(&serde_json::from_str(text).expect("rules"));
-        assert!(told("{}").ends_with("at least 7 days"));
-        assert!(told(r#"{"keep_tombstones_ms":null}"#).ends_with("forever"));
+        assert!(told("{}").contains("at least 7 days\n"));
+        assert!(told(r#"{"keep_tombstones_ms":null}"#).contains("stay forever\n"));
     }
 
     #[test]

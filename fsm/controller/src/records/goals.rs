@@ -41,6 +41,10 @@ pub struct PartitionGoals {
     pub draining: BTreeMap<String, Drain>,
     /// Whether a rebalance is in progress. The leader clears it once the spread is even.
     pub rebalance: bool,
+    /// The ids of the members that have taken part in a completed rebalance. The leader maintains it
+    /// only under [`Rules::rebalance_on_join`](super::Rules::rebalance_on_join).
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub rebalanced: BTreeSet<String>,
     #[serde(flatten, deserialize_with = "sorted")]
     unknown: UnknownFields,
 }
@@ -93,6 +97,13 @@ impl PartitionGoals {
     /// Drops the drains of nodes whose names now belong to other members.
     pub fn retain(&mut self, members: &Membership) {
         self.draining.retain(|name, drain| drain.applies(name, members));
+    }
+
+    /// Ends a rebalance among the members with these ids, and forgets those that have left.
+    pub(crate) fn end_rebalance(&mut self, among: BTreeSet<String>, members: &Membership) {
+        self.rebalance = false;
+        self.rebalanced.extend(among);
+        self.rebalanced.retain(|id| members.names.keys().any(|member| member.to_string() == *id));
     }
 
     /// True if this node should own no partitions.

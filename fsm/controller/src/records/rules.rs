@@ -39,6 +39,16 @@ pub struct Rules {
     pub prefer_leaders: Vec<String>,
     /// The minimum time for which a tombstone is kept.
     pub keep_tombstones_ms: Kept,
+    /// Whether the store rejects an assignment to a removed member. That needs entry type 1021, whose
+    /// first use prevents a downgrade.
+    pub check_owners: bool,
+    /// Whether every child topic avoids the nodes of its parent. A topic that was created together
+    /// with its link does so in any case.
+    pub separate_children: bool,
+    /// Whether a new voter starts a rebalance.
+    pub rebalance_on_join: bool,
+    /// Whether a node is ready only after its first sweep of the partition directories.
+    pub ready_after_sweep: bool,
 }
 
 /// A retention time in milliseconds. `None` means forever.

@@ -6,8 +6,10 @@ use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{
     Body, ClusterId, Entries, Entry, Index, LogId, MemberId, Membership, Micros, Term,
 };
+use holdfast_controller::moves::{Moves, complete};
+use holdfast_controller::records::{Codec, Drain, PartitionGoals};
 use holdfast_controller::{Action, Context, Duty, Event, Notice, Observation, Peer, Proposal};
-use holdfast_fsm::command::{AssignPartition, PartitionRef, SetTarget};
+use holdfast_fsm::command::{AssignPartition, PartitionRef, SetTarget, kind};
 use holdfast_fsm::records::{Assignment, Owner, VolumeId};
 use holdfast_fsm::{Command, CreateTopic, Metastore, StoreOptions, View};
 use holdfast_log::MemDisk;
@@ -50,6 +52,7 @@ impl Host {
             is_ready: true,
             is_fenced: false,
             applied: LogId::default(),
+            supported_type: kind::NEWEST,
             membership: Membership::default(),
             progress: Vec::new(),
             accepted: Vec::new(),
@@ -189,9 +192,41 @@ impl Host {
         self.run_with(duty, duration, |_, _| panic!("unexpected request"));
     }
 
-    fn propose(&mut self, proposal: Proposal) -> Result<Bytes, String> {
+    pub(crate) fn propose(&mut self, proposal: Proposal) -> Result<Bytes, String> {
         let command = proposal.encode(self.proposed.len() as u128).expect("encodes");
         self.proposed.push(proposal);
         if self.has_quorum { Ok(self.commit(command)) } else { Err("no quorum".to_owned()) }
+    }
+}
+
+pub(crate) fn goals(host: &Host) -> PartitionGoals {
+    PartitionGoals::read(&host.view).expect("read")
+}
+
+/// Drains node `n` and declares these volumes lost.
+pub(crate) fn drain(host: &mut Host, n: u64, lost: &[u128]) {
+    let (mut goals, name) = (goals(host), owner(n).node);
+    let lost = lost.iter().map(|volume| VolumeId(*volume).to_string()).collect();
+    goals.draining.insert(name.clone(), Drain::of(&name, &host.observed.membership, lost));
+    host.put(PartitionGoals::KEY, goals.encode());
+}
+
+/// Returns the source and target node of each move in progress.
+pub(crate) fn moving(host: &Host) -> Vec<(String, String)> {
+    let rows = host.assignments().into_iter();
+    rows.filter_map(|row| Some((row.owner.node, row.target?.owner.node))).collect()
+}
+
+/// Runs the duty while a broker completes every move. The leader changes after each batch.
+pub(crate) fn run_with_broker(host: &mut Host) {
+    for _ in 0..6 {
+        host.observed.term.0 += 1;
+        host.run(&mut Moves::default(), SECOND);
+        assert!(moving(host).len() <= 16);
+        for row in host.assignments() {
+            if let Some(target) = &row.target {
+                host.write([complete(&row, target.stamp.incarnation, 0, false)]);
+            }
+        }
     }
 }

@@ -1,42 +1,9 @@
-use crate::host::{Host, SECOND, owner, voters};
+use crate::host::{Host, SECOND, drain, goals, moving, owner, run_with_broker, voters};
 use holdfast_consensus::Term;
 use holdfast_controller::Duty;
-use holdfast_controller::moves::{Moves, complete};
-use holdfast_controller::records::brokers::record_key;
-use holdfast_controller::records::{Codec, Drain, PartitionGoals};
-use holdfast_fsm::records::VolumeId;
-
-fn goals(host: &Host) -> PartitionGoals {
-    PartitionGoals::read(&host.view).expect("read")
-}
-
-/// Drains node `n` and declares these volumes lost.
-fn drain(host: &mut Host, n: u64, lost: &[u128]) {
-    let (mut goals, name) = (goals(host), owner(n).node);
-    let lost = lost.iter().map(|volume| VolumeId(*volume).to_string()).collect();
-    goals.draining.insert(name.clone(), Drain::of(&name, &host.observed.membership, lost));
-    host.put(PartitionGoals::KEY, goals.encode());
-}
-
-/// Returns the source and target node of each move in progress.
-fn moving(host: &Host) -> Vec<(String, String)> {
-    let rows = host.assignments().into_iter();
-    rows.filter_map(|row| Some((row.owner.node, row.target?.owner.node))).collect()
-}
-
-/// Runs the duty while a broker completes every move. The leader changes after each batch.
-fn run_with_broker(host: &mut Host) {
-    for _ in 0..6 {
-        host.observed.term.0 += 1;
-        host.run(&mut Moves::default(), SECOND);
-        assert!(moving(host).len() <= 16);
-        for row in host.assignments() {
-            if let Some(target) = &row.target {
-                host.write([complete(&row, target.stamp.incarnation, 0, false)]);
-            }
-        }
-    }
-}
+use holdfast_controller::moves::Moves;
+use holdfast_controller::records::brokers::{lease_key, record_key};
+use holdfast_controller::records::{Codec, PartitionGoals, Rules};
 
 #[test]
 fn a_drained_node_ends_with_no_partitions_and_is_forgotten_after_it_leaves() {
@@ -138,4 +105,63 @@ fn records_are_abandoned_only_on_a_volume_that_was_declared_lost_and_stays_silen
     drain(&mut host, 3, &[3]);
     assert_eq!(run(&mut host, false, 5 * SECOND), [0, 0, 1]);
     assert_eq!(run(&mut host, false, Moves::POLL), [1, 0, 0]);
+}
+
+/// Two voters with six partitions each, under these rules.
+fn two_voters(rules: &'static str) -> Host {
+    let mut host = Host::new();
+    host.configure(voters(1..=2));
+    host.place("a", 6, 1, None);
+    host.place("b", 6, 2, None);
+    host.put(Rules::KEY, rules);
+    run_with_broker(&mut host);
+    host
+}
+
+const ON_JOIN: &str = r#"{"rebalance_on_join":true}"#;
+
+#[test]
+fn a_new_voter_starts_a_rebalance_only_if_the_rule_is_on() {
+    for (rules, spread) in [("{}", [6, 6, 0]), (ON_JOIN, [4, 4, 4])] {
+        let mut host = two_voters(rules);
+        host.configure(voters(1..=3));
+        run_with_broker(&mut host);
+        assert_eq!((host.spread(), goals(&host).rebalance), (spread, false), "{rules}");
+        assert_eq!(host.proposed.is_empty(), rules != ON_JOIN);
+    }
+}
+
+#[test]
+fn a_new_voter_gets_its_share_once_it_can_take_partitions() {
+    let mut host = two_voters(ON_JOIN);
+    host.configure(voters(1..=3));
+    // It starts a rebalance, and fails before the first move.
+    host.run(&mut Moves::default(), 2 * Moves::POLL);
+    assert!(goals(&host).rebalance && moving(&host).is_empty());
+    host.set_peer(3, false, None);
+    run_with_broker(&mut host);
+    assert_eq!((host.spread(), goals(&host).rebalance), ([6, 6, 0], false));
+    host.put(record_key("n3"), r#"{"member":3}"#);
+    host.set_peer(3, true, Some(0));
+    run_with_broker(&mut host);
+    assert_eq!(host.spread(), [6, 6, 0], "its broker is dead");
+    host.put(lease_key("n3"), "");
+    run_with_broker(&mut host);
+    assert_eq!(host.spread(), [4, 4, 4]);
+}
+
+#[test]
+fn neither_a_restart_nor_a_new_leader_starts_a_rebalance() {
+    let mut host = two_voters(ON_JOIN);
+    host.set_peer(2, false, None);
+    host.place("c", 4, 1, None);
+    // This rebalance ends without n2, which must not make n2 new again.
+    let mut requested = goals(&host);
+    requested.rebalance = true;
+    host.put(PartitionGoals::KEY, requested.encode());
+    run_with_broker(&mut host);
+    host.proposed.clear();
+    host.set_peer(2, true, Some(0));
+    run_with_broker(&mut host);
+    assert_eq!((host.spread(), host.proposed), ([10, 6, 0], vec![]));
 }

@@ -1,9 +1,10 @@
-use crate::host::{Host, SECOND};
+use crate::host::{Host, SECOND, voters};
 use holdfast_consensus::MemberId;
-use holdfast_controller::Duty;
 use holdfast_controller::placement::Placement;
-use holdfast_controller::records::PartitionGoals;
 use holdfast_controller::records::brokers::record_key;
+use holdfast_controller::records::{PartitionGoals, Rules};
+use holdfast_controller::{Action, Duty, Event, Notice};
+use holdfast_fsm::command::kind;
 
 /// Creates a topic with six partitions and returns the spread after this many polls.
 fn spread_after(prepare: impl FnOnce(&mut Host), polls: u64) -> [usize; 3] {
@@ -44,4 +45,48 @@ fn draining_nodes_and_nodes_with_dead_brokers_get_no_partitions() {
     // Neither applies to a later member with the same name.
     assert_eq!(spread_after(|host| host.put(PartitionGoals::KEY, drain(9)), 1), [2, 2, 2]);
     assert_eq!(spread_after(|host| host.put(record_key("n3"), r#"{"member":9}"#), 1), [2, 2, 2]);
+}
+
+const CHECK_OWNERS: &str = r#"{"check_owners":true}"#;
+
+/// Removes n3 between a pass and the commit of its proposals, and returns the final spread.
+fn spread_after_a_stale_pass(prepare: impl FnOnce(&mut Host)) -> [usize; 3] {
+    let (mut host, mut placement) = (Host::new(), Placement::default());
+    prepare(&mut host);
+    host.create_topic("t", 6);
+    let Action::Propose(stale) = host.step(&mut placement, Event::Timer) else {
+        panic!("nothing was proposed");
+    };
+    host.configure(voters(1..=2));
+    for proposal in stale {
+        host.propose(proposal).expect("it is committed");
+    }
+    host.run(&mut placement, SECOND);
+    host.spread()
+}
+
+#[test]
+fn a_removed_member_gets_no_partitions_from_a_stale_pass_if_the_rule_is_on() {
+    assert_eq!(spread_after_a_stale_pass(|host| host.put(Rules::KEY, CHECK_OWNERS)), [3, 3, 0]);
+    assert_eq!(spread_after_a_stale_pass(|_| ()), [2, 2, 2]);
+}
+
+#[test]
+fn the_checked_entry_type_needs_the_rule_and_the_support_of_every_member() {
+    let (mut host, mut placement) = (Host::new(), Placement::default());
+    let mut place = |host: &mut Host, topic, supported_type| {
+        host.observed.supported_type = supported_type;
+        host.notices.clear();
+        host.create_topic(topic, 3);
+        host.run(&mut placement, SECOND);
+        let warns = host.notices.iter().any(|it| matches!(it, Notice::Persistent { .. }));
+        (host.view.newest_type().expect("read") == kind::ASSIGN_TO_MEMBER, warns)
+    };
+    assert_eq!(place(&mut host, "a", kind::NEWEST), (false, false));
+    host.put(Rules::KEY, CHECK_OWNERS);
+    assert_eq!(place(&mut host, "b", kind::STREAM), (false, true));
+    assert_eq!(place(&mut host, "c", kind::ASSIGN_TO_MEMBER), (true, false));
+    // Once the type is in use, a member of unknown version does not block it.
+    assert_eq!(place(&mut host, "d", kind::KV_DELETE), (true, false));
+    assert_eq!(host.spread(), [4, 4, 4]);
 }

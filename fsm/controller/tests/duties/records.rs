@@ -19,17 +19,18 @@ fn rules_keep_their_bytes() {
         lease_reads_ms: Some(200),
         prefer_leaders: vec!["n2".into()],
         keep_tombstones_ms: Kept(None),
+        ..Rules::default()
     };
     assert_golden(
         &rules,
-        r#"{"join":"voter","replace_after_s":600,"lease_reads_ms":200,"prefer_leaders":["n2"],"keep_tombstones_ms":null}"#,
+        r#"{"join":"voter","replace_after_s":600,"lease_reads_ms":200,"prefer_leaders":["n2"],"keep_tombstones_ms":null,"check_owners":false,"separate_children":false,"rebalance_on_join":false,"ready_after_sweep":false}"#,
     );
     // The command line stores only the rules that were set, sorted by name.
     let stored = br#"{"join":"voter","keep_tombstones_ms":null,"lease_reads_ms":200,"prefer_leaders":["n2"],"replace_after_s":600}"#;
     assert_eq!(Rules::parse(stored), rules);
     assert_golden(
         &Rules::parse(b"{}"),
-        r#"{"join":"ask","replace_after_s":null,"lease_reads_ms":null,"prefer_leaders":[],"keep_tombstones_ms":604800000}"#,
+        r#"{"join":"ask","replace_after_s":null,"lease_reads_ms":null,"prefer_leaders":[],"keep_tombstones_ms":604800000,"check_owners":false,"separate_children":false,"rebalance_on_join":false,"ready_after_sweep":false}"#,
     );
 }
 
@@ -67,6 +68,10 @@ fn partition_goals_keep_their_bytes_and_the_fields_of_later_builds() {
         &goals,
         r#"{"draining":{"n3":{"member":"0000000000000003","lost_disks":["0f"]}},"rebalance":true}"#,
     );
+    let rebalanced = r#"{"draining":{},"rebalance":false,"rebalanced":["0000000000000003"]}"#;
+    let parsed = PartitionGoals::parse(Some(rebalanced.as_bytes()));
+    assert!(parsed.rebalanced.contains(&MemberId(3).to_string()));
+    assert_golden(&parsed, rebalanced);
     let later = br#"{"z":{"b":1,"a":2},"moon":"full","draining":{"n1":{"why":"old","by":"me"}}}"#;
     assert_golden(
         &PartitionGoals::parse(Some(later)),

@@ -120,6 +120,11 @@ impl Node {
         self.view().and_then(|view| view.newest_type().ok()).unwrap_or(0)
     }
 
+    /// The newest entry type that every member is known to support.
+    pub(crate) fn supported_type(&self) -> u16 {
+        self.levels().iter().map(Level::newest).min().unwrap_or(TYPE_OF_FIRST_RELEASE)
+    }
+
     /// Whether every member can apply this command: one that cannot would stop at its entry.
     ///
     /// # Errors

@@ -46,6 +46,7 @@ pub(crate) fn observe(node: &Node, replica: &ReplicaStatus) -> Observation {
         is_ready: replica.not_ready.is_none(),
         is_fenced: replica.held.is_some(),
         applied: replica.applied.last,
+        supported_type: node.supported_type(),
         membership: replica.membership.clone(),
         progress: replica.peers.clone(),
         accepted: accepted.collect(),

@@ -17,7 +17,7 @@ pub(super) async fn live(State(service): State<Service>) -> impl IntoResponse {
 }
 
 pub(super) async fn ready(State(service): State<Service>) -> impl IntoResponse {
-    match service.readiness() {
+    match service.readiness().await {
         Ok(None) => (StatusCode::OK, "ready\n".to_owned()),
         Ok(Some(alarm)) => (StatusCode::OK, format!("ready, with an alarm: {alarm}\n")),
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),

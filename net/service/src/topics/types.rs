@@ -28,6 +28,23 @@ pub struct NewTopic {
     pub(super) labels: BTreeMap<String, String>,
     /// The first version of its schemas.
     pub(super) schema: Option<Value>,
+    /// Creates the topic as a child of another, and places it on other nodes than its parent.
+    pub(super) link: Option<ParentLink>,
+}
+
+/// The link that a topic is created with.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ParentLink {
+    /// The topic whose records the new topic receives.
+    pub(super) parent: String,
+    /// How long a record waits before it is forwarded.
+    #[serde(default)]
+    pub(super) delay_ms: u64,
+    /// The first record to forward from each partition of the parent. By default, all records are forwarded.
+    pub(super) tails: Option<Vec<u64>>,
+    /// Only if the parent is this incarnation.
+    pub(super) parent_incarnation: Option<u64>,
 }
 
 /// What is to be different. What is left out stays; null takes away.

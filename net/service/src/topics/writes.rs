@@ -15,6 +15,7 @@ use crate::write::outcome_of;
 use crate::{Context, Need, Service, settled};
 use bytes::Bytes;
 use holdfast_consensus::LogId;
+use holdfast_consensus::codec::CodecError;
 use holdfast_fsm::topics::{
     AlterTopic, CreateWhole, TopicAnswer, TopicChange, TopicCommand, TopicOwner, TopicRule,
 };
@@ -75,7 +76,10 @@ impl Service {
         };
         let created_at_ms = clock::wall_millis();
         let topic = CreateTopic { name, partitions, retention_ms, created_at_ms };
-        let committed = if with == TopicChange::default() && schema.is_none() {
+        let committed = if let Some(link) = new.link {
+            let child = CreateWhole { topic: topic.clone(), with, schema };
+            self.create_child(cx, child, link, request).await
+        } else if with == TopicChange::default() && schema.is_none() {
             // Members of the first release can apply this command.
             let command = Command::CreateTopic(topic.clone());
             let repeated = cx.key.ticket(0, &command, b"")?.map(final_attempt);
@@ -101,20 +105,10 @@ impl Service {
         request: &[u8],
     ) -> Result<Committed, Error> {
         let name = create.topic.name.clone();
-        // An owner has every right to the topic, so a caller that may only create topics must not name one.
-        let access = if create.with.owner.is_some() { Access::Admin } else { Access::Write };
-        cx.client(Need::Recent)?.must(access, Subject::Topic(&name))?;
+        cx.client(Need::Recent)?.must(access_to_create(&create), Subject::Topic(&name))?;
         let (ticket, command) =
             (cx.key.ticket_of("create", &[request]), TopicCommand::Create(create));
-        match self.propose_topic(ticket, &command, cx.timeout_ms()).await? {
-            (at, TopicAnswer::Created { incarnation }) => {
-                Ok((at, Answer::TopicCreated { incarnation }))
-            }
-            (at, TopicAnswer::Exists { incarnation }) => {
-                Ok((at, Answer::TopicExists { incarnation }))
-            }
-            (_, other) => Err(rejected(&name, other)),
-        }
+        creation(&name, self.propose_topic(ticket, &command, cx.timeout_ms()).await?)
     }
 
     async fn wait_for_owners(
@@ -314,7 +308,15 @@ impl Service {
         timeout_ms: Option<u64>,
     ) -> Result<(LogId, TopicAnswer), Error> {
         command.validate().map_err(broken)?;
-        let bytes = command.encode(ticket, self.node.request_id());
+        self.submit_topic(command.encode(ticket, self.node.request_id()), timeout_ms).await
+    }
+
+    /// Proposes an encoded command whose response is a [`TopicAnswer`].
+    pub(super) async fn submit_topic(
+        &self,
+        bytes: Result<Bytes, CodecError>,
+        timeout_ms: Option<u64>,
+    ) -> Result<(LogId, TopicAnswer), Error> {
         let bytes = bytes.map_err(|e| Error::invalid(e.to_string()))?;
         let (at, result) = submit(&self.node, bytes, timeout_ms).await?;
         decode(at, OnceAnswer::decode(&result).map_err(|e| undecodable(at, &e))?)
@@ -324,6 +326,20 @@ impl Service {
 fn decode(at: LogId, answer: OnceAnswer) -> Result<(LogId, TopicAnswer), Error> {
     let (at, answer) = settled(at, answer)?;
     Ok((at, TopicAnswer::decode(&answer).map_err(|e| undecodable(at, &e))?))
+}
+
+/// An owner has every right to the topic, so a caller that may only create topics must not name one.
+pub(super) fn access_to_create(create: &CreateWhole) -> Access {
+    if create.with.owner.is_some() { Access::Admin } else { Access::Write }
+}
+
+/// Converts a response to the one that [`Command::CreateTopic`] would have had.
+pub(super) fn creation(name: &str, (at, answer): (LogId, TopicAnswer)) -> Result<Committed, Error> {
+    match answer {
+        TopicAnswer::Created { incarnation } => Ok((at, Answer::TopicCreated { incarnation })),
+        TopicAnswer::Exists { incarnation } => Ok((at, Answer::TopicExists { incarnation })),
+        other => Err(rejected(name, other)),
+    }
 }
 
 /// The result of creating a topic.
@@ -368,7 +384,7 @@ fn precondition_failed(topic: &WholeTopic) -> Error {
         .with("version", topic.version)
 }
 
-fn broken(rule: TopicRule) -> Error {
+pub(super) fn broken(rule: TopicRule) -> Error {
     match rule {
         TopicRule::Topic(rule) => Error::broken(rule),
         TopicRule::Schema => Error::too_large(rule.to_string()),

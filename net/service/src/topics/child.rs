@@ -1,0 +1,60 @@
+//! Creating a topic together with its link.
+
+use super::types::ParentLink;
+use super::writes::{access_to_create, broken, creation};
+use super::{not_found, other_incarnation, wrong_tails};
+use crate::idempotency::Committed;
+use crate::write::outcome_of;
+use crate::{Context, Need, Service};
+use holdfast_fsm::child::CreateChild;
+use holdfast_fsm::topics::{CreateWhole, TopicAnswer};
+use holdfast_node::auth::grants::{Access, Subject};
+use holdfast_node::error::Error;
+use holdfast_node::store::newest_view;
+
+impl Service {
+    /// Creates both or neither, and audits the result even if the client disconnects.
+    pub(super) async fn create_child(
+        &self,
+        cx: &Context,
+        child: CreateWhole,
+        link: ParentLink,
+        request: &[u8],
+    ) -> Result<Committed, Error> {
+        let ParentLink { parent, delay_ms, tails, parent_incarnation } = link;
+        let command = CreateChild { child, parent, parent_incarnation, delay_ms, tails };
+        let action =
+            format!("create topic {} as a child of {}", command.child.topic.name, command.parent);
+        let record = self.audit_request(&mut cx.clone(), action);
+        let result = self.propose_child(cx, &command, request).await;
+        record.finish(String::new(), outcome_of(&result).to_owned());
+        result
+    }
+
+    async fn propose_child(
+        &self,
+        cx: &Context,
+        command: &CreateChild,
+        request: &[u8],
+    ) -> Result<Committed, Error> {
+        let (name, parent) = (&command.child.topic.name, &command.parent);
+        let (caller, deadline) = (cx.client(Need::Recent)?, cx.deadline(&self.node));
+        caller.must(Access::Admin, Subject::Cluster)?;
+        caller.must(access_to_create(&command.child), Subject::Topic(name))?;
+        command.validate().map_err(broken)?;
+        // A link needs rights that are current, but the caller was authenticated as for any other new topic.
+        newest_view(&self.node, deadline.left_ms()).await?;
+        cx.recheck(&self.node).await?;
+        let bytes = command.encode(cx.key.ticket_of("create", &[request]), self.node.request_id());
+        match self.submit_topic(bytes, deadline.left_ms()).await? {
+            (_, TopicAnswer::NotFound) => Err(not_found(parent)),
+            (_, TopicAnswer::WrongIncarnation { current }) => {
+                let why =
+                    format!("nothing was created: topic {parent} has a different incarnation");
+                Err(other_incarnation(why, current))
+            }
+            (_, TopicAnswer::WrongTails { partitions }) => Err(wrong_tails(parent, partitions)),
+            answer => creation(name, answer),
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Where real nodes place partitions: children apart from their parents, and a share on each new voter.
+
+use crate::changes::Cluster;
+use crate::common::{binary, eventually, http, http_with, stderr};
+use crate::released::Trio;
+use serde_json::{Value, json};
+
+fn get(port: u16, path: &str) -> Value {
+    serde_json::from_str(&http(port, "GET", path, b"").1).expect("JSON")
+}
+
+/// The owner of each partition, once all `count` have one.
+fn owners(port: u16, topic: &str, count: usize) -> Vec<Value> {
+    eventually("every partition has an owner", || {
+        let topic = get(port, &format!("/v1/topics/{topic}?level=linearizable"));
+        let owners = topic["owners"].as_array().filter(|owners| owners.len() == count)?;
+        Some(owners.iter().map(|owner| owner["node"].clone()).collect())
+    })
+}
+
+fn run(cluster: &Cluster, command: &str) {
+    let output = cluster.run(0, &command.split(' ').collect::<Vec<_>>());
+    assert!(output.status.success(), "{command}: {}", stderr(&output));
+}
+
+#[test]
+fn new_voters_get_their_share_and_a_topic_created_with_its_link_avoids_its_parent() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut cluster = Cluster::of_one(dir.path());
+    let port = cluster.port;
+    let rules = cluster.cluster(0, &["rules", "--rebalance-on-join", "on", "--check-owners", "on"]);
+    assert!(rules["rebalance_on_join"] == true && rules["separate_children"] == false, "{rules}");
+    run(&cluster, "topic create orders --partitions 6");
+    assert_eq!(owners(port, "orders", 6), ["n1"; 6]);
+    assert_eq!(get(port, "/v1/members")["entry_types"]["used"], 1021);
+
+    cluster.grow_to_three();
+    eventually("each voter has two partitions", || {
+        let said = get(port, "/v1/nodes");
+        let counts: Vec<_> =
+            said["nodes"].as_array()?.iter().map(|node| node["partitions"].clone()).collect();
+        (counts == [2, 2, 2] && said["rebalancing"] == false).then_some(())
+    });
+
+    run(&cluster, "topic create copy --partitions 6 --parent orders --delay 30s");
+    let (parent, child) = (owners(port, "orders", 6), owners(port, "copy", 6));
+    assert!(parent.iter().zip(&child).all(|(a, b)| a != b), "{parent:?} {child:?}");
+    let link = get(port, "/v1/links/copy?level=linearizable");
+    assert!(link["parent"] == "orders" && link["delay_ms"] == 30_000, "{link}");
+    assert_eq!(link["attachment"], link["child_incarnation"], "one entry created both");
+}
+
+#[test]
+fn a_topic_with_a_link_is_created_completely_or_not_at_all() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Trio::over(dir.path());
+    trio.start(0, binary(), &["--cluster-state", "new"]);
+    trio.start(1, binary(), &["--cluster-state", "new"]);
+    trio.start(2, binary(), &["--cluster-state", "new", "--upgrade-entry-types", "1020"]);
+    trio.all_ready();
+    let port = trio.port;
+    let create = |link: &Value| {
+        let body = json!({ "name": "copy", "partitions": 2, "link": link }).to_string();
+        let (status, said) =
+            http_with(port, "POST", "/v1/topics", &["idempotency-key: a"], body.as_bytes());
+        (status, serde_json::from_str::<Value>(&said).expect("JSON"))
+    };
+
+    // While a member is older, partitions still get owners, and the new request is rejected.
+    let rules = http(port, "PUT", "/v1/kv/_holdfast%2Fmembers", br#"{"check_owners":true}"#);
+    assert_eq!(rules.0, 200, "{rules:?}");
+    assert_eq!(http(port, "POST", "/v1/topics", br#"{"name":"orders","partitions":2}"#).0, 201);
+    owners(port, "orders", 2);
+    let link = json!({ "parent": "orders" });
+    let (status, said) = create(&link);
+    assert!(status == 503 && said["older_member"] == "n3", "{status} {said}");
+
+    trio.stop(2);
+    trio.start(2, binary(), &[]);
+    trio.all_ready();
+    for (link, expected) in [
+        (json!({ "parent": "nobody" }), (404, "topic_not_found")),
+        (json!({ "parent": "orders", "tails": [1] }), (400, "invalid_argument")),
+        (json!({ "parent": "orders", "parent_incarnation": 1 }), (412, "wrong_incarnation")),
+    ] {
+        let (status, said) =
+            eventually("n1 knows of the upgrade", || Some(create(&link)).filter(|it| it.0 != 503));
+        assert!(status == expected.0 && said["code"] == expected.1, "{link}: {status} {said}");
+    }
+    assert_eq!(http(port, "GET", "/v1/topics/copy?level=linearizable", b"").0, 404);
+    let created = create(&link);
+    assert_eq!(created.0, 201, "{created:?}");
+    assert_eq!(create(&link), created, "a retry gets the first response");
+    trio.stop_all();
+}
