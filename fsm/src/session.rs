@@ -20,6 +20,8 @@ use holdfast_consensus::{Entry, Micros};
 /// A session expires when it was not used for this long, in microseconds of log time (24 hours).
 pub const SESSION_TTL: Micros = 24 * 3_600_000_000;
 /// The maximum number of sessions. Registering another evicts the least recently used sixteenth.
+/// The table can exceed it by one for each idempotency key that was reused after its response had
+/// expired, until that response leaves the queue.
 pub const SESSIONS_MAX: u64 = 16_384;
 /// Expired rows are removed when log time passes a multiple of this, in microseconds (one hour):
 /// a function of log times alone, so that no replica needs a timer or a memory of the last sweep.

@@ -270,7 +270,8 @@ pub enum StreamAnswer {
         /// The stream's version or, for an acknowledgement, the cursor's position.
         version: u64,
     },
-    /// The number of rows removed.
+    /// The number of rows removed. Each stream that was visited counts as one more, up to
+    /// [`REMOVED_MAX`] in total.
     Trimmed(u32),
     /// A stream of that name already exists; nothing changed.
     Exists {

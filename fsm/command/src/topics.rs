@@ -209,7 +209,7 @@ pub enum TopicAnswer {
         /// Its incarnation.
         incarnation: u64,
     },
-    /// The topic is unchanged asked for.
+    /// The topic has the requested settings.
     Altered {
         /// Its incarnation.
         incarnation: u64,

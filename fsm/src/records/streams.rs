@@ -1,6 +1,7 @@
 //! Streams as they are stored: rows of the `kv` table, under reserved keys. Numbers in keys have a fixed width, so that
-//! the order of keys is theirs. Events and consumers name their stream by its incarnation: a stream that is created
-//! anew finds nothing of the one before, whose rows may still be on their way out.
+//! the order of keys is theirs. The exception is the incarnation in the queue, so streams that are due at the same
+//! time are in the order of its text. Events and consumers name their stream by its incarnation: a stream that is
+//! created anew finds nothing of the one before, whose rows may still be on their way out.
 
 use super::{TableId, key};
 use bytes::Bytes;
