@@ -62,6 +62,8 @@ pub mod flips;
 pub mod hash;
 pub mod history;
 pub mod marks;
+#[doc(hidden)]
+pub mod model;
 pub mod mutants;
 pub mod node;
 pub mod profile;

@@ -3,9 +3,11 @@
 //! Checkers observe effects, jobs, responses and states. They never influence the run, and each
 //! maintains its own model of the expected behaviour.
 
+pub mod calls;
 pub mod commit_rule;
 pub mod commit_safety;
 pub mod configurations;
+pub mod conformance;
 pub mod disk_images;
 pub mod durability;
 pub mod durable_promises;

@@ -1,13 +1,16 @@
-//! A simple reference model of the store's state and responses. It applies the run's committed log
-//! and remembers every past value of every key.
+//! The history of the committed log, as the [specification](crate::model) yields it: the response to
+//! every entry, and the state at every index.
 
 use super::placement::Placements;
+use crate::model::{self, Change, Expected, Origin, Unspecified};
 use bytes::Bytes;
 use holdfast_consensus::{Body, Entry, Index};
-use holdfast_fsm::answer::CURRENT_VALUE_MAX;
-use holdfast_fsm::command::{self, Envelope};
-use holdfast_fsm::{Answer, Command, Current, SessionRef};
+use holdfast_fsm::command::{Envelope, kind};
+use holdfast_fsm::{Answer, SessionRef};
 use std::collections::BTreeMap;
+
+/// The number of earlier states that are cached for reads on lagging replicas.
+const CACHED: usize = 8;
 
 /// Values by the index from which on they hold.
 type Versions = Vec<(u64, Option<Bytes>)>;
@@ -15,11 +18,14 @@ type Versions = Vec<(u64, Option<Bytes>)>;
 /// The state after some prefix of the committed log.
 #[derive(Debug, Default)]
 pub struct Model {
-    applied: u64,
+    state: model::Model,
+    /// The state before the first entry, and some later ones in the order of their last use.
+    empty: model::Model,
+    cached: Vec<model::Model>,
+    log: Vec<(Entry, Expected)>,
+    unspecified: Option<Unspecified>,
     kv: BTreeMap<Bytes, Versions>,
     topics: BTreeMap<String, u64>,
-    placements: Placements,
-    sessions: BTreeMap<u64, (u64, Answer)>,
     answers: BTreeMap<u64, Answer>,
     /// Index at which each command of a session was executed.
     executed: BTreeMap<SessionRef, u64>,
@@ -32,99 +38,98 @@ impl Model {
     /// Last applied index.
     #[must_use]
     pub const fn applied(&self) -> Index {
-        Index(self.applied)
+        self.state.applied()
     }
 
-    /// Takes the next committed entry.
+    /// Sets the cluster and group whose log this is.
+    #[doc(hidden)]
+    pub const fn set_origin(&mut self, origin: Origin) {
+        self.state.set_origin(origin);
+        self.empty.set_origin(origin);
+    }
+
+    /// Takes the next committed entry. The model stops at an entry that it does not specify.
     pub fn apply(&mut self, entry: &Entry) {
-        self.applied = entry.id.index.0;
-        let Body::Command(bytes) = &entry.body else { return };
-        if let Ok(Envelope { request: Some(request), .. }) = Envelope::open(bytes)
-            && let Some(before) = self.requests.insert(request, self.applied)
-        {
-            self.twice = Some((before, self.applied));
-        }
-        let answer = match command::decode(bytes) {
-            Ok((session, command)) => self.admit(session, command),
-            Err(_) => Answer::Undecodable,
+        let expected = match self.state.apply(entry) {
+            Ok(expected) => expected,
+            Err(why) => {
+                self.unspecified.get_or_insert(why);
+                return;
+            }
         };
-        self.answers.insert(self.applied, answer);
+        let index = entry.id.index.0;
+        let envelope = match &entry.body {
+            Body::Command(bytes) => Envelope::open(bytes).ok(),
+            _ => None,
+        };
+        if let Some(request) = envelope.and_then(|it| it.request)
+            && let Some(before) = self.requests.insert(request, index)
+        {
+            self.twice = Some((before, index));
+        }
+        if envelope.is_none_or(|it| kind::KNOWN.contains(&it.kind))
+            && let Some(Ok(answer)) = expected.response.as_deref().map(Answer::decode)
+        {
+            self.answers.insert(index, answer);
+        }
+        self.executed.extend(expected.executed.map(|by| (by, index)));
+        for change in expected.changes.iter().cloned() {
+            match change {
+                Change::Put { key, value } => {
+                    self.kv.entry(key).or_default().push((index, Some(value)))
+                }
+                Change::Delete { key } => self.kv.entry(key).or_default().push((index, None)),
+                Change::CreateTopic { name, incarnation } => {
+                    self.topics.insert(name, incarnation);
+                }
+                Change::DeleteTopic { name, .. } => {
+                    self.topics.remove(&name);
+                }
+                Change::AlterTopic { .. } | Change::AddSchema { .. } => {}
+            }
+        }
+        self.log.push((entry.clone(), expected));
     }
 
-    fn admit(&mut self, session: Option<SessionRef>, command: Command) -> Answer {
-        let Some(by) = session else { return self.execute(command) };
-        match self.sessions.get(&by.client) {
-            None => return Answer::SessionExpired,
-            Some((last, answer)) if *last == by.sequence => return answer.clone(),
-            Some((last, _)) if *last > by.sequence => return Answer::StaleSequence { last: *last },
-            Some(_) => {}
-        }
-        let answer = self.execute(command);
-        self.sessions.insert(by.client, (by.sequence, answer.clone()));
-        self.executed.insert(by, self.applied);
-        answer
+    /// Returns the reason why the model has stopped, if it has.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn unspecified(&self) -> Option<&Unspecified> {
+        self.unspecified.as_ref()
     }
 
-    fn execute(&mut self, command: Command) -> Answer {
-        let index = self.applied;
-        match command {
-            Command::RegisterSession => {
-                self.sessions.insert(index, (0, Answer::NotFound));
-                Answer::SessionRegistered { client: index }
-            }
-            Command::CreateTopic(c) => match self.topics.get(&c.name) {
-                Some(incarnation) => Answer::TopicExists { incarnation: *incarnation },
-                None => {
-                    self.placements.created(&c, index);
-                    self.topics.insert(c.name, index);
-                    Answer::TopicCreated { incarnation: index }
-                }
-            },
-            Command::DeleteTopic(c) => match self.topics.get(&c.name).copied() {
-                None => Answer::NotFound,
-                Some(current) if c.incarnation.is_some_and(|wanted| wanted != current) => {
-                    Answer::WrongIncarnation { current }
-                }
-                Some(incarnation) => {
-                    self.topics.remove(&c.name);
-                    self.placements.deleted(&c.name);
-                    Answer::TopicDeleted { incarnation }
-                }
-            },
-            Command::KvPut { key, value } => {
-                self.kv.entry(key).or_default().push((index, Some(value)));
-                Answer::KvStored
-            }
-            Command::KvCas { key, expected, value } => {
-                let current = self.value_at(&key, Index(index)).cloned();
-                if current == expected {
-                    self.kv.entry(key).or_default().push((index, Some(value)));
-                    return Answer::KvStored;
-                }
-                Answer::CasMissed {
-                    current: match current {
-                        None => Current::Absent,
-                        Some(v) if v.len() > CURRENT_VALUE_MAX => {
-                            Current::Large { bytes: v.len() as u64 }
-                        }
-                        Some(v) => Current::Value(v),
-                    },
-                }
-            }
-            Command::KvDelete { key } => {
-                let existed = self.value_at(&key, Index(index)).is_some();
-                self.kv.entry(key).or_default().push((index, None));
-                if existed { Answer::KvDeleted } else { Answer::NotFound }
-            }
-            Command::AssignPartition(c) => either(self.placements.assign(c, index)),
-            Command::SetTarget(c) => either(self.placements.set_target(c, index)),
-            Command::CompleteMove(c) => either(self.placements.complete(&c)),
-            Command::AbortMove(c) => either(self.placements.abort(&c)),
-            Command::AttachChild(c) => either(self.placements.attach(c, index)),
-            Command::DetachChild(c) => either(self.placements.detach(&c)),
-            // The workload sends neither.
-            Command::PutMember(_) | Command::CloseSession { .. } => Answer::Undecodable,
+    /// Returns the entry at an index, with its required response and changes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn entry_at(&self, index: Index) -> Option<&(Entry, Expected)> {
+        self.log.get(usize::try_from(index.0.checked_sub(1)?).ok()?)
+    }
+
+    /// Returns the current state.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn state(&self) -> &model::Model {
+        &self.state
+    }
+
+    /// Returns the state at an index, or `None` if that index is not committed.
+    #[doc(hidden)]
+    pub fn state_at(&mut self, index: Index) -> Option<&model::Model> {
+        if index == self.applied() {
+            return Some(&self.state);
         }
+        let earlier = self.cached.iter().filter(|state| state.applied() <= index);
+        let mut state = earlier.max_by_key(|state| state.applied()).unwrap_or(&self.empty).clone();
+        while state.applied() < index {
+            let (entry, _) = self.entry_at(state.applied().next())?;
+            state.apply(entry).expect("the model has applied this entry before");
+        }
+        self.cached.retain(|other| other.applied() != index);
+        if self.cached.len() == CACHED {
+            self.cached.remove(0);
+        }
+        self.cached.push(state);
+        self.cached.last()
     }
 
     /// Returns the positions of a request id that was committed twice, if any.
@@ -141,7 +146,7 @@ impl Model {
         versions[..after].last()?.1.as_ref()
     }
 
-    /// Returns the response to the entry at an index.
+    /// Returns the response to the entry at an index, if it is a [`Command`](holdfast_fsm::Command).
     #[must_use]
     pub fn answer_at(&self, index: Index) -> Option<&Answer> {
         self.answers.get(&index.0)
@@ -161,7 +166,7 @@ impl Model {
     /// Returns the partition owners and topic links.
     #[must_use]
     pub const fn placements(&self) -> &Placements {
-        &self.placements
+        &self.state.placements
     }
 
     /// Live topics with their incarnations.
@@ -171,20 +176,16 @@ impl Model {
     }
 }
 
-/// A refusal is an answer like any other.
-fn either(answer: Result<Answer, Answer>) -> Answer {
-    answer.unwrap_or_else(|refusal| refusal)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use holdfast_consensus::LogId;
+    use holdfast_fsm::Command;
 
     fn apply(model: &mut Model, session: Option<(u64, u64)>, command: &Command) -> Answer {
         let by = session.map(|(client, sequence)| SessionRef { client, sequence });
         let body = Body::Command(command.encode(by).expect("encodes"));
-        let index = model.applied + 1;
+        let index = model.applied().0 + 1;
         model.apply(&Entry { id: LogId::new(1, index), time: 0, body });
         model.answer_at(Index(index)).expect("answered").clone()
     }
@@ -213,5 +214,10 @@ mod tests {
             model.apply(&Entry { id: LogId::new(1, index), time: 0, body });
         }
         assert_eq!(model.twice(), Some((6, 7)));
+        for (index, value) in [(3, "b"), (2, "a"), (7, "d"), (5, "b")] {
+            let state = model.state_at(Index(index)).expect("committed");
+            assert_eq!(state.keys[&b"k"[..]].value, value, "at {index}");
+        }
+        assert!(model.state_at(Index(8)).is_none());
     }
 }

@@ -5,8 +5,10 @@
 
 use super::model::Model;
 use super::{Verdict, Violation};
+use crate::model::{Mismatch, Query};
 use bytes::Bytes;
 use holdfast_consensus::Index;
+use holdfast_fsm::View;
 
 /// The name of this property.
 pub const PROPERTY: &str = "reads";
@@ -24,18 +26,7 @@ pub fn check(
     floor: Index,
     model: &Model,
 ) -> Verdict {
-    if applied < floor {
-        return Err(Violation::new(
-            PROPERTY,
-            format!("{who} reads at {applied}, although {floor} was acknowledged to the reader"),
-        ));
-    }
-    if applied > model.applied() {
-        return Err(Violation::new(
-            PROPERTY,
-            format!("{who} reads at {applied}, but only {} is committed", model.applied()),
-        ));
-    }
+    check_index(who, applied, floor, model)?;
     let expected = model.value_at(key, applied);
     if expected != value {
         return Err(Violation::new(
@@ -49,6 +40,39 @@ pub fn check(
         ));
     }
     Ok(())
+}
+
+/// Runs a query on a node, and compares the result with the model at the node's applied index.
+/// Returns `false` if the store rejects the read because it is closed or catching up.
+///
+/// # Errors
+/// If the state is older than the floor, or the result differs from the committed state there.
+pub(crate) fn check_query(
+    who: &str,
+    view: &View,
+    (query, limit): &(Query, usize),
+    floor: Index,
+    model: &mut Model,
+) -> Result<bool, Violation> {
+    let Ok((last, _)) = view.applied() else { return Ok(false) };
+    check_index(who, last.index, floor, model)?;
+    let state = model.state_at(last.index).expect("the index is committed, as checked above");
+    match state.check_read(view, query, *limit) {
+        Ok(()) => Ok(true),
+        Err(Mismatch::Unreadable(_)) => Ok(false),
+        Err(why) => Err(Violation::new(PROPERTY, format!("{who}: {why}"))),
+    }
+}
+
+fn check_index(who: &str, applied: Index, floor: Index, model: &Model) -> Verdict {
+    let why = if applied < floor {
+        format!("although {floor} was acknowledged to the reader")
+    } else if applied > model.applied() {
+        format!("but only {} is committed", model.applied())
+    } else {
+        return Ok(());
+    };
+    Err(Violation::new(PROPERTY, format!("{who} reads at {applied}, {why}")))
 }
 
 #[cfg(test)]

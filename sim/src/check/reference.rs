@@ -3,7 +3,7 @@
 //! snapshots and full disks.
 //!
 //! It runs the production code, so it cannot tell whether a command is implemented correctly. The
-//! [model](super::model) and the state machine's tests check that.
+//! [model](super::conformance) checks that.
 
 use super::state_machine::Digests;
 use super::{Verdict, Violation, results};
@@ -53,10 +53,19 @@ impl Reference {
     /// A digest or response differs, an acknowledged request is missing, or a rejected request is
     /// in the log.
     pub fn check(
-        mut self,
+        self,
         options: StoreOptions,
         digests: &mut Digests,
     ) -> Result<BTreeSet<u16>, Violation> {
+        self.replay(options, digests).map(|(effective, _)| effective)
+    }
+
+    /// Like [`Reference::check`], and also returns the replica's store.
+    pub(crate) fn replay(
+        mut self,
+        options: StoreOptions,
+        digests: &mut Digests,
+    ) -> Result<(BTreeSet<u16>, Metastore<MemDisk>), Violation> {
         let failed = |why: &dyn std::fmt::Display| {
             Violation::new("reference", format!("{WHO} fails: {why}"))
         };
@@ -82,7 +91,7 @@ impl Reference {
                 "{who} acknowledged a call at {at}, and the committed log lacks it"
             ))?;
         }
-        Ok(effective)
+        Ok((effective, machine))
     }
 
     fn compare(&mut self, request: u128, id: LogId, answer: &Bytes) -> Verdict {

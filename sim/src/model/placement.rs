@@ -1,6 +1,6 @@
-//! The reference model of placements and links. It checks `apply::placement` and `apply::links` in
-//! `fsm`.
+//! Placements, moves and links.
 
+use super::Resource;
 use holdfast_fsm::command::{
     AbortMove, AssignPartition, AttachChild, CompleteMove, DetachChild, PartitionRef, SetTarget,
 };
@@ -28,13 +28,33 @@ pub struct Attached {
     pub parent: String,
 }
 
+/// What the completed moves of a partition have reported.
+#[derive(Copy, Clone, Debug, Default)]
+pub(super) struct Handover {
+    /// The length that the last move reported.
+    pub(super) length: u64,
+    /// The last move that was forced.
+    pub(super) forced_at: Option<u64>,
+}
+
+/// The parameters of a link.
+#[derive(Clone, Debug)]
+pub(super) struct Feed {
+    pub(super) delay_ms: u64,
+    pub(super) tails: Vec<u64>,
+}
+
 /// Partition owners and topic links after a prefix of the committed log.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Placements {
     /// Incarnation and partitions of the live topics.
     topics: BTreeMap<String, (u64, u32)>,
     placed: BTreeMap<(String, u32), Placed>,
+    pub(super) handovers: BTreeMap<(String, u32), Handover>,
     links: BTreeMap<String, Attached>,
+    pub(super) feeds: BTreeMap<String, Feed>,
+    /// The aborted moves and ended links that still need their tombstones.
+    ended: Vec<Resource>,
 }
 
 impl Placements {
@@ -43,11 +63,32 @@ impl Placements {
         self.topics.insert(topic.name.clone(), (index, topic.partitions));
     }
 
+    /// A topic received more partitions.
+    pub(super) fn resized(&mut self, topic: &str, partitions: u32) {
+        if let Some((_, count)) = self.topics.get_mut(topic) {
+            *count = partitions;
+        }
+    }
+
+    /// Returns the moves and links that have ended since the last call.
+    pub(super) fn take_ended(&mut self) -> Vec<Resource> {
+        std::mem::take(&mut self.ended)
+    }
+
     /// Records that a topic was deleted, with everything that depends on it.
     pub fn deleted(&mut self, topic: &str) {
         self.topics.remove(topic);
-        self.placed.retain(|(name, _), _| name != topic);
-        self.links.retain(|child, link| child != topic && link.parent != topic);
+        self.handovers.retain(|(name, _), _| name != topic);
+        for ((_, partition), row) in self.placed.extract_if(.., |(name, _), _| name == topic) {
+            let moving = row.target.map(|(index, _)| Resource::placement(topic, partition, index));
+            self.ended.extend(moving);
+        }
+        for (child, link) in
+            self.links.extract_if(.., |child, it| child == topic || it.parent == topic)
+        {
+            self.feeds.remove(&child);
+            self.ended.push(Resource::link(&child, link.incarnation));
+        }
     }
 
     /// Owners by topic and partition.
@@ -128,12 +169,16 @@ impl Placements {
         let (row, owner) = self.end(&c.of, c.incarnation)?;
         row.owner = owner;
         row.placed = c.incarnation;
+        let handover = self.handovers.entry((c.of.topic.clone(), c.of.partition)).or_default();
+        handover.length = c.length;
+        handover.forced_at = c.forced.then_some(c.incarnation).or(handover.forced_at);
         Ok(Answer::MoveCompleted { incarnation: c.incarnation })
     }
 
     /// Aborts a move.
     pub fn abort(&mut self, c: &AbortMove) -> Result<Answer, Answer> {
         self.end(&c.of, c.incarnation)?;
+        self.ended.push(Resource::placement(&c.of.topic, c.of.partition, c.incarnation));
         Ok(Answer::MoveAborted { incarnation: c.incarnation })
     }
 
@@ -154,6 +199,7 @@ impl Placements {
             }
             at = self.links.get(topic).map(|link| &link.parent);
         }
+        self.feeds.insert(c.child.clone(), Feed { delay_ms: c.delay_ms, tails: c.tails });
         self.links.insert(c.child, Attached { incarnation: index, parent: c.parent });
         Ok(Answer::Attached { incarnation: index })
     }
@@ -165,162 +211,8 @@ impl Placements {
             return Err(Answer::WrongIncarnation { current });
         }
         self.links.remove(&c.child);
+        self.feeds.remove(&c.child);
+        self.ended.push(Resource::link(&c.child, current));
         Ok(Answer::Detached { incarnation: current })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::check::model::Model;
-    use holdfast_consensus::rng::SplitMix64;
-    use holdfast_consensus::traits::StateMachine;
-    use holdfast_consensus::{Body, ClusterId, Entries, Entry, Index, LogId};
-    use holdfast_fsm::records::VolumeId;
-    use holdfast_fsm::{Command, DeleteTopic, Metastore, StoreOptions};
-    use holdfast_log::MemDisk;
-    use std::collections::BTreeSet;
-
-    /// Commands about few names, incarnations and owners, so that most refusals occur.
-    fn drawn(rng: &mut SplitMix64, index: u64) -> Command {
-        let name = |rng: &mut SplitMix64| format!("t{}", rng.between(0, 4));
-        let near = |rng: &mut SplitMix64| index.saturating_sub(rng.between(1, 24));
-        let partition = |rng: &mut SplitMix64| u32::try_from(rng.between(0, 3)).expect("small");
-        let owner = |rng: &mut SplitMix64| Owner {
-            node: format!("n{}", rng.between(1, 4)),
-            volume: VolumeId(u128::from(rng.between(1, 3))),
-        };
-        let of = |rng: &mut SplitMix64| PartitionRef {
-            topic: name(rng),
-            incarnation: near(rng),
-            partition: partition(rng),
-        };
-        match rng.between(0, 16) {
-            0..=2 => Command::CreateTopic(CreateTopic {
-                name: name(rng),
-                partitions: 2,
-                retention_ms: None,
-                created_at_ms: 0,
-            }),
-            3 => Command::DeleteTopic(DeleteTopic { name: name(rng), incarnation: None }),
-            4..=6 => Command::AssignPartition(AssignPartition { to: of(rng), owner: owner(rng) }),
-            7..=9 => {
-                let (of, placed, target) = (of(rng), near(rng), owner(rng));
-                Command::SetTarget(SetTarget { of, placed, target })
-            }
-            10 => {
-                let (of, incarnation) = (of(rng), near(rng));
-                let (length, forced) = (rng.between(0, 9), rng.chance(300));
-                Command::CompleteMove(CompleteMove { of, incarnation, length, forced })
-            }
-            11 => Command::AbortMove(AbortMove { of: of(rng), incarnation: near(rng) }),
-            12..=14 => Command::AttachChild(AttachChild {
-                child: name(rng),
-                child_incarnation: near(rng),
-                parent: name(rng),
-                parent_incarnation: near(rng),
-                delay_ms: 0,
-                tails: vec![7; usize::try_from(rng.between(1, 4)).expect("small")],
-            }),
-            _ => {
-                let incarnation = rng.chance(500).then(|| near(rng));
-                Command::DetachChild(DetachChild { child: name(rng), incarnation })
-            }
-        }
-    }
-
-    /// Aims a drawn command at what lives, so that it often succeeds.
-    fn aimed(rng: &mut SplitMix64, model: &Model, mut command: Command) -> Command {
-        let live = |name: &str| model.topics().get(name).copied();
-        let placed = |of: &PartitionRef| {
-            model.placements().owners().get(&(of.topic.clone(), of.partition)).cloned()
-        };
-        if rng.chance(250) {
-            return command;
-        }
-        match &mut command {
-            Command::AssignPartition(AssignPartition { to: of, .. })
-            | Command::SetTarget(SetTarget { of, .. })
-            | Command::CompleteMove(CompleteMove { of, .. })
-            | Command::AbortMove(AbortMove { of, .. }) => {
-                of.incarnation = live(&of.topic).unwrap_or(of.incarnation);
-            }
-            Command::AttachChild(c) => {
-                c.child_incarnation = live(&c.child).unwrap_or(c.child_incarnation);
-                c.parent_incarnation = live(&c.parent).unwrap_or(c.parent_incarnation);
-            }
-            _ => {}
-        }
-        match &mut command {
-            Command::SetTarget(c) if rng.chance(700) => {
-                c.placed = placed(&c.of).map_or(c.placed, |p| p.placed);
-            }
-            Command::CompleteMove(CompleteMove { of, incarnation, .. })
-            | Command::AbortMove(AbortMove { of, incarnation }) => {
-                let moving = placed(of).and_then(|p| p.target).map(|(move_, _)| move_);
-                *incarnation = moving.unwrap_or(*incarnation);
-            }
-            _ => {}
-        }
-        command
-    }
-
-    #[test]
-    fn the_metastore_answers_and_holds_what_the_simple_form_does() {
-        let mut seen = BTreeSet::new();
-        for seed in 0..20 {
-            let mut rng = SplitMix64::new(seed);
-            let options = StoreOptions::small(ClusterId(1), 1);
-            let mut store = Metastore::open(MemDisk::new(), options).expect("opens");
-            let mut model = Model::default();
-            for index in 1..=300u64 {
-                let command = drawn(&mut rng, index);
-                let command = aimed(&mut rng, &model, command);
-                let body = Body::Command(command.encode(None).expect("encodes"));
-                let entry = Entry { id: LogId::new(1, index), time: index, body };
-                model.apply(&entry);
-                let mut replies = Vec::new();
-                let entries = Entries::new(vec![entry]).expect("one entry");
-                store.apply(&entries, &mut replies).expect("applies");
-                let answer = Answer::decode(&replies[0].1).expect("decodes");
-                assert_eq!(Some(&answer), model.answer_at(Index(index)), "seed {seed} {command:?}");
-                let text = format!("{answer:?}");
-                let word = text.split([' ', '(']).next().expect("a word");
-                seen.insert(word.to_owned());
-            }
-            for ((topic, partition), placed) in model.placements().owners() {
-                let row = store.view().assignment(topic, *partition).expect("read").value;
-                let row = row.expect("a row");
-                assert_eq!((row.stamp.incarnation, &row.owner), (placed.placed, &placed.owner));
-                let target = row.target.map(|target| (target.stamp.incarnation, target.owner));
-                assert_eq!(target, placed.target);
-            }
-            let links = store.view().links(None, 100).expect("read").value;
-            let links: Vec<_> =
-                links.iter().map(|l| (&l.child.name, l.stamp.incarnation)).collect();
-            let model_links = model.placements().links();
-            let expected: Vec<_> = model_links.iter().map(|(c, l)| (c, l.incarnation)).collect();
-            assert_eq!(links, expected, "seed {seed}");
-            store.view().verify_digest().expect("digest and counts hold");
-        }
-        for word in [
-            "PartitionAssigned",
-            "AlreadyAssigned",
-            "NoSuchPartition",
-            "WrongPlacement",
-            "AlreadyOwner",
-            "MoveStarted",
-            "MoveUnderWay",
-            "NoMove",
-            "MoveCompleted",
-            "MoveAborted",
-            "Attached",
-            "AlreadyAttached",
-            "WrongTails",
-            "WouldFeedItself",
-            "Detached",
-        ] {
-            assert!(seen.contains(word), "{word} never occurred: {seen:?}");
-        }
     }
 }

@@ -346,7 +346,8 @@ impl World {
         if let Some((began, to)) = self.changes.remove(&ticket) {
             return self.suite.on_change_answered(began, &to, &outcome);
         }
-        if self.command_answered(node, ticket, &outcome)
+        self.suite.calls.on_outcome(&self.nodes[node].name, ticket, &outcome, &self.suite.model)?;
+        if self.command_answered(node, ticket, &outcome)?
             || self.broker_answered(ticket, &outcome)?
         {
             return Ok(());

@@ -1,30 +1,37 @@
-//! Issues commands of every type alongside the clients. In each time slot, a command is built from
-//! some node's possibly stale state and sent to that node. The [reference
-//! replica](crate::check::reference) checks the results.
+//! Issues commands and reads of every type alongside the clients. In each time slot, they are built
+//! from some node's possibly stale state and sent to that node. The [model](crate::model) and the
+//! [reference replica](crate::check::reference) check the results.
 
 mod builds;
 mod draw;
+mod keys;
+mod lockstep;
+mod placements;
+mod queries;
 mod streams;
+mod topics;
 
 use super::{Event, Phase, World};
 use crate::check::reference::Reference;
-use crate::check::{Verdict, Violation};
+use crate::check::{Verdict, Violation, reads};
 use crate::choices::{Actor, Stream};
+use crate::model::Query;
+use draw::{Draw, Family, Workload};
 use holdfast_consensus::job::{Call, ReplicaInput};
 use holdfast_consensus::message::Outcome;
-use holdfast_consensus::{Micros, Ticket};
+use holdfast_consensus::{Index, Micros, Ticket};
 use holdfast_fsm::command::kind;
-use holdfast_fsm::records::{STREAMS_PREFIX, TOPICS_PREFIX};
 use holdfast_fsm::{Answer, StoreOptions};
-use std::collections::BTreeSet;
+use lockstep::Lockstep;
+use std::collections::BTreeMap;
 
 /// Length of a slot, and how long a call waits.
 const SLOT: Micros = 100_000;
 const PATIENCE: Micros = 1_000_000;
 /// Most commands of a slot: they come at one instant, so that some are applied together.
 const AT_ONCE: u64 = 4;
-/// The names of its keys and topics begin so, and none of those of the clients does.
-const OWN: &str = "x";
+/// The rounds of generated commands that the reference replica applies after the committed log.
+const LOCKSTEP_ROUNDS: u64 = 4;
 
 /// Each entry type, with the coverage point that is reached when it takes effect.
 pub const EFFECTS: [(u16, &str); 22] = [
@@ -59,18 +66,13 @@ pub const UPGRADED: &str = "upgraded-all";
 /// What it remembers.
 #[derive(Default)]
 pub(super) struct Commands {
-    /// Its calls that wait. The number of each is its request id.
-    open: BTreeSet<Ticket>,
-    /// A session of its own, to be closed.
-    session: Option<u64>,
+    /// Its calls that wait. A barrier has the query that follows it. The number of a proposal is its
+    /// request id.
+    open: BTreeMap<Ticket, Option<(Query, usize)>>,
+    workload: Workload,
     /// Most commands of a slot in this run.
     at_once: u64,
     pub(super) builds: builds::Builds,
-}
-
-/// True of a key or topic that these commands write, and that the model does not follow.
-pub(super) fn is_unmodelled(name: &[u8]) -> bool {
-    [OWN, TOPICS_PREFIX, STREAMS_PREFIX].iter().any(|prefix| name.starts_with(prefix.as_bytes()))
 }
 
 impl World {
@@ -81,6 +83,8 @@ impl World {
         if self.choices.chance("plays", often) {
             self.suite.reference = Some(Reference::default());
             self.commands.at_once = self.choices.choose("at-once", (1, AT_ONCE), &[1, 1, 2, 2, 4]);
+            self.commands.workload.focus = Family::ALL.get(self.choices.pick("focus", 12)).copied();
+            self.commands.workload.longest = self.setup.value_bytes;
             let founders = self.nodes.len() - self.setup.spares;
             self.commands.builds = builds::Builds::draw(&mut self.choices, founders);
             self.writebacks = self.choices.chance("writes-behind", 850).then(Default::default);
@@ -100,36 +104,65 @@ impl World {
         let node = self.served_by(picked);
         let count = self.choices.between("commands", 0, self.commands.at_once + 1);
         let verdict = (0..count).try_for_each(|_| self.give_command(node));
+        let verdict = verdict.and_then(|()| self.give_query(node));
         self.choices.leave();
         verdict
     }
 
-    fn give_command(&mut self, node: usize) -> Verdict {
+    /// Prepares to draw from the state that a node has applied, unless the node cannot be read.
+    fn draw_at(&mut self, node: usize) -> Option<Draw<'_>> {
         let at = &self.nodes[node];
-        let Some(process) = at.process().filter(|_| !at.paused) else { return Ok(()) };
+        let (last, _) = at.process().filter(|_| !at.paused)?.view.applied().ok()?;
+        self.commands.workload.origin = at.origin()?;
+        let now = self.suite.model.state().time();
+        let model = self.suite.model.state_at(last.index)?;
         self.next_ticket += 1;
-        let ticket = Ticket(self.next_ticket);
-        let draw = draw::Draw {
-            choices: &mut self.choices,
-            view: &process.view,
-            request: ticket.0.into(),
-            longest: self.setup.value_bytes,
-            session: self.commands.session,
-        };
-        let command = match draw.command() {
-            Ok(Some(command)) => command,
-            // A store that is closed says so, and nothing is asked by it.
-            Ok(None) | Err(draw::Undrawn::Read) => return Ok(()),
-            Err(draw::Undrawn::Codec(e)) => return Err(Violation::new("codec", e.to_string())),
-        };
-        let deadline = at.clock.show(self.now) + PATIENCE;
+        let (choices, workload) = (&mut self.choices, &self.commands.workload);
+        Some(Draw {
+            choices,
+            workload,
+            model,
+            request: self.next_ticket.into(),
+            now,
+            deadline: None,
+        })
+    }
+
+    fn give_command(&mut self, node: usize) -> Verdict {
+        let Some(mut draw) = self.draw_at(node) else { return Ok(()) };
+        let command = draw.command().map_err(|e| Violation::new("codec", e.to_string()))?;
         if !self.may_give(node, &command) {
             return Ok(());
         }
-        let call = Call::ProposeUnique { command };
-        self.commands.open.insert(ticket);
+        self.give_call(node, Call::ProposeUnique { command }, None)
+    }
+
+    /// Reads a node's state at once, and sometimes again after a barrier.
+    fn give_query(&mut self, node: usize) -> Verdict {
+        let Some(query) = self.draw_at(node).map(|mut draw| draw.query()) else { return Ok(()) };
+        self.run_query(node, &query, Index(0))?;
+        if !self.choices.chance("linearizable", 300) {
+            return Ok(());
+        }
+        self.give_call(node, Call::Barrier, Some(query))
+    }
+
+    /// Calls a node under the ticket of the last draw.
+    fn give_call(&mut self, node: usize, call: Call, then: Option<(Query, usize)>) -> Verdict {
+        let ticket = Ticket(self.next_ticket);
+        let deadline = self.nodes[node].clock.show(self.now) + PATIENCE;
+        self.commands.open.insert(ticket, then);
         self.note_call(node, None, ticket, &call);
         self.step(node, ReplicaInput::Call { ticket, call, deadline })
+    }
+
+    fn run_query(&mut self, node: usize, query: &(Query, usize), floor: Index) -> Verdict {
+        let at = &self.nodes[node];
+        let Some(process) = at.process() else { return Ok(()) };
+        let was_read =
+            reads::check_query(&at.name, &process.view, query, floor, &mut self.suite.model)?;
+        self.summary.reads += u64::from(was_read);
+        Ok(())
     }
 
     /// Takes the answer to one of its calls; false if it is somebody else's.
@@ -138,27 +171,31 @@ impl World {
         node: usize,
         ticket: Ticket,
         outcome: &Outcome,
-    ) -> bool {
-        let (true, Some(reference)) =
+    ) -> Result<bool, Violation> {
+        let (Some(query), Some(reference)) =
             (self.commands.open.remove(&ticket), &mut self.suite.reference)
         else {
-            return false;
+            return Ok(false);
         };
-        match outcome {
-            Outcome::Committed { at, result } => {
+        match (outcome, query) {
+            (Outcome::Ready { applied, .. }, Some(query)) => {
+                self.run_query(node, &query, *applied)?
+            }
+            (Outcome::Committed { at, result }, None) => {
                 self.hash.bytes(result);
                 reference.on_answered(ticket.0.into(), &self.nodes[node].name, *at, result.clone());
                 if *result == (Answer::SessionRegistered { client: at.index.0 }).encode() {
-                    self.commands.session = Some(at.index.0);
+                    self.commands.workload.on_session(at.index.0);
                 }
             }
-            Outcome::NotCommitted(_) => reference.on_refused(ticket.0.into()),
+            (Outcome::NotCommitted(_), None) => reference.on_refused(ticket.0.into()),
             _ => {}
         }
-        true
+        Ok(true)
     }
 
-    /// At the end of a run.
+    /// At the end of a run, replays the log on the reference replica. That replica then continues in
+    /// [lockstep] with the model.
     pub(super) fn compare_with_reference(&mut self) -> Verdict {
         let member =
             (0..self.nodes.len()).filter(|node| self.belongs(*node)).map(|node| &self.nodes[node]);
@@ -169,9 +206,13 @@ impl World {
         let (Some(reference), Some(options)) = (self.suite.reference.take(), options) else {
             return Ok(());
         };
-        let effective = reference.check(options, &mut self.suite.digests)?;
+        let (effective, store) = reference.replay(options, &mut self.suite.digests)?;
         let marks = EFFECTS.iter().filter(|(kind, _)| effective.contains(kind));
         self.summary.marks.extend(marks.map(|(_, mark)| *mark));
-        Ok(())
+        self.choices.enter_at(Stream::Op, Actor::World, 0);
+        let seed = self.choices.bits("lockstep");
+        self.choices.leave();
+        let model = self.suite.model.state().clone();
+        Lockstep::new(store, model, seed).run(LOCKSTEP_ROUNDS, &mut |_, _| {})
     }
 }

@@ -22,6 +22,9 @@ pub(super) type Effect = ReplicaEffect<TheLog, TheMachine>;
 impl World {
     /// Hands an input to a replica: at once, or with all that comes while its process is busy.
     pub(super) fn step(&mut self, node: usize, input: ReplicaInput<TheLog, TheMachine>) -> Verdict {
+        if let ReplicaInput::Call { ticket, call, .. } = &input {
+            self.begin_call(*ticket, call);
+        }
         if self.is_busy(node)
             && let Some(process) = self.nodes[node].process_mut()
         {
@@ -271,7 +274,8 @@ impl World {
                 let text = fault.to_string();
                 self.note(Some(node), || What::fault("store-fault", text));
             }
-            Done::Apply(Ok(_)) | Done::Side(..) => {}
+            Done::Apply(Ok(done)) => self.check_responses(node, done),
+            Done::Side(..) => {}
         }
     }
 
@@ -292,6 +296,7 @@ impl World {
             }
             Seen::Committed { through } => {
                 self.claims(node, *through)?;
+                self.learn_origin(node);
                 self.suite.on_commit(&self.nodes[node].name, *through)?;
                 self.respects_leases(*through)
             }

@@ -1,11 +1,11 @@
 //! The end of a run: heal, finish, converge, restart from the disks, converge again, compare.
 
-use super::commands::is_unmodelled;
 use super::{Event, LOOK_EVERY, Phase, World};
 use crate::check::durability::{self, Held};
 use crate::check::progress::{CONVERGE_TIMEOUTS, SILENT_TIMEOUTS};
-use crate::check::{Verdict, Violation};
+use crate::check::{Verdict, Violation, conformance};
 use crate::choices::{Actor, Stream};
+use crate::model::is_internal;
 use holdfast_consensus::Micros;
 use holdfast_fsm::view::LIST_MAX;
 
@@ -163,12 +163,11 @@ impl World {
             let topics = process.view.topics(None, LIST_MAX).map_err(|e| failed(e.to_string()))?;
             let named = topics.value.into_iter().map(|t| (t.stamp.name, t.stamp.incarnation));
             held.topics.extend(named);
-            if self.suite.reference.is_some() {
-                held.kv.retain(|key, _| !is_unmodelled(key));
-                held.topics.retain(|name, _| !is_unmodelled(name.as_bytes()));
-            }
+            held.kv.retain(|key, _| !is_internal(key));
             durability::check(&node.name, &held, &self.suite.model)?;
             process.view.verify_digest().map_err(|e| failed(e.to_string()))?;
+            let compared = self.suite.model.state().compare(&process.view);
+            compared.map_err(|why| conformance::violation(&node.name, why))?;
         }
         Ok(())
     }

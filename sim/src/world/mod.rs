@@ -9,6 +9,7 @@ mod broker;
 mod clients;
 pub mod clocks;
 mod commands;
+mod conformance;
 mod connect;
 mod copies;
 mod effects;

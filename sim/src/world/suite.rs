@@ -1,7 +1,9 @@
 //! The checkers that share the committed log.
 
+use crate::check::calls::Calls;
 use crate::check::commit_safety::Committed;
 use crate::check::configurations::Configurations;
+use crate::check::conformance;
 use crate::check::election_safety::ElectionSafety;
 use crate::check::leader_completeness;
 use crate::check::linearizable;
@@ -24,7 +26,8 @@ pub(super) struct Suite {
     pub(super) committed: Committed,
     pub(super) digests: Digests,
     pub(super) model: Model,
-    /// In a run with commands that the model does not follow.
+    pub(super) calls: Calls,
+    /// In a run with commands of every type.
     pub(super) reference: Option<Reference>,
     /// What clients saw.
     pub(super) recorder: Recorder,
@@ -50,6 +53,9 @@ impl Suite {
             if let Body::Membership(membership) = entry.body {
                 self.configurations.on_commit(entry.id, &membership);
             }
+        }
+        if let Some(why) = self.model.unspecified() {
+            return Err(conformance::violation("the committed log", why));
         }
         match self.model.twice() {
             Some((first, second)) => Err(Violation::new(
@@ -126,6 +132,7 @@ impl Suite {
                 return Err(Violation::new(results::PROPERTY, what));
             }
         }
+        self.calls.finish(&self.model)?;
         self.refused.iter().try_for_each(|(who, by)| results::check_refused(who, *by, &self.model))
     }
 }

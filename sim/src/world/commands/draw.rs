@@ -1,247 +1,283 @@
-//! One command of any type, over a few keys and topics, so that most of them meet what others have made.
+//! Draws a command of any type from a state of the model.
+//!
+//! There are few names, so commands collide. Most conditions in a command match the state exactly,
+//! and the others miss it by one. Sizes and ages lie on the limits, or next to them.
 
-use super::OWN;
 use crate::choices::Choices;
+use crate::model::{Model, Origin};
 use bytes::Bytes;
-use holdfast_consensus::MemberId;
 use holdfast_consensus::codec::CodecError;
-use holdfast_fsm::command::{
-    AbortMove, AssignPartition, AttachChild, CompleteMove, DetachChild, PartitionRef, SetTarget,
-};
-use holdfast_fsm::expire::{EXPIRED_MAX, Expire};
-use holdfast_fsm::records::{Owner, VolumeId};
-use holdfast_fsm::topics::{AddSchema, AlterTopic, CreateWhole, TopicChange, TopicCommand};
-use holdfast_fsm::transaction::{Compare, Operation, Repeated, Transaction};
-use holdfast_fsm::view::WholeTopic;
-use holdfast_fsm::{
-    Command, CreateTopic, DeleteTopic, Once, PutMember, ReadError, Ticket, View, reap,
-};
+use holdfast_consensus::{MemberId, Micros};
+use holdfast_fsm::{Command, Once, PutMember, SessionRef, Ticket};
 
-/// What is drawn, by its name on a tape, with its weight.
-const KINDS: [(&str, u64); 13] = [
-    ("transaction", 8),
-    ("expire", 3),
-    ("once", 2),
-    ("alter", 2),
-    ("schema", 2),
-    ("place", 6),
-    ("link", 3),
-    ("delete", 2),
-    ("report", 4),
-    ("reap", 2),
-    ("session", 1),
-    ("member", 1),
-    ("stream", 8),
+/// The names of keys, topics, streams, consumers and nodes. The clients use none of them. One is a
+/// prefix of another.
+pub(super) const NAMES: [&str; 4] = ["x0", "x1", "x10", "x2"];
+/// The number of idempotency keys.
+const TICKETS: u64 = 12;
+
+/// A group of commands that work on the same part of the state.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(super) enum Family {
+    Keys,
+    Topics,
+    Placements,
+    Tombstones,
+    Sessions,
+    Streams,
+}
+
+impl Family {
+    pub(super) const ALL: [Self; 6] = [
+        Self::Keys,
+        Self::Topics,
+        Self::Placements,
+        Self::Tombstones,
+        Self::Sessions,
+        Self::Streams,
+    ];
+}
+
+/// The kinds of commands, with their names on a tape and their weights.
+const KINDS: [(&str, u64, Family); 14] = [
+    ("transaction", 10, Family::Keys),
+    ("key", 4, Family::Keys),
+    ("expire", 3, Family::Keys),
+    ("alter", 4, Family::Topics),
+    ("schema", 2, Family::Topics),
+    ("place", 7, Family::Placements),
+    ("link", 4, Family::Placements),
+    ("delete", 2, Family::Tombstones),
+    ("report", 4, Family::Tombstones),
+    ("reap", 2, Family::Tombstones),
+    ("once", 3, Family::Sessions),
+    ("session", 2, Family::Sessions),
+    ("member", 1, Family::Sessions),
+    ("stream", 10, Family::Streams),
 ];
-/// How many names there are of keys and of topics, and how many keys of requests.
-const NAMES: u64 = 3;
-const TICKETS: u64 = 40;
 
-/// Why there is no command.
-pub(super) enum Undrawn {
-    Read,
-    Codec(CodecError),
+/// A deadline that log time has just reached, or is about to. The next command tests it.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(super) enum Deadline {
+    Key,
+    Event,
+    Tombstone,
+    Session(u64),
+    Response(u64),
 }
 
-impl From<ReadError> for Undrawn {
-    fn from(_: ReadError) -> Self {
-        Self::Read
+pub(super) type Drawn = Result<Bytes, CodecError>;
+
+/// What persists from one command to the next.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Workload {
+    pub(super) origin: Origin,
+    /// The family whose commands are most frequent.
+    pub(super) focus: Option<Family>,
+    /// The length of the longest ordinary value.
+    pub(super) longest: u64,
+    /// Whether commands may be as large as the store's limits.
+    pub(super) is_large: bool,
+    /// The latest sessions that this workload has registered, live or not.
+    sessions: Vec<u64>,
+}
+
+impl Workload {
+    pub(super) fn on_session(&mut self, id: u64) {
+        self.sessions.insert(0, id);
+        self.sessions.truncate(3);
     }
 }
 
-impl From<CodecError> for Undrawn {
-    fn from(error: CodecError) -> Self {
-        Self::Codec(error)
-    }
-}
-
-pub(super) type Drawn = Result<Option<Bytes>, Undrawn>;
-
-/// What one is drawn from.
+/// The inputs of one command or query.
 pub(super) struct Draw<'a> {
     pub(super) choices: &'a mut Choices,
-    pub(super) view: &'a View,
+    pub(super) workload: &'a Workload,
+    pub(super) model: &'a Model,
+    /// The request id, which makes the command unique.
     pub(super) request: u128,
-    /// Bytes of the longest value.
-    pub(super) longest: u64,
-    pub(super) session: Option<u64>,
+    /// The log time that the entry is expected to have.
+    pub(super) now: Micros,
+    pub(super) deadline: Option<Deadline>,
 }
 
 impl Draw<'_> {
-    pub(super) fn command(mut self) -> Drawn {
-        match KINDS[self.choices.among("kind", &KINDS)].0 {
-            "transaction" => self.transaction(),
-            "stream" => self.of_stream(),
-            "expire" => {
-                let keys = self.view.kv_going(EXPIRED_MAX)?.value.keys.into_iter();
-                Ok(Some(Expire { keys: keys.map(|(_, key)| key).collect() }.encode(self.request)?))
-            }
-            "once" => {
-                let put = Command::KvPut { key: self.name().into(), value: self.value() };
-                Ok(Some(Once::new(self.ticket(), true, &put)?.encode(self.request)?))
-            }
-            "report" => {
-                let held = self.view.held()?;
-                let members: Vec<MemberId> = held.membership.names.into_keys().collect();
-                let member = members.get(self.choices.pick("member", members.len().max(1)));
-                member
-                    .map_or(Ok(None), |member| self.plain(&reap::report(*member, held.last.index)))
-            }
-            "reap" => Ok(Some(self.view.reapable(100, 0, None)?.value.reap.encode(self.request)?)),
-            "session" => match self.session.filter(|_| self.choices.chance("closes", 500)) {
-                Some(client) => self.plain(&Command::CloseSession { client }),
-                None => self.plain(&Command::RegisterSession),
-            },
-            "member" => {
-                let (name, http, build) = (self.name(), String::new(), String::new());
-                self.plain(&Command::PutMember(PutMember {
-                    member: MemberId(1),
-                    name,
-                    http,
-                    build,
-                    newest_type: 0,
-                }))
-            }
-            of_topic => {
-                let name = self.name();
-                match self.view.whole_topic(&name)?.value {
-                    Some(topic) => self.of_topic(of_topic, &topic),
-                    None => self.create(name),
-                }
-            }
-        }
-    }
-
-    fn plain(&self, command: &Command) -> Drawn {
-        Ok(Some(command.encode_unique(None, self.request)?))
-    }
-
-    pub(super) fn name(&mut self) -> String {
-        format!("{OWN}{}", self.choices.between("name", 0, NAMES))
-    }
-
-    /// A text in JSON, so that it does for a schema too.
-    pub(super) fn value(&mut self) -> Bytes {
-        let padding =
-            usize::try_from(self.choices.between("padding", 0, self.longest)).unwrap_or(0);
-        format!(r#"{{"title":"{}{}"}}"#, self.request, ".".repeat(padding)).into()
-    }
-
-    /// Keys come again, now and then with another request.
-    pub(super) fn ticket(&mut self) -> Ticket {
-        Ticket {
-            key: self.choices.between("ticket", 0, TICKETS),
-            request: self.choices.chance("other", 100).into(),
-        }
-    }
-
-    fn operations(&mut self) -> Vec<Operation> {
-        let count = self.choices.between("operations", 0, 4);
-        let one = |_| {
-            let (key, ttl_ms) = (self.name().into(), self.choices.between("ttl", 1, 1500));
-            match self.choices.between("operation", 0, 6) {
-                0 => Operation::Get { key },
-                1 => Operation::Delete { key },
-                2 => Operation::Renew { key, ttl_ms },
-                3 => Operation::Put { key, value: self.value(), ttl_ms: None },
-                _ => Operation::Put { key, value: self.value(), ttl_ms: Some(ttl_ms) },
-            }
+    pub(super) fn command(&mut self) -> Drawn {
+        let kinds = KINDS.map(|(name, weight, family)| {
+            (name, if self.workload.focus == Some(family) { 6 * weight } else { weight })
+        });
+        let kind = match self.deadline {
+            Some(Deadline::Key) => "expire",
+            Some(Deadline::Event) => "stream",
+            Some(Deadline::Tombstone) => "reap",
+            Some(Deadline::Session(_)) => self.one_of("use", &["key", "key", "session"]),
+            Some(Deadline::Response(_)) => "once",
+            None => kinds[self.choices.among("kind", &kinds)].0,
         };
-        (0..count).map(one).collect()
-    }
-
-    fn transaction(&mut self) -> Drawn {
-        let key = Bytes::from(self.name());
-        let compare = match self.view.kv_get(&key)?.value {
-            Some(held) => Compare::Modified { key, index: held.modified },
-            None => Compare::Absent { key },
-        };
-        let (then, otherwise) = (self.operations(), self.operations());
-        let repeated = self
-            .choices
-            .chance("repeated", 200)
-            .then(|| Repeated { ticket: self.ticket(), keeps_misses: true });
-        Ok(Some(
-            Transaction { compare: vec![compare], then, otherwise }
-                .encode(repeated, self.request)?,
-        ))
-    }
-
-    fn create(&mut self, name: String) -> Drawn {
-        let topic = CreateTopic { name, partitions: 1, retention_ms: None, created_at_ms: 0 };
-        let schema = self.choices.chance("with-schema", 500).then(|| self.value());
-        let whole = CreateWhole { topic, with: TopicChange::default(), schema };
-        Ok(Some(TopicCommand::Create(whole).encode(None, self.request)?))
-    }
-
-    fn of_topic(&mut self, kind: &str, whole: &WholeTopic) -> Drawn {
-        let (name, incarnation) = (whole.topic.stamp.name.clone(), whole.topic.stamp.incarnation);
         let command = match kind {
-            "alter" => {
-                let labels = [("by".to_owned(), Some(self.request.to_string()))].into();
-                let change = TopicChange {
-                    partitions: Some(whole.topic.partitions + 1),
-                    labels,
-                    ..TopicChange::default()
-                };
-                TopicCommand::Alter(AlterTopic {
-                    name,
-                    incarnation,
-                    version: whole.version,
-                    change,
-                })
-            }
-            "schema" => {
-                TopicCommand::AddSchema(AddSchema { name, incarnation, document: self.value() })
-            }
-            "place" => return self.place(PartitionRef { topic: name, incarnation, partition: 0 }),
-            "link" => return self.link(whole),
-            _ => {
-                return self.plain(&Command::DeleteTopic(DeleteTopic {
-                    name,
-                    incarnation: Some(incarnation),
-                }));
-            }
-        };
-        let ticket = self.choices.chance("repeated", 200).then(|| self.ticket());
-        Ok(Some(command.encode(ticket, self.request)?))
+            "transaction" => self.transaction(),
+            "key" => self.plain(Self::key_command),
+            "expire" => self.expire(),
+            "report" => self.plain(Self::report),
+            "reap" => self.reap(),
+            "once" => self.once(),
+            "session" => self.plain(Self::session_command),
+            "member" => self.plain(Self::member),
+            "stream" => self.stream_command(),
+            of_topic => self.topic_command(of_topic),
+        }?;
+        // A trailing byte makes the payload undecodable.
+        Ok(if self.rarely("garbled") { [&command[..], &[0]].concat().into() } else { command })
     }
 
-    /// The next step in the life of a partition.
-    fn place(&mut self, of: PartitionRef) -> Drawn {
-        let owner = Owner { node: self.name(), volume: VolumeId(self.request) };
-        let row = self.view.assignment(&of.topic, of.partition)?.value;
-        let command = match row
-            .map(|row| (row.stamp.incarnation, row.target.map(|to| to.stamp.incarnation)))
-        {
-            None => Command::AssignPartition(AssignPartition { to: of, owner }),
-            Some((placed, None)) => Command::SetTarget(SetTarget { of, placed, target: owner }),
-            Some((_, Some(incarnation))) => match self.choices.chance("aborts", 400) {
-                true => Command::AbortMove(AbortMove { of, incarnation }),
-                false => Command::CompleteMove(CompleteMove {
-                    of,
-                    incarnation,
-                    length: 1,
-                    forced: false,
-                }),
-            },
-        };
-        self.plain(&command)
+    /// Encodes a plain command, sometimes as part of a session.
+    pub(super) fn plain(&mut self, draw: impl FnOnce(&mut Self) -> Command) -> Drawn {
+        let command = draw(self);
+        let is_due = matches!(self.deadline, Some(Deadline::Session(_)));
+        let has_one = !self.workload.sessions.is_empty();
+        let by = (is_due || has_one && self.choices.chance("in-session", 200)).then(|| {
+            let client = self.session();
+            let last = self.model.sessions.get(&client).map_or(0, |it| it.sequence);
+            let step = self.one_of("sequence", &[2, 2, 2, 2, 1, 1, 0, 3]);
+            SessionRef { client, sequence: (last + step).saturating_sub(1) }
+        });
+        command.encode_unique(by, self.request)
     }
 
-    fn link(&mut self, whole: &WholeTopic) -> Drawn {
-        let (child, other) = (whole.topic.stamp.name.clone(), self.name());
-        if self.view.link(&child)?.value.is_some() {
-            return self.plain(&Command::DetachChild(DetachChild { child, incarnation: None }));
+    /// One of the workload's sessions, or a number that no client's session can have.
+    fn session(&mut self) -> u64 {
+        match self.deadline {
+            Some(Deadline::Session(id)) => id,
+            // Stored responses share the table, under numbers with the highest bit set.
+            _ if self.workload.sessions.is_empty() || self.choices.chance("no-session", 60) => {
+                1 << 63 | self.ticket().key
+            }
+            _ => self.one_of("session", &self.workload.sessions),
         }
-        let Some(parent) = self.view.topic(&other)?.value else { return Ok(None) };
-        self.plain(&Command::AttachChild(AttachChild {
-            child,
-            child_incarnation: whole.topic.stamp.incarnation,
-            parent: other,
-            parent_incarnation: parent.stamp.incarnation,
-            delay_ms: 0,
-            tails: vec![0; parent.partitions as usize],
-        }))
+    }
+
+    fn session_command(&mut self) -> Command {
+        match self.deadline.is_some() || self.choices.chance("closes", 400) {
+            true => Command::CloseSession { client: self.session() },
+            false => Command::RegisterSession,
+        }
+    }
+
+    fn member(&mut self) -> Command {
+        Command::PutMember(PutMember {
+            member: MemberId(self.choices.between("member", 0, 4)),
+            name: self.text("member-name", 255),
+            http: self.text("http", 512),
+            build: self.text("build", 512),
+            newest_type: self.one_of("newest-type", &[1012, 1020]),
+        })
+    }
+
+    fn once(&mut self) -> Drawn {
+        let command = match self.choices.between("once", 0, 6) {
+            0 => Command::CreateTopic(self.new_topic(None)),
+            1 => self.delete_topic(None),
+            _ => self.key_command(),
+        };
+        let keeps_misses = self.choices.chance("keeps-misses", 500);
+        Once::new(self.ticket(), keeps_misses, &command)?.encode(self.request)
+    }
+
+    /// An idempotency key. It is sometimes reused for another request, or differs only in the bits
+    /// that are ignored.
+    pub(super) fn ticket(&mut self) -> Ticket {
+        let key = match self.deadline {
+            Some(Deadline::Response(key)) => key,
+            _ if self.choices.chance("fresh-ticket", 400) => self.model.applied().0 + TICKETS,
+            _ if self.choices.chance("recent-ticket", 600) => {
+                (self.model.applied().0 + TICKETS).saturating_sub(self.choices.between("ago", 1, 8))
+            }
+            _ => self.choices.between("ticket", 0, TICKETS),
+        };
+        let ignored = self.one_of("ticket-bits", &[0, 0, 0, 0, 0, 1, 2, 3]) << 62;
+        Ticket { key: key | ignored, request: self.choices.chance("other", 100).into() }
+    }
+
+    pub(super) fn maybe_ticket(&mut self) -> Option<Ticket> {
+        self.maybe("repeated", 200, Self::ticket)
+    }
+
+    pub(super) fn maybe<T>(
+        &mut self,
+        name: &'static str,
+        per_mille: u64,
+        draw: impl FnOnce(&mut Self) -> T,
+    ) -> Option<T> {
+        self.choices.chance(name, per_mille).then(|| draw(self))
+    }
+
+    pub(super) fn rarely(&mut self, name: &'static str) -> bool {
+        self.choices.chance(name, 15)
+    }
+
+    /// Like [`Draw::rarely`], for a command that is too large for a simulated cluster.
+    pub(super) fn rarely_large(&mut self, name: &'static str) -> bool {
+        self.workload.is_large && self.choices.chance(name, 30)
+    }
+
+    /// One element of a list that is not empty.
+    pub(super) fn one_of<T: Clone>(&mut self, name: &'static str, all: &[T]) -> T {
+        all[self.choices.pick(name, all.len())].clone()
+    }
+
+    /// Usually the exact number. Otherwise one less, one more, or any smaller one.
+    pub(super) fn near(&mut self, name: &'static str, exact: u64) -> u64 {
+        match self.choices.between(name, 0, 20) {
+            15 | 16 => exact.saturating_sub(1),
+            17 | 18 => exact.saturating_add(1),
+            19 => self.choices.between("stale", 0, exact),
+            _ => exact,
+        }
+    }
+
+    /// The number, one less or one more, equally often.
+    pub(super) fn around(&mut self, name: &'static str, exact: u64) -> u64 {
+        self.one_of(name, &[exact, exact.saturating_sub(1), exact.saturating_add(1)])
+    }
+
+    /// A size on its limit, or one above it.
+    pub(super) fn edge(&mut self, limit: usize) -> usize {
+        limit + self.choices.pick("above", 2)
+    }
+
+    /// A short text, or rarely one that is empty or on the limit of its length.
+    pub(super) fn text(&mut self, name: &'static str, longest: usize) -> String {
+        match self.rarely(name) {
+            true => "x".repeat(self.one_of("length", &[0, 1, longest, longest + 1])),
+            false => self.one_of("text", &NAMES[..2]).to_owned(),
+        }
+    }
+
+    /// The name of a topic, stream or consumer, which is rarely invalid.
+    pub(super) fn name(&mut self) -> String {
+        if !self.rarely("odd-name") {
+            return self.one_of("name", &NAMES).to_owned();
+        }
+        let long = "x".repeat(self.edge(249));
+        self.one_of("odd", &[&long, &long, "", ".", "..", "x y", "x/0", "x._-Z"]).to_owned()
+    }
+
+    /// A value that starts with the request id. Its length is sometimes on a limit of what responses
+    /// contain.
+    pub(super) fn value(&mut self) -> Bytes {
+        let mut value = format!("{:04}", self.request).into_bytes();
+        let length = match self.choices.between("size", 0, 16) {
+            12 => self.edge(256),
+            13 => self.edge(128),
+            14 if self.workload.is_large => self.edge(4096),
+            15 if self.rarely_large("huge") => self.edge(64 << 10),
+            15 => self.choices.pick("tiny", 3),
+            _ => {
+                let longest = usize::try_from(self.workload.longest).unwrap_or(0);
+                value.len() + self.choices.pick("padding", longest)
+            }
+        };
+        value.resize(length, b'.');
+        value.into()
     }
 }

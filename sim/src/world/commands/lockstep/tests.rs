@@ -1,0 +1,128 @@
+//! The store against the model, without a cluster.
+
+use super::*;
+use crate::model::describe;
+use holdfast_consensus::ClusterId;
+use holdfast_fsm::records::TableId;
+use holdfast_fsm::{Command, Once, SessionRef, StoreOptions, Ticket};
+use std::collections::BTreeMap;
+
+/// Every response that the generated commands must reach, as words of its description. The limits
+/// on all schemas together and on stored responses are too large for them.
+const REACHED: &str = "\
+    TopicCreated TopicExists TopicDeleted NotFound WrongIncarnation Undecodable MemberStored \
+    SessionRegistered SessionClosed SessionExpired StaleSequence KvStored KvDeleted CasMissed \
+    Absent Value Large PartitionAssigned AlreadyAssigned NoSuchPartition WrongPlacement \
+    AlreadyOwner MoveStarted MoveUnderWay NoMove MoveCompleted MoveAborted Attached \
+    AlreadyAttached WrongTails WouldFeedItself Detached TopicName TopicPartitions TopicRetention \
+    KvKey KvValue Member Sequence Owner Tails Before OtherRequest Stored Deleted Renewed Missing \
+    Common Parts Bytes Reads Ttl Reserved Created Exists Altered SchemaAdded WrongVersion \
+    FewerPartitions RecordBytes Label Labels SaidTwice Schema Placed Trimmed NoConsumer Name \
+    Retention Events Empty Ack";
+
+fn fresh(seed: u64) -> Lockstep {
+    let options = StoreOptions { group: seed % 2, ..StoreOptions::new(ClusterId(7), 1) };
+    let store = Metastore::look(MemDisk::new(), options).expect("opens");
+    Lockstep::new(store, Model::default(), seed)
+}
+
+fn once(key: u64) -> Result<Bytes, CodecError> {
+    Once::new(Ticket { key, request: 0 }, true, &Command::KvDelete { key: "k".into() })?.encode(0)
+}
+
+/// Counts the words in the descriptions of responses.
+#[derive(Default)]
+struct Words(BTreeMap<String, u64>);
+
+impl Words {
+    fn count(&mut self, entry: &Entry, expected: &Expected) {
+        let Some(response) = expected.response.as_ref().filter(|it| it.len() < 1000) else {
+            return;
+        };
+        let text = describe(entry, response);
+        for word in text.split(|c: char| !c.is_ascii_alphabetic()).filter(|it| !it.is_empty()) {
+            *self.0.entry(word.to_owned()).or_default() += 1;
+        }
+    }
+
+    fn missing<'a>(&self, words: &'a str) -> Vec<&'a str> {
+        words.split(' ').filter(|word| !self.0.contains_key(*word)).collect()
+    }
+}
+
+impl Lockstep {
+    /// Applies the pending entries, compares the states, and returns the words of the responses.
+    fn settle(&mut self) -> Words {
+        let mut words = Words::default();
+        self.flush(&mut |entry, expected| words.count(entry, expected)).expect("equal responses");
+        self.compare().expect("equal states");
+        words
+    }
+
+    fn send(&mut self, time: Micros, command: Result<Bytes, CodecError>) {
+        self.push(time, Body::Command(command.expect("encodes"))).expect("specified");
+    }
+}
+
+#[test]
+fn the_store_conforms_to_the_model_under_generated_commands() {
+    let mut words = Words::default();
+    for seed in 0..12 {
+        let verdict = fresh(seed).run(15, &mut |entry, expected| words.count(entry, expected));
+        assert_eq!(verdict, Ok(()), "seed {seed}");
+    }
+    assert_eq!(words.missing(REACHED), [""; 0]);
+}
+
+#[test]
+fn the_limits_on_consumers_and_schemas_hold_at_their_edges() {
+    let mut words = Words::default();
+    for seed in 0..8 {
+        let mut both = fresh(seed);
+        both.run(2, &mut |_, _| {}).expect("conforms");
+        both.flood().expect("specified");
+        words.0.extend(both.settle().0);
+    }
+    assert_eq!(words.missing("Consumers SchemaVersions SchemaBytes"), [""; 0]);
+}
+
+#[test]
+fn a_full_session_table_evicts_the_least_recently_used_sixteenth() {
+    let mut both = fresh(0);
+    both.repeat(16_384, |_| Command::RegisterSession.encode(None)).expect("specified");
+    let by = SessionRef { client: 1, sequence: 1 };
+    both.send(1, Command::KvDelete { key: "k".into() }.encode(Some(by)));
+    both.send(2, Command::RegisterSession.encode(None));
+    both.settle();
+    let ids: Vec<_> = both.model.sessions.keys().take(2).copied().collect();
+    assert_eq!((ids, both.model.sessions.len()), (vec![1, 1026], 16_384 - 1024 + 1));
+}
+
+/// The store deviates from the model here. Replicas must agree on it, so it cannot be corrected
+/// within the existing entry types.
+#[test]
+fn a_reused_idempotency_key_lets_the_store_exceed_its_session_limit() {
+    let mut both = fresh(0);
+    (1..=3).for_each(|key| both.send(0, once(key)));
+    both.send(RESPONSE_TTL, once(1));
+    both.send(RESPONSE_TTL + 1, once(3));
+    both.repeat(16_384, |_| Command::RegisterSession.encode(None)).expect("specified");
+    both.settle();
+    both.send(RESPONSE_TTL + 1, Command::RegisterSession.encode(None));
+    both.flush(&mut |_, _| {}).expect("equal responses");
+    // The reused key has one response and two places in the queue.
+    assert_eq!(both.store.counts().of(TableId::Sessions), 16_385 + 3);
+    assert_eq!(both.model.sessions.len(), 16_385 - 1024);
+}
+
+#[test]
+fn a_full_table_of_responses_rejects_new_keys_for_a_minute() {
+    let mut both = fresh(0);
+    both.repeat(131_072, once).expect("specified");
+    both.flush(&mut |_, _| {}).expect("equal responses");
+    for (time, key) in [(59_999_999, 1 << 20), (60_000_000, 1 << 20), (60_000_000, 1)] {
+        both.send(time, once(key));
+    }
+    let words = both.settle();
+    assert_eq!((words.0.get("Full"), words.0.get("Before")), (Some(&1), Some(&1)));
+}

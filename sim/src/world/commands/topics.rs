@@ -1,0 +1,138 @@
+//! Draws commands about topics and their schemas.
+
+use super::draw::{Draw, Drawn};
+use bytes::Bytes;
+use holdfast_fsm::topics::{
+    AddSchema, AlterTopic, CreateWhole, TopicChange, TopicCommand, TopicOwner, Visibility,
+};
+use holdfast_fsm::{Command, CreateTopic, DeleteTopic};
+use std::collections::BTreeMap;
+
+impl Draw<'_> {
+    /// A command of this kind. If the topic does not exist, it is usually created instead.
+    pub(super) fn topic_command(&mut self, kind: &str) -> Drawn {
+        let name = self.name();
+        let topic = self.model.topics.get(&name);
+        if self.choices.chance("creates", if topic.is_some() { 40 } else { 850 }) {
+            return self.create(name);
+        }
+        let command = match kind {
+            "alter" => {
+                let (version, partitions) =
+                    topic.map_or((0, 1), |it| (it.version, it.settings.partitions));
+                let change = TopicChange {
+                    partitions: self.maybe("resizes", 300, |draw| draw.partitions(partitions)),
+                    retention_ms: self.maybe("retains", 300, Self::retention),
+                    ..self.details()
+                };
+                let (incarnation, version) =
+                    (self.incarnation(&name), self.near("version", version));
+                TopicCommand::Alter(AlterTopic { name, incarnation, version, change })
+            }
+            "schema" => {
+                let incarnation = self.incarnation(&name);
+                TopicCommand::AddSchema(AddSchema { name, incarnation, document: self.schema() })
+            }
+            "place" => return self.plain(|draw| draw.place(name)),
+            "link" => return self.plain(|draw| draw.link(name)),
+            _ => return self.plain(|draw| draw.delete_topic(Some(name))),
+        };
+        command.encode(self.maybe_ticket(), self.request)
+    }
+
+    pub(super) fn incarnation(&mut self, topic: &str) -> u64 {
+        let current = self.model.topics.get(topic).map_or(0, |it| it.incarnation);
+        // Most commands have further conditions, so this one holds more often than those.
+        if self.choices.chance("doubts", 500) { self.near("incarnation", current) } else { current }
+    }
+
+    pub(super) fn delete_topic(&mut self, name: Option<String>) -> Command {
+        let name = name.unwrap_or_else(|| self.name());
+        let current = self.model.topics.get(&name).map_or(0, |it| it.incarnation);
+        let incarnation = self.maybe("pinned", 700, |draw| draw.around("incarnation", current));
+        Command::DeleteTopic(DeleteTopic { name, incarnation })
+    }
+
+    pub(super) fn new_topic(&mut self, name: Option<String>) -> CreateTopic {
+        CreateTopic {
+            name: name.unwrap_or_else(|| self.name()),
+            partitions: self.partitions(2),
+            retention_ms: self.retention(),
+            created_at_ms: self.now / 1000 + 1,
+        }
+    }
+
+    fn create(&mut self, name: String) -> Drawn {
+        let topic = self.new_topic(Some(name));
+        if self.choices.chance("plain", 300) {
+            return self.plain(|_| Command::CreateTopic(topic));
+        }
+        let with = TopicChange {
+            partitions: self.rarely("partitions-twice").then_some(1),
+            retention_ms: self.rarely("retention-twice").then_some(None),
+            ..self.details()
+        };
+        let schema = self.maybe("with-schema", 500, Self::schema);
+        let command = TopicCommand::Create(CreateWhole { topic, with, schema });
+        command.encode(self.maybe_ticket(), self.request)
+    }
+
+    fn partitions(&mut self, about: u32) -> u32 {
+        match self.rarely("odd-partitions") {
+            true => self.one_of("partition-limit", &[0, 100_000, 100_001]),
+            false => self.one_of("partitions", &[about, about + 1, about - 1]),
+        }
+    }
+
+    fn retention(&mut self) -> Option<u64> {
+        if self.rarely("no-retention") {
+            Some(0)
+        } else {
+            self.one_of("ms", &[None, Some(1), Some(9)])
+        }
+    }
+
+    fn schema(&mut self) -> Bytes {
+        match self.rarely_large("large-schema") {
+            true => vec![b' '; self.edge(128 << 10)].into(),
+            false => self.value(),
+        }
+    }
+
+    /// A change of the settings other than partitions and retention. It often changes nothing.
+    fn details(&mut self) -> TopicChange {
+        let record_bytes = |draw: &mut Self| match draw.choices.chance("odd-record", 150) {
+            true => Some(draw.one_of("record-limit", &[0, 1 << 30, (1 << 30) + 1])),
+            false => draw.one_of("record-bytes", &[None, Some(1), Some(2)]),
+        };
+        let owner = |draw: &mut Self| TopicOwner {
+            name: draw.text("owner-name", 64),
+            id: draw.text("owner-id", 64),
+        };
+        let visibility = [None, None, Some(Visibility::Private), Some(Visibility::Public)];
+        TopicChange {
+            max_record_bytes: self.maybe("limits", 300, record_bytes),
+            visibility: self.one_of("visibility", &visibility),
+            owner: self.maybe("gives", 300, |draw| draw.maybe("owned", 700, owner)),
+            labels: self.labels(),
+            ..TopicChange::default()
+        }
+    }
+
+    fn labels(&mut self) -> BTreeMap<String, Option<String>> {
+        if self.choices.chance("many-labels", 80) {
+            let set = self.one_of("labels-set", &[62, 63, 64, 65, 0]);
+            let named = self.one_of("labels-named", &[65, 65, 128, 129]);
+            return (0..named).map(|n| (format!("l{n}"), (n < set).then(String::new))).collect();
+        }
+        if self.rarely("odd-label") {
+            let (key, value) = self.one_of("label", &[("a/._-", " "), ("a b", ""), ("a", "\n")]);
+            return [(key.to_owned(), Some(value.to_owned()))].into();
+        }
+        let count = self.choices.between("labels", 0, 3);
+        let one = |_| {
+            (self.text("label-key", 63), self.maybe("sets", 600, |it| it.text("label-value", 255)))
+        };
+        (0..count).map(one).collect()
+    }
+}
