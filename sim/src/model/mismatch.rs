@@ -2,7 +2,7 @@
 
 use holdfast_fsm::ReadError;
 use std::collections::BTreeMap;
-use std::fmt::Debug;
+use std::fmt::{Debug, Display};
 use thiserror::Error;
 
 /// The longest text that a message quotes, in characters.
@@ -35,12 +35,11 @@ pub(super) fn clipped(text: &str) -> String {
     }
 }
 
-pub(super) fn same<T: PartialEq + Debug>(what: impl Debug, found: T, expected: T) -> Compared {
+pub(super) fn same<T: PartialEq + Debug>(what: impl Display, found: T, expected: T) -> Compared {
     if found == expected {
         return Ok(());
     }
-    let what = format!("{what:?}");
-    Err(Mismatch::between(what.trim_matches('"'), &format!("{found:?}"), &format!("{expected:?}")))
+    Err(Mismatch::between(&what.to_string(), &format!("{found:?}"), &format!("{expected:?}")))
 }
 
 /// Compares two tables and reports the first row that differs.

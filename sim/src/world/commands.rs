@@ -31,7 +31,7 @@ const PATIENCE: Micros = 1_000_000;
 /// Most commands of a slot: they come at one instant, so that some are applied together.
 const AT_ONCE: u64 = 4;
 /// The rounds of generated commands that the reference replica applies after the committed log.
-const LOCKSTEP_ROUNDS: u64 = 4;
+const LOCKSTEP_ROUNDS: u64 = 8;
 
 /// Each entry type, with the coverage point that is reached when it takes effect.
 pub const EFFECTS: [(u16, &str); 22] = [

@@ -45,8 +45,11 @@ impl Draw<'_> {
     }
 
     fn stream_operation(&mut self, name: &str) -> StreamOperation {
-        let version = self.model.streams.live.get(name).map_or(0, |it| it.version);
-        match self.choices.between("deed", 0, 16) {
+        let stream = self.model.streams.live.get(name);
+        let (version, retained) = stream.map_or((0, 0), |it| (it.version, it.events.len()));
+        // A long stream is soon altered or deleted, which takes more than one trim to finish.
+        let first = if retained >= 250 { 12 } else { 0 };
+        match self.choices.between("deed", first, 16) {
             0..=7 => StreamOperation::Append(Append {
                 expected: self.maybe("expects", 400, |draw| draw.near("version", version)),
                 ack: if self.choices.chance("unacknowledged", 150) {
@@ -55,7 +58,7 @@ impl Draw<'_> {
                     Ack::Quorum
                 },
                 at_ms: self.now / 1000 + 1,
-                events: self.events(),
+                events: self.events(retained),
             }),
             8..=11 => StreamOperation::Acknowledge {
                 consumer: self.name(),
@@ -68,9 +71,9 @@ impl Draw<'_> {
         }
     }
 
-    fn events(&mut self) -> Vec<Bytes> {
-        if self.workload.is_large && self.choices.chance("many-events", 80) {
-            // A few such appends leave more rows than one trim removes.
+    fn events(&mut self, retained: usize) -> Vec<Bytes> {
+        let per_mille = if retained >= 100 { 800 } else { 150 };
+        if self.workload.is_large && self.choices.chance("many-events", per_mille) {
             let count = self.one_of("event-count", &[128, 128, 127, 129, 0]);
             return vec![Bytes::from_static(b"e"); count];
         }

@@ -11,7 +11,11 @@ use std::collections::BTreeMap;
 impl Draw<'_> {
     /// A command of this kind. If the topic does not exist, it is usually created instead.
     pub(super) fn topic_command(&mut self, kind: &str) -> Drawn {
-        let name = self.name();
+        let mut name = self.name();
+        // Staying with one topic lets a partition move several times.
+        if kind == "place" && self.choices.chance("same-topic", 600) {
+            name = self.model.topics.keys().next().cloned().unwrap_or(name);
+        }
         let topic = self.model.topics.get(&name);
         if self.choices.chance("creates", if topic.is_some() { 40 } else { 850 }) {
             return self.create(name);
