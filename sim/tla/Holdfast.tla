@@ -241,11 +241,14 @@ Acknowledge(m) ==
     /\ led' = [led EXCEPT ![term[m]].held[m] = Holds(m)]
     /\ UNCHANGED <<memory, saved, newest, asked, granted>>
 
-(* A leader commits an entry of its own term, and all before it.           *)
+(* Replicas are counted only for an entry of the leader's own term.        *)
+IsCountable(m, i) == log[m][i].term = term[m]
+
+(* A leader commits such an entry, and all before it.                      *)
 MayCommit(m, i) ==
     LET holders == {x \in Member : led[term[m]].held[x] >= i}
     IN  /\ role[m] = "leader"
-        /\ i > commit[m] /\ i <= Len(log[m]) /\ log[m][i].term = term[m]
+        /\ i > commit[m] /\ i <= Len(log[m]) /\ IsCountable(m, i)
         /\ Decides(InForce(log[m]), holders)
 
 Commit(m, i) ==

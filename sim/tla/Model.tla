@@ -3,10 +3,10 @@
 (* The specification within bounds, so that TLC comes to an end. A model   *)
 (* file (.cfg) sets them; zero leaves a kind of step out.                  *)
 (***************************************************************************)
-EXTENDS Holdfast, TLC
+EXTENDS ReadIndex, Wrong, TLC
 
 CONSTANTS
-    Terms,      \* Elections.
+    Terms,      \* The highest term. The first election is for term 2.
     Entries,    \* Commands, beside what opens each term.
     Changes,    \* Changes of the configuration.
     Crashes     \* Processes that end and start again.
@@ -22,7 +22,7 @@ Wanted == {Conf(v, {}, l) : v \in SUBSET Member, l \in SUBSET Member}
 (* Those of a single voter: no quorum of the founders need meet it.        *)
 OneVoter == {Conf({m}, {}, {}) : m \in Member}
 
-Begin == Init /\ left = [entries |-> Entries, changes |-> Changes, crashes |-> Crashes]
+Begin == Init /\ NoReads /\ left = [entries |-> Entries, changes |-> Changes, crashes |-> Crashes]
 
 (* True if something was not written yet.                                  *)
 IsUnsaved(m) == saved[m] # Written(m, Len(log[m]))
@@ -67,7 +67,22 @@ Next ==
             \/ Free(LeaveJoint(m))
             \/ Spend("crashes") /\ Crash(m)
 
-Spec == Begin /\ [][Next]_<<vars, left>>
+Spec == Begin /\ [][Next /\ UNCHANGED reads]_<<vars, reads, left>>
+
+(* A smaller search with crashes. Others cannot see what a follower or a   *)
+(* candidate has not written, so it writes each change at once or crashes  *)
+(* instead. Only a leader, which sends entries before it writes them, goes *)
+(* on with an unwritten log.                                               *)
+MustWrite(m) == role[m] # "leader" /\ IsUnsaved(m)
+
+PromptNext ==
+    IF \E m \in Member : MustWrite(m)
+    THEN \E m \in Member :
+            /\ MustWrite(m)
+            /\ Free(Save(m, Len(log[m]))) \/ (Spend("crashes") /\ Crash(m))
+    ELSE Next
+
+PromptSpec == Begin /\ [][PromptNext /\ UNCHANGED reads]_<<vars, reads, left>>
 
 (* The first election has one candidate, and the second begins only once   *)
 (* its winner has begun a change: others are left to the model without     *)

@@ -1,13 +1,32 @@
 -------------------------------- MODULE Wrong ---------------------------------
 (***************************************************************************)
-(* Mistakes that were made in real systems, to see that TLC finds them. A  *)
-(* model file puts one in the place of what is right.                      *)
+(* Known mistakes, to show that the models are large enough to expose      *)
+(* them. A model file substitutes one of these for the correct definition. *)
 (***************************************************************************)
-EXTENDS Model
+EXTENDS ReadIndex
 
 (* Half of an even number of voters is taken for a majority.               *)
 HalfIsEnough(some, all) == 2 * Cardinality(some \intersect all) >= Cardinality(all)
 
 (* In the joint phase only the new voters are asked.                       *)
 NewVotersAlone(c, some) == IsMajority(some, c.voters)
+
+(* A member acknowledges entries that are not on its disk yet.             *)
+HoldsInMemory(m) == Common(log[m], led[term[m]].log)
+
+(* An entry of an earlier term is committed by counting its replicas       *)
+(* (Figure 8 of the Raft paper).                                           *)
+AnyTerm(m, i) == TRUE
+
+(* A change of the voters takes effect in one step, with no joint phase.   *)
+NoJointPhase(old, new) == new
+
+(* The answer of a learner counts like that of a voter.                    *)
+LearnersConfirm(c, some) ==
+    LET Enough(voters) ==
+            2 * Cardinality(some \intersect (voters \union c.learners)) > Cardinality(voters)
+    IN  Enough(c.voters) /\ (c.outgoing = {} \/ Enough(c.outgoing))
+
+(* A new leader uses its commit index before it commits in its own term.   *)
+TrustsCommit(m) == TRUE
 ===============================================================================

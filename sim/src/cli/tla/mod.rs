@@ -2,6 +2,7 @@
 //!
 //! Both halves also check something that is wrong on purpose, so that a check that cannot fail is seen.
 
+mod models;
 mod tamper;
 mod tlc;
 
@@ -12,6 +13,7 @@ use holdfast_sim::choices::CHANGES;
 use holdfast_sim::profile::Profile;
 use holdfast_sim::trace::steps::Step;
 use holdfast_sim::trace::tla;
+use models::{MODELS, Model};
 use std::collections::BTreeSet;
 use std::fs;
 use std::ops::Range;
@@ -25,12 +27,6 @@ use tlc::{Found, Tlc};
 const NO_JAR: &str = "TLC is required: download tla2tools.jar from \
     https://github.com/tlaplus/tlaplus/releases \
     and pass its path with --jar";
-
-/// Models that must hold.
-const RIGHT: [&str; 4] = ["Elections", "Crashes", "Joins", "Joint"];
-/// Models with a mistake, and the invariant that it breaks.
-const WRONG: [(&str, &str); 2] =
-    [("WrongHalf", "ElectionSafety"), ("WrongJoint", "LeaderCompleteness")];
 
 /// Model-check the TLA+ specification and validate simulator traces against it.
 #[derive(Args)]
@@ -53,6 +49,9 @@ pub(crate) struct Tla {
     /// Only validate traces; skip model checking.
     #[arg(long)]
     runs_only: bool,
+    /// Check this model instead of all models. Repeat the flag to check several.
+    #[arg(long, value_name = "NAME", value_parser = Model::named, conflicts_with = "runs_only")]
+    model: Vec<Model>,
     /// Work in this directory and keep the generated modules, so that TLC can be run on them
     /// manually.
     #[arg(long, value_name = "DIR")]
@@ -92,7 +91,8 @@ impl Tla {
     /// True if everything is as it must be.
     fn check(&self, tlc: &Tlc) -> Unclear<bool> {
         tlc.prepare()?;
-        let models = self.runs_only || models(tlc)?;
+        let chosen = if self.model.is_empty() { &MODELS[..] } else { &self.model };
+        let models = self.runs_only || search(tlc, chosen)?;
         let runs = self.runs(tlc)?;
         Ok(models && runs)
     }
@@ -149,23 +149,19 @@ fn sees_lie(tlc: &Tlc, lie: Option<(Vec<Step>, usize)>) -> Unclear<bool> {
     Ok(seen)
 }
 
-/// Searches every model.
-fn models(tlc: &Tlc) -> Unclear<bool> {
-    let right = RIGHT.map(|name| ("Model", name, None));
-    let wrong = WRONG.map(|(name, broken)| ("Wrong", name, Some(broken)));
+/// True if TLC finds what it must in each of these models.
+fn search(tlc: &Tlc, models: &[Model]) -> Unclear<bool> {
     let mut good = true;
-    for (module, name, broken) in right.into_iter().chain(wrong) {
+    for model in models {
         let begun = Instant::now();
-        let found = tlc.run(module, name)?;
+        let found = tlc.run(model.module, model.name)?;
         let seconds = begun.elapsed().as_secs_f64();
-        let as_it_must = found.violated.as_deref() == broken;
-        good &= as_it_must;
-        let verdict = match &found.violated {
-            None => "every invariant holds".to_owned(),
-            Some(invariant) => format!("{invariant} is violated"),
-        };
-        let verdict = verdict + if as_it_must { ", as expected" } else { ": WRONG" };
-        say(&format!("{name:<10} {:>9} states {seconds:>5.0} s   {verdict}", found.states))?;
+        let (expected, verdict) = model.judge(&found);
+        good &= expected;
+        say(&format!(
+            "{:<15} {:>9} states {seconds:>5.0} s   {verdict}",
+            model.name, found.states
+        ))?;
     }
     Ok(good)
 }

@@ -1,21 +1,18 @@
 //! TLC as a process: the modules it reads, and what its output says.
 
+use super::models::MODELS;
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// The specification: its modules, and the settings of what TLC does with them.
-const FILES: [(&str, &str); 11] = [
+/// The modules of the specification, and the settings for trace validation.
+const FILES: [(&str, &str); 7] = [
     ("Holdfast.tla", include_str!("../../../tla/Holdfast.tla")),
-    ("Model.tla", include_str!("../../../tla/Model.tla")),
+    ("ReadIndex.tla", include_str!("../../../tla/ReadIndex.tla")),
     ("Wrong.tla", include_str!("../../../tla/Wrong.tla")),
+    ("Model.tla", include_str!("../../../tla/Model.tla")),
+    ("Serial.tla", include_str!("../../../tla/Serial.tla")),
     ("Trace.tla", include_str!("../../../tla/Trace.tla")),
-    ("Elections.cfg", include_str!("../../../tla/Elections.cfg")),
-    ("Joins.cfg", include_str!("../../../tla/Joins.cfg")),
-    ("Joint.cfg", include_str!("../../../tla/Joint.cfg")),
-    ("Crashes.cfg", include_str!("../../../tla/Crashes.cfg")),
-    ("WrongHalf.cfg", include_str!("../../../tla/WrongHalf.cfg")),
-    ("WrongJoint.cfg", include_str!("../../../tla/WrongJoint.cfg")),
     ("Trace.cfg", include_str!("../../../tla/Trace.cfg")),
 ];
 
@@ -34,6 +31,8 @@ pub(super) struct Found {
     pub(super) holds: bool,
     /// The invariant that did not.
     pub(super) violated: Option<String>,
+    /// Steps from the initial state to the violation.
+    pub(super) counterexample: usize,
     /// Steps of a trace that were explained.
     pub(super) explained: usize,
 }
@@ -42,7 +41,8 @@ impl Tlc {
     /// Puts the specification into the folder.
     pub(super) fn prepare(&self) -> Result<(), String> {
         fs::create_dir_all(&self.folder).map_err(|e| format!("{}: {e}", self.folder.display()))?;
-        FILES.iter().try_for_each(|(name, text)| self.write(name, text))
+        FILES.iter().try_for_each(|(name, text)| self.write(name, text))?;
+        MODELS.iter().try_for_each(|m| self.write(&format!("{}.cfg", m.name), m.settings))
     }
 
     /// Puts a file into the folder.
@@ -89,6 +89,8 @@ impl Found {
                 found.states = count.parse().unwrap_or(found.states);
             } else if let Some(rest) = line.strip_prefix("Error: Invariant ") {
                 found.violated = rest.split(' ').next().map(str::to_owned);
+            } else if line.starts_with("State ") && !line.starts_with("State 1:") {
+                found.counterexample += 1;
             } else if line.starts_with("Model checking completed. No error") {
                 found.holds = true;
             }
@@ -106,12 +108,14 @@ mod tests {
         let good = "<<\"explained\", 1>>\n<<\"explained\", 12>>\n\
             Model checking completed. No error has been found.\n\
             15 states generated, 14 distinct states found, 0 states left on queue.\n";
-        let found = Found { states: 14, holds: true, violated: None, explained: 12 };
+        let found = Found { states: 14, holds: true, explained: 12, ..Found::default() };
         assert_eq!(Found::read(good), found);
         let bad = "Error: Invariant ElectionSafety is violated.\n\
+            State 1: <Initial predicate>\nState 2: <Next>\nState 3: <Next>\n\
             7,001 states generated, 1,234 distinct states found, 56 states left on queue.\n";
         let violated = Some("ElectionSafety".to_owned());
-        assert_eq!(Found::read(bad), Found { states: 1234, violated, ..Found::default() });
+        let found = Found { states: 1234, violated, counterexample: 2, ..Found::default() };
+        assert_eq!(Found::read(bad), found);
         assert_eq!(Found::read("Error: Parsing failed"), Found::default());
     }
 }
