@@ -25,7 +25,7 @@ macro_rules! model {
     };
 }
 
-/// Every model. One with a mistake follows the correct model that it was derived from.
+/// Every model. One with a mistake follows the correct model that is closest to it.
 pub(super) const MODELS: [Model; 17] = [
     model!("Elections", "Model", None),
     model!("WrongHalf", "Model", Some("ElectionSafety")),
