@@ -78,12 +78,15 @@ impl Core {
     }
 
     /// Answers the leader of an older term, so that it learns of ours and steps down.
-    pub(crate) fn reject_append(&mut self, from: MemberId, round: u64, prev: LogId) {
+    ///
+    /// Invariant: a reply names only a round of its own term. Rounds restart with each term, and the same member may
+    /// lead ours too. It would take the old number for a response to a later round, and confirm a read with it.
+    pub(crate) fn reject_append(&mut self, from: MemberId, prev: LogId) {
         let shared = &mut self.shared;
         let conflict = shared.conflict_at(prev);
         let (term, low) = (shared.term(), shared.low);
         let result = Err(conflict);
-        shared.urgent(from, Message::AppendReply { term, round, result, promise: 0, low });
+        shared.urgent(from, Message::AppendReply { term, round: 0, result, promise: 0, low });
     }
 }
 

@@ -241,7 +241,7 @@ impl Core {
             }
             Message::Append { term, round, prev, commit, commit_own_term, ref entries } => {
                 if !self.enter(term, from) {
-                    return self.reject_append(from, round, prev);
+                    return self.reject_append(from, prev);
                 }
                 let own_term = commit_own_term;
                 self.on_append(from, Append { round, prev, commit, own_term, entries });

@@ -3,6 +3,7 @@
 use super::rig::*;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::io::{Effect, Input};
+use holdfast_consensus::message::Message;
 use holdfast_consensus::types::*;
 
 fn read(rig: &mut Rig, ticket: u64) -> Vec<Effect> {
@@ -140,4 +141,30 @@ fn waiting_reads_are_bounded() {
     read(&mut rig, 2);
     let out = read(&mut rig, 3);
     assert!(out.contains(&Effect::Refused { ticket: Ticket(3), why: Refusal::Busy }), "{out:?}");
+}
+
+#[test]
+fn a_rejection_of_an_append_of_an_earlier_term_confirms_no_read() {
+    for round in 1..12 {
+        // A follower in term 5 rejects a late append of term 3, and its reply is delayed.
+        let (prev, entries) = (LogId::default(), entries(&[]));
+        let late = Message::Append {
+            term: Term(3),
+            round,
+            prev,
+            commit: Index(0),
+            commit_own_term: false,
+            entries,
+        };
+        let reply = sent_to(&Rig::follower(3, 5, &[(4, 1)]).deliver(B, late), B)
+            .pop()
+            .expect("a rejection");
+        // The leader of term 3 leads term 5 too, and its rounds have restarted.
+        let mut leader = Rig::leader(3, 5, &[(4, 1)]);
+        leader.deliver(B, ack(5, 1, (5, 2)));
+        let heartbeat = appends(&leader.expire(), B).last().expect("a heartbeat").0;
+        leader.deliver(B, ack(5, heartbeat, (5, 2)));
+        read(&mut leader, 1);
+        assert_eq!(served(&leader.deliver(B, reply)), [], "round {round}");
+    }
 }
