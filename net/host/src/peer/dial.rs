@@ -138,7 +138,7 @@ async fn connect(
         None => peer.names.resolve(way.address, within).await?,
     };
     for address in addresses {
-        match timeout(within, Socket::connect(address)).await {
+        match peer.attempts.connect(address, within).await {
             Ok(Ok(stream)) => return Ok((stream, address)),
             Ok(Err(e)) => fault = e.into(),
             Err(_) => fault = too_late(within),

@@ -7,6 +7,7 @@
 //! They are resolved on every dial, and only the handshake establishes a peer's identity.
 
 mod address;
+mod attempt;
 pub mod auth;
 mod dial;
 pub mod envelope;

@@ -7,7 +7,7 @@ use std::time::Duration;
 /// Deadlines of the connections to peers.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Pace {
-    /// The time after which a connection attempt is restarted. The kernel alone would retry only
+    /// The time after which another connection attempt starts. The kernel alone would retry only
     /// after one, two and then four seconds.
     pub connect: Duration,
     /// The longest pause between two attempts to reach a host that does not answer.

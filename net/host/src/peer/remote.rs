@@ -1,6 +1,7 @@
 //! One other node, as this one reaches it.
 
 use super::address::Addresses;
+use super::attempt::Attempts;
 use super::fault::PeerFault;
 use super::groups::Guests;
 use super::queue::Outbox;
@@ -33,6 +34,7 @@ struct Trouble {
 pub(super) struct Peer {
     pub(super) name: String,
     pub(super) names: Names,
+    pub(super) attempts: Attempts,
     at: Mutex<Addresses>,
     trouble: Mutex<Option<Trouble>>,
     urgent: Outbox,
@@ -57,6 +59,7 @@ impl Peer {
         Self {
             name: name.to_owned(),
             names: Names::default(),
+            attempts: Attempts::default(),
             at: Mutex::new(at),
             trouble: Mutex::default(),
             urgent: Outbox::new(URGENT_BYTES),

@@ -1,0 +1,66 @@
+//! Connection attempts to one peer.
+//!
+//! A new attempt starts after [`Pace::connect`](super::pace::Pace::connect), so that a network that has recovered is
+//! noticed quickly. The oldest attempt keeps running beside the new ones. Otherwise a peer whose round trip takes longer
+//! than that could never be reached.
+
+use super::socket::Socket;
+use crate::clock;
+use holdfast_env::{Elapsed, Pending, timeout};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// An attempt is given up after this long. A listener waits no longer for a handshake.
+const GIVE_UP_AFTER: Duration = Duration::from_secs(3);
+
+struct Attempt {
+    address: SocketAddr,
+    begun: Instant,
+    socket: Pending<io::Result<Socket>>,
+}
+
+/// The attempts that have outlasted their timeouts, at most one for each address.
+#[derive(Default)]
+pub(super) struct Attempts(Mutex<Vec<Attempt>>);
+
+impl Attempts {
+    fn lock(&self) -> MutexGuard<'_, Vec<Attempt>> {
+        let mut attempts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        attempts.retain(|attempt| clock::since(attempt.begun) < GIVE_UP_AFTER);
+        attempts
+    }
+
+    /// Starts an attempt, and waits `within` for it or for an earlier one.
+    pub(super) async fn connect(
+        &self,
+        address: SocketAddr,
+        within: Duration,
+    ) -> Result<io::Result<Socket>, Elapsed> {
+        let mut earlier = self.lock().extract_if(.., |attempt| attempt.address == address).next();
+        let mut new = Attempt {
+            address,
+            begun: clock::instant(),
+            socket: Box::pin(Socket::connect(address)),
+        };
+        let first = async {
+            if let Some(attempt) = &mut earlier {
+                tokio::select! {
+                    biased;
+                    result = &mut new.socket => return result,
+                    // A failure of the earlier attempt is no news about the peer as it is now.
+                    result = &mut attempt.socket => if result.is_ok() { return result },
+                }
+                earlier = None;
+            }
+            (&mut new.socket).await
+        };
+        let result = timeout(within, first).await;
+        let mut attempts = self.lock();
+        if result.is_err() && attempts.iter().all(|attempt| attempt.address != address) {
+            attempts.push(earlier.unwrap_or(new));
+        }
+        result
+    }
+}
