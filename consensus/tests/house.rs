@@ -76,6 +76,21 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
         ],
     ),
     ("sim", &["consensus", "log", "fsm", "controller"]),
+    (
+        "sim/node",
+        &[
+            "consensus",
+            "log",
+            "fsm",
+            "partitions",
+            "client",
+            "env",
+            "host",
+            "node",
+            "service",
+            "sim",
+        ],
+    ),
     ("fuzz", &["consensus", "log", "fsm"]),
 ];
 /// Packages with a workspace of their own: their sources keep the rules, their manifests cannot
@@ -240,7 +255,7 @@ fn exceptions_stand_at_the_edge(source: &Source) -> Vec<Breach> {
     let (krate, rest) = source.path.split_once('/').unwrap_or_default();
     let edge = match krate {
         "log" => rest.starts_with("disk/src/real"),
-        "sim" => rest == "src/main.rs" || rest.starts_with("src/cli"),
+        "sim" => rest == "src/main.rs" || rest.starts_with("src/cli") || rest == "node/src/cli.rs",
         _ => false,
     };
     if edge || source.in_test(0) || !DETERMINISTIC.contains(&krate) {

@@ -80,6 +80,7 @@ impl Expected {
             Request::Expire(it) => Some([Vec::new(), it.keys.iter().map(|it| &it.key).collect()]),
             Request::Once(..)
             | Request::Topic(..)
+            | Request::Child(..)
             | Request::Plain(
                 Command::KvPut { .. }
                 | Command::KvCas { .. }

@@ -5,6 +5,7 @@
 //! in the order below.
 
 use bytes::Bytes;
+use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::records::Owner;
 use holdfast_fsm::streams::{StreamCommand, StreamOperation, StreamRule};
 use holdfast_fsm::topics::{TopicChange, TopicCommand, TopicRule};
@@ -137,6 +138,12 @@ pub(super) fn topic_command(command: &TopicCommand) -> Result<(), TopicRule> {
             topic_change(&c.with).and(c.schema.iter().try_for_each(schema))
         }
     }
+}
+
+pub(super) fn child(c: &CreateChild) -> Result<(), TopicRule> {
+    topic_command(&TopicCommand::Create(c.child.clone()))?;
+    let tails = c.tails.as_ref().map_or(0, Vec::len);
+    Ok(name(&c.parent).and(require(tails <= 100_000, Rule::Tails))?)
 }
 
 pub(super) fn stream_command(command: &StreamCommand) -> Result<(), StreamRule> {

@@ -35,6 +35,7 @@
 mod changes;
 mod compare;
 mod idempotency;
+mod inspect;
 mod keys;
 mod limits;
 mod mismatch;
@@ -170,8 +171,19 @@ impl Model {
             Request::Transaction(repeated, transaction) => self.transact(repeated, transaction),
             Request::Expire(expire) => self.expire(&expire).encode(),
             Request::Reap(reap) => self.reap(&reap).encode(),
-            Request::Topic(ticket, command) => self.topic_command(ticket, command),
+            Request::Topic(ticket, command) => {
+                self.store_success(ticket, |model| model.topic_command(command))
+            }
             Request::Stream(ticket, command) => self.stream_command(ticket, command),
+            Request::Assign(c)
+                if self.membership.names.get(&c.member) == Some(&c.assign.owner.node) =>
+            {
+                self.execute(Command::AssignPartition(c.assign)).encode()
+            }
+            Request::Assign(_) => Answer::Invalid(holdfast_fsm::Rule::Owner).encode(),
+            Request::Child(ticket, command) => {
+                self.store_success(ticket, |model| model.create_child(command))
+            }
             Request::Undecodable(response) => response,
         }
     }

@@ -4,6 +4,8 @@ use super::is_internal;
 use bytes::Bytes;
 use holdfast_consensus::codec::CodecError;
 use holdfast_consensus::{Body, Entry, Index};
+use holdfast_fsm::assign::AssignToMember;
+use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::command::{Envelope, EnvelopeFault, kind};
 use holdfast_fsm::expire::{Expire, ExpireAnswer};
 use holdfast_fsm::reap::Reap;
@@ -54,6 +56,8 @@ pub(super) enum Request {
     Reap(Reap),
     Topic(Option<Ticket>, TopicCommand),
     Stream(Option<Ticket>, StreamCommand),
+    Assign(AssignToMember),
+    Child(Option<Ticket>, CreateChild),
     /// The payload does not decode, and this is the response.
     Undecodable(Bytes),
 }
@@ -111,6 +115,11 @@ fn payload(envelope: &Envelope<'_>) -> Option<Request> {
             StreamCommand::open(envelope).map(|(ticket, command)| Request::Stream(ticket, command)),
             done(StreamAnswer::Undecodable.encode()),
         ),
+        1021 => (AssignToMember::open(envelope).map(Request::Assign), Answer::Undecodable.encode()),
+        1022 => (
+            CreateChild::open(envelope).map(|(ticket, command)| Request::Child(ticket, command)),
+            done(TopicAnswer::Undecodable.encode()),
+        ),
         _ => return None,
     };
     Some(decoded.unwrap_or(Request::Undecodable(otherwise)))
@@ -167,7 +176,7 @@ pub fn describe(entry: &Entry, response: &[u8]) -> String {
         Some(kind::ONCE) => wrapped(|it| text(Answer::decode(it))),
         Some(kind::TRANSACTION) => wrapped(|it| text(TransactionAnswer::decode(it))),
         Some(kind::STREAM) => wrapped(|it| text(StreamAnswer::decode(it))),
-        Some(kind::ALTER_TOPIC..=kind::CREATE_WHOLE_TOPIC) => {
+        Some(kind::ALTER_TOPIC..=kind::CREATE_WHOLE_TOPIC | kind::CREATE_CHILD) => {
             wrapped(|it| text(TopicAnswer::decode(it)))
         }
         Some(kind::EXPIRE | kind::REAP) => text(ExpireAnswer::decode(response)),

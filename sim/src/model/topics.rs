@@ -3,6 +3,8 @@
 use super::limits::{self, require};
 use super::{Change, Model, Resource};
 use bytes::Bytes;
+use holdfast_fsm::child::CreateChild;
+use holdfast_fsm::command::AttachChild;
 use holdfast_fsm::records::TopicDetails;
 use holdfast_fsm::topics::{
     AddSchema, AlterTopic, CreateWhole, TopicAnswer, TopicChange, TopicCommand, TopicRule,
@@ -98,14 +100,18 @@ impl Model {
     }
 
     /// Only a success is stored for retries. A rejected request is evaluated again.
-    pub(super) fn topic_command(&mut self, ticket: Option<Ticket>, command: TopicCommand) -> Bytes {
-        self.idempotent(ticket, |model| match model.run_topic_command(command) {
+    pub(super) fn store_success(
+        &mut self,
+        ticket: Option<Ticket>,
+        run: impl FnOnce(&mut Self) -> Response,
+    ) -> Bytes {
+        self.idempotent(ticket, |model| match run(model) {
             Ok(answer) => (answer.encode(), Some(answer.encode())),
             Err(rejection) => (rejection.encode(), None),
         })
     }
 
-    fn run_topic_command(&mut self, command: TopicCommand) -> Response {
+    pub(super) fn topic_command(&mut self, command: TopicCommand) -> Response {
         limits::topic_command(&command).map_err(TopicAnswer::Invalid)?;
         match command {
             TopicCommand::Create(c) => self.create_whole(c),
@@ -133,6 +139,29 @@ impl Model {
         }
         self.insert_topic(&c.topic, topic);
         Ok(TopicAnswer::Created { incarnation: self.index })
+    }
+
+    /// Creates a topic together with the link from its parent.
+    pub(super) fn create_child(&mut self, c: CreateChild) -> Response {
+        limits::child(&c).map_err(TopicAnswer::Invalid)?;
+        let current = self.topics.get(&c.parent).ok_or(TopicAnswer::NotFound)?.incarnation;
+        let partitions =
+            self.pinned(&c.parent, c.parent_incarnation.unwrap_or(current))?.settings.partitions;
+        let tails = c.tails.unwrap_or_else(|| vec![0; partitions as usize]);
+        require(tails.len() == partitions as usize, TopicAnswer::WrongTails { partitions })?;
+        let (child, index) = (c.child.topic.name.clone(), self.index);
+        let created = self.create_whole(c.child)?;
+        let CreateChild { parent, delay_ms, .. } = c;
+        let link = AttachChild {
+            child,
+            child_incarnation: index,
+            parent,
+            parent_incarnation: current,
+            delay_ms,
+            tails,
+        };
+        self.placements.attach(link, index).expect("a new topic has no link and feeds nothing");
+        Ok(created)
     }
 
     fn alter(&mut self, c: AlterTopic) -> Response {

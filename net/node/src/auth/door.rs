@@ -139,6 +139,11 @@ impl Door {
         Ok(Self { dir, note, is_new, refuses_strangers })
     }
 
+    /// The secret that makes its holder an administrator at this node.
+    pub fn secret(&self) -> &str {
+        &self.note.secret
+    }
+
     pub(crate) fn dir(&self) -> &Path {
         &self.dir
     }

@@ -40,6 +40,14 @@ impl Streams {
         }
     }
 
+    /// The group, if it runs here.
+    pub fn running(&self) -> Option<Group<RealStore>> {
+        match &*self.0.borrow() {
+            Standing::Runs(group) => Some(group.clone()),
+            Standing::None | Standing::Away(..) => None,
+        }
+    }
+
     /// Its number, and why it does not run here, if it is not among these groups that do.
     pub fn missing(&self, running: &[Arc<GroupStatus>]) -> Option<(u64, String)> {
         match &*self.0.borrow() {

@@ -4,6 +4,7 @@ use super::draw::{Deadline, Draw, Drawn};
 use crate::model::Resource;
 use holdfast_consensus::{ClusterId, Index, MemberId};
 use holdfast_fsm::Command;
+use holdfast_fsm::assign::AssignToMember;
 use holdfast_fsm::command::{
     AbortMove, AssignPartition, AttachChild, CompleteMove, DetachChild, PartitionRef, SetTarget,
 };
@@ -47,6 +48,18 @@ impl Draw<'_> {
             }
             _ => Command::AbortMove(AbortMove { of, incarnation }),
         }
+    }
+
+    /// An assignment that names a member, whose id or name is sometimes wrong.
+    pub(super) fn assign_to_member(&mut self, topic: String) -> Drawn {
+        let mut members: Vec<_> = self.model.membership.names.clone().into_iter().collect();
+        members.push((MemberId(1), "x0".to_owned()));
+        let (member, node) = self.one_of("member", &members);
+        let (member, owner) =
+            (MemberId(self.near("member-id", member.0)), Owner { node, ..self.owner() });
+        let partition = self.one_of("partition", &[0, 1, 2]);
+        let to = PartitionRef { incarnation: self.incarnation(&topic), topic, partition };
+        AssignToMember { assign: AssignPartition { to, owner }, member }.encode(self.request)
     }
 
     pub(super) fn link(&mut self, child: String) -> Command {

@@ -2,6 +2,7 @@
 
 use super::draw::{Draw, Drawn};
 use bytes::Bytes;
+use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::topics::{
     AddSchema, AlterTopic, CreateWhole, TopicChange, TopicCommand, TopicOwner, Visibility,
 };
@@ -36,6 +37,9 @@ impl Draw<'_> {
             "schema" => {
                 let incarnation = self.incarnation(&name);
                 TopicCommand::AddSchema(AddSchema { name, incarnation, document: self.schema() })
+            }
+            "place" if self.workload.is_large && self.choices.chance("to-member", 200) => {
+                return self.assign_to_member(name);
             }
             "place" => return self.plain(|draw| draw.place(name)),
             "link" => return self.plain(|draw| draw.link(name)),
@@ -77,8 +81,19 @@ impl Draw<'_> {
             ..self.details()
         };
         let schema = self.maybe("with-schema", 500, Self::schema);
-        let command = TopicCommand::Create(CreateWhole { topic, with, schema });
-        command.encode(self.maybe_ticket(), self.request)
+        let child = CreateWhole { topic, with, schema };
+        if !(self.workload.is_large && self.choices.chance("with-link", 400)) {
+            return TopicCommand::Create(child).encode(self.maybe_ticket(), self.request);
+        }
+        let parent = self.name();
+        let partitions =
+            self.model.topics.get(&parent).map_or(1, |it| it.settings.partitions.min(16));
+        let tails = self
+            .maybe("with-tails", 500, |draw| (1..=draw.near("tails", partitions.into())).collect());
+        let parent_incarnation = self.maybe("pinned", 500, |draw| draw.incarnation(&parent));
+        let delay_ms = self.choices.between("delay", 0, 3);
+        CreateChild { child, parent, parent_incarnation, delay_ms, tails }
+            .encode(self.maybe_ticket(), self.request)
     }
 
     fn partitions(&mut self, about: u32) -> u32 {

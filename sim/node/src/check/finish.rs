@@ -1,0 +1,211 @@
+//! The checks after the faults have ended: the cluster must recover, and its duties must complete.
+
+use super::ensure;
+use super::rights::{Level, Right};
+use crate::clients::broker::{directory, places};
+use crate::clients::operator::{rules, voters};
+use crate::clients::request::{Request, json};
+use crate::clients::streams;
+use crate::clients::watcher::Watch;
+use crate::world::machine::Machine;
+use crate::world::{MILLISECOND, SECOND, World, sleep};
+use holdfast_consensus::Micros;
+use holdfast_node::node::Node;
+use holdfast_service::keys::{Condition, Put};
+use holdfast_service::{Context, Need, Service};
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long the cluster may take to recover, and each duty to complete.
+const WITHIN: Micros = 30 * SECOND;
+
+/// Fails the run unless `check` succeeds within a time.
+pub(crate) async fn eventually(
+    world: &World,
+    (property, within): (&'static str, Micros),
+    mut check: impl AsyncFnMut() -> Result<(), String>,
+) {
+    let deadline = world.now() + within;
+    while let Err(why) = check().await {
+        if world.now() > deadline {
+            world.fail(property, format!("after {} s without faults, {why}", within / SECOND));
+        }
+        sleep(100 * MILLISECOND).await;
+    }
+}
+
+pub(crate) fn members(world: &World) -> impl Iterator<Item = &Machine> {
+    world.machines.iter().filter(|machine| machine.is_enabled.get())
+}
+
+fn running(machine: &Machine) -> Result<Arc<Node>, String> {
+    machine.node().ok_or_else(|| format!("{} is not running", machine.name))
+}
+
+pub(crate) fn is_ready(machine: &Machine) -> Result<(), String> {
+    let node = running(machine)?;
+    let groups = node.groups().statuses();
+    let why = node
+        .published()
+        .not_ready()
+        .or_else(|| groups.iter().find_map(|it| it.not_ready().map(str::to_owned)));
+    why.map_or(Ok(()), |why| Err(format!("{} is not ready: {why}", machine.name)))
+}
+
+pub(crate) async fn run(world: &Rc<World>) {
+    for machine in members(world) {
+        eventually(world, ("progress", WITHIN), async || is_ready(machine)).await;
+    }
+    // The longest TTL is three seconds, and a restart may have lost five seconds of log time.
+    eventually(world, ("expiry", 6 * SECOND), async || has_expired(world)).await;
+    for machine in members(world) {
+        eventually(world, ("progress", WITHIN), async || serves(world, machine).await).await;
+    }
+    eventually(world, ("placement", WITHIN), async || is_placed(world)).await;
+    eventually(world, ("duties", WITHIN), async || follows_rules(world)).await;
+    for machine in members(world) {
+        eventually(world, ("progress", WITHIN), async || has_converged(world, machine)).await;
+    }
+    keeps_healthy_streams(world).await;
+}
+
+/// Writes a key, and returns the index.
+pub(crate) async fn put(request: &Request) -> Result<u64, String> {
+    let value =
+        request.world.writes.borrow_mut().begin(request.claim(Right::key(Level::Write, "z")), None);
+    let put = Put { key: "z".to_owned(), value, condition: Condition::None, ttl_ms: None };
+    let written =
+        request.send(async |service: &Service, cx: Context| service.put(&cx, put).await).await;
+    let written = written.map_err(|error| format!("a write fails: {}", error.message))?;
+    json(&written)["index"].as_u64().ok_or_else(|| "a write has no index".to_owned())
+}
+
+/// The node takes a write, reports it to a watcher, and takes an event if there are streams.
+async fn serves(world: &Rc<World>, machine: &Machine) -> Result<(), String> {
+    let request = Request::by_owner(world, machine.number, Need::Recent);
+    let position = Some(holdfast_client::watch::Position { index: request.floor, history: None });
+    let watch = Watch {
+        request: request.clone(),
+        prefix: "",
+        position: Rc::new(Cell::new(position)),
+        pace: 0,
+    };
+    let watched =
+        holdfast_env::timeout(Duration::from_secs(2), watch.follow(put(&request).await?)).await;
+    ensure!(
+        matches!(watched, Ok(Ok(()))),
+        "a watch at {} does not report a write: {watched:?}",
+        machine.name
+    );
+    if world.ledger.borrow().streams.end() > 0 {
+        let failure = streams::append(request, streams::NAMES[0])
+            .await
+            .inspect_err(|why| world.fail("honest-results", why))?;
+        ensure!(failure.is_none(), "an append at {} fails: {failure:?}", machine.name);
+    }
+    Ok(())
+}
+
+fn has_expired(world: &World) -> Result<(), String> {
+    let (log, writes) = (&world.ledger.borrow().metadata, world.writes.borrow());
+    let left =
+        log.scan("", log.end()).into_iter().find(|(_, value)| writes.0[value].ttl_ms.is_some());
+    left.map_or(Ok(()), |(key, _)| Err(format!("{key:?} has not expired")))
+}
+
+/// Every partition has a voter as its owner and a directory there, and no directory of a deleted topic is left.
+fn is_placed(world: &World) -> Result<(), String> {
+    let ledger = world.ledger.borrow();
+    let (rows, partitions) =
+        (ledger.metadata.latest().assignments(), ledger.metadata.latest().partitions());
+    ensure!(
+        rows.len() == partitions,
+        "only {} of {partitions} partitions have an owner",
+        rows.len()
+    );
+    for row in &rows {
+        let (name, owner) = (format!("{}/{}", row.topic.name, row.partition), &row.owner.node);
+        ensure!(row.target.is_none(), "{name} is still moving from {owner} to {:?}", row.target);
+        ensure!(
+            voters(world).iter().any(|it| world.machines[*it].name == *owner),
+            "{name} belongs to {owner}, which is no voter"
+        );
+        ensure!(directory(world, row, &row.owner).is_some(), "{owner} has no directory for {name}");
+    }
+    for machine in members(world) {
+        let is_live = |topic: &u64| rows.iter().any(|row| row.topic.incarnation == *topic);
+        let orphan = places(machine, "topics").into_iter().find(|topic| !is_live(topic));
+        ensure!(
+            orphan.is_none(),
+            "{} keeps a directory of the deleted topic {orphan:?}",
+            machine.name
+        );
+    }
+    Ok(())
+}
+
+/// The preferred leader leads, and retention has removed old events and tombstones.
+fn follows_rules(world: &World) -> Result<(), String> {
+    let (rules, leader) =
+        (rules(world), members(world).find(|it| it.leads()).ok_or("no node leads")?);
+    let preferred = voters(world)
+        .into_iter()
+        .map(|it| &world.machines[it].name)
+        .find(|it| rules["prefer_leaders"][0] == **it);
+    ensure!(
+        preferred.is_none_or(|name| *name == leader.name),
+        "{} leads instead of {preferred:?}",
+        leader.name
+    );
+    let events = world.ledger.borrow().streams.latest().events(streams::NAMES[1]);
+    ensure!(events.is_empty(), "the events {events:?} outlive their retention");
+    let tombstones = world.ledger.borrow().metadata.latest().tombstones();
+    // A directory stays in the trash for a day, and needs its tombstone until then.
+    let has_trash = members(world).any(|machine| !places(machine, "trash").is_empty());
+    ensure!(
+        rules["keep_tombstones_ms"] != 1 || has_trash || tombstones == 0,
+        "{tombstones} tombstones outlive their retention"
+    );
+    Ok(())
+}
+
+/// The node has applied every committed entry of both groups, and its state is that of the model.
+fn has_converged(world: &World, machine: &Machine) -> Result<(), String> {
+    let (node, ledger) = (running(machine)?, world.ledger.borrow());
+    let streams = node.streams().running().map(|group| group.view().clone());
+    for (log, view) in [(&ledger.metadata, node.view().cloned()), (&ledger.streams, streams)] {
+        let applied =
+            view.as_ref().and_then(|view| view.applied().ok()).map_or(0, |(last, _)| last.index.0);
+        ensure!(
+            applied == log.end(),
+            "{} has applied {applied} of {} entries",
+            machine.name,
+            log.end()
+        );
+        if let Some(view) = view {
+            world.check(
+                "model",
+                log.latest().compare(&view).map_err(|why| format!("{}: {why}", machine.name)),
+            );
+        }
+    }
+    Ok(())
+}
+
+async fn keeps_healthy_streams(world: &Rc<World>) {
+    let Some((machine, group)) =
+        members(world).find_map(|it| Some((it, it.node()?.streams().number()?)))
+    else {
+        return;
+    };
+    let request = Request::by_owner(world, machine.number, Need::Current);
+    if request
+        .send(async move |service: &Service, cx: Context| service.abandon_streams(&cx, group).await)
+        .await
+        .is_ok()
+    {
+        world.fail("no-data-loss", format!("{} abandoned a healthy streams group", machine.name));
+    }
+}

@@ -1,0 +1,16 @@
+//! What the clients' responses are judged by.
+
+pub(crate) mod finish;
+pub(crate) mod ledger;
+pub(crate) mod rights;
+pub(crate) mod writes;
+
+/// Fails a check with this evidence unless the condition holds.
+macro_rules! ensure {
+    ($condition:expr, $($evidence:tt)+) => {
+        if !$condition {
+            return Err(format!($($evidence)+));
+        }
+    };
+}
+pub(crate) use ensure;

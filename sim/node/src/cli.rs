@@ -1,0 +1,194 @@
+//! The commands. Each returns whether all properties held.
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the command line reads files and the clock, and starts threads"
+)]
+
+use holdfast_sim::tape::Tape;
+use holdfast_sim_node::{MARKS, Run, Source, log_prefix, run, shrink};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+use tracing_subscriber::fmt::format::Writer;
+
+/// A blocked job stays on the stack while others run.
+const STACK_BYTES: usize = 64 << 20;
+
+#[derive(clap::Args)]
+pub(crate) struct Campaign {
+    /// The seeds, as A..B without B.
+    #[arg(long, value_parser = seeds, default_value = "0..20")]
+    seeds: Range<u64>,
+    /// The number of threads. It does not affect the results.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    jobs: u16,
+    /// Continue after a violation.
+    #[arg(long)]
+    keep_going: bool,
+    /// Fail if no seed reaches one of the coverage marks.
+    #[arg(long)]
+    require_marks: bool,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+fn seeds(text: &str) -> Result<Range<u64>, String> {
+    let range = text
+        .trim()
+        .split_once("..")
+        .and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
+    range
+        .filter(|range| !range.is_empty())
+        .ok_or_else(|| "write A..B with A below B, such as 0..200".to_owned())
+}
+
+/// One seed in twenty runs twice, to check that runs are deterministic.
+fn run_seed(seed: u64) -> Run {
+    let mut first = run(&Source::Seed(seed));
+    if seed.is_multiple_of(20)
+        && first.violation.is_none()
+        && run(&Source::Seed(seed)).hash != first.hash
+    {
+        first.violation =
+            Some(holdfast_sim::check::Violation::new("determinism", "two runs of the seed differ"));
+    }
+    first
+}
+
+impl Campaign {
+    pub(crate) fn execute(self) -> Result<bool, String> {
+        let (begun, next, stop) =
+            (Instant::now(), AtomicU64::new(self.seeds.start), AtomicBool::new(false));
+        let (mut marks, mut failures) =
+            (BTreeMap::from_iter(MARKS.iter().map(|mark| (*mark, 0))), BTreeMap::new());
+        let (mut count, mut micros, mut hash) = (0, 0, 0_u64);
+        std::thread::scope(|scope| {
+            let (sender, runs) = mpsc::sync_channel(0);
+            for _ in 0..self.jobs {
+                let (sender, next, stop, end) = (sender.clone(), &next, &stop, self.seeds.end);
+                let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+                let mut seeds =
+                    seeds.take_while(move |seed| *seed < end && !stop.load(Ordering::Relaxed));
+                let work =
+                    move || seeds.try_for_each(|seed| sender.send((seed, run_seed(seed))).ok());
+                std::thread::Builder::new()
+                    .stack_size(STACK_BYTES)
+                    .spawn_scoped(scope, work)
+                    .map_err(|e| e.to_string())?;
+            }
+            drop(sender);
+            for (seed, run) in runs {
+                (count, micros, hash) =
+                    (count + 1, micros + run.micros, hash.wrapping_add(run.hash));
+                run.marks.iter().for_each(|(mark, count)| *marks.entry(mark).or_default() += count);
+                if let Some(violation) = run.violation {
+                    stop.store(!self.keep_going, Ordering::Relaxed);
+                    eprintln!(
+                        "seed {seed} violates {}: {}",
+                        violation.property, violation.evidence
+                    );
+                    failures.insert(seed, violation);
+                }
+            }
+            Ok::<_, String>(())
+        })?;
+        let missed: Vec<_> =
+            marks.iter().filter(|(_, count)| **count == 0).map(|(mark, _)| *mark).collect();
+        if self.json {
+            let failure = |(seed, it): (&u64, &holdfast_sim::check::Violation)| serde_json::json!({ "seed": seed, "property": it.property, "evidence": it.evidence });
+            let failures: Vec<_> = failures.iter().map(failure).collect();
+            println!(
+                "{}",
+                serde_json::json!({ "seeds": count, "failures": failures, "trace_hash": format!("{hash:016x}"), "marks": marks })
+            );
+        } else {
+            let (seconds, failed) = (begun.elapsed().as_secs_f64(), failures.len());
+            println!(
+                "{count} seeds, {failed} failed, {} virtual seconds in {seconds:.1} s, trace_hash {hash:016x}",
+                micros / 1_000_000
+            );
+            if let Some(seed) = failures.keys().next() {
+                println!("see the nodes' logs with `holdfast-sim-node replay {seed}`");
+            } else if !missed.is_empty() {
+                println!("marks that no seed reached: {}", missed.join(", "));
+            }
+        }
+        Ok(failures.is_empty() && (missed.is_empty() || !self.require_marks))
+    }
+}
+
+fn source(text: &str) -> Result<Source, String> {
+    if let Ok(seed) = text.trim().parse() {
+        return Ok(Source::Seed(seed));
+    }
+    let tape = std::fs::read_to_string(text)
+        .map_err(|e| format!("it is neither a seed nor a readable tape: {e}"))?;
+    Tape::parse(&tape).map(Source::Tape).map_err(|e| e.to_string())
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Replay {
+    /// A seed, or the file of a tape.
+    #[arg(value_parser = source)]
+    source: Source,
+    /// The most detailed level of log lines to print.
+    #[arg(long, default_value = "info")]
+    log: tracing::level_filters::LevelFilter,
+}
+
+impl Replay {
+    pub(crate) fn execute(self) -> Result<bool, String> {
+        let prefix: fn(&mut Writer<'_>) -> std::fmt::Result = |line| line.write_str(&log_prefix());
+        let logs = tracing_subscriber::fmt().with_timer(prefix).with_target(false).with_ansi(false);
+        logs.with_max_level(self.log).log_internal_errors(false).init();
+        let run = run(&self.source);
+        let verdict = run.violation.as_ref().map_or("all properties hold".to_owned(), |it| {
+            format!("violates {}: {}", it.property, it.evidence)
+        });
+        eprintln!(
+            "{verdict} ({} virtual seconds, {} polls, trace_hash {:016x})",
+            run.micros / 1_000_000,
+            run.polls,
+            run.hash
+        );
+        Ok(run.violation.is_none())
+    }
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Shrink {
+    /// A seed, or the file of a tape.
+    #[arg(value_parser = source)]
+    source: Source,
+    /// Where to write the tape.
+    #[arg(long)]
+    out: PathBuf,
+    /// How long to search.
+    #[arg(long, default_value_t = 60)]
+    seconds: u64,
+}
+
+impl Shrink {
+    pub(crate) fn execute(self) -> Result<bool, String> {
+        let (first, begun) = (run(&self.source), Instant::now());
+        if first.violation.is_none() {
+            return Err("no property is violated, so there is nothing to shrink".to_owned());
+        }
+        let before = first.tape.places().len();
+        let Run { mut tape, violation, .. } =
+            shrink(first, || begun.elapsed() < Duration::from_secs(self.seconds));
+        tape.header.extend(violation.map(|it| format!("{}: {}", it.property, it.evidence)));
+        std::fs::write(&self.out, tape.render())
+            .map_err(|e| format!("{}: {e}", self.out.display()))?;
+        println!(
+            "{} has {} of the {before} operations and faults",
+            self.out.display(),
+            tape.places().len()
+        );
+        Ok(true)
+    }
+}

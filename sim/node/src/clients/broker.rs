@@ -1,0 +1,168 @@
+//! A broker in the process of each node. It writes records into the partitions that the node owns, and copies them when
+//! a partition moves. A partition's records are one file, which holds their number.
+
+use super::request::Request;
+use crate::check::ensure;
+use crate::check::finish::members;
+use crate::world::machine::{DATA_DIR, Machine};
+use crate::world::{MILLISECOND, World, sleep};
+use holdfast_fsm::records::{Assignment, Owner};
+use holdfast_log::{Disk, MemDisk, whole};
+use holdfast_node::node::copy::wanted;
+use holdfast_node::node::{Node, Partitions};
+use holdfast_partitions::plane::Place;
+use holdfast_service::{Context, Need, Service};
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+
+const RECORDS: &str = "records";
+
+/// The machine that has this volume.
+pub(crate) fn machine_of<'a>(world: &'a World, owner: &Owner) -> Option<&'a Machine> {
+    world.machines.iter().find(|machine| machine.owner.borrow().as_ref() == Some(owner))
+}
+
+/// The directory that an owner or a target has for a partition.
+pub(crate) fn directory(world: &World, row: &Assignment, owner: &Owner) -> Option<MemDisk> {
+    let path = format!("{DATA_DIR}/{}", Place::of(&wanted(row, owner).next()?).dir());
+    let disk = machine_of(world, owner)?.disk();
+    disk.is_dir(&path).and_then(|_| disk.within(&path)).ok()
+}
+
+/// The incarnations of the topics that have a directory in `data/topics` or `data/trash`.
+pub(crate) fn places(machine: &Machine, area: &str) -> Vec<u64> {
+    let names = machine.disk().list(&format!("{DATA_DIR}/data/{area}")).unwrap_or_default();
+    names
+        .iter()
+        .map(|name| {
+            u64::from_str_radix(&name[..16], 16).expect("a name starts with the incarnation")
+        })
+        .collect()
+}
+
+fn number(directory: &MemDisk, file: &str) -> Option<u64> {
+    String::from_utf8(whole::read(directory, file, 32).ok()??).ok()?.parse().ok()
+}
+
+pub(crate) async fn run(world: Rc<World>, machine: usize, node: Arc<Node>) {
+    loop {
+        // The volume must be known before the node can be assigned a partition.
+        let Some((partitions, view)) = node.partitions().zip(node.view()) else {
+            sleep(5 * MILLISECOND).await;
+            continue;
+        };
+        world.machines[machine].owner.replace(Some(partitions.owner().clone()));
+        let rows = view
+            .assignments_of(partitions.owner(), None, 100)
+            .map(|rows| rows.value)
+            .unwrap_or_default();
+        for row in rows.iter().filter(|row| {
+            row.topic.name.starts_with("data") && node.published().not_ready().is_none()
+        }) {
+            let done = match row.owner == *partitions.owner() {
+                true => write(&world, &partitions, row),
+                false => take_over(&world, machine, partitions.owner(), row),
+            };
+            if let Err(error) = done {
+                tracing::debug!("the broker will retry: {error}");
+            }
+        }
+        drop(partitions);
+        sleep(300 * MILLISECOND).await;
+    }
+}
+
+/// Adds a record, or closes the copy if the partition is moving away. An empty copy is left to the node's takeover.
+fn write(world: &World, partitions: &Partitions, row: &Assignment) -> io::Result<()> {
+    let (Some(copy), Some(directory)) =
+        (partitions.copy_of(row), directory(world, row, &row.owner))
+    else {
+        return Ok(());
+    };
+    let count = number(&directory, RECORDS);
+    match (&row.target, count) {
+        _ if partitions.is_closed(&copy) => {}
+        (Some(_), Some(count)) => partitions.close(&copy, count)?,
+        (Some(_), None) if directory.is_dir("records.tmp").is_ok() => {
+            directory.unlink("records.tmp")?
+        }
+        (None, _) if world.is_turbulent() => {
+            let count = count.unwrap_or(0) + 1;
+            whole::replace(&directory, RECORDS, count.to_string().as_bytes())?;
+            let mut acknowledged = world.records.borrow_mut();
+            let acknowledged =
+                acknowledged.entry((row.topic.incarnation, row.partition)).or_default();
+            *acknowledged += 1;
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Copies the records of a closed source, and completes the move.
+fn take_over(world: &Rc<World>, machine: usize, me: &Owner, row: &Assignment) -> io::Result<()> {
+    let length = directory(world, row, &row.owner).and_then(|source| number(&source, "closed"));
+    let (Some(length), Some(directory), Some(target)) =
+        (length, directory(world, row, me), &row.target)
+    else {
+        return Ok(());
+    };
+    if number(&directory, RECORDS) < Some(length) {
+        whole::replace(&directory, RECORDS, length.to_string().as_bytes())?;
+    }
+    let (topic, partition, of) = (row.topic.name.clone(), row.partition, target.stamp.incarnation);
+    let request = Request::by_owner(world, machine, Need::Recent);
+    world.spawn(async move {
+        let complete = async move |service: &Service, cx: Context| {
+            service.complete_move(&cx, (&topic, partition), of, length, false).await
+        };
+        if request.send(complete).await.is_ok() {
+            request.world.mark("records-moved");
+        }
+    });
+    Ok(())
+}
+
+/// Checks again and again that the owner of each partition has every acknowledged record, and that no tombstone
+/// is removed too early.
+pub(crate) async fn audit(world: Rc<World>) {
+    while !world.ledger.borrow().is_closed {
+        let rows = world.ledger.borrow().metadata.latest().assignments();
+        world.check("no-data-loss", rows.iter().try_for_each(|row| has_records(&world, row)));
+        world.check(
+            "tombstones",
+            members(&world).try_for_each(|machine| has_tombstones(&world, machine)),
+        );
+        sleep(250 * MILLISECOND).await;
+    }
+}
+
+fn has_records(world: &World, row: &Assignment) -> Result<(), String> {
+    // The operator has destroyed the volume, or has given up its records.
+    if row.forced_at.is_some() || machine_of(world, &row.owner).is_none() {
+        return Ok(());
+    }
+    let acknowledged = world.records.borrow().get(&(row.topic.incarnation, row.partition)).copied();
+    let found = directory(world, row, &row.owner).and_then(|directory| number(&directory, RECORDS));
+    let (topic, owner) = (&row.topic.name, &row.owner.node);
+    ensure!(
+        found >= acknowledged,
+        "{owner} has {found:?} of the {acknowledged:?} records of {topic}/{}",
+        row.partition
+    );
+    Ok(())
+}
+
+/// Without its topic's tombstone, a directory could never be removed.
+fn has_tombstones(world: &World, machine: &Machine) -> Result<(), String> {
+    let mut topics = ["topics", "trash"].into_iter().flat_map(|area| places(machine, area));
+    let forgotten =
+        topics.find(|topic| !world.ledger.borrow().metadata.latest().knows_topic(*topic));
+    ensure!(
+        forgotten.is_none(),
+        "{} has a directory of the topic {forgotten:?}, whose tombstone is gone",
+        machine.name
+    );
+    Ok(())
+}

@@ -1,0 +1,67 @@
+//! Serves the requests that members send to each other's client API.
+
+use super::request::{inside, json};
+use crate::world::World;
+use crate::world::network::travel;
+use holdfast_env::Request;
+use holdfast_node::auth::caller::Origin;
+use holdfast_node::auth::{Shown, members};
+use holdfast_node::error::Error;
+use holdfast_service::partitions::ListPartitions;
+use holdfast_service::{BARRIER_TIMEOUT, Consistency, Credentials, Need, Service};
+use hyper::Method;
+use serde_json::Value;
+use std::io;
+use std::rc::Rc;
+
+pub(crate) async fn serve(
+    world: Rc<World>,
+    from: usize,
+    request: Request,
+) -> io::Result<(u16, Vec<u8>)> {
+    let machine = world.machines.iter().find(|it| it.endpoint() == request.endpoint);
+    let machine = machine.ok_or(io::ErrorKind::HostUnreachable)?;
+    let origin = Origin { address: Some(world.machines[from].address(0).ip()), is_here: false };
+    travel(&world, from, machine.number).await;
+    let response = inside(&world, machine, async move |node| {
+        route(&Service::new(node), &request, origin).await
+    })
+    .await;
+    travel(&world, machine.number, from).await;
+    Ok(match response.ok_or(io::ErrorKind::ConnectionReset)? {
+        Ok(body) => (200, body.to_string().into_bytes()),
+        Err(error) => (503, error.message.into_bytes()),
+    })
+}
+
+async fn route(service: &Service, request: &Request, origin: Origin) -> Result<Value, Error> {
+    let shown = request
+        .credentials
+        .as_ref()
+        .and_then(|text| members::heard(text, &Method::GET, &request.path));
+    let credentials = Credentials::new(shown.unwrap_or(Shown::Nothing), origin);
+    let caller = |need| service.authenticate(credentials, need, BARRIER_TIMEOUT);
+    match request.path.as_str() {
+        "/v1/partitions?moving=true&here=true" => {
+            let list = ListPartitions {
+                topic: None,
+                node: None,
+                moving: true,
+                here: true,
+                after: None,
+                limit: None,
+            };
+            Ok(json(
+                &service
+                    .partitions(&caller(Need::LocalRead).await?, list, Consistency::Local)
+                    .await?
+                    .value,
+            ))
+        }
+        "/v1/status?scope=local" => {
+            Ok(json(&service.status(&caller(Need::LastKnown).await?, true).await?))
+        }
+        "/v1/roles" => Ok(json(&service.roles(&caller(Need::LocalRead).await?).await?)),
+        other => panic!("the simulator has no route for {other}"),
+    }
+}

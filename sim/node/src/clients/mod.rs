@@ -1,0 +1,38 @@
+//! The workload. Each client checks the responses that it receives against the ledger.
+
+mod access;
+pub(crate) mod broker;
+pub(crate) mod export;
+mod keys;
+pub(crate) mod members;
+pub(crate) mod operator;
+mod reads;
+pub(crate) mod request;
+pub(crate) mod streams;
+mod topics;
+pub(crate) mod watcher;
+
+use crate::world::World;
+use futures_util::future::join_all;
+use std::pin::Pin;
+use std::rc::Rc;
+
+/// The keys that clients use.
+const KEYS: &[&str] = &["a/1", "a/2", "a/3", "b/1", "b/2", "c/1"];
+const PREFIXES: &[&str] = &["a/", "b/", "c/", ""];
+
+/// Runs until the workload has ended and every client has its last response.
+pub(crate) async fn run(world: Rc<World>) {
+    let world = &world;
+    let clients: [Pin<Box<dyn Future<Output = ()>>>; 8] = [
+        Box::pin(keys::run(world, 0)),
+        Box::pin(keys::run(world, 1)),
+        Box::pin(reads::run(world, 2)),
+        Box::pin(reads::run(world, 3)),
+        Box::pin(access::run(world, 4)),
+        Box::pin(topics::run(world, 5)),
+        Box::pin(streams::run(world, 6)),
+        Box::pin(streams::run(world, 7)),
+    ];
+    join_all(clients).await;
+}

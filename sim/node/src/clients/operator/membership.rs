@@ -1,0 +1,172 @@
+//! Adds, removes and replaces members.
+
+use super::{done, partitions, repeat, rules};
+use crate::check::ensure;
+use crate::slots::Slot;
+use crate::world::machine::{DATA_DIR, Machine};
+use crate::world::{SECOND, World, sleep};
+use holdfast_consensus::{MemberId, Membership};
+use holdfast_host::MembershipRequest;
+use holdfast_service::leader::Relay;
+use holdfast_service::{Context, Need, Service};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+/// Starts a node with an empty directory. With `keeps_data`, the partitions of its predecessor stay.
+pub(crate) fn start_empty(world: &World, machine: &Machine, keeps_data: bool) {
+    let mut files = if keeps_data { machine.disk().files() } else { BTreeMap::new() };
+    files.retain(|path, _| path.starts_with(&format!("{DATA_DIR}/data/")));
+    world.replace_files(machine, files);
+    if !keeps_data {
+        machine.owner.take();
+    }
+    machine.bootstraps.set(false);
+    machine.is_enabled.set(true);
+}
+
+/// Repeats a request until it is done, and checks that every group has followed.
+pub(crate) async fn change(world: &Rc<World>, machine: &Machine, request: MembershipRequest) {
+    let (name, sent, what) = (machine.name.clone(), request.clone(), format!("{request:?}"));
+    let command = async move |service: &Service, cx: Context| {
+        done(service.change_member(&cx, &Relay(None), &name, Some(sent)).await?)
+    };
+    let last = repeat(world, (&what, Need::Recent), command).await;
+    if !world.ledger.borrow().is_closed {
+        world.check(
+            "membership",
+            has_followed(world, &machine.name, &request, last.begun)
+                .map_err(|why| format!("{what} is done, but {why}")),
+        );
+    }
+}
+
+fn voter_names(members: &Membership) -> BTreeSet<String> {
+    members.voters.iter().map(|voter| members.name_of(*voter)).collect()
+}
+
+/// Both groups had the requested voters at some time since the last attempt began.
+fn has_followed(
+    world: &World,
+    name: &String,
+    request: &MembershipRequest,
+    begun: u64,
+) -> Result<(), String> {
+    let ledger = world.ledger.borrow();
+    let is_fulfilled = |members: &&Membership| {
+        members.outgoing.is_empty()
+            && match request {
+                MembershipRequest::Leave { .. } => !members.names.values().any(|it| it == name),
+                MembershipRequest::Join { votes: false, .. } => {
+                    members.names.values().any(|it| it == name)
+                }
+                _ => voter_names(members).contains(name),
+            }
+    };
+    let [metadata, streams] = [&ledger.metadata, &ledger.streams]
+        .map(|log| log.configurations(log.end_at(begun)..=log.end()));
+    let fulfilled: Vec<_> = metadata.filter(is_fulfilled).map(voter_names).collect();
+    ensure!(!fulfilled.is_empty(), "the members are {:?}", ledger.metadata.members());
+    if ledger.streams.end_at(begun) > 0 {
+        world.mark("streams-followed");
+        let mut settled = streams.filter(|members| members.outgoing.is_empty());
+        ensure!(
+            settled.any(|it| fulfilled.contains(&voter_names(it))),
+            "the streams group has {:?}",
+            ledger.streams.members()
+        );
+    }
+    Ok(())
+}
+
+/// Waits for the cluster rules to make a change that they allow.
+async fn await_rule(world: &World, what: &str, is_done: impl Fn(&Membership) -> bool) {
+    let deadline = world.now().max(world.setup.duration) + 90 * SECOND;
+    while !is_done(&world.ledger.borrow().metadata.members()) {
+        if world.now() > deadline {
+            world.fail("progress", format!("the rules never {what}"));
+        }
+        sleep(SECOND / 10).await;
+    }
+    world.mark("changed-by-a-rule");
+}
+
+pub(super) async fn join(world: &Rc<World>, slot: &Slot) {
+    let Some(machine) = world.machines.iter().find(|it| !it.is_enabled.get()) else { return };
+    let name = &machine.name;
+    start_empty(world, machine, false);
+    if rules(world)["join"] == "voter" {
+        await_rule(world, &format!("add {name}"), |members| voter_names(members).contains(name))
+            .await;
+    } else if slot.variant.is_multiple_of(2) {
+        change(world, machine, MembershipRequest::Join { name: name.clone(), votes: false }).await;
+        sleep(slot.variant as u64 * 2_000).await;
+        change(world, machine, MembershipRequest::Promote { name: name.clone() }).await;
+    }
+    change(world, machine, MembershipRequest::Join { name: name.clone(), votes: true }).await;
+    world.mark("joined");
+}
+
+pub(super) async fn leave(world: &Rc<World>, number: usize) {
+    let machine = &world.machines[number];
+    partitions::drain(world, number, false).await;
+    change(world, machine, MembershipRequest::Leave { name: machine.name.clone(), lost: false })
+        .await;
+    let rows = world.ledger.borrow().metadata.latest().assignments();
+    if let Some(row) = rows.iter().find(|row| row.owner.node == machine.name) {
+        world.fail(
+            "drain",
+            format!(
+                "{} was drained and has left, but owns {}/{}",
+                machine.name, row.topic.name, row.partition
+            ),
+        );
+    }
+    machine.is_enabled.set(false);
+    world.cut_power(machine);
+    world.mark("left");
+}
+
+/// Destroys a voter's state, and replaces it with an empty node of the same name.
+pub(super) async fn replace(world: &Rc<World>, number: usize, slot: &Slot) {
+    let (machine, keeps_data) = (&world.machines[number], slot.variant.is_multiple_of(2));
+    let name = &machine.name;
+    let id = |members: Membership| {
+        members.names.into_iter().find(|(_, it)| it == name).map(|(id, _)| id)
+    };
+    let old: [Option<MemberId>; 2] = {
+        let ledger = world.ledger.borrow();
+        [ledger.metadata.members(), ledger.streams.members()].map(id)
+    };
+    start_empty(world, machine, keeps_data);
+    if rules(world)["replace_after_s"].is_u64() && slot.variant.is_multiple_of(7) {
+        let since = world.now();
+        await_rule(world, &format!("replace {name}"), |members| {
+            old[0].is_none_or(|old| !members.is_voter(old))
+        })
+        .await;
+        // The member may have been silent since an earlier fault.
+        if world.now() < 59 * SECOND {
+            world.fail(
+                "membership",
+                format!("{name} was replaced after {} microseconds", world.now() - since),
+            );
+        }
+    }
+    change(world, machine, MembershipRequest::Replace { name: name.clone(), by: name.clone() })
+        .await;
+    let now = {
+        let ledger = world.ledger.borrow();
+        [ledger.metadata.members(), ledger.streams.members()]
+    };
+    if now.iter().zip(old).any(|(members, old)| old.is_some_and(|old| members.is_voter(old))) {
+        world.fail(
+            "membership",
+            format!("{name} was replaced, but its predecessor still votes in {now:?}"),
+        );
+    }
+    if !keeps_data {
+        partitions::drain(world, number, true).await;
+        partitions::resume(world, number).await;
+    }
+    world.mark("replaced");
+}

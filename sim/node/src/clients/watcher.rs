@@ -1,0 +1,272 @@
+//! Watches changes, and resumes at another node whenever a watch ends.
+
+use super::PREFIXES;
+use super::request::{Request, credentials, inside};
+use crate::check::ensure;
+use crate::check::rights::{Claim, Level, Right};
+use crate::slots::{Slots, pick};
+use crate::world::{MILLISECOND, SECOND, World, sleep};
+use bytes::Bytes;
+use futures_util::StreamExt;
+use holdfast_client::watch::Position;
+use holdfast_consensus::{Index, Micros};
+use holdfast_node::error::{Error, Kind};
+use holdfast_node::node::{Change as Reported, Node, Page};
+use holdfast_service::watch::{Encoder, Start};
+use holdfast_service::{Need, Service};
+use holdfast_sim::choices::{Actor, Stream};
+use holdfast_sim::model::Change;
+use serde::{Deserialize, Serialize};
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A watcher checks an expiring token every five seconds.
+const TOKEN_GRACE: Micros = 5_020 * MILLISECOND;
+
+/// A change: its index, what happened, the key or topic, and the value.
+type Event = (u64, String, Bytes, Bytes);
+
+#[derive(Serialize, Deserialize)]
+enum Chunk {
+    /// All changes up to this index.
+    Changes(u64, Vec<Event>),
+    Progress(u64),
+    End {
+        is_gone: bool,
+    },
+}
+
+struct Cursor {
+    next: Index,
+    history: u64,
+}
+
+fn encode(chunk: &Chunk) -> String {
+    serde_json::to_string(chunk).expect("a chunk is JSON")
+}
+
+fn event(index: u64, what: &str, name: &[u8], value: &[u8]) -> Event {
+    (index, what.to_owned(), Bytes::copy_from_slice(name), Bytes::copy_from_slice(value))
+}
+
+impl Encoder for Cursor {
+    fn next(&self) -> Index {
+        self.next
+    }
+
+    fn position(&self) -> Position {
+        Position { index: self.next.0 - 1, history: Some(self.history) }
+    }
+
+    fn is_within_event(&self) -> bool {
+        false
+    }
+
+    fn changes(&mut self, page: &Page, wanted: impl Fn(&Reported) -> bool) -> String {
+        let mut events = Vec::new();
+        for (index, changes) in page.changes.iter().filter(|(index, _)| *index >= self.next) {
+            events.extend(changes.iter().filter(|change| wanted(change)).map(
+                |change| match change {
+                    Reported::Put { key, value } => event(index.0, "put", key, value),
+                    Reported::Delete { key } => event(index.0, "delete", key, b""),
+                    Reported::CreateTopic { name, .. } => {
+                        event(index.0, "create topic", name.as_bytes(), b"")
+                    }
+                    Reported::AlterTopic { name, .. } | Reported::AddSchema { name } => {
+                        event(index.0, "alter topic", name.as_bytes(), b"")
+                    }
+                    Reported::DeleteTopic { name } => {
+                        event(index.0, "delete topic", name.as_bytes(), b"")
+                    }
+                },
+            ));
+        }
+        self.next = page.through.next();
+        if events.is_empty() {
+            String::new()
+        } else {
+            encode(&Chunk::Changes(page.through.0, events))
+        }
+    }
+
+    fn progress(&self, _is_partial: bool) -> String {
+        encode(&Chunk::Progress(self.position().index))
+    }
+
+    fn end(&self, why: &Error) -> String {
+        encode(&Chunk::End { is_gone: why.kind == Kind::Gone })
+    }
+}
+
+/// One connection of a watcher.
+#[derive(Clone)]
+pub(crate) struct Watch {
+    pub(crate) request: Request,
+    pub(crate) prefix: &'static str,
+    /// The last index that the client has seen. `None` starts at the node's applied index.
+    pub(crate) position: Rc<Cell<Option<Position>>>,
+    /// How long the client takes for each chunk.
+    pub(crate) pace: Micros,
+}
+
+/// Keeps a watch open until the workload ends.
+pub(crate) async fn run(world: Rc<World>, client: usize) {
+    let mut slots =
+        Slots::new(&world, (Stream::Op, Actor::Client(client)), 150 * MILLISECOND, &[("watch", 1)]);
+    let position = Rc::default();
+    while let Some(slot) = slots.next().await {
+        let (request, prefix) =
+            (Request::draw(&world, &slot, Need::Read), pick(PREFIXES, slot.target));
+        let watch = Watch {
+            request,
+            prefix,
+            position: Rc::clone(&position),
+            pace: pick(&[0, 0, 0, 300 * MILLISECOND], slot.variant),
+        };
+        let within = Duration::from_secs(pick(&[1, 3, 12], slot.variant));
+        if let Ok(Err(error)) = holdfast_env::timeout(within, watch.follow(u64::MAX)).await
+            && error.kind == Kind::Gone
+        {
+            world.mark("watch-compacted");
+            position.set(None);
+        }
+    }
+}
+
+impl Watch {
+    /// Checks every chunk until the client has seen the index `until`. The error says why the watch ended before.
+    pub(crate) async fn follow(self, until: u64) -> Result<(), Error> {
+        let world = Rc::clone(&self.request.world);
+        let machine = &world.machines[self.request.machine];
+        let followed =
+            inside(&world, machine, async move |node| self.follow_at(node, until).await).await;
+        followed.unwrap_or_else(|| Err(Error::unavailable("the node is down")))
+    }
+
+    async fn follow_at(self, node: Arc<Node>, until: u64) -> Result<(), Error> {
+        let (world, service) = (&self.request.world, Service::new(Arc::clone(&node)));
+        let applied =
+            || node.view().and_then(|view| view.applied().ok()).map(|(last, _)| last.index.0);
+        // The node reads the caller's rights from a state within `granted`. A confirmation lasts for one second.
+        let (oldest, mut confirmed) =
+            (applied().unwrap_or(0), world.now().saturating_sub(1_010 * MILLISECOND));
+        let cx = service
+            .authenticate(
+                credentials(&node, &self.request.caller),
+                Need::Read,
+                Duration::from_secs(1),
+            )
+            .await?;
+        let start = Start { last_event: self.position.get(), after: None, from: None };
+        let chunks = service
+            .watch(cx, self.prefix.to_owned(), None, start, |next, history| Cursor {
+                next,
+                history,
+            })
+            .await?;
+        let (mut chunks, granted) =
+            (Box::pin(chunks), oldest..=world.ledger.borrow().metadata.end());
+        let mut pulled = world.now();
+        while let Some(Ok(chunk)) = chunks.next().await {
+            let (through, events) = match serde_json::from_str(&chunk)
+                .expect("the cursor has encoded it")
+            {
+                Chunk::Changes(through, events) => (through, events),
+                Chunk::Progress(through) => {
+                    let due = world.ledger.borrow().metadata.end_at(confirmed);
+                    if let Some(applied) = applied().filter(|applied| *applied < due) {
+                        world.fail("watch", format!("a node reported progress at index {applied}, long after {due} was committed"));
+                    }
+                    (through, Vec::new())
+                }
+                Chunk::End { is_gone } => {
+                    return Err(Error::new(
+                        if is_gone { Kind::Gone } else { Kind::Unavailable },
+                        "ended",
+                        "the watch ended",
+                    ));
+                }
+            };
+            let seen = self
+                .position
+                .replace(Some(Position { index: through, history: Some(node.history_id()) }));
+            world.check(
+                "watch",
+                self.check(
+                    (seen.map_or(through, |seen| seen.index), through),
+                    &events,
+                    granted.clone(),
+                    pulled,
+                ),
+            );
+            if through >= until {
+                return Ok(());
+            }
+            sleep(self.pace).await;
+            // The next `progress` comes after five idle seconds.
+            (pulled, confirmed) = (world.now(), world.now() + 4 * SECOND - 50 * MILLISECOND);
+        }
+        Err(Error::unavailable("the watch was aborted"))
+    }
+
+    /// `events` must be the committed changes after `seen`, in order. Only those that the caller could not read when
+    /// the watch began may be missing.
+    fn check(
+        &self,
+        (seen, through): (u64, u64),
+        events: &[Event],
+        granted: std::ops::RangeInclusive<u64>,
+        pulled: Micros,
+    ) -> Result<(), String> {
+        let world = &self.request.world;
+        let (log, mut events) = (&world.ledger.borrow().metadata, events.iter().peekable());
+        ensure!(
+            seen <= through && through <= log.end(),
+            "a watch went from {seen} to {through}, with {} committed",
+            log.end()
+        );
+        for (index, change) in (seen + 1..=through)
+            .flat_map(|index| log.changes(index).iter().map(move |it| (index, it)))
+        {
+            let (name, (kind, expected)) = (change.name(), expected(index, change));
+            if !name.starts_with(self.prefix.as_bytes()) || name.starts_with(b"_holdfast/") {
+                continue;
+            }
+            let right = Right::Name(Level::Read, kind, String::from_utf8_lossy(name).into_owned());
+            let claim = |at| Claim { at, ..self.request.claim(right.clone()) };
+            if events.next_if_eq(&&expected).is_some() {
+                world.mark("change-watched");
+                world.check(
+                    "authorization",
+                    claim(pulled.saturating_sub(TOKEN_GRACE)).since(world, log, index),
+                );
+            } else {
+                let may_lack = granted
+                    .clone()
+                    .any(|index| !claim(self.request.begun).holds_at(world, log, index));
+                ensure!(
+                    may_lack,
+                    "a watch skipped {expected:?}; its next event is {:?}",
+                    events.peek()
+                );
+            }
+        }
+        events.next().map_or(Ok(()), |event| {
+            Err(format!("a watch reported {event:?}, which was not committed there"))
+        })
+    }
+}
+
+/// The kind of the changed name, and the event that reports the change.
+fn expected(index: u64, change: &Change) -> (&'static str, Event) {
+    let (kind, what, value) = match change {
+        Change::Put { value, .. } => ("keys", "put", &value[..]),
+        Change::Delete { .. } => ("keys", "delete", &[][..]),
+        Change::CreateTopic { .. } => ("topics", "create topic", &[][..]),
+        Change::AlterTopic { .. } | Change::AddSchema { .. } => ("topics", "alter topic", &[][..]),
+        Change::DeleteTopic { .. } => ("topics", "delete topic", &[][..]),
+    };
+    (kind, event(index, what, change.name(), value))
+}

@@ -1,0 +1,31 @@
+//! Runs whole Holdfast nodes in a deterministic simulation.
+//!
+//! `holdfast-sim` drives one replica per node. This crate runs everything around the replica too: the peer transport,
+//! startup, additional groups, the background duties and the service layer. That code is the production code. Its
+//! futures run on a seeded executor in virtual time, through the interface of `holdfast-env`.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `world` | the executor, machines, disks and the network |
+//! | `clients` | callers, watchers, brokers and the operator; each checks the responses that it receives |
+//! | `check` | the committed logs with their model, the specification of rights, and the final checks |
+//! | `nemesis` | faults |
+//! | `disaster` | rolled-back directories, import and recovery |
+//!
+//! This crate has no stable interface.
+#![forbid(unsafe_code)]
+
+mod check;
+mod clients;
+mod disaster;
+mod marks;
+mod nemesis;
+mod run;
+mod setup;
+mod shrink;
+mod slots;
+mod world;
+
+pub use marks::MARKS;
+pub use run::{Run, Source, log_prefix, run};
+pub use shrink::shrink;

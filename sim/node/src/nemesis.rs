@@ -1,0 +1,176 @@
+//! Injects faults, at random times and on protocol events.
+
+use crate::slots::{Slot, Slots, pick};
+use crate::world::machine::Machine;
+use crate::world::{MILLISECOND, SECOND, World, sleep};
+use holdfast_consensus::Micros;
+use holdfast_consensus::event::{Event, RoleKind};
+use holdfast_sim::choices::{Actor, Stream};
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+const FAULTS: &[(&str, u64)] = &[
+    ("kill", 4),
+    ("power-loss", 3),
+    ("power-loss-inside-a-job", 3),
+    ("restart", 2),
+    ("blackout", 1),
+    ("pause", 3),
+    ("isolate", 5),
+    ("isolate-with-a-peer", 2),
+    ("cut-one-link", 2),
+    ("cut-outgoing", 1),
+    ("cut-incoming", 2),
+    ("slow-link", 2),
+    ("reset-connections", 1),
+    ("stall-log", 3),
+    ("stall-apply", 4),
+    ("stall-pool", 1),
+];
+
+/// When a fault strikes, and whom. An event strikes the node on which it occurs.
+const AIMS: &[&str] = &[
+    "any",
+    "any",
+    "any",
+    "leader",
+    "leader",
+    "leader",
+    "elected",
+    "elected-in-a-group",
+    "configuration",
+    "truncation",
+    "snapshot",
+    "adopt",
+];
+
+/// Milliseconds for which a fault lasts: less than an election, a few elections, and beyond the bounds on staleness.
+const DURATIONS: &[Micros] = &[50, 400, 400, 900, 1_500, 4_000, 7_000];
+
+/// The faults that wait for an event.
+#[derive(Default)]
+pub(crate) struct Triggers(Vec<(&'static str, oneshot::Sender<usize>)>);
+
+pub(crate) async fn run(world: Rc<World>) {
+    let mut slots = Slots::new(&world, (Stream::Nemesis, Actor::World), 450 * MILLISECOND, FAULTS);
+    while let Some(slot) = slots.next().await {
+        world.spawn(fault(Rc::clone(&world), slot));
+    }
+}
+
+pub(crate) fn on_event(world: &World, group: u64, event: &Event) {
+    let aim = match event {
+        Event::Role { role: RoleKind::Leader, .. } if group == 0 => "elected",
+        Event::Role { role: RoleKind::Leader, .. } => "elected-in-a-group",
+        Event::Membership { .. } => "configuration",
+        Event::Truncated { .. } => "truncation",
+        Event::TransferBegan { .. } => "snapshot",
+        Event::Installed { .. } => return world.mark("snapshot-installed"),
+        _ => return,
+    };
+    trigger(world, aim);
+}
+
+pub(crate) fn on_job(world: &World, job: &'static str) {
+    if job == "adopt" {
+        trigger(world, job);
+    }
+}
+
+fn trigger(world: &World, aim: &'static str) {
+    let Some(machine) = world.current_machine() else { return };
+    let waiting = &mut world.triggers.borrow_mut().0;
+    waiting.retain(|(_, fault)| !fault.is_closed());
+    if let Some(position) = waiting.iter().position(|(wanted, _)| *wanted == aim)
+        && waiting.remove(position).1.send(machine.number).is_ok()
+    {
+        world.mark("fault-on-an-event");
+    }
+}
+
+async fn victim<'a>(world: &'a World, slot: &Slot) -> Option<&'a Machine> {
+    let enabled: Vec<_> = world.machines.iter().filter(|it| it.is_enabled.get()).collect();
+    match pick(AIMS, slot.caller) {
+        "any" => Some(pick(&enabled, slot.machine)),
+        "leader" => Some(
+            enabled.iter().find(|it| it.leads()).copied().unwrap_or(pick(&enabled, slot.machine)),
+        ),
+        event => {
+            let (sender, fired) = oneshot::channel();
+            world.triggers.borrow_mut().0.push((event, sender));
+            let number = holdfast_env::timeout(Duration::from_secs(4), fired).await.ok()?.ok()?;
+            Some(&world.machines[number])
+        }
+    }
+}
+
+/// Every fault ends by the end of the workload.
+async fn fault(world: Rc<World>, slot: Slot) {
+    let Some(victim) = victim(&world, &slot).await.filter(|_| world.is_turbulent()) else { return };
+    let lasts =
+        (pick(DURATIONS, slot.variant) * MILLISECOND).min(world.setup.duration - world.now());
+    let until = world.now() + lasts;
+    tracing::info!("FAULT {} {} for {} ms", slot.kind, victim.name, lasts / MILLISECOND);
+    let keep_down = |machine: &Machine| machine.down_until.set(machine.down_until.get().max(until));
+    match slot.kind {
+        "kill" => {
+            keep_down(victim);
+            world.kill(victim);
+        }
+        "power-loss" => {
+            keep_down(victim);
+            world.cut_power(victim);
+        }
+        "power-loss-inside-a-job" => {
+            let disk = victim.disk();
+            disk.set_fuse(Some(1 + slot.target as u64 / 2));
+            sleep(lasts.min(2 * SECOND)).await;
+            disk.set_fuse(None);
+        }
+        "restart" => {
+            keep_down(victim);
+            let (Some(process), Some(node)) = (victim.process(), victim.node()) else { return };
+            world.executor.spawn(process, Box::pin(async move { node.stop() }));
+        }
+        "blackout" => world.machines.iter().for_each(|machine| world.cut_power(machine)),
+        "pause" => {
+            let Some(process) = victim.process() else { return };
+            world.executor.set_paused(process, true);
+            sleep(lasts).await;
+            world.executor.set_paused(process, false);
+        }
+        "stall-log" => drop(victim.stalls.borrow_mut().insert("persist", until)),
+        "stall-apply" => drop(victim.stalls.borrow_mut().insert("apply", until)),
+        "stall-pool" => drop(victim.stalls.borrow_mut().insert("blocking", until)),
+        _ => network_fault(&world, &slot, victim.number, lasts).await,
+    }
+}
+
+async fn network_fault(world: &World, slot: &Slot, victim: usize, lasts: Micros) {
+    let others: Vec<_> = (0..world.machines.len()).filter(|it| *it != victim).collect();
+    let peer = pick(&others, slot.target);
+    let both = |a, b| [(a, b), (b, a)];
+    let links: Vec<_> = match slot.kind {
+        "isolate" => others.iter().flat_map(|it| both(victim, *it)).collect(),
+        "isolate-with-a-peer" => {
+            let rest = others.iter().filter(|it| **it != peer);
+            rest.flat_map(|it| [both(victim, *it), both(peer, *it)]).flatten().collect()
+        }
+        "cut-one-link" => both(victim, peer).into(),
+        "cut-outgoing" => others.iter().map(|it| (victim, *it)).collect(),
+        "cut-incoming" => others.iter().map(|it| (*it, victim)).collect(),
+        "slow-link" => {
+            world
+                .network
+                .borrow_mut()
+                .set_extra_latency(victim, (5 + 2 * slot.target as u64) * MILLISECOND);
+            sleep(lasts).await;
+            return world.network.borrow_mut().set_extra_latency(victim, 0);
+        }
+        _ => return world.network.borrow_mut().reset(victim),
+    };
+    links.iter().for_each(|link| world.network.borrow_mut().set_cut(*link, true));
+    sleep(lasts).await;
+    links.iter().for_each(|link| world.network.borrow_mut().set_cut(*link, false));
+}

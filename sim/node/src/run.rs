@@ -1,0 +1,91 @@
+//! One run: faults and workload, the final checks, and perhaps a disaster.
+
+use crate::check::finish;
+use crate::clients::{self, broker, export, operator, watcher};
+use crate::world::{SECOND, World, sleep, try_world};
+use crate::{disaster, nemesis};
+use holdfast_consensus::Micros;
+use holdfast_sim::check::Violation;
+use holdfast_sim::choices::Choices;
+use holdfast_sim::profile::Profile;
+use holdfast_sim::tape::Tape;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// Where the decisions of a run come from.
+#[derive(Clone, Debug)]
+pub enum Source {
+    /// They are drawn from this seed.
+    Seed(u64),
+    /// They are read from this tape.
+    Tape(Tape),
+}
+
+/// The result of a run.
+#[derive(Clone, Debug)]
+pub struct Run {
+    /// The first violated property.
+    pub violation: Option<Violation>,
+    /// Covers the time of every poll, every byte between peers and every disk operation.
+    pub hash: u64,
+    /// The virtual time that it took.
+    pub micros: Micros,
+    /// How often tasks were polled.
+    pub polls: u64,
+    /// How often each coverage mark was reached.
+    pub marks: BTreeMap<&'static str, u64>,
+    /// Its decisions.
+    pub tape: Tape,
+}
+
+/// Simulates one cluster on this thread.
+#[must_use]
+pub fn run(source: &Source) -> Run {
+    let mut choices = match source {
+        Source::Seed(seed) => Choices::new(*seed),
+        Source::Tape(tape) => Choices::replay(tape.index()),
+    };
+    choices.record();
+    let world = World::run(choices, script);
+    let decisions = world.choices.borrow_mut().take_tape();
+    Run {
+        violation: world.violation.take(),
+        hash: world.executor.hash(),
+        micros: world.now(),
+        polls: world.executor.polls(),
+        marks: world.marks.take(),
+        tape: Tape { decisions, ..Tape::calm(Profile::Default) },
+    }
+}
+
+async fn script(world: Rc<World>) {
+    let world = &world;
+    let shared = || Rc::clone(world);
+    world.spawn(nemesis::run(shared()));
+    world.spawn(broker::audit(shared()));
+    let watchers = async {
+        let both = async { tokio::join!(watcher::run(shared(), 8), watcher::run(shared(), 9)) };
+        tokio::select! {
+            biased;
+            () = sleep(world.setup.duration) => {}
+            _ = both => sleep(world.setup.duration.saturating_sub(world.now())).await,
+        }
+    };
+    let ((), (), (), backup) = tokio::join!(
+        clients::run(shared()),
+        watchers,
+        operator::run(shared(), 10),
+        export::run(shared(), 11)
+    );
+    tracing::info!("the workload has ended");
+    finish::run(world).await;
+    disaster::run(world, backup).await;
+}
+
+/// The virtual time and the node whose task is running, for log lines.
+#[must_use]
+pub fn log_prefix() -> String {
+    let Some(world) = try_world() else { return String::new() };
+    let name = world.current_machine().map_or("--", |machine| &machine.name);
+    format!("{:3}.{:06} {name}", world.now() / SECOND, world.now() % SECOND)
+}

@@ -1,0 +1,49 @@
+//! The parameters of a run, which vary by seed.
+
+use crate::world::SECOND;
+use holdfast_consensus::Micros;
+use holdfast_sim::choices::{Actor, Choices, Stream};
+
+pub(crate) struct Setup {
+    /// Determines latencies, the order of tasks and the nodes' random numbers.
+    pub(crate) seed: u64,
+    /// The initial members.
+    pub(crate) nodes: usize,
+    /// Includes spare machines.
+    pub(crate) machines: usize,
+    /// How long the faults and the workload last.
+    pub(crate) duration: Micros,
+    pub(crate) network_latency: Micros,
+    pub(crate) disk_latency: Micros,
+    pub(crate) snapshot_entries: u64,
+    pub(crate) kept_entries: u64,
+    /// A cluster with a peer token rejects anonymous callers from its start.
+    pub(crate) has_peer_token: bool,
+    /// The permanent extra latency of the last machine. Only tapes set it.
+    pub(crate) distance: Micros,
+}
+
+impl Setup {
+    pub(crate) fn draw(choices: &mut Choices) -> Self {
+        choices.enter_at(Stream::Setup, Actor::World, 0);
+        let nodes = choices.choose("nodes", (1, 5), &[3, 3, 3, 3, 3, 3, 1, 2, 4, 5]) as usize;
+        let setup = Self {
+            seed: choices.bits("seed"),
+            nodes,
+            machines: nodes.max(3) + 1,
+            duration: SECOND * choices.choose("seconds", (1, 600), &[6, 9, 12, 18]),
+            network_latency: choices.choose(
+                "network-micros",
+                (2, 50_000),
+                &[200, 1_000, 5_000, 15_000],
+            ),
+            disk_latency: choices.choose("disk-micros", (8, 50_000), &[400, 2_000, 8_000]),
+            snapshot_entries: choices.choose("snapshot-entries", (5, 8192), &[8192, 30, 100]),
+            kept_entries: choices.choose("kept-entries", (1, 8192), &[8192, 5, 40]),
+            has_peer_token: choices.chance("peer-token", 300),
+            distance: choices.choose("distance-micros", (0, SECOND), &[0]),
+        };
+        choices.leave();
+        setup
+    }
+}

@@ -1,0 +1,87 @@
+//! Draws the operations of a client, or the faults of the nemesis, one per slot of time.
+//!
+//! An empty slot is the default, and the slots have fixed times. Removing an operation from a tape therefore leaves the
+//! others where they were.
+
+use crate::world::{World, sleep};
+use holdfast_consensus::Micros;
+use holdfast_sim::choices::{Actor, Stream};
+use std::rc::Rc;
+
+/// What happens in one slot. Each kind interprets the numbers in its own way.
+#[derive(Copy, Clone, Debug)]
+pub(crate) struct Slot {
+    pub(crate) number: u64,
+    pub(crate) kind: &'static str,
+    pub(crate) machine: usize,
+    pub(crate) caller: usize,
+    pub(crate) target: usize,
+    pub(crate) variant: usize,
+}
+
+/// Picks an item by a number of a [`Slot`].
+pub(crate) fn pick<T: Clone>(items: &[T], number: usize) -> T {
+    items[number % items.len()].clone()
+}
+
+pub(crate) struct Slots {
+    world: Rc<World>,
+    place: (Stream, Actor),
+    period: Micros,
+    kinds: Vec<(&'static str, u64)>,
+    next: u64,
+}
+
+impl Slots {
+    /// `kinds` have weights. Each run leaves out some of them and stresses others, so that rare mixes occur.
+    pub(crate) fn new(
+        world: &Rc<World>,
+        place: (Stream, Actor),
+        period: Micros,
+        kinds: &[(&'static str, u64)],
+    ) -> Self {
+        let mut choices = world.choices.borrow_mut();
+        choices.enter_at(place.0, place.1, 0);
+        let mut vary = |(kind, weight): &(&'static str, u64)| {
+            (*kind, weight * choices.choose(*kind, (0, 4), &[1, 1, 1, 0, 4]))
+        };
+        let mut kinds: Vec<_> = kinds.iter().map(&mut vary).collect();
+        let idle = kinds.iter().map(|(_, weight)| weight).sum::<u64>()
+            * choices.choose("idle", (0, 50), &[1, 1, 0, 3]);
+        choices.leave();
+        kinds.insert(0, ("none", idle + 1));
+        Self { world: Rc::clone(world), place, period, kinds, next: 1 }
+    }
+
+    /// Waits for the next operation, and skips the slots that have passed. Returns `None` when the workload ends.
+    pub(crate) async fn next(&mut self) -> Option<Slot> {
+        loop {
+            let (now, number) =
+                (self.world.now(), self.next.max(self.world.now().div_ceil(self.period)));
+            if number * self.period >= self.world.setup.duration {
+                return None;
+            }
+            self.next = number + 1;
+            if let Some(slot) = self.draw(number) {
+                sleep(number * self.period - now).await;
+                return Some(slot);
+            }
+        }
+    }
+
+    fn draw(&self, number: u64) -> Option<Slot> {
+        let mut choices = self.world.choices.borrow_mut();
+        choices.enter_at(self.place.0, self.place.1, number);
+        let kind = choices.among("kind", &self.kinds);
+        let slot = (kind > 0).then(|| Slot {
+            number,
+            kind: self.kinds[kind].0,
+            machine: choices.pick("node", 60),
+            caller: choices.pick("caller", 60),
+            target: choices.pick("target", 60),
+            variant: choices.pick("variant", 840),
+        });
+        choices.leave();
+        slot
+    }
+}

@@ -1,0 +1,124 @@
+//! What the code under test sees of the world.
+
+use super::machine::{DATA_DIR, Machine};
+use super::{network, sleep, world};
+use crate::{check, clients, nemesis};
+use holdfast_consensus::event::Event;
+use holdfast_consensus::{Entry, Micros};
+use holdfast_env::{Connection, Pending, Request, Simulation};
+use holdfast_log::MemDisk;
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::pin::Pin;
+use std::task::{Context, Waker};
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+pub(super) struct Environment;
+
+/// Runs `work` on the machine whose task is running.
+fn on_machine<T>(work: impl FnOnce(&Machine, Micros) -> T) -> T {
+    let world = world();
+    work(world.current_machine().expect("only nodes have an environment"), world.now())
+}
+
+/// Runs `task` in the current process. It makes progress even while nobody polls the result, as the kernel would.
+fn in_background<T: Send + 'static>(
+    task: impl Future<Output = io::Result<T>> + 'static,
+) -> Pending<io::Result<T>> {
+    let (mut sender, result) = oneshot::channel();
+    Environment.spawn(Box::pin(async move {
+        tokio::select! {
+            biased;
+            () = sender.closed() => {}
+            outcome = task => drop(sender.send(outcome)),
+        }
+    }));
+    Box::pin(async { result.await.map_err(io::Error::other)? })
+}
+
+impl Simulation for Environment {
+    fn now(&self) -> Micros {
+        let world = world();
+        world.current_machine().map_or(world.now() + 1, |machine| machine.clock(world.now()))
+    }
+
+    fn wall(&self) -> Micros {
+        on_machine(Machine::wall)
+    }
+
+    fn fill_random(&self, into: &mut [u8]) {
+        for chunk in into.chunks_mut(8) {
+            let bits = on_machine(|machine, _| machine.random());
+            chunk.copy_from_slice(&bits.to_le_bytes()[..chunk.len()]);
+        }
+    }
+
+    fn spawn(&self, task: Pin<Box<dyn Future<Output = ()>>>) {
+        let world = world();
+        world.executor.spawn(world.executor.current(), task);
+    }
+
+    fn sleep(&self, duration: Duration) -> Pending<()> {
+        let duration = u64::try_from(duration.as_nanos().div_ceil(1000)).unwrap_or(u64::MAX);
+        Box::pin(sleep(
+            world().current_machine().map_or(duration, |machine| machine.true_duration(duration)),
+        ))
+    }
+
+    /// The blocked job stays on the stack while other tasks run. If one of those blocks too, the outer one waits for it.
+    fn block_on(&self, mut future: Pin<&mut dyn Future<Output = ()>>) {
+        let world = world();
+        let process = world.executor.current();
+        world.mark("blocking-call");
+        loop {
+            if world.is_over.get() || world.executor.is_dead(process) {
+                std::panic::resume_unwind(Box::new("the process was killed"));
+            }
+            let mut cx = Context::from_waker(Waker::noop());
+            if world.executor.is_running(process) && future.as_mut().poll(&mut cx).is_ready() {
+                return;
+            }
+            world.step();
+        }
+    }
+
+    fn latency(&self, job: &'static str) -> (Duration, Duration) {
+        nemesis::on_job(&world(), job);
+        let (before, after) = on_machine(|machine, now| machine.latency(job, now));
+        (Duration::from_micros(before), Duration::from_micros(after))
+    }
+
+    fn disk(&self, dir: &Path) -> (MemDisk, String) {
+        assert!(dir.starts_with(DATA_DIR), "{} is outside the data directory", dir.display());
+        (
+            on_machine(|machine, _| machine.disk()),
+            dir.to_string_lossy().trim_end_matches('/').to_owned(),
+        )
+    }
+
+    fn connect(&self, address: SocketAddr) -> Pending<io::Result<Connection>> {
+        in_background(network::connect(world(), on_machine(|machine, _| machine.number), address))
+    }
+
+    fn listen(&self) -> Box<dyn Fn() -> Pending<(Connection, SocketAddr)> + Send + Sync> {
+        network::listen(&world(), on_machine(|machine, _| machine.number))
+    }
+
+    fn request(&self, request: Request) -> Pending<io::Result<(u16, Vec<u8>)>> {
+        in_background(clients::members::serve(
+            world(),
+            on_machine(|machine, _| machine.number),
+            request,
+        ))
+    }
+
+    fn observe(&self, group: u64, event: &Event) {
+        nemesis::on_event(&world(), group, event);
+    }
+
+    fn committed(&self, group: u64, entries: &[Entry]) {
+        check::ledger::record(&world(), group, entries);
+    }
+}

@@ -1,0 +1,137 @@
+//! A machine: its disk, its clocks and the node that runs on it.
+
+use super::{ProcessId, SECOND};
+use crate::setup::Setup;
+use holdfast_consensus::Micros;
+use holdfast_consensus::rng::SplitMix64;
+use holdfast_fsm::records::Owner;
+use holdfast_log::MemDisk;
+use holdfast_node::node::Node;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+/// The data directory of every node, on its machine's disk.
+pub(crate) const DATA_DIR: &str = "holdfast";
+/// The true wall clock at the start of a run.
+pub(crate) const WALL_ORIGIN: Micros = 1_800_000_000 * SECOND;
+/// No wall clock differs from the true one by more.
+pub(crate) const SKEW_MAX: Micros = SECOND;
+/// No clock's rate differs from the true one by more, in parts per million.
+pub(crate) const DRIFT_MAX: u64 = 2_000;
+const MILLION: u64 = 1_000_000;
+
+pub(crate) struct Machine {
+    pub(crate) number: usize,
+    pub(crate) name: String,
+    pub(super) disk: RefCell<MemDisk>,
+    pub(super) process: Cell<Option<ProcessId>>,
+    pub(super) node: RefCell<Option<Arc<Node>>>,
+    /// The supervisor keeps a node running here.
+    pub(crate) is_enabled: Cell<bool>,
+    /// An empty node takes part in bootstrapping.
+    pub(crate) bootstraps: Cell<bool>,
+    /// The node has a reason to be fenced or to refuse to run.
+    pub(crate) may_fail: Cell<bool>,
+    /// Why the node last stopped itself.
+    pub(crate) failure: RefCell<Option<String>>,
+    /// The supervisor does not start the node before this time.
+    pub(crate) down_until: Cell<Micros>,
+    pub(super) has_power: Cell<bool>,
+    /// The node's name and volume, once it has opened its partitions.
+    pub(crate) owner: RefCell<Option<Owner>>,
+    /// Jobs of these kinds do not start before these times.
+    pub(crate) stalls: RefCell<BTreeMap<&'static str, Micros>>,
+    pub(super) booted_at: Cell<Micros>,
+    /// Microseconds of its clock in a true second.
+    rate: u64,
+    wall_origin: Micros,
+    disk_latency: Micros,
+    entropy: RefCell<SplitMix64>,
+    jitter: RefCell<SplitMix64>,
+}
+
+impl Machine {
+    pub(super) fn new(number: usize, setup: &Setup) -> Self {
+        let mut rng = SplitMix64::new(setup.seed ^ ((number as u64 + 1) << 40));
+        Self {
+            number,
+            name: format!("n{}", number + 1),
+            disk: RefCell::default(),
+            process: Cell::new(None),
+            node: RefCell::default(),
+            is_enabled: Cell::new(number < setup.nodes),
+            bootstraps: Cell::new(number < setup.nodes),
+            may_fail: Cell::new(false),
+            failure: RefCell::default(),
+            down_until: Cell::new(rng.between(0, SECOND / 4)),
+            has_power: Cell::new(true),
+            owner: RefCell::default(),
+            stalls: RefCell::default(),
+            booted_at: Cell::new(0),
+            rate: MILLION - DRIFT_MAX + rng.between(0, 2 * DRIFT_MAX),
+            wall_origin: WALL_ORIGIN - SKEW_MAX + rng.between(0, 2 * SKEW_MAX),
+            disk_latency: setup.disk_latency,
+            entropy: RefCell::new(SplitMix64::new(rng.next_u64())),
+            jitter: RefCell::new(rng),
+        }
+    }
+
+    pub(crate) fn disk(&self) -> MemDisk {
+        self.disk.borrow().clone()
+    }
+
+    pub(crate) fn process(&self) -> Option<ProcessId> {
+        self.process.get()
+    }
+
+    pub(crate) fn node(&self) -> Option<Arc<Node>> {
+        self.node.borrow().clone()
+    }
+
+    /// True if its node believes that it leads the metadata group.
+    pub(crate) fn leads(&self) -> bool {
+        self.node().is_some_and(|node| node.published().leads_since.is_some())
+    }
+
+    pub(crate) fn address(&self, port: u16) -> SocketAddr {
+        let host = u8::try_from(self.number + 1).expect("a run has few machines");
+        (Ipv4Addr::new(10, 0, 0, host), port).into()
+    }
+
+    /// The base URL of its client API.
+    pub(crate) fn endpoint(&self) -> String {
+        format!("http://{}", self.address(7600))
+    }
+
+    /// Its monotonic clock, which restarts when the machine boots.
+    pub(super) fn clock(&self, now: Micros) -> Micros {
+        10 * SECOND + (now - self.booted_at.get()) * self.rate / MILLION
+    }
+
+    pub(super) fn wall(&self, now: Micros) -> Micros {
+        self.wall_origin + now
+    }
+
+    /// The true time after which its clock has advanced by at least this much.
+    pub(super) fn true_duration(&self, duration: Micros) -> Micros {
+        duration.saturating_mul(MILLION).div_ceil(self.rate).saturating_add(1)
+    }
+
+    pub(crate) fn random(&self) -> u64 {
+        self.entropy.borrow_mut().next_u64()
+    }
+
+    /// The delays before a job runs and before its result arrives. One in fifty is much longer than usual.
+    pub(super) fn latency(&self, job: &'static str, now: Micros) -> (Micros, Micros) {
+        let mut rng = self.jitter.borrow_mut();
+        let usual = if job == "blocking" { self.disk_latency / 8 } else { self.disk_latency };
+        let mut delay = || {
+            let most = if rng.chance(20) { 20 * usual } else { usual };
+            rng.between(0, most + 1)
+        };
+        let stall = self.stalls.borrow().get(job).map_or(0, |until| until.saturating_sub(now));
+        (stall + delay(), delay() / 4)
+    }
+}

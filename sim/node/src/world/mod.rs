@@ -1,0 +1,155 @@
+//! The simulated world of one run. It lives in a thread-local, because the code under test calls into it.
+
+mod environment;
+mod executor;
+pub(crate) mod machine;
+pub(crate) mod network;
+mod panics;
+pub(crate) mod process;
+
+pub(crate) use executor::{ProcessId, sleep};
+
+use crate::check::ledger::Ledger;
+use crate::check::writes::Writes;
+use crate::nemesis::Triggers;
+use crate::setup::Setup;
+use executor::Executor;
+use holdfast_consensus::Micros;
+use holdfast_sim::check::Violation;
+use holdfast_sim::choices::Choices;
+use machine::Machine;
+use network::Network;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+pub(crate) const MILLISECOND: Micros = 1_000;
+pub(crate) const SECOND: Micros = 1_000_000;
+
+thread_local! {
+    static WORLD: RefCell<Option<Rc<World>>> = const { RefCell::new(None) };
+}
+
+/// The world of the run on this thread.
+pub(crate) fn world() -> Rc<World> {
+    try_world().expect("simulated code runs only while its world exists")
+}
+
+pub(crate) fn try_world() -> Option<Rc<World>> {
+    WORLD.with_borrow(Clone::clone)
+}
+
+/// Invariant: no borrow of a field lasts across an `await`, or while code under test runs or is dropped.
+pub(crate) struct World {
+    pub(crate) setup: Setup,
+    pub(crate) choices: RefCell<Choices>,
+    pub(crate) executor: Executor,
+    pub(crate) machines: Vec<Machine>,
+    pub(crate) network: RefCell<Network>,
+    pub(crate) ledger: RefCell<Ledger>,
+    pub(crate) writes: RefCell<Writes>,
+    pub(crate) triggers: RefCell<Triggers>,
+    /// Every token that was ever issued, including revoked ones.
+    pub(crate) tokens: RefCell<Vec<String>>,
+    /// The acknowledged records of each partition, by the topic's incarnation and the partition's number.
+    pub(crate) records: RefCell<BTreeMap<(u64, u32), u64>>,
+    pub(crate) marks: RefCell<BTreeMap<&'static str, u64>>,
+    pub(crate) violation: RefCell<Option<Violation>>,
+    is_over: Cell<bool>,
+}
+
+impl World {
+    /// Runs `main` in a new world, until it completes or a property is violated.
+    pub(crate) fn run(
+        mut choices: Choices,
+        main: impl AsyncFnOnce(Rc<Self>) + 'static,
+    ) -> Rc<Self> {
+        let setup = Setup::draw(&mut choices);
+        let world = Rc::new(Self {
+            executor: Executor::new(setup.seed),
+            machines: (0..setup.machines).map(|number| Machine::new(number, &setup)).collect(),
+            network: RefCell::new(Network::new(&setup)),
+            setup,
+            choices: RefCell::new(choices),
+            ledger: RefCell::default(),
+            writes: RefCell::default(),
+            triggers: RefCell::default(),
+            tokens: RefCell::default(),
+            records: RefCell::default(),
+            marks: RefCell::default(),
+            violation: RefCell::default(),
+            is_over: Cell::new(false),
+        });
+        panics::install_hook();
+        WORLD.set(Some(Rc::clone(&world)));
+        holdfast_env::simulate(Some(&environment::Environment));
+        let inside = Rc::clone(&world);
+        world.spawn(async move {
+            main(Rc::clone(&inside)).await;
+            inside.is_over.set(true);
+        });
+        world.spawn(network::keep_alive(Rc::clone(&world)));
+        world.spawn(process::supervise(Rc::clone(&world)));
+        while !world.is_over.get() {
+            world.step();
+        }
+        world.machines.iter().for_each(|machine| world.kill(machine));
+        world.executor.kill(ProcessId::OUTSIDE);
+        holdfast_env::simulate(None);
+        WORLD.set(None);
+        world
+    }
+
+    /// The true time since the start of the run.
+    pub(crate) fn now(&self) -> Micros {
+        self.executor.now()
+    }
+
+    /// True until the faults and the workload end.
+    pub(crate) fn is_turbulent(&self) -> bool {
+        self.now() < self.setup.duration
+    }
+
+    /// Starts a task that belongs to no node.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + 'static) {
+        self.executor.spawn(ProcessId::OUTSIDE, Box::pin(task));
+    }
+
+    /// The machine whose task is running.
+    pub(crate) fn current_machine(&self) -> Option<&Machine> {
+        self.executor.current_machine().map(|number| &self.machines[number])
+    }
+
+    /// Ends the run. Only the first violation counts.
+    pub(crate) fn fail(&self, property: &'static str, evidence: impl Into<String>) {
+        if !self.is_over.replace(true) {
+            let violation = Violation::new(property, evidence);
+            tracing::error!("VIOLATED {property}: {}", violation.evidence);
+            self.violation.replace(Some(violation));
+        }
+    }
+
+    /// Ends the run if the check has failed.
+    pub(crate) fn check(&self, property: &'static str, verdict: Result<(), String>) {
+        if let Err(evidence) = verdict {
+            self.fail(property, evidence);
+        }
+    }
+
+    /// Counts a coverage mark.
+    pub(crate) fn mark(&self, name: &'static str) {
+        assert!(crate::MARKS.contains(&name), "{name} is not a listed mark");
+        *self.marks.borrow_mut().entry(name).or_default() += 1;
+    }
+
+    fn step(&self) {
+        match self.executor.step() {
+            Ok(Some(number)) if self.machines[number].disk().is_blown() => {
+                self.mark("power-loss-inside-a-job");
+                self.cut_power(&self.machines[number]);
+            }
+            Ok(_) => {}
+            Err(why) => self.fail("livelock", why),
+        }
+    }
+}

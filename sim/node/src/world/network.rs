@@ -1,0 +1,293 @@
+//! TCP between machines: ordered byte streams that stall while a link is cut, and break if that lasts.
+
+use super::{MILLISECOND, SECOND, World, sleep, try_world, world};
+use crate::setup::Setup;
+use bytes::{Buf, Bytes};
+use holdfast_consensus::Micros;
+use holdfast_consensus::rng::SplitMix64;
+use holdfast_env::{Connection, Pending};
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::{Mutex, mpsc};
+
+/// The transport's `TCP_USER_TIMEOUT`.
+const GIVE_UP_AFTER: Micros = 5 * SECOND;
+
+/// One direction between two machines.
+#[derive(Copy, Clone, Default)]
+struct Link {
+    /// The number of faults that block it.
+    cuts: u32,
+    extra_latency: Micros,
+}
+
+/// The bytes on their way to one end of a connection.
+#[derive(Default)]
+struct Pipe {
+    /// Each with its time of arrival. An empty segment ends the stream.
+    segments: VecDeque<(Micros, Bytes)>,
+    reader: Option<Waker>,
+}
+
+struct Stream {
+    machines: [usize; 2],
+    pipes: [Pipe; 2],
+    /// The halves that still exist.
+    halves: u8,
+    /// An end vanished without closing, because its machine lost power.
+    vanished: [bool; 2],
+    stalled_since: Option<Micros>,
+    is_reset: bool,
+}
+
+impl Stream {
+    fn wake(&mut self) {
+        self.pipes.iter_mut().filter_map(|pipe| pipe.reader.take()).for_each(Waker::wake);
+    }
+
+    fn reset(&mut self) {
+        self.is_reset = true;
+        self.wake();
+    }
+}
+
+pub(crate) struct Network {
+    links: Vec<Vec<Link>>,
+    streams: BTreeMap<u64, Stream>,
+    listeners: BTreeMap<usize, mpsc::UnboundedSender<(Connection, SocketAddr)>>,
+    latency: Micros,
+    rng: SplitMix64,
+}
+
+impl Network {
+    pub(super) fn new(setup: &Setup) -> Self {
+        let mut network = Self {
+            links: vec![vec![Link::default(); setup.machines]; setup.machines],
+            streams: BTreeMap::new(),
+            listeners: BTreeMap::new(),
+            latency: setup.network_latency,
+            rng: SplitMix64::new(!setup.seed),
+        };
+        network.set_extra_latency(setup.machines - 1, setup.distance);
+        network
+    }
+
+    /// Blocks one direction, or withdraws that.
+    pub(crate) fn set_cut(&mut self, (from, to): (usize, usize), is_cut: bool) {
+        let cuts = &mut self.links[from][to].cuts;
+        *cuts = if is_cut { *cuts + 1 } else { *cuts - 1 };
+        self.streams.values_mut().filter(|it| it.machines.contains(&to)).for_each(Stream::wake);
+    }
+
+    /// Delays everything to and from a machine.
+    pub(crate) fn set_extra_latency(&mut self, machine: usize, latency: Micros) {
+        for other in 0..self.links.len() {
+            self.links[machine][other].extra_latency = latency;
+            self.links[other][machine].extra_latency = latency;
+        }
+    }
+
+    /// Breaks every connection of a machine.
+    pub(crate) fn reset(&mut self, machine: usize) {
+        self.streams
+            .values_mut()
+            .filter(|it| it.machines.contains(&machine))
+            .for_each(Stream::reset);
+    }
+
+    /// True if packets pass in both directions.
+    pub(crate) fn is_open(&self, a: usize, b: usize) -> bool {
+        self.links[a][b].cuts == 0 && self.links[b][a].cuts == 0
+    }
+
+    /// The delay of one packet. `None` stands for a client.
+    pub(crate) fn delay(&mut self, link: Option<(usize, usize)>) -> Micros {
+        let extra = link.map_or(0, |(from, to)| self.links[from][to].extra_latency);
+        extra + self.latency / 2 + self.rng.between(0, self.latency)
+    }
+}
+
+/// Does what TCP keepalive does: breaks connections whose other end is gone or has long been unreachable.
+pub(super) async fn keep_alive(world: Rc<World>) {
+    loop {
+        sleep(500 * MILLISECOND).await;
+        let (now, mut network) = (world.now(), world.network.borrow_mut());
+        let open: Vec<_> = network
+            .streams
+            .values()
+            .map(|it| network.is_open(it.machines[0], it.machines[1]))
+            .collect();
+        for (stream, is_open) in network.streams.values_mut().zip(open) {
+            let responds =
+                is_open && stream.machines.iter().all(|it| world.machines[*it].has_power.get());
+            stream.stalled_since = (!responds).then(|| stream.stalled_since.unwrap_or(now));
+            if stream
+                .stalled_since
+                .map_or(stream.vanished.contains(&true), |since| now - since >= GIVE_UP_AFTER)
+            {
+                stream.reset();
+            }
+        }
+    }
+}
+
+pub(super) fn listen(
+    world: &World,
+    machine: usize,
+) -> Box<dyn Fn() -> Pending<(Connection, SocketAddr)> + Send + Sync> {
+    let (sender, backlog) = mpsc::unbounded_channel();
+    let previous = world.network.borrow_mut().listeners.insert(machine, sender);
+    drop(previous);
+    let backlog = Arc::new(Mutex::new(backlog));
+    Box::new(move || {
+        let backlog = Arc::clone(&backlog);
+        Box::pin(async move {
+            backlog.lock().await.recv().await.expect("the network outlives its listeners")
+        })
+    })
+}
+
+/// Waits for one packet to travel, and for its retransmissions while it cannot.
+pub(crate) async fn travel(world: &World, from: usize, to: usize) {
+    loop {
+        let delay = world.network.borrow_mut().delay(Some((from, to)));
+        sleep(delay).await;
+        if world.network.borrow().is_open(from, to) && world.machines[to].has_power.get() {
+            return;
+        }
+        sleep(SECOND).await;
+    }
+}
+
+pub(super) async fn connect(
+    world: Rc<World>,
+    from: usize,
+    address: SocketAddr,
+) -> io::Result<Connection> {
+    let to = world.machines.iter().position(|it| it.address(address.port()) == address);
+    let to = to.ok_or(io::ErrorKind::HostUnreachable)?;
+    travel(&world, from, to).await;
+    travel(&world, to, from).await;
+    let listener = world.network.borrow().listeners.get(&to).filter(|it| !it.is_closed()).cloned();
+    let listener = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
+    let (id, pipes) = (world.executor.new_id(), Default::default());
+    let stream = Stream {
+        machines: [from, to],
+        pipes,
+        halves: 4,
+        vanished: [false; 2],
+        stalled_since: None,
+        is_reset: false,
+    };
+    world.network.borrow_mut().streams.insert(id, stream);
+    let end = |side| -> Connection {
+        let half = |writes| Box::new(Half { id, side, writes });
+        tokio::io::join(half(false), half(true))
+    };
+    listener
+        .send((end(1), world.machines[from].address(50_000)))
+        .map_err(|_| io::ErrorKind::ConnectionReset)?;
+    Ok(end(0))
+}
+
+/// The reading or the writing half of one end of a connection.
+struct Half {
+    id: u64,
+    side: usize,
+    writes: bool,
+}
+
+impl Half {
+    fn send(&self, world: &World, bytes: Bytes) -> io::Result<()> {
+        let mut network = world.network.borrow_mut();
+        let machines = network.streams[&self.id].machines;
+        let due = world.now() + network.delay(Some((machines[self.side], machines[1 - self.side])));
+        let stream = network.streams.get_mut(&self.id).filter(|it| !it.is_reset);
+        let pipe = &mut stream.ok_or(io::ErrorKind::BrokenPipe)?.pipes[1 - self.side];
+        world.executor.trace(holdfast_sim::hash::of_bytes(&bytes));
+        pipe.segments.push_back((due, bytes));
+        if let Some(reader) = pipe.reader.as_ref().filter(|_| pipe.segments.len() == 1) {
+            world.executor.wake_at((due, world.executor.new_id()), reader);
+        }
+        Ok(())
+    }
+}
+
+impl AsyncRead for Half {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let world = world();
+        let Network { links, streams, .. } = &mut *world.network.borrow_mut();
+        let Some(stream) = streams.get_mut(&self.id).filter(|it| !it.is_reset) else {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+        };
+        let is_cut = links[stream.machines[1 - self.side]][stream.machines[self.side]].cuts > 0;
+        let pipe = &mut stream.pipes[self.side];
+        match pipe.segments.front_mut().filter(|_| !is_cut) {
+            Some((due, bytes)) if *due <= world.now() => {
+                let length = bytes.len().min(into.remaining());
+                into.put_slice(&bytes[..length]);
+                bytes.advance(length);
+                if length > 0 && bytes.is_empty() {
+                    pipe.segments.pop_front();
+                }
+                return Poll::Ready(Ok(()));
+            }
+            Some((due, _)) => world.executor.wake_at((*due, world.executor.new_id()), cx.waker()),
+            None => {}
+        }
+        pipe.reader = Some(cx.waker().clone());
+        Poll::Pending
+    }
+}
+
+impl AsyncWrite for Half {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let sent = if bytes.is_empty() {
+            Ok(())
+        } else {
+            self.send(&world(), Bytes::copy_from_slice(bytes))
+        };
+        Poll::Ready(sent.map(|()| bytes.len()))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(self.send(&world(), Bytes::new()))
+    }
+}
+
+impl Drop for Half {
+    fn drop(&mut self) {
+        let Some(world) = try_world() else { return };
+        let machine = world.network.borrow().streams[&self.id].machines[self.side];
+        let has_power = world.machines[machine].has_power.get();
+        if self.writes && has_power {
+            // A connection that was reset needs no end.
+            self.send(&world, Bytes::new()).ok();
+        }
+        let streams = &mut world.network.borrow_mut().streams;
+        let stream = streams.get_mut(&self.id).expect("a stream outlives its halves");
+        stream.vanished[self.side] |= !has_power;
+        stream.halves -= 1;
+        if stream.halves == 0 {
+            streams.remove(&self.id);
+        }
+    }
+}

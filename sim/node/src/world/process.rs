@@ -1,0 +1,149 @@
+//! Starts, stops and crashes nodes.
+
+use super::machine::{DATA_DIR, Machine};
+use super::{MILLISECOND, SECOND, World, sleep};
+use crate::clients::broker;
+use holdfast_host::config::Timing;
+use holdfast_host::internal::Listener;
+use holdfast_host::peer::auth::Token;
+use holdfast_log::MemDisk;
+use holdfast_log::mem_disk::RandomLoss;
+use holdfast_node::config::{ClusterState, Config, LogFormat, MemberEntry};
+use holdfast_node::node::Node;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+const PEER_PORT: u16 = 7700;
+
+/// Starts each enabled node that is not running, as a service manager would.
+pub(super) async fn supervise(world: Rc<World>) {
+    loop {
+        for machine in &world.machines {
+            let is_due = machine.is_enabled.get() && machine.down_until.get() <= world.now();
+            if is_due && machine.process().is_none() {
+                world.start(machine);
+            }
+        }
+        sleep(20 * MILLISECOND).await;
+    }
+}
+
+impl World {
+    fn config(&self, machine: &Machine) -> Config {
+        let (setup, bootstraps) = (&self.setup, machine.bootstraps.get());
+        let entry = |it: &Machine| MemberEntry {
+            name: it.name.clone(),
+            peer: it.address(PEER_PORT).to_string(),
+            http: None,
+        };
+        let listed = if bootstraps { setup.nodes } else { setup.machines };
+        Config {
+            name: machine.name.clone(),
+            data_dir: DATA_DIR.into(),
+            http_addr: machine.address(7600),
+            http_advertise: machine.endpoint(),
+            peer_addr: machine.address(PEER_PORT),
+            members: self.machines[..listed].iter().map(entry).collect(),
+            cluster_state: if bootstraps { ClusterState::New } else { ClusterState::Existing },
+            token: setup
+                .has_peer_token
+                .then(|| Token::parse(&"0123456789abcdef".repeat(2)).expect("it is valid")),
+            timing: Timing::new(None, None, None).expect("the defaults are valid"),
+            snapshot_entries: setup.snapshot_entries,
+            kept_entries: setup.kept_entries,
+            segment_bytes: 64 << 10,
+            scrub_mib_per_s: 4,
+            write_timeout: Duration::from_secs(3),
+            http_connections: 64,
+            log_format: LogFormat::Text,
+            log: String::new(),
+        }
+    }
+
+    /// Starts a process on a machine that has none.
+    fn new_process(&self, machine: &Machine, task: impl Future<Output = ()> + 'static) {
+        if !machine.has_power.replace(true) {
+            machine.booted_at.set(self.now());
+        }
+        let process = self.executor.new_process(machine.number);
+        assert!(machine.process.replace(Some(process)).is_none(), "a machine runs one process");
+        self.executor.spawn(process, Box::pin(task));
+    }
+
+    fn start(self: &Rc<Self>, machine: &Machine) {
+        let (world, number, config) = (Rc::clone(self), machine.number, self.config(machine));
+        self.new_process(machine, async move {
+            let machine = &world.machines[number];
+            tracing::info!("starts");
+            let listener = Listener::Simulated(super::network::listen(&world, number));
+            let end = match Node::builder(config).start_on(listener) {
+                Ok(running) => {
+                    machine.node.replace(Some(Arc::clone(&running.node)));
+                    let broker = broker::run(Rc::clone(&world), number, Arc::clone(&running.node));
+                    world.executor.spawn(world.executor.current(), Box::pin(broker));
+                    running.join().await
+                }
+                Err(error) => Err(error),
+            };
+            // After the fuse has blown, the machine has in fact lost power.
+            if machine.disk().is_blown() {
+                return;
+            }
+            if let Err(error) = end {
+                machine.failure.replace(Some(error.to_string()));
+                if !machine.may_fail.get() {
+                    world.fail("unexpected-stop", format!("{} stopped: {error}", machine.name));
+                }
+            }
+            tracing::info!("exits");
+            machine.down_until.set(machine.down_until.get().max(world.now() + SECOND / 4));
+            world.kill(machine);
+        });
+    }
+
+    /// Runs an offline command on a machine without a node. Returns `None` if the machine loses power meanwhile.
+    pub(crate) async fn run_command<T: 'static>(
+        &self,
+        machine: &Machine,
+        command: impl FnOnce() -> T + 'static,
+    ) -> Option<T> {
+        let (sender, result) = oneshot::channel();
+        self.new_process(machine, async move { drop(sender.send(command())) });
+        let result = result.await.ok().filter(|_| machine.has_power.get());
+        self.kill(machine);
+        result
+    }
+
+    /// Kills the process. What it has written stays in the page cache.
+    pub(crate) fn kill(&self, machine: &Machine) {
+        self.end_process(machine, machine.disk().kill());
+    }
+
+    /// The machine loses power, and with it some of what was not synced. Its peers hear nothing.
+    pub(crate) fn cut_power(&self, machine: &Machine) {
+        tracing::info!("FAULT {} loses power", machine.name);
+        machine.has_power.set(false);
+        machine.down_until.set(machine.down_until.get().max(self.now() + 100 * MILLISECOND));
+        self.end_process(machine, machine.disk().crash(&mut RandomLoss::new(machine.random())));
+    }
+
+    /// Kills the process, and replaces all files of the machine.
+    pub(crate) fn replace_files(&self, machine: &Machine, files: BTreeMap<String, Vec<u8>>) {
+        self.end_process(machine, machine.disk().with_files(files));
+    }
+
+    /// The old disk is dead by now, so destructors can write nothing.
+    fn end_process(&self, machine: &Machine, survivor: MemDisk) {
+        if let Some(process) = machine.process.take() {
+            self.executor.kill(process);
+            self.executor.enter(process, || drop(machine.node.take()));
+        }
+        survivor.set_fuse(None);
+        self.executor.trace(survivor.trace_hash());
+        machine.disk.replace(survivor);
+        machine.stalls.borrow_mut().clear();
+    }
+}

@@ -1,0 +1,64 @@
+//! The node simulator holds its properties, is deterministic, and replays the tapes of past faults.
+#![expect(clippy::disallowed_methods, reason = "the tests read tapes and sources")]
+
+use holdfast_sim::tape::Tape;
+use holdfast_sim_node::{Source, run};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let entries =
+        fs::read_dir(dir).expect("a directory").map(|entry| entry.expect("an entry").path());
+    let mut files: Vec<_> =
+        entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect();
+    files.sort();
+    files
+}
+
+#[test]
+fn a_seed_and_its_tape_give_the_same_run_and_another_seed_does_not() {
+    let first = run(&Source::Seed(1));
+    assert_eq!(first.violation, None);
+    assert!(first.marks.contains_key("key-written"), "{:?}", first.marks);
+    let tape = Tape::parse(&first.tape.render()).expect("a tape");
+    assert_eq!(run(&Source::Tape(tape)).hash, first.hash);
+    let other = run(&Source::Seed(2));
+    assert_eq!(other.violation, None);
+    assert_ne!(other.hash, first.hash);
+}
+
+#[test]
+fn the_tapes_of_past_faults_hold_every_property() {
+    let tapes = files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tapes"));
+    assert!(!tapes.is_empty());
+    for path in tapes {
+        let tape = Tape::parse(&fs::read_to_string(&path).expect("a file")).expect("a tape");
+        assert_eq!(run(&Source::Tape(tape)).violation, None, "{}", path.display());
+    }
+}
+
+/// These would make runs differ without failing them.
+#[test]
+fn simulated_code_reads_no_real_clock_and_makes_no_unseeded_choice() {
+    // The simulator has no TLS, traces or schema checks, and its inboxes never block.
+    const OUTSIDE: [&str; 5] = ["/tls/", "/traces/", "/schema/", "tests.rs", "handle/inbox.rs"];
+    let net = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../net");
+    for path in
+        ["host", "node", "service"].iter().flat_map(|name| files(&net.join(name).join("src")))
+    {
+        let text = fs::read_to_string(&path).expect("a source file");
+        let (code, name) =
+            (text.split("mod tests {").next().unwrap_or_default(), path.to_string_lossy());
+        if OUTSIDE.iter().any(|part| name.contains(part)) {
+            continue;
+        }
+        for call in ["Instant::now", "SystemTime::now", ".elapsed()"] {
+            assert!(!code.contains(call), "{name} calls {call}; use holdfast_env::clock");
+        }
+        let is_biased = |rest: &str| rest.trim_start().starts_with("biased;");
+        assert!(
+            code.split("select! {").skip(1).all(is_biased),
+            "{name} has a select! without `biased;`"
+        );
+    }
+}
