@@ -1,11 +1,13 @@
 //! Campaigns: many independent runs, one per seed.
 
+mod steering;
+
 use crate::check::{Verdict, Violation};
 use crate::choices::{Choices, Stream};
 use crate::faults::Faults;
 use crate::hash::TraceHash;
 use crate::marks;
-use crate::profile::Profile;
+use crate::profile::{Profile, Trigger};
 use crate::scenario;
 use crate::tape::{Play, Tape};
 use crate::trace::{Recording, Trace};
@@ -16,11 +18,15 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::panic::{self, AssertUnwindSafe};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
+use steering::{GENERATION, Steering};
 
 /// Name of the property that a seed always produces the same run.
 pub const DETERMINISM: &str = "determinism";
+
+/// The number of seeds that are handed to the threads together, unless the campaign is steered.
+const BATCH: u64 = 1 << 16;
 
 /// The result of one run.
 #[derive(Clone, Debug)]
@@ -73,6 +79,17 @@ impl Totals {
         let possible = |mark: &&str| !mark.starts_with("unexpected-");
         let all = MARKS.iter().chain(marks::EVENTS).copied().filter(possible);
         all.filter(|mark| !self.marks.contains_key(mark)).collect()
+    }
+
+    /// Returns the coverage points that no seed reached, of those that a campaign of
+    /// [`EVERYTHING`](crate::choices::EVERYTHING) seeds must reach.
+    #[must_use]
+    pub fn missed_by_everything(&self) -> Vec<&'static str> {
+        let aims = Trigger::ALL.iter().map(|trigger| trigger.mark());
+        let mut missed = self.never_hit();
+        missed.retain(|mark| !marks::OUT_OF_REACH.contains(mark));
+        missed.extend(aims.filter(|mark| !self.marks.contains_key(mark)));
+        missed
     }
 }
 
@@ -205,7 +222,7 @@ pub fn run(
     jobs: usize,
     progress: &(dyn Fn(u64, u64) + Sync),
 ) -> Totals {
-    run_by(seeds, jobs, progress, &|seed| run_seed(seed, profile, false))
+    Campaign { jobs, ..Campaign::new(seeds, profile) }.run(progress)
 }
 
 /// Like [`run`], with several Raft groups on the machines of each world.
@@ -216,7 +233,7 @@ pub fn run_groups(
     jobs: usize,
     progress: &(dyn Fn(u64, u64) + Sync),
 ) -> Totals {
-    run_by(seeds, jobs, progress, &|seed| run_seed_groups(seed, profile, groups))
+    Campaign { groups: Some(groups), jobs, ..Campaign::new(seeds, profile) }.run(progress)
 }
 
 /// Runs one seed with several Raft groups. A panic is a violation of the property `panic`.
@@ -230,43 +247,90 @@ pub fn run_seed_groups(seed: u64, profile: Profile, groups: usize) -> Run {
     Run { seed, summary, violation, trace, tape, story }
 }
 
-fn run_by(
-    seeds: Range<u64>,
-    jobs: usize,
-    progress: &(dyn Fn(u64, u64) + Sync),
-    one: &(dyn Fn(u64) -> Run + Sync),
-) -> Totals {
-    let next = AtomicU64::new(seeds.start);
-    let failed = AtomicU64::new(0);
-    let twice = AtomicU64::new(0);
-    let runs = Mutex::new(Vec::new());
-    let work = || {
-        loop {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= seeds.end {
-                return;
+/// A range of seeds and the way to run them.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Campaign {
+    /// The seeds, with their flags.
+    pub seeds: Range<u64>,
+    /// The profile.
+    pub profile: Profile,
+    /// The number of Raft groups on shared machines, or `None` for a single cluster.
+    pub groups: Option<usize>,
+    /// The number of threads. It does not affect the results.
+    pub jobs: usize,
+    /// Steer towards rarely reached coverage points. The seeds must have the flag
+    /// [`EVERYTHING`](crate::choices::EVERYTHING).
+    pub steered: bool,
+    /// End the campaign with its first failing seed.
+    pub fail_fast: bool,
+}
+
+impl Campaign {
+    /// Creates a campaign that runs all of these seeds on one thread.
+    #[must_use]
+    pub const fn new(seeds: Range<u64>, profile: Profile) -> Self {
+        Self { seeds, profile, groups: None, jobs: 1, steered: false, fail_fast: false }
+    }
+
+    /// Runs the campaign. After each seed, `progress` is called from any thread with the numbers of
+    /// finished and failed seeds.
+    pub fn run(&self, progress: &(dyn Fn(u64, u64) + Sync)) -> Totals {
+        let (done, failed) = (AtomicU64::new(0), AtomicU64::new(0));
+        let finished = |run: &Run| {
+            let failure = u64::from(run.violation.is_some());
+            let failed = failed.fetch_add(failure, Ordering::Relaxed) + failure;
+            progress(done.fetch_add(1, Ordering::Relaxed) + 1, failed);
+        };
+        let size = if self.steered { GENERATION } else { BATCH };
+        let (mut runs, mut steering) = (Vec::new(), Steering::default());
+        let mut from = self.seeds.start;
+        while from < self.seeds.end && !(self.fail_fast && failed.load(Ordering::Relaxed) > 0) {
+            let to = from.saturating_add(size).min(self.seeds.end);
+            let seeds: Vec<u64> = (from..to).map(|seed| steering.steer(seed)).collect();
+            let batch = self.run_batch(&seeds, &finished);
+            if self.steered {
+                batch.iter().for_each(|run| steering.learn(run));
             }
-            let mut run = one(seed);
-            if runs_twice(seed) {
-                twice.fetch_add(1, Ordering::Relaxed);
-                again(&mut run, one);
-            }
-            if run.violation.is_some() {
-                failed.fetch_add(1, Ordering::Relaxed);
-            }
-            let mut all = runs.lock().unwrap_or_else(PoisonError::into_inner);
-            all.push(run);
-            progress(all.len() as u64, failed.load(Ordering::Relaxed));
+            runs.extend(batch);
+            from = to;
         }
-    };
-    std::thread::scope(|scope| {
-        for _ in 0..jobs.max(1) {
-            scope.spawn(work);
-        }
-    });
-    let mut runs = runs.into_inner().unwrap_or_else(PoisonError::into_inner);
-    runs.sort_by_key(|run| run.seed);
-    Totals { twice: twice.into_inner(), ..total(runs) }
+        total(runs)
+    }
+
+    /// Runs seeds in parallel, and returns the runs in the order of the seeds.
+    fn run_batch(&self, seeds: &[u64], finished: &(dyn Fn(&Run) + Sync)) -> Vec<Run> {
+        let one = |seed| match self.groups {
+            None => run_seed(seed, self.profile, false),
+            Some(groups) => run_seed_groups(seed, self.profile, groups),
+        };
+        let (next, end) = (AtomicUsize::new(0), AtomicUsize::new(seeds.len()));
+        let runs = Mutex::new(BTreeMap::new());
+        let work = || {
+            loop {
+                let at = next.fetch_add(1, Ordering::Relaxed);
+                if at >= end.load(Ordering::Relaxed) {
+                    return;
+                }
+                let mut run = one(seeds[at]);
+                if runs_twice(run.seed) {
+                    again(&mut run, &one);
+                }
+                if self.fail_fast && run.violation.is_some() {
+                    end.fetch_min(at + 1, Ordering::Relaxed);
+                }
+                finished(&run);
+                runs.lock().unwrap_or_else(PoisonError::into_inner).insert(at, run);
+            }
+        };
+        std::thread::scope(|scope| {
+            for _ in 0..self.jobs.max(1) {
+                scope.spawn(work);
+            }
+        });
+        let runs = runs.into_inner().unwrap_or_else(PoisonError::into_inner);
+        runs.into_values().take(end.into_inner()).collect()
+    }
 }
 
 /// One seed in a hundred runs twice.
@@ -291,6 +355,7 @@ fn total(runs: Vec<Run>) -> Totals {
     for run in runs {
         let (sum, of) = (&mut totals.sum, &run.summary);
         totals.seeds += 1;
+        totals.twice += u64::from(runs_twice(run.seed));
         sum.events += of.events;
         sum.acked += of.acked;
         sum.reads += of.reads;

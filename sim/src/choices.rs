@@ -78,6 +78,8 @@ streams! {
     /// A slot of virtual time in which somebody may want another configuration; at zero, whether the run
     /// has any.
     Change = "change",
+    /// A protocol event at a node that may trigger a fault, counted for each kind of event.
+    Aim = "aim",
 }
 
 impl Stream {
@@ -159,7 +161,8 @@ pub(crate) fn decision_key(place: u64, name: &str, repeat: u32) -> u64 {
 /// Where values come from.
 #[derive(Clone, Debug)]
 enum Source {
-    Seed(u64),
+    /// The keys for the settings of the run and for everything else.
+    Seed { settings: u64, schedule: u64 },
     Tape(Index),
 }
 
@@ -181,12 +184,56 @@ pub const LEASES: u64 = 1 << 62;
 /// Seed flag that issues commands of every type. The other bits select the run as usual.
 pub const COMMANDS: u64 = 1 << 61;
 
+/// Seed flag that lets the seed choose among all features, limits and aimed faults. Such a seed may
+/// also name another seed whose settings it uses; see [`with_settings_of`].
+pub const EVERYTHING: u64 = 1 << 60;
+
+/// Seeds with the flag [`EVERYTHING`] are numbered below this limit.
+pub const EVERYTHING_SEEDS: u64 = (1 << 28) - 1;
+
+/// Where such a seed stores the number of the seed with its settings, plus one.
+const SETTINGS_SHIFT: u32 = 32;
+
+/// Returns the number of an [`EVERYTHING`] seed, without its flags and settings.
+#[must_use]
+pub const fn number_of(seed: u64) -> u64 {
+    seed & ((1 << SETTINGS_SHIFT) - 1)
+}
+
+/// Returns the number of the seed whose settings an [`EVERYTHING`] seed uses.
+#[must_use]
+pub const fn settings_of(seed: u64) -> u64 {
+    match (seed >> SETTINGS_SHIFT) & EVERYTHING_SEEDS {
+        0 => number_of(seed),
+        stored => stored - 1,
+    }
+}
+
+/// Returns an [`EVERYTHING`] seed that uses the settings of the seed with this number: its cluster,
+/// workload, limits and mix of faults.
+#[must_use]
+pub const fn with_settings_of(seed: u64, number: u64) -> u64 {
+    seed & !(EVERYTHING_SEEDS << SETTINGS_SHIFT) | ((number + 1) & EVERYTHING_SEEDS) << SETTINGS_SHIFT
+}
+
+/// True if the decisions at this place are settings of the run.
+fn is_setting(place: &Place) -> bool {
+    match place.stream {
+        Stream::Setup => true,
+        Stream::Change | Stream::Op | Stream::Aim => {
+            place.actor == Actor::World && place.number == 0 && place.detail.is_empty()
+        }
+        _ => false,
+    }
+}
+
 /// The source of every random decision of a run.
 #[derive(Clone, Debug)]
 pub struct Choices {
     plays_changes: bool,
     plays_leases: bool,
     plays_commands: bool,
+    plays_everything: bool,
     source: Source,
     /// Entered places, the innermost at `depth`; what lies behind is kept for its memory.
     scopes: Vec<Scope>,
@@ -208,6 +255,7 @@ impl Choices {
             plays_changes: false,
             plays_leases: false,
             plays_commands: false,
+            plays_everything: false,
             source,
             scopes: vec![base],
             depth: 0,
@@ -221,12 +269,25 @@ impl Choices {
     /// Creates choices from a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        let own = (seed & !CHANGES & !LEASES & !COMMANDS) ^ 0x486f_6c64_6661_7374;
-        let mut choices = Self::from(Source::Seed(SplitMix64::new(own).next_u64()));
-        choices.plays_changes = seed & CHANGES != 0;
-        choices.plays_leases = seed & LEASES != 0;
-        choices.plays_commands = seed & COMMANDS != 0;
+        let key = |seed: u64| SplitMix64::new(seed ^ 0x486f_6c64_6661_7374).next_u64();
+        let everything = seed & EVERYTHING != 0;
+        let schedule = key(seed & !CHANGES & !LEASES & !COMMANDS);
+        let settings = if everything { key(EVERYTHING | settings_of(seed)) } else { schedule };
+        let plays = |flag: u64, per_mille| {
+            seed & flag != 0 || everything && SplitMix64::new(mix(settings, flag)).chance(per_mille)
+        };
+        let mut choices = Self::from(Source::Seed { settings, schedule });
+        choices.plays_changes = plays(CHANGES, 400);
+        choices.plays_leases = plays(LEASES, 400);
+        choices.plays_commands = plays(COMMANDS, 300);
+        choices.plays_everything = everything;
         choices
+    }
+
+    /// Returns true if the seed chooses among all features, limits and aimed faults.
+    #[must_use]
+    pub const fn plays_everything(&self) -> bool {
+        self.plays_everything
     }
 
     /// Returns true if membership changes are forced.
@@ -326,7 +387,7 @@ impl Choices {
     #[must_use]
     pub fn next_number(&self, stream: Stream, actor: Actor, from: u64) -> Option<u64> {
         match &self.source {
-            Source::Seed(_) => Some(from),
+            Source::Seed { .. } => Some(from),
             Source::Tape(tape) => tape.next_number(stream, actor, from),
         }
     }
@@ -360,7 +421,10 @@ impl Choices {
         };
         let key = decision_key(scope.key, name.0, repeat);
         let value = match &self.source {
-            Source::Seed(seed) => from(&mut SplitMix64::new(mix(*seed, key))),
+            Source::Seed { settings, schedule } => {
+                let seed = if is_setting(&scope.place) { settings } else { schedule };
+                from(&mut SplitMix64::new(mix(*seed, key)))
+            }
             Source::Tape(tape) => read(tape.get(key), key),
         };
         if let Some(tape) = &mut self.tape

@@ -22,6 +22,9 @@ pub const EVENTS: &[&str] = &[
     "event-truncated",
 ];
 
+/// The coverage points that no campaign is required to reach.
+pub const OUT_OF_REACH: &[&str] = &[];
+
 /// Returns the coverage point that an event reaches, if any.
 #[must_use]
 pub const fn mark_of(event: &Event) -> Option<&'static str> {

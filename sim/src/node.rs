@@ -415,21 +415,23 @@ pub fn run(
 }
 
 fn replica_config(setup: &Setup, member: MemberId) -> ReplicaConfig {
+    let limits = setup.limits;
     ReplicaConfig {
-        // Small bounds, so that runs meet them.
         core: CoreConfig {
-            cache_bytes: 8 << 10,
-            append_bytes: 16 << 10,
-            window_bytes: 48 << 10,
-            window_messages: 12,
-            uncommitted_bytes: 256 << 10,
+            cache_bytes: limits.cache_bytes,
+            append_bytes: limits.append_bytes,
+            window_bytes: limits.window_bytes,
+            window_messages: limits.window_messages,
+            uncommitted_bytes: limits.uncommitted_bytes,
+            reads: limits.reads,
+            write_stall: limits.write_stall,
             command_bytes: 64 << 10,
             heartbeat: setup.heartbeat,
             election_min: 3 * setup.heartbeat,
             election_max: setup.election_max(),
             ..CoreConfig::new(member)
         },
-        waiting_bytes: 256 << 10,
+        waiting_bytes: limits.waiting_bytes,
         snapshot_entries: setup.snapshot_entries,
         kept_entries: setup.kept_entries,
         checkpoint_bytes: setup.checkpoint_bytes,

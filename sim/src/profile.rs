@@ -3,8 +3,14 @@
 //! This is swarm testing (Groce et al. 2012): each seed has its own cluster, workload, and subset
 //! and intensity of faults, so that one fault does not mask another.
 
+mod aims;
+mod limits;
+
 use crate::choices::{Actor, Choices, Stream};
+pub use aims::{Aims, Trigger};
+pub(crate) use aims::{REACTIONS, Reaction, Shape};
 use holdfast_consensus::Micros;
+pub use limits::Limits;
 
 /// Names of the profiles, for usage texts.
 pub const PROFILES: [&str; 3] = ["default", "calm", "load"];
@@ -276,6 +282,10 @@ pub struct Setup {
     pub boot_fuse: u64,
     /// The final crash of all nodes is a power failure instead of a kill.
     pub last_crash_is_power: bool,
+    /// The faults that protocol events trigger.
+    pub aims: Aims,
+    /// The limits of the replicas.
+    pub limits: Limits,
 }
 
 impl Setup {
@@ -301,7 +311,13 @@ impl Setup {
         let mut setup = Self::base(profile, choices);
         setup.draw_workload(profile, choices);
         match profile {
-            Profile::Default => setup.draw_faults(choices, 550),
+            Profile::Default => {
+                // A sparse mix lets a cluster get far, and makes each of its few faults frequent.
+                let varied = choices.plays_everything();
+                let densities: &[u64] = if varied { &[550, 550, 250, 100] } else { &[550] };
+                let density = choices.choose("density", (0, 1000), densities);
+                setup.draw_faults(choices, density);
+            }
             Profile::Calm => {}
             Profile::Load => {
                 setup.draw_faults(choices, 1000);
@@ -316,6 +332,12 @@ impl Setup {
             setup.draw_changes(choices, each);
         }
         setup.draw_leases(choices);
+        choices.enter_at(Stream::Setup, Actor::World, 2);
+        setup.limits = Limits::draw(choices, setup.value_bytes);
+        choices.leave();
+        choices.enter_at(Stream::Aim, Actor::World, 0);
+        setup.aims = Aims::draw(choices);
+        choices.leave();
         setup
     }
 
@@ -389,6 +411,8 @@ impl Setup {
             faults: Vec::new(),
             boot_fuse: 0,
             last_crash_is_power: false,
+            aims: Aims::default(),
+            limits: Limits::USUAL,
         }
     }
 

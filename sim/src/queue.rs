@@ -50,6 +50,11 @@ impl<E> Queue<E> {
         self.heap.push(Slot { at, order: self.order, event });
     }
 
+    /// The number of events in the queue.
+    pub(crate) fn waiting(&self) -> usize {
+        self.heap.len()
+    }
+
     /// The time of the next event.
     #[must_use]
     pub fn next_at(&self) -> Option<Micros> {

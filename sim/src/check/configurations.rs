@@ -170,9 +170,14 @@ fn apart(old: &Membership, new: &Membership) -> Option<(Vec<MemberId>, Vec<Membe
 /// quorum code under test.
 #[must_use]
 pub fn decides(membership: &Membership, members: &[MemberId]) -> bool {
+    decides_by(membership, |member| members.contains(&member))
+}
+
+/// Like [`decides`], for the members that satisfy a predicate.
+pub(super) fn decides_by(membership: &Membership, counts: impl Fn(MemberId) -> bool) -> bool {
     let halves = [&membership.voters, &membership.outgoing];
     let majority =
-        |half: &Vec<MemberId>| half.iter().filter(|m| members.contains(m)).count() * 2 > half.len();
+        |half: &Vec<MemberId>| half.iter().filter(|m| counts(**m)).count() * 2 > half.len();
     majority(halves[0]) && (halves[1].is_empty() || majority(halves[1]))
 }
 

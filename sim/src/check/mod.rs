@@ -3,6 +3,7 @@
 //! Checkers observe effects, jobs, responses and states. They never influence the run, and each
 //! maintains its own model of the expected behaviour.
 
+pub(crate) mod budget;
 pub mod commit_rule;
 pub mod commit_safety;
 pub mod configurations;
@@ -12,6 +13,8 @@ pub mod durable_promises;
 pub mod election_safety;
 pub mod ground;
 pub mod leader_completeness;
+mod leadership;
+pub(crate) mod leases;
 pub mod linearizable;
 pub mod log_matching;
 pub mod memory;
@@ -19,12 +22,17 @@ pub mod model;
 pub mod placement;
 pub mod progress;
 pub mod promises;
+mod read_quorum;
 pub mod read_your_writes;
 pub mod reads;
 pub mod reference;
+mod responses;
 pub mod results;
 pub mod state_machine;
+pub(crate) mod step;
+pub(crate) mod storage;
 pub mod stuck;
+mod voting;
 pub mod watermarks;
 
 use std::fmt;

@@ -1,13 +1,13 @@
 //! `run`: campaigns.
 
 use super::shrink::{rendered, summary, within_time};
-use super::{FAILED, flag, parse_count, parse_profile, parse_seeds, print, seconds};
+use super::{FAILED, USAGE, flag, parse_count, parse_profile, parse_seeds, print, seconds};
 use clap::Args;
 use holdfast_consensus::marks::MARKS;
-use holdfast_sim::campaign::{self, Source, Totals};
+use holdfast_sim::campaign::{self, Campaign, Source, Totals};
 use holdfast_sim::check::Violation;
-use holdfast_sim::choices::{CHANGES, COMMANDS, LEASES};
-use holdfast_sim::profile::Profile;
+use holdfast_sim::choices::{CHANGES, COMMANDS, EVERYTHING, EVERYTHING_SEEDS, LEASES};
+use holdfast_sim::profile::{Profile, Trigger};
 use holdfast_sim::world::{EFFECTS, GROUPS_MAX, HELD_BACK, UPGRADED};
 use holdfast_sim::{faults, marks};
 use serde_json::{Value, json};
@@ -37,6 +37,14 @@ pub(crate) struct Run {
     /// Printed seeds encode this flag.
     #[arg(long)]
     commands: bool,
+    /// Let each seed choose among membership changes, leases, commands, limits and faults that are
+    /// triggered by protocol events, and steer towards rare coverage points. Printed seeds encode
+    /// this flag.
+    #[arg(long, conflicts_with = "profile")]
+    everything: bool,
+    /// Stop at the first failing seed.
+    #[arg(long)]
+    fail_fast: bool,
     /// Number of Raft groups on the same machines, each with its own clients and checkers. Runs
     /// with several groups have no tape.
     #[arg(long, default_value_t = 1, value_parser = parse_groups)]
@@ -84,23 +92,34 @@ fn parse_groups(text: &str) -> Result<usize, String> {
 
 impl Run {
     fn range(&self) -> Range<u64> {
-        let bits = [(self.changes, CHANGES), (self.leases, LEASES), (self.commands, COMMANDS)];
+        let bits = [(self.changes, CHANGES), (self.leases, LEASES), (self.commands, COMMANDS), (self.everything, EVERYTHING)];
         let bit: u64 = bits.iter().filter(|(is_set, _)| *is_set).map(|(_, bit)| bit).sum();
         self.seeds.start | bit..self.seeds.end | bit
+    }
+
+    fn campaign(&self) -> Campaign {
+        let mut campaign = Campaign::new(self.range(), self.profile);
+        campaign.groups = (self.groups > 1).then_some(self.groups);
+        campaign.jobs = self.jobs;
+        campaign.steered = self.everything;
+        campaign.fail_fast = self.fail_fast;
+        campaign
     }
 
     pub(crate) fn execute(self) -> ExitCode {
         if let Err(code) = super::may_change(self.changes, self.profile, self.groups) {
             return code;
         }
+        if self.everything && self.seeds.end > EVERYTHING_SEEDS {
+            eprintln!(
+                "--everything needs seeds below {EVERYTHING_SEEDS}; to repeat a printed seed, \
+                 remove --everything"
+            );
+            return ExitCode::from(USAGE);
+        }
         let begun = Instant::now();
         let progress = Progress::new(self.seeds.end - self.seeds.start);
-        let show = |done, failed| progress.show(done, failed);
-        let (range, jobs) = (self.range(), self.jobs);
-        let totals = match self.groups {
-            1 => campaign::run(range, self.profile, jobs, &show),
-            groups => campaign::run_groups(range, self.profile, groups, jobs, &show),
-        };
+        let totals = self.campaign().run(&|done, failed| progress.show(done, failed));
         let wall = begun.elapsed().as_secs_f64();
         let failures: Vec<Failure> = totals
             .failed
@@ -110,9 +129,10 @@ impl Run {
                 self.failure(*seed, violation, at < self.shrink && self.groups == 1)
             })
             .collect();
+        let never = if self.everything { totals.missed_by_everything() } else { totals.never_hit() };
         let text = match self.json {
             true => format!("{}\n", as_json(&totals, &failures, wall)),
-            false => as_table(&totals, wall),
+            false => as_table(&totals, &never, wall),
         };
         if let Err(code) = print(&text) {
             return code;
@@ -130,7 +150,6 @@ impl Run {
             }
             eprintln!("  holdfast-sim replay {tape}{flag}");
         }
-        let never = totals.never_hit();
         if self.require_marks && !never.is_empty() {
             eprintln!("coverage points not reached by any seed: {}", never.join(", "));
             return ExitCode::from(FAILED);
@@ -214,9 +233,10 @@ fn as_json(totals: &Totals, failures: &[Failure], wall: f64) -> Value {
             json!({ "seed": seed, "property": v.property, "evidence": v.evidence, "tape": tape })
         })
         .collect();
-    let all = MARKS.iter().chain(marks::EVENTS);
+    let aims = Trigger::ALL.iter().map(|trigger| trigger.mark());
+    let all = MARKS.iter().chain(marks::EVENTS).copied().chain(aims);
     let marks: serde_json::Map<String, Value> =
-        all.map(|m| ((*m).to_owned(), json!(totals.marks.get(m).copied().unwrap_or(0)))).collect();
+        all.map(|m| (m.to_owned(), json!(totals.marks.get(m).copied().unwrap_or(0)))).collect();
     let counts: serde_json::Map<String, Value> =
         faults::ALL.iter().map(|f| (f.name().to_owned(), json!(sum.faults.of(*f)))).collect();
     json!({
@@ -252,7 +272,7 @@ fn as_json(totals: &Totals, failures: &[Failure], wall: f64) -> Value {
     })
 }
 
-fn as_table(totals: &Totals, wall: f64) -> String {
+fn as_table(totals: &Totals, missed: &[&str], wall: f64) -> String {
     let sum = &totals.sum;
     let mut lines = vec![
         format!("seeds            {:>12}   failed {}", totals.seeds, totals.failed.len()),
@@ -285,7 +305,7 @@ fn as_table(totals: &Totals, wall: f64) -> String {
     lines.push(format!(
         "coverage points  {:>12} reached, missed: {}",
         totals.marks.len() - effects(totals).count(),
-        totals.never_hit().join(", ")
+        missed.join(", ")
     ));
     lines.push(format!("hashes           {:>12} distinct", totals.hashes));
     lines.push(format!("trace hash       {:016x}", sum.hash));

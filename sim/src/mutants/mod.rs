@@ -5,7 +5,8 @@
 //! sources. The header names the bug's origin (`source`), its effect (`what`), the checker that
 //! must report it (`property`) and the detection method (`detect`):
 //!
-//! - `run PROFILE SEEDS`: a campaign with up to `SEEDS` seeds per range;
+//! - `run CAMPAIGN SEEDS`: a campaign with up to `SEEDS` seeds per range. It is named by a profile,
+//!   or by one of the names in [`hunter`];
 //! - `explore FLAGS...`: the exhaustive search within these bounds;
 //! - `scenario NAME FLAGS...`: a scenario, with up to the seeds in `--seeds`;
 //! - `test PACKAGE WORDS...`: a package's tests, for a check that is backed by a second one, so
@@ -14,6 +15,7 @@
 //!
 //! A header may list former names (`formerly`), which still select the mutant.
 
+pub mod hunter;
 pub mod patch;
 
 use patch::Patch;
@@ -37,7 +39,7 @@ pub const CALIBRATION: [&str; 8] = [
 pub enum Detect {
     /// A campaign of a profile, with a limit on the number of seeds.
     Run {
-        /// The profile.
+        /// The profile, or the name of another campaign in [`hunter`].
         profile: String,
         /// Seeds in each range.
         seeds: u64,
@@ -95,6 +97,24 @@ impl Mutant {
         })
     }
 
+    /// Parses only the diff of a file, for a search by random seeds alone. The header is optional
+    /// and ignored. Any property counts, and the search ends with its time budget.
+    ///
+    /// # Errors
+    /// A description of the invalid part of the diff.
+    pub fn without_hints(name: &str, text: &str) -> Result<Self, String> {
+        let patch = Patch::read(split(text)?.1)?;
+        let profile = hunter::campaign_for(&patch).to_owned();
+        Ok(Self {
+            name: name.to_owned(),
+            source: String::new(),
+            properties: Vec::new(),
+            detect: Detect::Run { profile, seeds: 1_000_000 },
+            what: String::new(),
+            patch,
+        })
+    }
+
     /// True if it belongs to the calibration set.
     #[must_use]
     pub fn calibrates(&self) -> bool {
@@ -148,6 +168,15 @@ fn fields_of(head: &str) -> Result<BTreeMap<&str, String>, String> {
 }
 
 impl Detect {
+    /// Returns the package whose binary searches for the mutant.
+    #[must_use]
+    pub fn simulator(&self) -> &'static str {
+        match self {
+            Self::Run { profile, .. } if profile == hunter::NODE_SIMULATOR => hunter::NODE_SIMULATOR,
+            _ => hunter::REPLICA_SIMULATOR,
+        }
+    }
+
     fn read(text: &str) -> Result<Self, String> {
         let mut words = text.split_whitespace().map(str::to_owned);
         match words.next().as_deref() {
@@ -196,6 +225,29 @@ mod tests {
         assert_eq!(mutant.what, "forgets its vote each time");
         assert!(mutant.calibrates());
         assert!(!Mutant { name: "vote-cleared".into(), ..mutant }.calibrates());
+    }
+
+    #[test]
+    fn a_header_can_name_the_node_simulator() {
+        let simulator = |text: &str| Mutant::read("x", text).map(|m| m.detect.simulator());
+        assert_eq!(simulator(TEXT), Ok("holdfast-sim"));
+        let named = TEXT.replace("default", "holdfast-sim-node");
+        assert_eq!(simulator(&named), Ok("holdfast-sim-node"));
+    }
+
+    #[test]
+    fn without_hints_the_output_of_git_diff_is_enough() {
+        let file = |path| {
+            format!(
+                "diff --git a/{path} b/{path}\nindex 1..2 100644\n--- a/{path}\n+++ b/{path}\n\
+                 @@ -1,1 +1,1 @@\n-a\n+b\n"
+            )
+        };
+        let mutant = Mutant::without_hints("x", &(file("x") + &file("net/y"))).expect("a diff");
+        assert_eq!(mutant.patch.paths().collect::<Vec<_>>(), ["net/y", "x"]);
+        assert_eq!(mutant.detect.simulator(), "holdfast-sim-node");
+        let hinted = Mutant::without_hints("x", TEXT).expect("a diff");
+        assert_eq!(Ok(hinted), Mutant::without_hints("x", &file("x")));
     }
 
     #[test]

@@ -41,7 +41,7 @@ impl Patch {
         let mut patch = Self::default();
         let mut path: Option<String> = None;
         for line in text.lines() {
-            if line.starts_with("--- ") {
+            if ["--- ", "diff --git ", "index "].iter().any(|start| line.starts_with(start)) {
                 path = None;
             } else if let Some(name) = line.strip_prefix("+++ b/") {
                 path = Some(name.trim_end().to_owned());

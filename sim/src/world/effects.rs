@@ -1,6 +1,7 @@
 //! One step of a replica, and what it wants done.
 
 use super::{Event, World};
+use crate::check::step::{Effect, RaftState};
 use crate::check::{Verdict, Violation, durable_promises};
 use crate::choices::{Actor, Stream};
 use crate::faults::Fault;
@@ -9,15 +10,13 @@ use crate::trace::What;
 use holdfast_consensus::event::{Cut, Event as Seen, RoleKind};
 use holdfast_consensus::invariant::{self, Before};
 use holdfast_consensus::io::Persist;
-use holdfast_consensus::job::{Done, Job, LogJob, LogResult, ReplicaEffect, ReplicaInput};
+use holdfast_consensus::job::{Done, Job, LogJob, LogResult, ReplicaInput};
 use holdfast_consensus::message::Message;
 use holdfast_consensus::traits::LogStore;
 use holdfast_consensus::{Index, LogId, MemberId, Micros};
 
 /// Longest time that a process is busy.
 const BUSY_MAX: Micros = 400;
-
-pub(super) type Effect = ReplicaEffect<TheLog, TheMachine>;
 
 impl World {
     /// Hands an input to a replica: at once, or with all that comes while its process is busy.
@@ -29,6 +28,7 @@ impl World {
             return Ok(());
         }
         let answered = Self::answers(&input);
+        self.audit_input(node, &input);
         self.step_with(node, answered.as_slice(), |replica, shown, out| {
             replica.step(shown, input, out);
         })
@@ -65,6 +65,7 @@ impl World {
     /// Gives a replica inputs as one step.
     fn take(&mut self, node: usize, mut inputs: Vec<ReplicaInput<TheLog, TheMachine>>) -> Verdict {
         let answered: Vec<MemberId> = inputs.iter().filter_map(Self::answers).collect();
+        inputs.iter().for_each(|input| self.audit_input(node, input));
         self.step_with(node, &answered, |replica, shown, out| {
             replica.burst(shown, &mut inputs, out);
         })
@@ -84,6 +85,7 @@ impl World {
         n.configured.is_new = false;
         let Some(process) = n.process_mut() else { return Ok(()) };
         let before = Before::of(process.replica.core());
+        let state = RaftState::of(process.replica.core());
         act(&mut process.replica, shown, &mut out);
         let core = process.replica.core();
         let broken =
@@ -105,6 +107,8 @@ impl World {
         n.marks.on_term(&n.name, term)?;
         n.marks.on_commit(&n.name, LogId { term, index: commit })?;
         self.stepped(node, answered)?;
+        self.audit(node, state, &out)?;
+        self.aim_at_step(node, state, &out);
         self.tells_configuration(node, commit);
         for effect in out.drain(..) {
             if let Effect::Observe(_) = effect {

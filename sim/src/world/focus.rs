@@ -60,7 +60,7 @@ impl World {
     fn lane_fault(&mut self, kind: FaultKind, node: usize) {
         let lane = [Lane::Log, Lane::Apply][self.choices.pick("lane", 2)];
         let span = self.choices.wait("for", 500_000);
-        let (until, life) = (self.now + span, self.nodes[node].life);
+        let until = self.now + span;
         match kind {
             FaultKind::StallLane => {
                 self.faults.count(Fault::LaneStalled);
@@ -74,14 +74,18 @@ impl World {
                 let text = format!("the next job takes {span} us longer");
                 self.note(Some(node), || What::fault("hang", text));
             }
-            _ => {
-                self.faults.count(Fault::LanePaused);
-                self.nodes[node].stuck.insert(lane);
-                self.queue.push(until, Event::Free { node, life, lane });
-                let text = format!("the {lane:?} lane stalls");
-                self.note(Some(node), || lasting("pause-lane", &text, until));
-            }
+            _ => self.pause_lane(node, lane, span),
         }
+    }
+
+    /// One lane of a process finishes no job for a while.
+    pub(super) fn pause_lane(&mut self, node: usize, lane: Lane, span: Micros) {
+        let (until, life) = (self.now + span, self.nodes[node].life);
+        self.faults.count(Fault::LanePaused);
+        self.nodes[node].stuck.insert(lane);
+        self.queue.push(until, Event::Free { node, life, lane });
+        let text = format!("the {lane:?} lane stalls");
+        self.note(Some(node), || lasting("pause-lane", &text, until));
     }
 
     /// The process of a node stands still for a while.

@@ -19,9 +19,9 @@
 
 use super::{Phase, World, no_event};
 use crate::check::{Verdict, Violation};
-use crate::choices::{Actor, Choices, Stream};
+use crate::choices::{Actor, Choices, EVERYTHING, Stream};
 use crate::node::{Clock, Node, State};
-use crate::profile::{FaultKind, Profile, Setup};
+use crate::profile::{Aims, FaultKind, Profile, Setup};
 use crate::trace::Trace;
 use crate::world::Summary;
 use holdfast_consensus::Micros;
@@ -133,9 +133,8 @@ impl Groups {
         let names: Vec<String> = (1..=setup.nodes).map(|n| format!("n{n}")).collect();
         let mut worlds = vec![World::build(choices, names.clone(), setup, Trace::default())];
         for group in 1..groups.min(GROUPS_MAX) {
-            let mut choices = Choices::new(crate::hash::of_bytes(
-                format!("group {group} of seed {seed}").as_bytes(),
-            ));
+            let own = crate::hash::of_bytes(format!("group {group} of seed {seed}").as_bytes());
+            let mut choices = Choices::new(own & !EVERYTHING);
             // What clients do is its own; what machines and links are like is that of group 0.
             let own = Setup::draw(profile, &mut choices);
             let host = worlds[0].setup.clone();
@@ -149,6 +148,8 @@ impl Groups {
                 snapshot_entries: own.snapshot_entries,
                 kept_entries: own.kept_entries,
                 faults: Vec::new(),
+                aims: Aims::default(),
+                limits: own.limits,
                 nemesis: 0,
                 ..host
             };

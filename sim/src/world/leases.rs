@@ -4,12 +4,10 @@
 //! leases allow is not judged: what it reads may be stale, and it is for a scenario to show that.
 
 use super::World;
+use crate::check::leases::PROPERTY;
 use crate::check::{Verdict, Violation};
 use crate::profile::LEASE_DRIFT;
 use holdfast_consensus::LogId;
-
-/// The name of this property.
-const PROPERTY: &str = "leases";
 
 impl World {
     /// Entries up to here are committed.

@@ -4,7 +4,9 @@
 //! and clients are simulated. Virtual time jumps from event to event. Nothing here reads a real
 //! clock or draws randomness outside [`Choices`], so the seed determines the run.
 
+mod aim;
 mod altered;
+mod audit;
 mod broker;
 mod clients;
 pub mod clocks;
@@ -22,6 +24,7 @@ mod members;
 mod mounts;
 mod nemesis;
 mod network;
+mod partitions;
 mod processes;
 mod record;
 pub mod refused_start;
@@ -31,11 +34,13 @@ pub mod script;
 mod scrub;
 mod suite;
 mod trace_events;
+mod triggers;
 mod watch;
 mod wishes;
 mod writeback;
 
 use crate::broker::io::{Note, Task};
+use crate::check::budget::Budget;
 use crate::check::ground::Ground;
 use crate::check::progress::Progress;
 use crate::check::{Verdict, Violation};
@@ -84,6 +89,7 @@ enum Event {
     Wish { slot: u64 },
     Commands { slot: u64 },
     Strike { slot: u64, kind: FaultKind },
+    Aim(aim::Strike),
     Crash { node: usize, life: u64, power: bool },
     Free { node: usize, life: u64, lane: Lane },
     Call { node: usize, life: u64, ticket: Ticket, call: Call, patience: Micros },
@@ -164,7 +170,7 @@ pub struct World {
     now: Micros,
     queue: Queue<Event>,
     /// Room for the effects of a replica; empty between its steps.
-    effects: Vec<effects::Effect>,
+    effects: Vec<crate::check::step::Effect>,
     choices: Choices,
     setup: Setup,
     names: Vec<String>,
@@ -183,6 +189,11 @@ pub struct World {
     commands: commands::Commands,
     writebacks: writeback::Writebacks,
     suite: Suite,
+    /// By node.
+    audits: Vec<audit::Audit>,
+    budget: Budget,
+    /// The node and process generation of each aimed disk error.
+    disk_errors: Vec<(usize, u64)>,
     progress: Progress,
     phase: Phase,
     faults: Faults,
@@ -245,6 +256,9 @@ impl World {
             commands: commands::Commands::default(),
             writebacks: None,
             suite: Suite::default(),
+            audits: std::iter::repeat_with(Default::default).take(setup.nodes).collect(),
+            budget: Budget::default(),
+            disk_errors: Vec::new(),
             progress: Progress::default(),
             phase: Phase::Active,
             faults: Faults::default(),
@@ -309,6 +323,7 @@ impl World {
         self.summary.events += 1;
         self.hash.fold(self.now);
         self.handle(event)?;
+        self.check_budget()?;
         self.failed.take().map_or(Ok(true), Err)
     }
 
@@ -408,6 +423,7 @@ impl World {
                 Ok(())
             }
             Event::Strike { slot, kind } => self.strike(slot, kind),
+            Event::Aim(strike) => self.strike_aimed(strike),
             Event::Wish { slot } => self.wish(slot),
             Event::Commands { slot } => self.give_commands(slot),
             Event::Crash { node, life, power } => {

@@ -8,9 +8,9 @@ use super::{Event, Phase, World};
 use crate::check::Verdict;
 use crate::choices::{Actor, Stream};
 use crate::faults::Fault;
-use crate::profile::{FAULTS, FaultKind};
+use crate::profile::{FAULTS, FaultKind, Trigger};
 use crate::trace::What;
-use holdfast_consensus::job::{Call, ReplicaInput};
+use holdfast_consensus::job::{Call, Lane, ReplicaInput};
 use holdfast_consensus::{Micros, Ticket};
 use holdfast_log::mem_disk::Op;
 use std::io::ErrorKind;
@@ -43,6 +43,9 @@ impl World {
             self.queue.push(at, Event::Strike { slot, kind: FAULTS[kind - 1] });
         }
         self.choices.leave();
+        if let Some(leader) = self.leader() {
+            self.aim(leader, Trigger::Tick, Lane::Log);
+        }
     }
 
     /// The fault of a slot strikes.
@@ -74,15 +77,7 @@ impl World {
                 self.nodes[node].fuse_plan = Some(power);
                 self.note(Some(node), || plan("fuse", "disk operations", left));
             }
-            FaultKind::Blackout => {
-                self.faults.count(Fault::Blackout);
-                self.note(None, || What::fault("blackout", "every node loses power"));
-                for node in 0..self.nodes.len() {
-                    if self.nodes[node].is_running() {
-                        self.crash(node, true);
-                    }
-                }
-            }
+            FaultKind::Blackout => self.blackout(),
             FaultKind::Pause if running => {
                 let span = self.choices.wait(PROCESS, 400_000);
                 self.pause_for(node, span);
@@ -98,6 +93,16 @@ impl World {
             _ => self.disk_fault(kind, node, running),
         }
         Ok(())
+    }
+
+    pub(super) fn blackout(&mut self) {
+        self.faults.count(Fault::Blackout);
+        self.note(None, || What::fault("blackout", "every node loses power"));
+        for node in 0..self.nodes.len() {
+            if self.nodes[node].is_running() {
+                self.crash(node, true);
+            }
+        }
     }
 
     fn disk_fault(&mut self, kind: FaultKind, node: usize, running: bool) {
@@ -175,6 +180,12 @@ impl World {
                 pairs.filter(|(a, b)| side(*a) != side(*b)).flat_map(|(a, b)| both(a, b)).collect()
             }
         };
+        let span = self.choices.wait(Stream::Network, 900_000);
+        self.cut_for(links, span);
+    }
+
+    /// Cuts these directions of links for a while.
+    pub(super) fn cut_for(&mut self, links: Vec<(usize, usize)>, span: Micros) {
         for (from, to) in &links {
             self.network.cut(*from, *to);
         }
@@ -182,7 +193,6 @@ impl World {
         let cut = self.next_cut;
         self.note(None, || What::Cut { links: links.clone() });
         self.cuts.insert(cut, links);
-        let span = self.choices.wait(Stream::Network, 900_000);
         self.queue.push(self.now + span, Event::Uncut { cut });
     }
 

@@ -15,6 +15,7 @@ use crate::check::{Verdict, Violation};
 use crate::choices::{Actor, Choices, Stream};
 use crate::faults::{Fault, Faults};
 use crate::node::{self, Boot, Configured, Process, State};
+use crate::profile::Trigger;
 use crate::shadow::Shadow;
 use crate::trace::What;
 use holdfast_consensus::damage::hole_at;
@@ -208,6 +209,7 @@ impl World {
         let (at, membership) = process.replica.core().membership();
         n.configured = Configured::new(at, process.replica.core().commit(), membership);
         n.state = State::Up(Box::new(process));
+        self.begin_audit(node, &recovered, &applied);
         if self.blown(node)? {
             return Ok(());
         }
@@ -233,6 +235,7 @@ impl World {
         self.dial_all(node);
         self.plan_scrub(node);
         self.open_broker(node)?;
+        self.aim(node, Trigger::Startup, Lane::Log);
         self.step(node, ReplicaInput::Wake)
     }
 
@@ -430,6 +433,7 @@ impl World {
             self.held[node].push(Event::JobEnd { node, life, lane });
             return Ok(());
         }
+        let failures = self.nodes[node].disk.counts().failed;
         let Some(process) = self.nodes[node].process_mut() else { return Ok(()) };
         let Some(job) = process.lanes.remove(&lane) else { return Ok(()) };
         let kind = job.kind();
@@ -444,6 +448,9 @@ impl World {
         }
         self.plan_writebacks(node);
         self.note_job(node, lane, kind, false);
+        let n = &self.nodes[node];
+        let failed = n.disk.counts().failed > failures;
+        self.audits[node].checkers.storage.on_done(&n.name, &done, failed)?;
         self.before_done(node, &done);
         self.step(node, ReplicaInput::Done(done))
     }

@@ -57,14 +57,23 @@ impl World {
         }
         self.queue.push(slot * SLOT, Event::Wish { slot: slot + 1 });
         self.choices.enter_at(Stream::Change, Actor::World, slot);
-        let verdict = self.wish_and_ask().and_then(|()| self.handle_directories());
+        let verdict = self.wish_and_ask(self.setup.wishes).and_then(|()| self.handle_directories());
         self.choices.leave();
         verdict
     }
 
-    fn wish_and_ask(&mut self) -> Verdict {
+    /// Asks the leader for the next step now, in half of the cases towards a new goal.
+    pub(super) fn wish_now(&mut self) -> Verdict {
+        self.choices.enter(Stream::Aim, Actor::World, "change");
+        let verdict = self.wish_and_ask(2 * SLOT);
+        self.choices.leave();
+        verdict
+    }
+
+    /// Asks for the next step. The goal changes once in `mean`, if this is called in every slot.
+    fn wish_and_ask(&mut self, mean: Micros) -> Verdict {
         let all: u64 = WISHES.iter().map(|(_, weight)| weight).sum();
-        let mut kinds = vec![("nothing", self.setup.wishes.saturating_sub(SLOT) * all)];
+        let mut kinds = vec![("nothing", mean.saturating_sub(SLOT) * all)];
         kinds.extend(WISHES.map(|(name, weight)| (name, weight * SLOT)));
         let kind = kinds[self.choices.among("wish", &kinds)].0;
         let Some(leader) = self.asked() else { return Ok(()) };

@@ -14,12 +14,15 @@ pub(super) struct PatchFile {
 }
 
 impl PatchFile {
-    fn read(path: PathBuf) -> Result<Self, String> {
+    fn read(path: PathBuf, hints: bool) -> Result<Self, String> {
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         let text = fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))?;
         let failed = |e: String| format!("{name}: {e}");
-        let formerly = former_names(&text).map_err(failed)?;
-        let mutant = Mutant::read(&name, &text).map_err(failed)?;
+        let (mutant, formerly) = match hints {
+            true => (Mutant::read(&name, &text), former_names(&text)),
+            false => (Mutant::without_hints(&name, &text), Ok(Vec::new())),
+        };
+        let (mutant, formerly) = (mutant.map_err(failed)?, formerly.map_err(failed)?);
         Ok(Self { mutant, path, text, formerly })
     }
 
@@ -30,14 +33,14 @@ impl PatchFile {
     }
 }
 
-/// Every mutant of a folder, by name.
-pub(super) fn load(folder: &Path) -> Result<Vec<PatchFile>, String> {
+/// Every mutant of a folder, by name. Without `hints`, the headers are ignored.
+pub(super) fn load(folder: &Path, hints: bool) -> Result<Vec<PatchFile>, String> {
     let failed = |e: std::io::Error| format!("{}: {e}", folder.display());
     let mut all = Vec::new();
     for entry in fs::read_dir(folder).map_err(failed)? {
         let path = entry.map_err(failed)?.path();
         if path.extension().is_some_and(|ending| ending == "patch") {
-            all.push(PatchFile::read(path)?);
+            all.push(PatchFile::read(path, hints)?);
         }
     }
     all.sort_by(|a, b| a.mutant.name.cmp(&b.mutant.name));
@@ -51,7 +54,7 @@ mod tests {
     #[test]
     fn earlier_names_go_on_working_and_belong_to_one_mutant_each() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("mutants");
-        let all = load(&folder).expect("the mutants of the workspace");
+        let all = load(&folder, true).expect("the mutants of the workspace");
         let named = |beginning: &str| {
             let named = all.iter().filter(|file| file.is_named(beginning));
             named.map(|file| file.mutant.name.as_str()).collect::<Vec<_>>()

@@ -1,44 +1,54 @@
 //! Looking for a planted bug with a simulator that was built from it.
 
-use holdfast_sim::mutants::Detect;
+use super::child::{self, End, Finished, Limit, PATIENCE};
+use holdfast_sim::choices::number_of;
+use holdfast_sim::mutants::{Detect, hunter};
 use serde_json::Value;
-use std::io::Read;
 use std::ops::Range;
 use std::path::Path;
-use std::process::{Command, ExitStatus, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Distance between the ranges of seeds.
-const RANGE: u64 = 1_000_000;
-/// Most seeds that one process is given: it finishes them all before it reports.
+pub(super) const RANGE: u64 = 1_000_000;
+/// Most seeds that one process is given, unless it steers.
 const CHUNK: u64 = 32;
-/// How long one process may take before it counts as hung.
-const PATIENCE: Duration = Duration::from_secs(300);
+
+/// The exit status of a Rust program that panicked.
+const PANICKED: i32 = 101;
+
+/// The resources for one search.
+#[derive(Copy, Clone, Debug)]
+pub(super) struct Effort {
+    pub(super) jobs: usize,
+    /// The processor time after which a campaign gives up.
+    pub(super) budget: Option<Duration>,
+}
 
 /// What saw a bug.
 #[derive(Clone, Debug)]
 pub(super) struct Sighting {
-    /// The checker that fired; `abort` or `hang` if the program did not get to report.
+    /// The checker that fired; `abort`, `hang` or `out-of-memory` if the program did not get to report.
     pub(super) property: String,
     /// Seeds until then; none where no seeds are drawn.
     pub(super) seeds: Option<u64>,
-    /// Seconds until then.
+    /// The failing seed of a campaign, if it was reported.
+    pub(super) seed: Option<u64>,
+    /// Seconds of processor time until then; elapsed seconds for a test.
     pub(super) seconds: f64,
     /// How to see it again: behind `holdfast-sim`, or as it is.
     pub(super) command: String,
 }
 
-/// Looks in the `n`-th range of seeds.
+/// Looks for a mutant. A campaign starts at the seed `first`.
 pub(super) fn hunt(
     program: &Path,
     detect: &Detect,
-    n: u64,
-    jobs: usize,
+    first: u64,
+    effort: Effort,
 ) -> Result<Option<Sighting>, String> {
     match detect {
         Detect::Run { profile, seeds } => {
-            campaign(program, profile, n * RANGE..n * RANGE + seeds, jobs)
+            campaign(program, profile, first..first + seeds, effort)
         }
         Detect::Explore { flags } => {
             let mut words = vec!["explore".to_owned(), "--json".to_owned()];
@@ -73,7 +83,7 @@ pub(super) fn sighting_of(
     let failed: Vec<String> = failed.iter().map(|name| bare(name)).collect();
     let shown = failed.iter().find(|name| expected.contains(name)).or(failed.first())?;
     let command = format!("cargo test -p {}", words.join(" "));
-    Some(Sighting { property: shown.clone(), seeds: None, seconds, command })
+    Some(Sighting { property: shown.clone(), seeds: None, seed: None, seconds, command })
 }
 
 /// The property that a scenario's seed fails: lost records are the ledger's, the rest is named in
@@ -86,48 +96,64 @@ fn verdict_of(failed: &Value) -> String {
     words.and_then(|w| w.split_once(": ")).map_or("unnamed", |(property, _)| property).to_owned()
 }
 
-/// A campaign in growing pieces, until a piece holds a seed that fails.
+/// Runs a campaign until a seed fails. Unless it steers, it runs in growing pieces.
 fn campaign(
     program: &Path,
-    profile: &str,
+    name: &str,
     seeds: Range<u64>,
-    jobs: usize,
+    effort: Effort,
 ) -> Result<Option<Sighting>, String> {
-    let begun = Instant::now();
-    let (mut from, mut size) = (seeds.start, 1);
-    while from < seeds.end {
-        let to = seeds.end.min(from + size);
-        let words: Vec<String> =
-            ["run", "--seeds", &format!("{from}..{to}"), "--profile", profile, "--json", "--jobs"]
-                .into_iter()
-                .map(str::to_owned)
-                .chain([jobs.to_string()])
-                .collect();
-        let sighting = once(program, &words, |object| {
-            let failed =
-                object["failed"].as_array().ok_or("the output has no list of failed seeds")?;
-            let first = failed.iter().min_by_key(|f| f["seed"].as_u64());
-            Ok(first.map(|f| {
-                let property = f["property"].as_str().unwrap_or("unnamed").to_owned();
-                (property, f["seed"].as_u64())
-            }))
-        })?;
-        if let Some(seen) = sighting {
-            let seed = seen.seeds.unwrap_or(from);
-            return Ok(Some(Sighting {
-                seeds: Some(seed - seeds.start + 1),
-                seconds: begun.elapsed().as_secs_f64(),
-                command: format!("replay {seed} --profile {profile}"),
-                ..seen
-            }));
-        }
-        from = to;
-        size = (size * 2).min(CHUNK);
+    let steers = name == hunter::EVERYTHING;
+    let (mut from, mut size) = (seeds.start, if steers { u64::MAX } else { 1 });
+    let mut used = Duration::ZERO;
+    while from < seeds.end && effort.budget.is_none_or(|budget| used < budget) {
+        let to = seeds.end.min(from.saturating_add(size));
+        let (range, jobs) = (format!("{from}..{to}"), effort.jobs.to_string());
+        let words = ["run", "--seeds", &range, "--jobs", &jobs].into_iter();
+        let words: Vec<String> = words.chain(hunter::flags(name)).map(str::to_owned).collect();
+        let chunks = u32::try_from((to - from).div_ceil(CHUNK)).unwrap_or(u32::MAX);
+        let limit = effort.budget.map_or(Limit::Wall(PATIENCE * chunks), |all| Limit::Cpu(all - used));
+        let finished = child::run(program, &words, limit)?;
+        used += finished.time;
+        let output = format!("{}\n{}", finished.stdout, finished.stderr);
+        let (property, seed) = match (crashed(&finished, &words)?, finished.end) {
+            (Some(how), _) => (how, None),
+            (None, End::Exited(status)) if !status.success() => hunter::first_failure(&output)
+                .map_or(("unnamed", None), |(seed, property)| (property, Some(seed))),
+            _ => {
+                (from, size) = (to, size.saturating_mul(2).min(CHUNK));
+                continue;
+            }
+        };
+        let reached = seed.map_or(to - 1, |seed| if steers { number_of(seed) } else { seed });
+        let command = match (seed, name) {
+            (None, _) | (_, hunter::NODE_SIMULATOR) => words.join(" "),
+            (Some(seed), hunter::EVERYTHING) => format!("replay {seed}"),
+            (Some(seed), profile) => format!("replay {seed} --profile {profile}"),
+        };
+        let seeds = (seed.is_some() || !steers).then(|| reached.saturating_sub(seeds.start) + 1);
+        let (property, seconds) = (property.to_owned(), used.as_secs_f64());
+        return Ok(Some(Sighting { property, seeds, seed, seconds, command }));
     }
     Ok(None)
 }
 
-/// What a report shows: the property and, where there is one, the seed.
+/// How a process failed without a report, if it did.
+fn crashed(finished: &Finished, words: &[String]) -> Result<Option<&'static str>, String> {
+    match finished.end {
+        End::Hung => Ok(Some("hang")),
+        End::OutOfMemory => Ok(Some("out-of-memory")),
+        End::OutOfTime => Ok(None),
+        End::Exited(status) => match status.code() {
+            None => Ok(Some("abort")),
+            Some(0 | 1) => Ok(None),
+            Some(PANICKED) => Ok(Some("panic")),
+            Some(_) => Err(format!("{} exited with {status}", words.join(" "))),
+        },
+    }
+}
+
+/// What a report shows: the property and, where there is one, the number of seeds.
 type Shown = Option<(String, Option<u64>)>;
 
 /// Runs the program once; `shows` reads its report.
@@ -136,61 +162,41 @@ fn once(
     words: &[String],
     shows: impl Fn(&Value) -> Result<Shown, &'static str>,
 ) -> Result<Option<Sighting>, String> {
-    let begun = Instant::now();
-    let ended = run(program, words)?;
-    let sighting = |property: String, seeds| Sighting {
-        property,
-        seeds,
-        seconds: begun.elapsed().as_secs_f64(),
-        command: words.join(" "),
-    };
-    let Some((status, stdout)) = ended else { return Ok(Some(sighting("hang".into(), None))) };
-    if status.code().is_none() {
-        return Ok(Some(sighting("abort".into(), None)));
-    }
-    if !matches!(status.code(), Some(0 | 1)) {
-        return Err(format!("{} exited with {status}", words.join(" ")));
-    }
-    let object =
-        serde_json::from_slice(&stdout).map_err(|e| format!("{}: {e}", words.join(" ")))?;
-    let shown = shows(&object).map_err(|e| format!("{}: {e}", words.join(" ")))?;
-    Ok(shown.map(|(property, seeds)| sighting(property, seeds)))
-}
-
-/// Runs the program to its end; nothing if it took too long and was stopped.
-fn run(program: &Path, words: &[String]) -> Result<Option<(ExitStatus, Vec<u8>)>, String> {
-    let failed = |e: std::io::Error| format!("{}: {e}", program.display());
-    let mut child = Command::new(program)
-        .args(words)
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .map_err(failed)?;
-    let mut pipe = child.stdout.take().ok_or("cannot capture the program's output")?;
-    let reader = thread::spawn(move || {
-        let mut bytes = Vec::new();
-        pipe.read_to_end(&mut bytes).map(|_| bytes)
-    });
-    let begun = Instant::now();
-    let status = loop {
-        match child.try_wait().map_err(failed)? {
-            Some(status) => break status,
-            None if begun.elapsed() > PATIENCE => {
-                child.kill().map_err(failed)?;
-                child.wait().map_err(failed)?;
-                return Ok(None);
-            }
-            None => thread::sleep(Duration::from_millis(5)),
+    let command = words.join(" ");
+    let finished = child::run(program, words, Limit::Wall(PATIENCE))?;
+    let shown = match crashed(&finished, words)? {
+        Some(how) => Some((how.to_owned(), None)),
+        None => {
+            let object =
+                serde_json::from_str(&finished.stdout).map_err(|e| format!("{command}: {e}"))?;
+            shows(&object).map_err(|e| format!("{command}: {e}"))?
         }
     };
-    let bytes = reader.join().map_err(|_| "the thread that reads the program's output panicked")?;
-    Ok(Some((status, bytes.map_err(failed)?)))
+    let seconds = finished.time.as_secs_f64();
+    Ok(shown.map(|(property, seeds)| Sighting { property, seeds, seed: None, seconds, command }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The node simulator is only known by its command line, so a script stands in for it.
+    #[test]
+    fn the_node_simulator_runs_in_pieces_until_one_fails() {
+        use std::os::unix::fs::PermissionsExt;
+        let program = std::env::temp_dir().join(format!("sim-node-{}", std::process::id()));
+        let script = "#!/bin/sh\n[ \"$*\" = 'run --seeds 3..7 --jobs 2' ] || exit 0\n\
+            echo 'seed 5 failed: rights: n1 wrote' >&2\nexit 1\n";
+        std::fs::write(&program, script).expect("a file");
+        std::fs::set_permissions(&program, PermissionsExt::from_mode(0o700)).expect("a mode");
+        let effort = Effort { jobs: 2, budget: Some(PATIENCE) };
+        let search = |seeds| campaign(&program, hunter::NODE_SIMULATOR, seeds, effort);
+        let (found, missed) = (search(0..100), search(0..3));
+        std::fs::remove_file(&program).expect("it is there");
+        let found = found.expect("it runs").expect("seed 5 fails");
+        assert_eq!((found.property.as_str(), found.seeds), ("rights", Some(6)));
+        assert!(missed.expect("it runs").is_none());
+    }
 
     #[test]
     fn the_expected_test_is_shown_before_another_that_fails_too() {

@@ -1,6 +1,7 @@
 //! `mutants`: plants each bug in a scratch copy, builds it, and demands that the simulator sees it.
 
 mod check;
+mod child;
 mod files;
 mod hunt;
 mod rebase;
@@ -10,16 +11,17 @@ mod scratch;
 use super::{ENVIRONMENT, FAILED, parse_count, print};
 use clap::Args;
 use files::PatchFile;
-use holdfast_sim::mutants::{Detect, Mutant, median};
-use hunt::{Sighting, hunt, sighting_of};
+use holdfast_sim::mutants::{Detect, Mutant, hunter, median};
+use hunt::{Effort, RANGE, Sighting, hunt, sighting_of};
 use report::Report;
 use scratch::Scratch;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Where the patches are, in the workspace.
 const PATCHES: &str = "sim/mutants";
@@ -48,6 +50,15 @@ pub(crate) struct Mutants {
     /// Number of disjoint seed ranges to search for each mutant. The report shows the medians.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=9))]
     ranges: u64,
+    /// Ignore the headers, and search for every mutant with the same campaign of random seeds.
+    #[arg(long, conflicts_with_all = ["rebase", "ranges"])]
+    seeds_alone: bool,
+    /// Seconds of processor time that --seeds-alone spends on each mutant.
+    #[arg(long, default_value_t = 120, requires = "seeds_alone", value_parser = clap::value_parser!(u64).range(1..))]
+    cpu_seconds: u64,
+    /// Directory of the patches (default: `sim/mutants` in the workspace).
+    #[arg(long, value_name = "DIR", conflicts_with = "rebase")]
+    patches: Option<PathBuf>,
     /// Number of threads per campaign.
     #[arg(long, default_value_t = 1, value_parser = parse_count)]
     jobs: usize,
@@ -72,8 +83,8 @@ enum Fate {
     Broken(String),
 }
 
-/// How many seeds of each range showed a mutant at most, by how it was looked for (a campaign
-/// without its own number of seeds).
+/// The searches that must pass without a mutant: the number of seeds, by the method (a campaign
+/// without its own number of seeds) and the first seed.
 type Used = BTreeMap<(Detect, u64), u64>;
 
 /// One with its fate.
@@ -118,7 +129,11 @@ impl Mutants {
 
     /// The mutants that are asked for, by name.
     fn chosen(&self, root: &Path) -> Result<Vec<PatchFile>, String> {
-        let mut all = files::load(&root.join(PATCHES))?;
+        let folder = self.patches.clone().unwrap_or_else(|| root.join(PATCHES));
+        let mut all = files::load(&folder, !self.seeds_alone)?;
+        if all.is_empty() {
+            return Err(format!("{} has no files named *.patch", folder.display()));
+        }
         for name in &self.names {
             if !all.iter().any(|file| file.is_named(name)) {
                 return Err(format!("no mutant's name starts with {name}"));
@@ -146,7 +161,8 @@ impl Mutants {
         mutants.sort_by_key(|mutant| (depth(mutant), mutant.name.clone()));
         let (mut broken, of) = (0, mutants.len());
         for mutant in mutants {
-            if let Err(e) = scratch.plant(&mutant.patch).and_then(|()| scratch.compile()) {
+            let package = mutant.detect.simulator();
+            if let Err(e) = scratch.plant(&mutant.patch).and_then(|()| scratch.compile(package)) {
                 broken += 1;
                 eprintln!("{}: {e}", mutant.name);
             }
@@ -159,11 +175,16 @@ impl Mutants {
     fn hunt_all(&self, root: &Path, mutants: Vec<Mutant>) -> Result<ExitCode, String> {
         let begun = Instant::now();
         let mut scratch = self.scratch(root)?;
-        eprintln!("building the simulator without a mutant");
-        let program = scratch.build_unmutated()?;
+        let mut programs = BTreeMap::new();
+        for package in mutants.iter().map(|mutant| mutant.detect.simulator()) {
+            if let Entry::Vacant(slot) = programs.entry(package) {
+                eprintln!("building {package} without a mutant");
+                slot.insert(scratch.build_as(package, &format!("unmutated-{package}"))?);
+            }
+        }
         let (mut rows, used) = self.plant_all(&mut scratch, mutants)?;
         scratch.restore()?;
-        let unclean = self.unmutated(&program, &scratch, &used)?;
+        let unclean = self.unmutated(&programs, &scratch, &used)?;
         rows.sort_by(|a, b| a.mutant.name.cmp(&b.mutant.name));
         let report = Report { rows, unclean, wall: begun.elapsed().as_secs_f64() };
         let text = match (self.json, self.markdown) {
@@ -220,14 +241,16 @@ impl Mutants {
     /// in the searches, scenarios and tests: nothing, or the sightings mean nothing.
     fn unmutated(
         &self,
-        program: &Path,
+        programs: &BTreeMap<&str, PathBuf>,
         scratch: &Scratch,
         used: &Used,
     ) -> Result<Vec<Sighting>, String> {
         let jobs = thread::available_parallelism().map_or(1, usize::from).max(self.jobs);
+        let effort = Effort { jobs, budget: self.budget() };
         let mut seen = Vec::new();
-        for ((detect, n), seeds) in used {
-            eprintln!("without a mutant, range {n}: {detect:?}");
+        for ((detect, first), seeds) in used {
+            eprintln!("without a mutant, from seed {first}: {detect:?}");
+            let program = &programs[detect.simulator()];
             seen.extend(match detect {
                 Detect::Test { words } => {
                     let begun = Instant::now();
@@ -236,21 +259,25 @@ impl Mutants {
                 }
                 Detect::Run { profile, .. } => {
                     let whole = Detect::Run { profile: profile.clone(), seeds: *seeds };
-                    hunt(program, &whole, *n, jobs)?
+                    hunt(program, &whole, *first, effort)?
                 }
                 Detect::Explore { .. } | Detect::Scenario { .. } => {
-                    hunt(program, detect, *n, jobs)?
+                    hunt(program, detect, *first, effort)?
                 }
             });
         }
         Ok(seen)
     }
 
+    fn budget(&self) -> Option<Duration> {
+        self.seeds_alone.then(|| Duration::from_secs(self.cpu_seconds))
+    }
+
     /// Only campaigns have ranges: the rest is the same each time.
     fn ranges_of(&self, detect: &Detect) -> std::ops::Range<u64> {
         match detect {
-            Detect::Run { .. } => 0..self.ranges,
-            Detect::Explore { .. } | Detect::Scenario { .. } | Detect::Test { .. } => 0..1,
+            Detect::Run { .. } if !self.seeds_alone => 0..self.ranges,
+            _ => 0..1,
         }
     }
 
@@ -259,20 +286,27 @@ impl Mutants {
         let of = ranges.clone().count();
         let mut seen = Vec::new();
         for n in ranges {
-            let sighting = hunt(program, &mutant.detect, n, self.jobs)?;
+            let effort = Effort { jobs: self.jobs, budget: self.budget() };
+            let sighting = hunt(program, &mutant.detect, n * RANGE, effort)?;
             if let Some(sighting) = &sighting {
-                let plan = match &mutant.detect {
-                    Detect::Run { profile, .. } => {
-                        Detect::Run { profile: profile.clone(), seeds: 0 }
-                    }
-                    other => other.clone(),
-                };
-                let most = used.entry((plan, n)).or_insert(0);
-                *most = (*most).max(sighting.seeds.unwrap_or(1));
+                let (search, seeds) = repetition(&mutant.detect, n * RANGE, sighting);
+                let most = used.entry(search).or_insert(0);
+                *most = seeds.max(*most);
             }
             seen.extend(sighting);
         }
         Ok(judge(mutant, seen, of))
+    }
+}
+
+/// Returns the entry of [`Used`] that repeats a successful search.
+fn repetition(detect: &Detect, first: u64, sighting: &Sighting) -> ((Detect, u64), u64) {
+    let Detect::Run { profile, seeds } = detect else { return ((detect.clone(), first), 1) };
+    let run = |profile: &str| Detect::Run { profile: profile.to_owned(), seeds: 0 };
+    match sighting.seed {
+        // Steering would choose other seeds without the mutant. This one encodes its whole run.
+        Some(seed) if profile == hunter::EVERYTHING => ((run("default"), seed), 1),
+        _ => ((run(profile), first), sighting.seeds.unwrap_or(*seeds)),
     }
 }
 
@@ -312,7 +346,7 @@ fn build(scratch: &mut Scratch, mutant: &Mutant, program: &str) -> Result<Built,
             let seconds = begun.elapsed().as_secs_f64();
             Built::Tested(sighting_of(&failed, &mutant.properties, words, seconds))
         }),
-        _ => scratch.build_as(program).map(Built::Program),
+        detect => scratch.build_as(detect.simulator(), program).map(Built::Program),
     };
     Ok(built.unwrap_or_else(|e| Built::Broken(format!("does not build: {e}"))))
 }
@@ -329,7 +363,7 @@ fn judge(mutant: &Mutant, seen: Vec<Sighting>, of: usize) -> Fate {
     if seen.len() * 2 <= of {
         return Fate::Survived { seen_in: seen.len() };
     }
-    let as_expected = |s: &&Sighting| mutant.properties.contains(&s.property);
+    let as_expected = |s: &&Sighting| mutant.properties.is_empty() || mutant.properties.contains(&s.property);
     let expected = seen.iter().any(|s| as_expected(&s));
     let shown = seen.iter().find(as_expected).or(seen.first()).cloned();
     let Some(mut by) = shown else { return Fate::Survived { seen_in: 0 } };

@@ -1,7 +1,7 @@
 //! The fates of mutants as a table for people, for the book, and as JSON.
 
 use super::{Fate, Row, Sighting};
-use holdfast_sim::mutants::Mutant;
+use holdfast_sim::mutants::{Detect, Mutant, median};
 use serde_json::{Value, json};
 
 /// What a run came to.
@@ -27,6 +27,7 @@ pub(super) fn line(mutant: &Mutant, fate: &Fate) -> String {
                 by.seconds
             )
         }
+        Fate::Survived { .. } if mutant.properties.is_empty() => format!("{name:<36} SURVIVED\n"),
         Fate::Survived { seen_in } => {
             format!(
                 "{name:<36} SURVIVED  expected {} (detected in {seen_in} ranges)\n",
@@ -54,6 +55,15 @@ impl Report {
         self.rows.iter().all(killed) && self.unclean.is_empty()
     }
 
+    /// The processor seconds until detection of each mutant that random seeds killed.
+    fn killed_by_seeds(&self) -> Vec<f64> {
+        let seconds = |row: &Row| match (&row.mutant.detect, &row.fate) {
+            (Detect::Run { .. }, Fate::Killed { by, .. }) => Some(by.seconds),
+            _ => None,
+        };
+        self.rows.iter().filter_map(seconds).collect()
+    }
+
     /// A sentence with the counts, and what failed without a mutant.
     fn summary(&self) -> String {
         let [killed, otherwise, survived, broken] = counts(&self.rows);
@@ -63,6 +73,12 @@ impl Report {
             self.rows.len(),
             self.wall,
         );
+        let times = self.killed_by_seeds();
+        let (count, all) = (times.len(), self.rows.len());
+        text += &format!("killed by random seeds: {count} of {all} ({}%)", 100 * count / all.max(1));
+        text += &median(times).map_or("\n".to_owned(), |seconds| {
+            format!(", after a median of {seconds:.1} s of processor time\n")
+        });
         if self.unclean.is_empty() {
             text += "without a mutant: every property held on the same seeds\n";
         }
@@ -113,6 +129,8 @@ impl Report {
         json!({
             "mutants": self.rows.iter().map(as_object).collect::<Vec<_>>(),
             "killed": killed, "seen_by_another": otherwise, "survived": survived, "broken": broken,
+            "killed_by_seeds": self.killed_by_seeds().len(),
+            "median_cpu_seconds": median(self.killed_by_seeds()),
             "unmutated_failures": unclean, "wall_seconds": self.wall,
         })
     }

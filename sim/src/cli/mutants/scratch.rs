@@ -59,33 +59,22 @@ impl Scratch {
         Ok(())
     }
 
-    /// Builds the simulator without a mutant, and puts the program where no later build does.
-    pub(super) fn build_unmutated(&mut self) -> Result<PathBuf, String> {
-        self.restore()?;
-        self.build_as("unmutated")
-    }
-
-    /// Builds the simulator as it is planted now, and puts the program under this name where no
-    /// later build does.
-    pub(super) fn build_as(&self, name: &str) -> Result<PathBuf, String> {
+    /// Builds a simulator as it is planted now, and puts the program under this name where no later
+    /// build does.
+    pub(super) fn build_as(&self, package: &str, name: &str) -> Result<PathBuf, String> {
+        self.cargo_on("build", package)?;
         let kept = self.build.join(name);
-        fs::copy(self.build()?, &kept).map_err(|e| at_path(&kept, e))?;
+        fs::copy(self.build.join(PROFILE).join(package), &kept).map_err(|e| at_path(&kept, e))?;
         Ok(kept)
     }
 
-    /// Builds the simulator as it is planted now, and returns the program.
-    fn build(&self) -> Result<PathBuf, String> {
-        let words = ["build", "--quiet", "--profile", PROFILE, "-p", "holdfast-sim"];
-        let output = self.cargo(words.map(str::to_owned).to_vec())?;
-        if output.status.success() {
-            return Ok(self.build.join(PROFILE).join("holdfast-sim"));
-        }
-        Err(end_of(&output.stderr))
+    /// Lets the compiler look at a simulator as it is planted now.
+    pub(super) fn compile(&self, package: &str) -> Result<(), String> {
+        self.cargo_on("check", package)
     }
 
-    /// Lets the compiler look at the simulator as it is planted now.
-    pub(super) fn compile(&self) -> Result<(), String> {
-        let words = ["check", "--quiet", "--profile", PROFILE, "-p", "holdfast-sim"];
+    fn cargo_on(&self, verb: &str, package: &str) -> Result<(), String> {
+        let words = [verb, "--quiet", "--profile", PROFILE, "-p", package];
         let output = self.cargo(words.map(str::to_owned).to_vec())?;
         if output.status.success() { Ok(()) } else { Err(end_of(&output.stderr)) }
     }

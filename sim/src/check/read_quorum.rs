@@ -1,0 +1,118 @@
+//! Read confirmation (dissertation 6.4). A replica completes a read or a query only after one of
+//! these, and only at an index that covers everything committed before the request arrived:
+//!
+//! - as the leader, a quorum of voters answered a round that it sent after the request arrived;
+//! - as the leader, it held a lease (reads only);
+//! - the leader answered a request that it forwarded after this one arrived.
+
+use super::Verdict;
+use super::responses::Responses;
+use super::step::{Effect, Input, Step};
+use holdfast_consensus::job::Call;
+use holdfast_consensus::message::{Message, Outcome};
+use holdfast_consensus::{Index, MemberId, Term, Ticket};
+use std::collections::BTreeMap;
+
+const PROPERTY: &str = "read-quorum";
+
+/// A ticket and the peer that chose it, or `None` for a local caller.
+type Request = (Option<MemberId>, Ticket);
+
+#[derive(Debug)]
+struct Pending {
+    /// The latest round and the latest forwarded request when it arrived.
+    round: (Term, u64),
+    forwarded: Ticket,
+    floor: Index,
+    may_use_lease: bool,
+    confirmed: bool,
+    /// The network can duplicate a request, and each copy gets a response.
+    copies: u32,
+}
+
+/// The pending reads of one process.
+#[derive(Debug, Default)]
+pub(super) struct Reads {
+    pending: BTreeMap<Request, Pending>,
+    /// The latest request that was forwarded to a leader. These tickets increase.
+    forwarded: Ticket,
+}
+
+impl Reads {
+    pub(super) fn on_input(&mut self, input: &Input, responses: &Responses, floor: Index) {
+        let (request, may_use_lease) = match input {
+            Input::Call { ticket, call: Call::Barrier, .. } => ((None, *ticket), true),
+            Input::Call { ticket, call: Call::Confirm { .. }, .. } => ((None, *ticket), false),
+            Input::Message { from, message } => match message {
+                Message::ReadIndex { ticket, .. } => ((Some(*from), *ticket), true),
+                Message::Confirm { ticket, .. } => ((Some(*from), *ticket), false),
+                Message::ReadIndexReply { ticket, result: Ok(_) }
+                | Message::ConfirmReply { ticket, result: Ok(_) } => return self.on_reply(*ticket),
+                _ => return,
+            },
+            _ => return,
+        };
+        let (round, forwarded) = (responses.latest_round(), self.forwarded);
+        let new = Pending { round, forwarded, floor, may_use_lease, confirmed: false, copies: 0 };
+        self.pending.entry(request).or_insert(new).copies += 1;
+    }
+
+    fn on_reply(&mut self, ticket: Ticket) {
+        self.pending.values_mut().for_each(|read| read.confirmed |= ticket > read.forwarded);
+    }
+
+    pub(super) fn check(&mut self, step: &Step<'_>, responses: &Responses) -> Verdict {
+        if step.before.leads() || step.after.leads() {
+            for read in self.pending.values_mut().filter(|read| !read.confirmed) {
+                read.confirmed = step.has_quorum(|peer| responses.answered_after(peer, read.round))
+                    || read.may_use_lease && step.now < responses.lease(step);
+            }
+        }
+        for effect in step.effects {
+            let (request, index) = match effect {
+                Effect::Answer { ticket, outcome } => ((None, *ticket), index_of(outcome)),
+                Effect::Send { to, message, .. } => match message {
+                    Message::ReadIndexReply { ticket, result } => {
+                        ((Some(*to), *ticket), result.as_ref().ok().copied())
+                    }
+                    Message::ConfirmReply { ticket, result } => {
+                        ((Some(*to), *ticket), result.as_ref().ok().map(|answer| answer.index))
+                    }
+                    Message::ReadIndex { ticket, .. } | Message::Confirm { ticket, .. } => {
+                        self.forwarded = self.forwarded.max(*ticket);
+                        continue;
+                    }
+                    _ => continue,
+                },
+                _ => continue,
+            };
+            self.complete(step, request, index)?;
+        }
+        Ok(())
+    }
+
+    /// A request gets its response: an index, or `None` for a rejection.
+    fn complete(&mut self, step: &Step<'_>, request: Request, index: Option<Index>) -> Verdict {
+        let Some(read) = self.pending.get_mut(&request) else { return Ok(()) };
+        read.copies -= 1;
+        let Pending { confirmed, floor, copies, .. } = *read;
+        if copies == 0 {
+            self.pending.remove(&request);
+        }
+        let why = match index {
+            Some(_) if !confirmed => "no quorum of voters has confirmed the leader since",
+            Some(index) if index < floor => "more was committed when",
+            _ => return Ok(()),
+        };
+        let index = index.unwrap_or_default();
+        step.violates(PROPERTY, format!("completes a read at {index}, but {why} it arrived"))
+    }
+}
+
+fn index_of(outcome: &Outcome) -> Option<Index> {
+    match outcome {
+        Outcome::Ready { applied, .. } => Some(*applied),
+        Outcome::Confirmed(answer) => Some(answer.index),
+        _ => None,
+    }
+}

@@ -1,0 +1,95 @@
+//! What a leader has sent and received in its term. The step checkers use this model instead of the
+//! leader's own progress records.
+
+use super::step::Step;
+use holdfast_consensus::message::Message;
+use holdfast_consensus::{Index, MemberId, Micros, Term};
+use std::collections::BTreeMap;
+
+/// The responses of one peer. Times are on the leader's clock.
+#[derive(Copy, Clone, Debug, Default)]
+pub(super) struct Peer {
+    /// The highest round that it answered.
+    pub(super) round: u64,
+    /// The highest index that it acknowledged.
+    pub(super) matched: Index,
+    /// When it last responded, or when the leader began to replicate to it.
+    pub(super) heard: Micros,
+    /// Until when the leader may rely on its lease grants.
+    pub(super) lease: Micros,
+}
+
+/// The latest term in which a process was the leader.
+#[derive(Debug, Default)]
+pub(super) struct Responses {
+    term: Term,
+    /// When each round was first sent, in ascending order.
+    rounds: Vec<(u64, Micros)>,
+    peers: BTreeMap<MemberId, Peer>,
+    /// The leader has asked another member to campaign.
+    transferring: bool,
+}
+
+impl Responses {
+    pub(super) fn peer(&self, member: MemberId) -> Peer {
+        self.peers.get(&member).copied().unwrap_or_default()
+    }
+
+    /// The term and the highest round sent so far.
+    pub(super) fn latest_round(&self) -> (Term, u64) {
+        (self.term, self.rounds.last().map_or(0, |(round, _)| *round))
+    }
+
+    /// True if the peer answered a round that was sent after this [`Responses::latest_round`].
+    pub(super) fn answered_after(&self, member: MemberId, earlier: (Term, u64)) -> bool {
+        let round = self.peer(member).round;
+        round > 0 && (self.term, round) > earlier
+    }
+
+    /// Until when the grants of a quorum last. A transfer of leadership ends the lease.
+    pub(super) fn lease(&self, step: &Step<'_>) -> Micros {
+        let ends = self.peers.values().map(|peer| peer.lease).chain([Micros::MAX]);
+        let granted = |end: &Micros| step.has_quorum(|member| self.peer(member).lease >= *end);
+        ends.filter(|end| !self.transferring && granted(end)).max().unwrap_or(0)
+    }
+
+    pub(super) fn on_message(&mut self, from: MemberId, message: &Message, now: Micros) {
+        let Message::AppendReply { term, round, result, promise, .. } = *message else { return };
+        if term != self.term {
+            return;
+        }
+        let peer = self.peers.entry(from).or_default();
+        peer.round = peer.round.max(round);
+        peer.matched = peer.matched.max(result.map_or(Index(0), |id| id.index));
+        peer.heard = now;
+        if let Ok(at) = self.rounds.binary_search_by_key(&round, |(round, _)| *round) {
+            // One tenth of a grant is the margin for clock drift.
+            peer.lease = peer.lease.max(self.rounds[at].1 + promise * 9 / 10);
+        }
+    }
+
+    pub(super) fn on_step(&mut self, step: &Step<'_>) {
+        if !step.after.leads() {
+            return;
+        }
+        let elected = step.after.term != self.term;
+        if elected {
+            *self = Self { term: step.after.term, ..Self::default() };
+        }
+        if elected || step.before.configured != step.after.configured {
+            let [old, new] = step.memberships.map(|membership| membership.members());
+            for member in new.into_iter().filter(|member| elected || !old.contains(member)) {
+                self.peers.entry(member).or_default().heard = step.now;
+            }
+        }
+        for (_, message) in step.sent() {
+            match *message {
+                Message::Append { round, .. } if round > self.latest_round().1 => {
+                    self.rounds.push((round, step.now));
+                }
+                Message::TimeoutNow { .. } => self.transferring = true,
+                _ => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! Hand-written steps of member 1, in a cluster of the voters 1, 2 and 3 and the learner 4.
+
+use super::*;
+use holdfast_consensus::event::Event;
+use holdfast_consensus::job::{Call, Job, LogJob};
+use holdfast_consensus::message::{Outcome, SendLane};
+use holdfast_consensus::{Entries, Ticket};
+
+const TERM: Term = Term(2);
+
+struct Bench {
+    checkers: StepCheckers,
+    state: RaftState,
+    now: Micros,
+    /// The replica claims a lease until this time.
+    lease: Micros,
+}
+
+impl Bench {
+    fn follower() -> Self {
+        let state = RaftState {
+            role: RoleKind::Follower,
+            term: TERM,
+            voted_for: None,
+            leader: None,
+            last: LogId::new(2, 9),
+            commit: Index(5),
+            configured: Index(1),
+        };
+        Self { checkers: StepCheckers::default(), state, now: 0, lease: 0 }
+    }
+
+    /// A leader that has sent round 1 to everybody.
+    fn leader() -> Self {
+        let mut bench = Self::follower();
+        bench.state.role = RoleKind::Leader;
+        assert_eq!(bench.step(&Input::Wake, &[send(2, append(1))]), None);
+        bench
+    }
+
+    fn step(&mut self, input: &Input, effects: &[Effect]) -> Option<&'static str> {
+        self.step_to(self.state, input, effects)
+    }
+
+    /// Returns the property that the step violates.
+    fn step_to(
+        &mut self,
+        after: RaftState,
+        input: &Input,
+        effects: &[Effect],
+    ) -> Option<&'static str> {
+        let mut membership = Membership::of_voters((1..=3).map(|n| (MemberId(n), format!("n{n}"))));
+        membership.learners.push(MemberId(4));
+        let (config, now) = (&CoreConfig::new(MemberId(1)), self.now);
+        let before = std::mem::replace(&mut self.state, after);
+        let memberships = [&membership; 2];
+        let step = Step { who: "n1", config, now, before, after, memberships, effects };
+        self.checkers.on_input(input, now, before.commit);
+        let verdict = self.checkers.check(&step, |at| at < self.lease, LogId::new(2, 5));
+        verdict.err().map(|violation| violation.property)
+    }
+}
+
+fn send(to: u64, message: Message) -> Effect {
+    Effect::Send { to: MemberId(to), message, lane: SendLane::Urgent }
+}
+
+fn from(from: u64, message: Message) -> Input {
+    Input::Message { from: MemberId(from), message }
+}
+
+fn append(round: u64) -> Message {
+    let (prev, entries) = (LogId::new(2, 9), Entries::default());
+    Message::Append { term: TERM, round, prev, commit: Index(5), commit_own_term: true, entries }
+}
+
+fn ack(term: u64, round: u64, promise: Micros) -> Message {
+    let result = Ok(LogId::new(term, 9));
+    Message::AppendReply { term: Term(term), round, result, promise, low: false }
+}
+
+#[test]
+fn a_read_needs_a_voter_that_answers_a_later_round() {
+    let read = |peer, round, applied| {
+        let mut bench = Bench::leader();
+        let call = Input::Call { ticket: Ticket(7), call: Call::Barrier, deadline: 1 };
+        assert_eq!(bench.step(&call, &[send(2, append(2))]), None);
+        let outcome = Outcome::Ready { applied: Index(applied), age: 0 };
+        bench.step(&from(peer, ack(2, round, 0)), &[Effect::Answer { ticket: Ticket(7), outcome }])
+    };
+    assert_eq!(read(2, 2, 5), None);
+    assert_eq!(read(4, 2, 5), Some("read-quorum"), "a learner");
+    assert_eq!(read(2, 1, 5), Some("read-quorum"), "an earlier round");
+    assert_eq!(read(2, 2, 4), Some("read-quorum"), "below the commit index");
+}
+
+#[test]
+fn a_lease_lasts_nine_tenths_of_a_voters_grant_from_the_request() {
+    let claim = |peer, lease| {
+        let mut bench = Bench { now: 500, lease, ..Bench::leader() };
+        bench.step(&from(peer, ack(2, 1, 1_000)), &[])
+    };
+    assert_eq!(claim(2, 900), None);
+    assert_eq!(claim(2, 901), Some("leases"));
+    assert_eq!(claim(4, 900), Some("leases"), "a learner");
+}
+
+#[test]
+fn a_grant_binds_a_follower_against_later_leaders() {
+    let acknowledges_at = |now| {
+        let mut bench = Bench::follower();
+        assert_eq!(bench.step(&Input::Wake, &[send(2, ack(2, 1, 1_000))]), None);
+        bench.now = now;
+        bench.step(&Input::Wake, &[send(3, ack(3, 1, 1_000))])
+    };
+    assert_eq!(acknowledges_at(999), Some("leases"));
+    assert_eq!(acknowledges_at(1_000), None);
+}
+
+#[test]
+fn a_leader_commits_and_stays_only_with_voters() {
+    let commit = |peer| {
+        let mut bench = Bench::leader();
+        bench.step_to(RaftState { commit: Index(9), ..bench.state }, &from(peer, ack(2, 1, 0)), &[])
+    };
+    assert_eq!((commit(2), commit(4)), (None, Some("commit-rule")));
+    let stays = |peer| {
+        let mut bench = Bench { now: 200_000, ..Bench::leader() };
+        assert_eq!(bench.step(&from(peer, ack(2, 1, 0)), &[]), None);
+        bench.now = 400_000;
+        bench.step(&Input::Wake, &[])
+    };
+    assert_eq!((stays(2), stays(4)), (None, Some("leadership")));
+}
+
+#[test]
+fn leadership_goes_to_a_voter_that_has_the_log() {
+    let transfer = |to, acknowledged_by| {
+        let request = Message::TimeoutNow { term: TERM, last: LogId::new(2, 9), within: 1 };
+        Bench::leader().step(&from(acknowledged_by, ack(2, 1, 0)), &[send(to, request)])
+    };
+    assert_eq!(transfer(2, 2), None);
+    assert_eq!((transfer(2, 3), transfer(4, 4)), (Some("leadership"), Some("leadership")));
+}
+
+#[test]
+fn a_pre_vote_depends_on_the_log_and_on_a_live_leader() {
+    let answer = |last, hears_leader, granted| {
+        let mut bench = Bench::follower();
+        if hears_leader {
+            let follows = RaftState { leader: Some(MemberId(3)), ..bench.state };
+            assert_eq!(bench.step_to(follows, &from(3, append(1)), &[]), None);
+        }
+        let ask = Message::Vote { term: Term(3), pre: true, last, transfer: false };
+        let reply = Message::VoteReply { term: Term(3), pre: true, asked: Term(3), granted };
+        bench.step(&from(2, ask), &[send(2, reply)])
+    };
+    let (fresh, stale) = (LogId::new(2, 9), LogId::new(1, 20));
+    assert_eq!((answer(fresh, false, true), answer(stale, false, false)), (None, None));
+    assert_eq!(answer(stale, false, true), Some("voting"));
+    assert_eq!(answer(fresh, true, true), Some("voting"));
+    assert_eq!(answer(fresh, false, false), Some("voting"));
+}
+
+#[test]
+fn an_election_is_won_by_the_votes_of_its_term() {
+    let wins = |voter, term| {
+        let (term, asked) = (Term(term), Term(term));
+        let vote = from(voter, Message::VoteReply { term, pre: false, asked, granted: true });
+        let elected = Effect::Observe(Event::Role { role: RoleKind::Leader, term: TERM });
+        Bench::follower().step(&vote, &[elected])
+    };
+    assert_eq!(wins(2, 2), None);
+    assert_eq!((wins(2, 1), wins(4, 2)), (Some("voting"), Some("voting")));
+    assert_eq!(Bench::follower().step(&from(2, ack(3, 1, 0)), &[]), Some("voting"), "old term");
+}
+
+#[test]
+fn compaction_stays_within_the_snapshot_and_the_checkpoint() {
+    let compact = |snapshot, checkpoint| {
+        let mut bench = Bench::follower();
+        bench.checkers.storage = Storage::new(Index(snapshot), Index(checkpoint));
+        bench.step(&Input::Wake, &[Effect::Run(Job::Log(LogJob::Compact { through: Index(5) }))])
+    };
+    assert_eq!(compact(5, 5), None);
+    assert_eq!((compact(4, 5), compact(5, 4)), (Some("compaction"), Some("compaction")));
+}

@@ -1,0 +1,135 @@
+//! Runs a simulator as a child process within limits on time and memory.
+
+use std::io::Read;
+use std::path::Path;
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+/// How long a process may run per batch of seeds, or sit idle, before it counts as hung.
+pub(super) const PATIENCE: Duration = Duration::from_secs(300);
+/// The most resident memory that a process may use, in KiB.
+const MEMORY_KIB: u64 = 2 << 20;
+/// The unit of the processor times in `/proc`.
+const TICK: Duration = Duration::from_millis(10);
+
+/// A time limit.
+#[derive(Copy, Clone, Debug)]
+pub(super) enum Limit {
+    /// Elapsed time, after which the process counts as hung.
+    Wall(Duration),
+    /// Processor time of all threads, after which the search is over.
+    Cpu(Duration),
+}
+
+/// How a process ended.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(super) enum End {
+    Exited(ExitStatus),
+    Hung,
+    OutOfMemory,
+    OutOfTime,
+}
+
+/// A finished process.
+pub(super) struct Finished {
+    pub(super) end: End,
+    pub(super) stdout: String,
+    pub(super) stderr: String,
+    /// Processor time, or elapsed time on a system without `/proc`.
+    pub(super) time: Duration,
+}
+
+pub(super) fn run(program: &Path, words: &[String], limit: Limit) -> Result<Finished, String> {
+    let failed = |e: std::io::Error| format!("{}: {e}", program.display());
+    let mut child = Command::new(program)
+        .args(words)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .map_err(failed)?;
+    let (stdout, stderr) = (capture(child.stdout.take()), capture(child.stderr.take()));
+    let (end, time) = supervise(&mut child, limit).map_err(failed)?;
+    let text = |reader: JoinHandle<std::io::Result<Vec<u8>>>| {
+        let bytes = reader.join().map_err(|_| "the thread that reads the output panicked")?;
+        Ok::<_, String>(String::from_utf8_lossy(&bytes.map_err(failed)?).into_owned())
+    };
+    Ok(Finished { end, stdout: text(stdout)?, stderr: text(stderr)?, time })
+}
+
+fn capture(pipe: Option<impl Read + Send + 'static>) -> JoinHandle<std::io::Result<Vec<u8>>> {
+    thread::spawn(move || {
+        let mut bytes = Vec::new();
+        pipe.ok_or(std::io::ErrorKind::BrokenPipe)?.read_to_end(&mut bytes)?;
+        Ok(bytes)
+    })
+}
+
+/// Waits for the process, and kills it if it exceeds a limit.
+fn supervise(child: &mut Child, limit: Limit) -> std::io::Result<(End, Duration)> {
+    let begun = Instant::now();
+    let (mut time, mut advanced) = (Duration::ZERO, begun);
+    loop {
+        // A process that has exited keeps its times until it is waited for.
+        let (used, memory) = usage(child.id()).unwrap_or((begun.elapsed(), 0));
+        if used > time {
+            (time, advanced) = (used, Instant::now());
+        }
+        if let Some(status) = child.try_wait()? {
+            return Ok((End::Exited(status), time));
+        }
+        let end = match limit {
+            _ if memory > MEMORY_KIB => End::OutOfMemory,
+            Limit::Cpu(most) if time >= most => End::OutOfTime,
+            Limit::Wall(most) if begun.elapsed() > most => End::Hung,
+            _ if advanced.elapsed() > PATIENCE => End::Hung,
+            _ => {
+                thread::sleep(TICK);
+                continue;
+            }
+        };
+        child.kill()?;
+        child.wait()?;
+        return Ok((end, time));
+    }
+}
+
+/// The processor time and the resident KiB of a process, if the system reports them.
+fn usage(process: u32) -> Option<(Duration, u64)> {
+    let read = |file| std::fs::read_to_string(format!("/proc/{process}/{file}")).ok();
+    let resident = read("status").and_then(|status| {
+        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+        line.split_whitespace().next()?.parse().ok()
+    });
+    Some((cpu_time(&read("stat")?)?, resident.unwrap_or(0)))
+}
+
+/// Adds the user and system times of a `stat` file. The name before them may contain anything.
+fn cpu_time(stat: &str) -> Option<Duration> {
+    let mut ticks = stat.rsplit_once(')')?.1.split_whitespace().skip(11).map(str::parse::<u32>);
+    Some(TICK * (ticks.next()?.ok()? + ticks.next()?.ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn processor_time_is_read_behind_any_name() {
+        let stat = "7 (a) b) R 1 7 7 0 -1 4194304 90 0 0 0 120 30 5 5 20 0 1";
+        assert_eq!(cpu_time(stat), Some(Duration::from_millis(1500)));
+    }
+
+    #[test]
+    fn a_process_is_stopped_at_its_limit() {
+        let shell = |script: &str, limit| {
+            run(Path::new("sh"), &["-c".to_owned(), script.to_owned()], limit).expect("it runs")
+        };
+        assert_eq!(shell("while :; do :; done", Limit::Cpu(3 * TICK)).end, End::OutOfTime);
+        assert_eq!(shell("exec sleep 60", Limit::Wall(3 * TICK)).end, End::Hung);
+        let done = shell("echo out; echo err >&2; exit 1", Limit::Wall(PATIENCE));
+        assert!(matches!(done.end, End::Exited(status) if status.code() == Some(1)));
+        assert_eq!((done.stdout.as_str(), done.stderr.as_str()), ("out\n", "err\n"));
+    }
+}

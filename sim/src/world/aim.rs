@@ -1,0 +1,173 @@
+//! Aimed faults: those that follow a protocol event, at once or within a few message delays.
+//!
+//! The place of the decisions is the node, the trigger and its occurrence, as in
+//! `aim n2 elected 0: fault=isolate`. A tape therefore keeps hitting the same event when timing
+//! changes.
+
+use super::{Event, Phase, World};
+use crate::check::{Verdict, Violation};
+use crate::choices::{Actor, Stream};
+use crate::faults::Fault;
+use crate::profile::{REACTIONS, Reaction, Trigger};
+use crate::trace::What;
+use holdfast_consensus::job::{Call, Lane};
+use holdfast_consensus::{Micros, Ticket};
+use holdfast_fsm::guard::Claim;
+use holdfast_fsm::guard::inquiry::Question;
+use holdfast_fsm::records::{ResourceKind, Stamp};
+use holdfast_log::mem_disk::Op;
+
+/// A replica stops by design if its log fails ten times within an hour.
+const DISK_ERRORS_PER_PROCESS: usize = 3;
+/// The operations that fail, with a suffix for the directory. Some suffixes select the first write
+/// or sync of a new segment, which is never the first one of its job.
+const FAILING: [(Op, &str); 12] = [
+    (Op::Write, "/"),
+    (Op::Sync, "/"),
+    (Op::Write, "/"),
+    (Op::Sync, "/"),
+    (Op::Write, "/spare"),
+    (Op::Sync, "/spare"),
+    (Op::SyncDir, ""),
+    (Op::Rename, "/"),
+    (Op::Unlink, "/"),
+    (Op::Create, "/"),
+    (Op::SetLen, "/"),
+    (Op::Read, "/"),
+];
+
+/// An aimed fault with all of its parameters.
+#[derive(Copy, Clone, Debug)]
+pub(super) struct Strike {
+    node: usize,
+    life: u64,
+    trigger: Trigger,
+    lane: Lane,
+    reaction: Reaction,
+    /// How long the fault lasts.
+    span: Micros,
+    /// Selects among the fault's variants, such as the operation that fails.
+    variant: usize,
+    power: bool,
+}
+
+impl World {
+    /// A trigger occurs at a node, possibly in the middle of its step.
+    pub(super) fn aim(&mut self, node: usize, trigger: Trigger, lane: Lane) {
+        let armed = self.setup.aims.is_armed(trigger) || self.choices.is_tape();
+        if !armed || self.phase != Phase::Active {
+            return;
+        }
+        self.choices.enter(Stream::Aim, Actor::Node(node), trigger.name());
+        if let Some(chosen) = self.setup.aims.react(trigger, &mut self.choices) {
+            let (reaction, name, _) = REACTIONS[chosen];
+            let span = self.choices.wait("for", 400_000);
+            let variant = self.choices.pick("variant", 60);
+            let power = self.choices.chance("power", 600);
+            let life = self.nodes[node].life;
+            let strike = Strike { node, life, trigger, lane, reaction, span, variant, power };
+            self.summary.marks.insert(trigger.mark());
+            self.note(Some(node), || What::fault("aim", format!("{name} on {}", trigger.name())));
+            if trigger.directory().is_none() && self.choices.chance("late", 500) {
+                let round_trip = 2 * (self.setup.delay + self.setup.jitter) + 1_500;
+                let after = self.choices.between("after", 0, 2 * round_trip);
+                self.queue.push(self.now + after, Event::Aim(strike));
+            } else if reaction == Reaction::Crash {
+                self.nodes[node].effect_plan = Some((variant as u64 % 4, power));
+            } else if !self.arm(strike) {
+                self.queue.push(self.now, Event::Aim(strike));
+            }
+        }
+        self.choices.leave();
+    }
+
+    /// Injects an aimed fault between two steps.
+    pub(super) fn strike_aimed(&mut self, strike: Strike) -> Verdict {
+        let Strike { node, life, power, variant, .. } = strike;
+        if self.phase != Phase::Active || !self.lives(node, life) || self.arm(strike) {
+            return Ok(());
+        }
+        match (strike.reaction, self.leader()) {
+            (Reaction::Crash, _) => self.crash(node, power),
+            (Reaction::CrashLeader, Some(leader)) => self.crash(leader, power),
+            (Reaction::Blackout, _) => self.blackout(),
+            (Reaction::Reads, _) => {
+                return (0..self.nodes.len()).try_for_each(|node| self.probe(node, self.now));
+            }
+            (Reaction::Transfer, Some(leader)) => {
+                let to = self.nodes[variant % self.nodes.len()].member;
+                self.faults.count(Fault::Transfer);
+                self.call_at(leader, self.now, Call::Transfer { to });
+            }
+            (Reaction::Change, _) if self.setup.wishes > 0 => return self.wish_now(),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Injects a fault that is safe in the middle of a step. Returns false for any other.
+    fn arm(&mut self, strike: Strike) -> bool {
+        let Strike { node, lane, span, variant, .. } = strike;
+        match strike.reaction {
+            Reaction::Fuse => {
+                self.nodes[node].disk.set_fuse(Some(1 + variant as u64 % 6));
+                self.nodes[node].fuse_plan = Some(strike.power);
+            }
+            Reaction::DiskError => self.disk_error(strike),
+            Reaction::DiskFull => {
+                self.faults.count(Fault::DiskFull);
+                let disk = &self.nodes[node].disk;
+                disk.set_budget(Some(disk.used() + variant as u64 % 4 * 4096));
+                self.queue.push(self.now + span, Event::Space { node });
+            }
+            Reaction::Pause => self.pause_for(node, span),
+            Reaction::Stall => self.pause_lane(node, lane, span),
+            Reaction::Partition(shape) => self.partition_by_role(shape, node, variant, span),
+            _ => return false,
+        }
+        true
+    }
+
+    fn disk_error(&mut self, strike: Strike) {
+        let Strike { node, life, trigger, variant, .. } = strike;
+        let earlier = self.disk_errors.iter().filter(|process| **process == (node, life));
+        if earlier.count() >= DISK_ERRORS_PER_PROCESS {
+            return;
+        }
+        self.disk_errors.push((node, life));
+        let directory = trigger.directory().unwrap_or("log");
+        let (op, suffix) = match trigger {
+            Trigger::LogRead | Trigger::SnapshotSend => (Op::Read, "/"),
+            _ => FAILING[variant % FAILING.len()],
+        };
+        let path = format!("{directory}{}", if directory == "log" { suffix } else { "" });
+        self.faults.count(match (op, directory) {
+            (Op::Read, _) => Fault::ReadFailed,
+            (_, "log") => Fault::SyncFailed,
+            _ => Fault::StoreFailed,
+        });
+        self.nodes[node].disk.fail_next(op, &path);
+        let text = || format!("the next {op:?} of {path} fails");
+        self.note(Some(node), || What::fault("disk-error", text()));
+    }
+
+    /// Sends a read and a query to a node. Only the step checkers look at the responses.
+    pub(super) fn probe(&mut self, node: usize, at: Micros) -> Verdict {
+        let n = &self.nodes[node];
+        let Some(process) = n.process() else { return Ok(()) };
+        let (cluster, epoch) = process.cluster;
+        let (group, kind, name) = (n.group, ResourceKind::Topic, "t0".to_owned());
+        let claim = Claim::Gone(Stamp { cluster, epoch, group, kind, name, incarnation: 1 });
+        let question = Question { cluster, epoch, asker: n.member, nonce: self.next_ticket, claim };
+        let question = question.encode().map_err(|e| Violation::new("codec", e.to_string()))?;
+        self.call_at(node, at, Call::Barrier);
+        self.call_at(node, at, Call::Confirm { question });
+        Ok(())
+    }
+
+    fn call_at(&mut self, node: usize, at: Micros, call: Call) {
+        self.next_ticket += 1;
+        let (life, ticket) = (self.nodes[node].life, Ticket(self.next_ticket));
+        self.queue.push(at, Event::Call { node, life, ticket, call, patience: 500_000 });
+    }
+}
