@@ -247,6 +247,9 @@ pub fn run_seed_groups(seed: u64, profile: Profile, groups: usize) -> Run {
     Run { seed, summary, violation, trace, tape, story }
 }
 
+/// A function that runs a seed by calling the function that it is given.
+pub type Wrap<'a> = dyn Fn(u64, &dyn Fn() -> Run) -> Run + Sync + 'a;
+
 /// A range of seeds and the way to run them.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -276,6 +279,11 @@ impl Campaign {
     /// Runs the campaign. After each seed, `progress` is called from any thread with the numbers of
     /// finished and failed seeds.
     pub fn run(&self, progress: &(dyn Fn(u64, u64) + Sync)) -> Totals {
+        self.run_wrapped(progress, &|_, run| run())
+    }
+
+    /// Like [`Campaign::run`], but `wrap` receives each seed with the function that runs it.
+    pub fn run_wrapped(&self, progress: &(dyn Fn(u64, u64) + Sync), wrap: &Wrap<'_>) -> Totals {
         let (done, failed) = (AtomicU64::new(0), AtomicU64::new(0));
         let finished = |run: &Run| {
             let failure = u64::from(run.violation.is_some());
@@ -288,7 +296,7 @@ impl Campaign {
         while from < self.seeds.end && !(self.fail_fast && failed.load(Ordering::Relaxed) > 0) {
             let to = from.saturating_add(size).min(self.seeds.end);
             let seeds: Vec<u64> = (from..to).map(|seed| steering.steer(seed)).collect();
-            let batch = self.run_batch(&seeds, &finished);
+            let batch = self.run_batch(&seeds, wrap, &finished);
             if self.steered {
                 batch.iter().for_each(|run| steering.learn(run));
             }
@@ -299,10 +307,17 @@ impl Campaign {
     }
 
     /// Runs seeds in parallel, and returns the runs in the order of the seeds.
-    fn run_batch(&self, seeds: &[u64], finished: &(dyn Fn(&Run) + Sync)) -> Vec<Run> {
-        let one = |seed| match self.groups {
-            None => run_seed(seed, self.profile, false),
-            Some(groups) => run_seed_groups(seed, self.profile, groups),
+    fn run_batch(
+        &self,
+        seeds: &[u64],
+        wrap: &Wrap<'_>,
+        finished: &(dyn Fn(&Run) + Sync),
+    ) -> Vec<Run> {
+        let one = |seed| {
+            wrap(seed, &|| match self.groups {
+                None => run_seed(seed, self.profile, false),
+                Some(groups) => run_seed_groups(seed, self.profile, groups),
+            })
         };
         let (next, end) = (AtomicUsize::new(0), AtomicUsize::new(seeds.len()));
         let runs = Mutex::new(BTreeMap::new());

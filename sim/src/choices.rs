@@ -162,7 +162,10 @@ pub(crate) fn decision_key(place: u64, name: &str, repeat: u32) -> u64 {
 #[derive(Clone, Debug)]
 enum Source {
     /// The keys for the settings of the run and for everything else.
-    Seed { settings: u64, schedule: u64 },
+    Seed {
+        settings: u64,
+        schedule: u64,
+    },
     Tape(Index),
 }
 
@@ -213,7 +216,8 @@ pub const fn settings_of(seed: u64) -> u64 {
 /// workload, limits and mix of faults.
 #[must_use]
 pub const fn with_settings_of(seed: u64, number: u64) -> u64 {
-    seed & !(EVERYTHING_SEEDS << SETTINGS_SHIFT) | ((number + 1) & EVERYTHING_SEEDS) << SETTINGS_SHIFT
+    seed & !(EVERYTHING_SEEDS << SETTINGS_SHIFT)
+        | ((number + 1) & EVERYTHING_SEEDS) << SETTINGS_SHIFT
 }
 
 /// True if the decisions at this place are settings of the run.

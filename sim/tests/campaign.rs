@@ -1,9 +1,11 @@
 //! A small campaign, its determinism, and the order of its seeds.
 
-use holdfast_sim::campaign::{self, run_seed};
-use holdfast_sim::choices::{CHANGES, COMMANDS, LEASES};
+use holdfast_sim::campaign::{self, Campaign, Source, Watch, run_seed, run_source};
+use holdfast_sim::check::Violation;
+use holdfast_sim::choices::{CHANGES, COMMANDS, EVERYTHING, LEASES, with_settings_of};
 use holdfast_sim::faults::{ALL, Fault};
 use holdfast_sim::profile::Profile;
+use holdfast_sim::tape::Tape;
 use holdfast_sim::trace::text;
 use holdfast_sim::world::Groups;
 
@@ -19,6 +21,55 @@ fn forty_seeds_keep_every_property_under_every_fault() {
     }
     assert!(totals.sum.replayed > 0, "no store was ever fed again");
     assert!(totals.sum.snapshots.iter().all(|count| *count > 0), "{:?}", totals.sum.snapshots);
+}
+
+#[test]
+fn aimed_faults_and_varied_limits_keep_every_property() {
+    let totals = campaign::run(EVERYTHING..EVERYTHING + 12, Profile::Default, 2, &|_, _| {});
+    assert_eq!(totals.failed, [], "a property did not hold");
+    let triggers = totals.marks.keys().filter(|mark| mark.starts_with("aim-"));
+    assert!(triggers.count() >= 12, "{:?}", totals.marks);
+}
+
+#[test]
+fn the_tape_of_a_steered_seed_replays_its_aimed_faults() {
+    let source = Source::Seed(with_settings_of(EVERYTHING | 3, 1), Profile::Default);
+    let run = run_source(&source, Watch { tape: true, ..Watch::default() });
+    let text = run.tape.render();
+    assert!(text.contains("\naim n"), "no fault was aimed");
+    let again = run_source(&Source::Tape(Tape::parse(&text).expect("a tape")), Watch::default());
+    assert_eq!((again.summary.hash, again.violation), (run.summary.hash, None));
+}
+
+#[test]
+fn a_tape_can_aim_a_fault_at_a_protocol_event() {
+    let text = "holdfast-tape 1\naim n1 elected 0: fault=isolate for=900000\n\
+        aim n2 elected 0: fault=isolate for=900000\naim n3 elected 0: fault=isolate for=900000\n\
+        heal 100: now\n";
+    let run = run_source(&Source::Tape(Tape::parse(text).expect("a tape")), Watch::default());
+    assert_eq!(run.violation, None);
+    assert!(run.summary.marks.contains("event-stepped-down-lost-quorum"));
+}
+
+/// The runs are made up, so that several generations cost nothing.
+#[test]
+fn steering_and_failing_fast_do_not_depend_on_the_threads() {
+    let calm = run_source(&Source::Tape(Tape::calm(Profile::Calm)), Watch::default());
+    let outcome = |jobs| {
+        let mut campaign = Campaign::new(EVERYTHING..EVERYTHING + 500, Profile::Default);
+        (campaign.jobs, campaign.steered, campaign.fail_fast) = (jobs, true, true);
+        let totals = campaign.run_wrapped(&|_, _| {}, &|seed, _| {
+            let mut run = calm.clone();
+            (run.seed, run.summary.hash) = (seed, seed);
+            run.violation = (seed & 0xfff >= 131).then(|| Violation::new("made-up", ""));
+            run
+        });
+        (totals.seeds, totals.sum.hash, totals.failed)
+    };
+    let (seeds, hash, failed) = outcome(1);
+    assert_eq!((seeds, failed.len()), (132, 1));
+    assert_ne!(failed[0].0, EVERYTHING | 131, "it was not steered");
+    assert_eq!(outcome(3), (seeds, hash, failed));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::rig::*;
 use holdfast_consensus::fault::Refusal;
-use holdfast_consensus::io::{Effect, Input};
+use holdfast_consensus::io::{CoreConfig, Effect, Input};
 use holdfast_consensus::types::*;
 
 fn read(rig: &mut Rig, ticket: u64) -> Vec<Effect> {
@@ -28,6 +28,24 @@ fn ready(count: u64) -> (Rig, u64) {
     }
     assert!(rig.core.committed_own_term());
     (rig, last)
+}
+
+/// Learners may follow a leader that the voters have replaced.
+#[test]
+fn learners_confirm_no_read() {
+    let mut membership = voters(3);
+    membership.learners = vec![D, E];
+    let mut rig = Rig::with(CoreConfig::new(ME), recovered(in_term(4), &membership, &[(4, 1)]));
+    rig.elect(3, 5);
+    rig.sync();
+    rig.deliver(B, ack(5, 1, (5, 2)));
+    assert!(rig.core.committed_own_term());
+    let out = read(&mut rig, 1);
+    let answer = |peer| ack(5, appends(&out, peer).last().expect("a round").0, (5, 2));
+    for learner in [D, E] {
+        assert_eq!(served(&rig.deliver(learner, answer(learner))), []);
+    }
+    assert_eq!(served(&rig.deliver(C, answer(C))), [(1, 2)]);
 }
 
 /// A new leader's commit index may lag; reads wait for its first own entry.

@@ -55,8 +55,10 @@ impl Leadership {
             return step.violates(PROPERTY, what);
         }
         match self.writing_since.map(|since| step.now - since) {
-            Some(took) if took > step.config.write_stall => step
-                .violates(PROPERTY, format!("still leads, but its write has stalled for {took} us")),
+            Some(took) if took > step.config.write_stall => step.violates(
+                PROPERTY,
+                format!("still leads, but its write has stalled for {took} us"),
+            ),
             _ => Ok(()),
         }
     }

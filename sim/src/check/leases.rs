@@ -63,7 +63,8 @@ impl Grants {
                 && let Some((holder, end)) = self.0.range(..term).next()
             {
                 let left = end - step.now;
-                let what = format!("acknowledges {id}, {left} us before its grant in {holder} ends");
+                let what =
+                    format!("acknowledges {id}, {left} us before its grant in {holder} ends");
                 return step.violates(PROPERTY, what);
             }
             if promise > 0 {

@@ -13,6 +13,8 @@ pub(crate) mod shrink;
 pub(crate) mod source;
 pub(crate) mod tla;
 pub(crate) mod trace;
+mod usage;
+mod watchdog;
 
 use holdfast_sim::profile::{PROFILES, Profile};
 use std::io::Write;

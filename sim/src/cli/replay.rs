@@ -2,6 +2,7 @@
 
 use super::source::{Origin, source};
 use super::trace::write_trace;
+use super::watchdog::{self, Watchdog};
 use super::{FAILED, seconds};
 use clap::Args;
 use holdfast_sim::campaign::{Source, Watch, run_source};
@@ -31,7 +32,14 @@ impl Replay {
         };
         let of_tape = matches!(source, Source::Tape(_));
         let watch = Watch { trace: trace.is_some(), tape: of_tape, ..Watch::default() };
-        let run = run_source(&source, watch);
+        let run = match watch.trace {
+            // A trace needs memory in proportion to the length of the run.
+            true => run_source(&source, watch),
+            false => Watchdog::during(
+                |_, evidence| println!("FAILED {}: {evidence}", watchdog::PROPERTY),
+                |watchdog| watchdog.watch(0, || run_source(&source, watch)),
+            ),
+        };
         if let Source::Tape(tape) = &source
             && let Some(note) = unused(tape, &run.tape)
         {

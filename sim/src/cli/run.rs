@@ -1,6 +1,7 @@
 //! `run`: campaigns.
 
 use super::shrink::{rendered, summary, within_time};
+use super::watchdog::{self, Watchdog};
 use super::{FAILED, USAGE, flag, parse_count, parse_profile, parse_seeds, print, seconds};
 use clap::Args;
 use holdfast_consensus::marks::MARKS;
@@ -92,7 +93,12 @@ fn parse_groups(text: &str) -> Result<usize, String> {
 
 impl Run {
     fn range(&self) -> Range<u64> {
-        let bits = [(self.changes, CHANGES), (self.leases, LEASES), (self.commands, COMMANDS), (self.everything, EVERYTHING)];
+        let bits = [
+            (self.changes, CHANGES),
+            (self.leases, LEASES),
+            (self.commands, COMMANDS),
+            (self.everything, EVERYTHING),
+        ];
         let bit: u64 = bits.iter().filter(|(is_set, _)| *is_set).map(|(_, bit)| bit).sum();
         self.seeds.start | bit..self.seeds.end | bit
     }
@@ -119,7 +125,11 @@ impl Run {
         }
         let begun = Instant::now();
         let progress = Progress::new(self.seeds.end - self.seeds.start);
-        let totals = self.campaign().run(&|done, failed| progress.show(done, failed));
+        let show = |done, failed| progress.show(done, failed);
+        let totals = Watchdog::during(
+            |seed, evidence| self.report_livelock(seed, evidence),
+            |watchdog| self.campaign().run_wrapped(&show, &|seed, run| watchdog.watch(seed, run)),
+        );
         let wall = begun.elapsed().as_secs_f64();
         let failures: Vec<Failure> = totals
             .failed
@@ -129,7 +139,8 @@ impl Run {
                 self.failure(*seed, violation, at < self.shrink && self.groups == 1)
             })
             .collect();
-        let never = if self.everything { totals.missed_by_everything() } else { totals.never_hit() };
+        let never =
+            if self.everything { totals.missed_by_everything() } else { totals.never_hit() };
         let text = match self.json {
             true => format!("{}\n", as_json(&totals, &failures, wall)),
             false => as_table(&totals, &never, wall),
@@ -155,6 +166,17 @@ impl Run {
             return ExitCode::from(FAILED);
         }
         if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) }
+    }
+
+    /// Reports the seed that keeps the campaign from ending.
+    fn report_livelock(&self, seed: u64, evidence: &str) {
+        let (property, tape) = (watchdog::PROPERTY, format!("seed:{seed}"));
+        if self.json {
+            let failed =
+                json!({ "seed": seed, "property": property, "evidence": evidence, "tape": tape });
+            println!("{}", json!({ "failed": [failed] }));
+        }
+        eprintln!("seed {seed} failed: {property}: {evidence}");
     }
 
     /// Shrinks a failure and writes its tape, if that is wanted and possible.

@@ -60,7 +60,8 @@ mod tests {
 
     #[test]
     fn the_lowest_failing_seed_is_read_from_the_output() {
-        let output = "seeds 9 failed 2\nseed 12 failed: reads: n1: stale\nseed 7 failed: panic: x\n";
+        let output =
+            "seeds 9 failed 2\nseed 12 failed: reads: n1: stale\nseed 7 failed: panic: x\n";
         assert_eq!(first_failure(output), Some((7, "panic")));
         assert_eq!(first_failure("3 of 9 seeds, 0 failed\n"), None);
     }

@@ -172,7 +172,9 @@ impl Detect {
     #[must_use]
     pub fn simulator(&self) -> &'static str {
         match self {
-            Self::Run { profile, .. } if profile == hunter::NODE_SIMULATOR => hunter::NODE_SIMULATOR,
+            Self::Run { profile, .. } if profile == hunter::NODE_SIMULATOR => {
+                hunter::NODE_SIMULATOR
+            }
             _ => hunter::REPLICA_SIMULATOR,
         }
     }

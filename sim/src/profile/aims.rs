@@ -47,6 +47,8 @@ triggers! {
     Startup = "startup", 300, None;
     /// A vote is about to be synced.
     VoteWrite = "vote-write", 300, Some("log");
+    /// A candidate is about to request a vote.
+    Campaign = "campaign", 300, None;
     /// A vote is about to be sent.
     VoteSent = "vote-sent", 300, None;
     /// A member has won an election.
@@ -114,6 +116,8 @@ pub(crate) enum Reaction {
     Stall,
     /// The network is partitioned.
     Partition(Shape),
+    /// The node receives an old message of every kind again.
+    Replay,
     /// Every node gets a read and a query.
     Reads,
     /// The leader is asked to transfer its leadership.
@@ -144,7 +148,7 @@ pub(crate) enum Shape {
 }
 
 /// Every reaction with its name on a tape, and its weights after a protocol and a storage event.
-pub(crate) const REACTIONS: [(Reaction, &str, [u64; 2]); 19] = [
+pub(crate) const REACTIONS: [(Reaction, &str, [u64; 2]); 20] = [
     (Reaction::Crash, "crash", [4, 4]),
     (Reaction::Fuse, "fuse", [1, 8]),
     (Reaction::CrashLeader, "crash-leader", [2, 2]),
@@ -161,6 +165,7 @@ pub(crate) const REACTIONS: [(Reaction, &str, [u64; 2]); 19] = [
     (Reaction::Partition(Shape::Majority), "leader-with-majority", [2, 1]),
     (Reaction::Partition(Shape::OldVoters), "leader-with-old-voters", [2, 0]),
     (Reaction::Partition(Shape::NewVoters), "leader-with-new-voters", [2, 0]),
+    (Reaction::Replay, "replay", [6, 2]),
     (Reaction::Reads, "reads", [4, 1]),
     (Reaction::Transfer, "transfer", [5, 1]),
     (Reaction::Change, "change", [3, 1]),
@@ -194,6 +199,11 @@ impl Aims {
     /// True if the trigger may cause another fault.
     pub(crate) fn is_armed(&self, trigger: Trigger) -> bool {
         self.triggers.contains(&trigger)
+    }
+
+    /// True if a trigger may replay old messages.
+    pub(crate) fn replays(&self) -> bool {
+        self.reactions.contains(&Reaction::Replay)
     }
 
     /// Draws the index in [`REACTIONS`] of the fault that an occurrence of the trigger causes. A

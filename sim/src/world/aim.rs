@@ -122,6 +122,7 @@ impl World {
             }
             Reaction::Pause => self.pause_for(node, span),
             Reaction::Stall => self.pause_lane(node, lane, span),
+            Reaction::Replay => self.echo(node),
             Reaction::Partition(shape) => self.partition_by_role(shape, node, variant, span),
             _ => return false,
         }

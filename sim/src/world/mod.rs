@@ -13,6 +13,7 @@ pub mod clocks;
 mod commands;
 mod connect;
 mod copies;
+mod echoes;
 mod effects;
 mod finish;
 mod focus;
@@ -185,6 +186,7 @@ pub struct World {
     /// Changes that somebody waits for: the entry that began each, and what was asked for.
     changes: BTreeMap<Ticket, (LogId, Membership)>,
     network: Network,
+    echoes: echoes::Echoes,
     clients: Clients,
     commands: commands::Commands,
     writebacks: writeback::Writebacks,
@@ -252,6 +254,7 @@ impl World {
             wanted: None,
             changes: BTreeMap::new(),
             network,
+            echoes: echoes::Echoes::default(),
             clients,
             commands: commands::Commands::default(),
             writebacks: None,

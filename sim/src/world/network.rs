@@ -158,6 +158,7 @@ impl World {
             message
         };
         self.remember(from, target, &message);
+        self.keep_echo(from, target, &message);
         let once = matches!(message, Message::Forward { .. });
         if faulty && !once && self.choices.chance("twice", self.setup.duplicate) {
             self.faults.count(Fault::Duplicated);
@@ -244,7 +245,7 @@ impl World {
 
 /// The kind of a message, by which its place among the choices is counted: a message more of one
 /// kind moves no other.
-fn kind(message: &Message) -> &'static str {
+pub(super) fn kind(message: &Message) -> &'static str {
     match message {
         message if Told::of(message).is_some() => "states",
         Message::Vote { pre: true, .. } => "pre-vote",

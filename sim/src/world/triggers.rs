@@ -46,6 +46,7 @@ impl World {
 const fn of_message(message: &Message) -> Option<Trigger> {
     match message {
         Message::VoteReply { pre: false, granted: true, .. } => Some(Trigger::VoteSent),
+        Message::Vote { pre: false, .. } => Some(Trigger::Campaign),
         Message::TimeoutNow { .. } => Some(Trigger::Transfer),
         message if message.is_call() => Some(Trigger::Forward),
         _ => None,

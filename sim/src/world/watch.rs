@@ -14,6 +14,8 @@ use holdfast_consensus::{LogId, MemberId};
 
 /// Weights are taken at every so many events.
 const WEIGH_EVERY: u64 = 16;
+/// What a replica charges for a pending membership change.
+const CHANGE_BYTES: usize = 256;
 /// The disks of all members are read at every so many starts of one of them.
 const READ_ALL_EVERY: u64 = 4;
 
@@ -46,7 +48,10 @@ impl World {
         let n = &self.nodes[node];
         let Some(process) = n.process() else { return Ok(()) };
         if self.summary.events.is_multiple_of(WEIGH_EVERY) {
-            memory::check(&n.name, &process.replica.weights(), process.replica.config())?;
+            // A membership change is admitted even if clients have used up the limit for calls.
+            let mut weights = process.replica.weights();
+            weights.waiting = weights.waiting.saturating_sub(self.changes.len() * CHANGE_BYTES);
+            memory::check(&n.name, &weights, process.replica.config())?;
         }
         let core = process.replica.core();
         if core.role() != RoleKind::Leader {

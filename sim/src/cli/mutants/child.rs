@@ -1,5 +1,6 @@
 //! Runs a simulator as a child process within limits on time and memory.
 
+use crate::cli::usage::{TICK, cpu_time, resident_mib};
 use std::io::Read;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -8,10 +9,8 @@ use std::time::{Duration, Instant};
 
 /// How long a process may run per batch of seeds, or sit idle, before it counts as hung.
 pub(super) const PATIENCE: Duration = Duration::from_secs(300);
-/// The most resident memory that a process may use, in KiB.
-const MEMORY_KIB: u64 = 2 << 20;
-/// The unit of the processor times in `/proc`.
-const TICK: Duration = Duration::from_millis(10);
+/// The most resident memory that a process may use.
+const MEMORY_MIB: u64 = 2048;
 
 /// A time limit.
 #[derive(Copy, Clone, Debug)]
@@ -68,11 +67,11 @@ fn capture(pipe: Option<impl Read + Send + 'static>) -> JoinHandle<std::io::Resu
 
 /// Waits for the process, and kills it if it exceeds a limit.
 fn supervise(child: &mut Child, limit: Limit) -> std::io::Result<(End, Duration)> {
-    let begun = Instant::now();
+    let (begun, task) = (Instant::now(), Path::new("/proc").join(child.id().to_string()));
     let (mut time, mut advanced) = (Duration::ZERO, begun);
     loop {
         // A process that has exited keeps its times until it is waited for.
-        let (used, memory) = usage(child.id()).unwrap_or((begun.elapsed(), 0));
+        let used = cpu_time(&task).unwrap_or(begun.elapsed());
         if used > time {
             (time, advanced) = (used, Instant::now());
         }
@@ -80,7 +79,7 @@ fn supervise(child: &mut Child, limit: Limit) -> std::io::Result<(End, Duration)
             return Ok((End::Exited(status), time));
         }
         let end = match limit {
-            _ if memory > MEMORY_KIB => End::OutOfMemory,
+            _ if resident_mib(&task) > Some(MEMORY_MIB) => End::OutOfMemory,
             Limit::Cpu(most) if time >= most => End::OutOfTime,
             Limit::Wall(most) if begun.elapsed() > most => End::Hung,
             _ if advanced.elapsed() > PATIENCE => End::Hung,
@@ -95,31 +94,9 @@ fn supervise(child: &mut Child, limit: Limit) -> std::io::Result<(End, Duration)
     }
 }
 
-/// The processor time and the resident KiB of a process, if the system reports them.
-fn usage(process: u32) -> Option<(Duration, u64)> {
-    let read = |file| std::fs::read_to_string(format!("/proc/{process}/{file}")).ok();
-    let resident = read("status").and_then(|status| {
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-        line.split_whitespace().next()?.parse().ok()
-    });
-    Some((cpu_time(&read("stat")?)?, resident.unwrap_or(0)))
-}
-
-/// Adds the user and system times of a `stat` file. The name before them may contain anything.
-fn cpu_time(stat: &str) -> Option<Duration> {
-    let mut ticks = stat.rsplit_once(')')?.1.split_whitespace().skip(11).map(str::parse::<u32>);
-    Some(TICK * (ticks.next()?.ok()? + ticks.next()?.ok()?))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn processor_time_is_read_behind_any_name() {
-        let stat = "7 (a) b) R 1 7 7 0 -1 4194304 90 0 0 0 120 30 5 5 20 0 1";
-        assert_eq!(cpu_time(stat), Some(Duration::from_millis(1500)));
-    }
 
     #[test]
     fn a_process_is_stopped_at_its_limit() {

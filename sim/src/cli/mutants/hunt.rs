@@ -47,9 +47,7 @@ pub(super) fn hunt(
     effort: Effort,
 ) -> Result<Option<Sighting>, String> {
     match detect {
-        Detect::Run { profile, seeds } => {
-            campaign(program, profile, first..first + seeds, effort)
-        }
+        Detect::Run { profile, seeds } => campaign(program, profile, first..first + seeds, effort),
         Detect::Explore { flags } => {
             let mut words = vec!["explore".to_owned(), "--json".to_owned()];
             words.extend(flags.iter().cloned());
@@ -112,7 +110,8 @@ fn campaign(
         let words = ["run", "--seeds", &range, "--jobs", &jobs].into_iter();
         let words: Vec<String> = words.chain(hunter::flags(name)).map(str::to_owned).collect();
         let chunks = u32::try_from((to - from).div_ceil(CHUNK)).unwrap_or(u32::MAX);
-        let limit = effort.budget.map_or(Limit::Wall(PATIENCE * chunks), |all| Limit::Cpu(all - used));
+        let limit =
+            effort.budget.map_or(Limit::Wall(PATIENCE * chunks), |all| Limit::Cpu(all - used));
         let finished = child::run(program, &words, limit)?;
         used += finished.time;
         let output = format!("{}\n{}", finished.stdout, finished.stderr);

@@ -363,7 +363,8 @@ fn judge(mutant: &Mutant, seen: Vec<Sighting>, of: usize) -> Fate {
     if seen.len() * 2 <= of {
         return Fate::Survived { seen_in: seen.len() };
     }
-    let as_expected = |s: &&Sighting| mutant.properties.is_empty() || mutant.properties.contains(&s.property);
+    let as_expected =
+        |s: &&Sighting| mutant.properties.is_empty() || mutant.properties.contains(&s.property);
     let expected = seen.iter().any(|s| as_expected(&s));
     let shown = seen.iter().find(as_expected).or(seen.first()).cloned();
     let Some(mut by) = shown else { return Fate::Survived { seen_in: 0 } };

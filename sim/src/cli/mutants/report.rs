@@ -75,7 +75,8 @@ impl Report {
         );
         let times = self.killed_by_seeds();
         let (count, all) = (times.len(), self.rows.len());
-        text += &format!("killed by random seeds: {count} of {all} ({}%)", 100 * count / all.max(1));
+        text +=
+            &format!("killed by random seeds: {count} of {all} ({}%)", 100 * count / all.max(1));
         text += &median(times).map_or("\n".to_owned(), |seconds| {
             format!(", after a median of {seconds:.1} s of processor time\n")
         });
