@@ -87,7 +87,7 @@ impl Totals {
     pub fn missed_by_everything(&self) -> Vec<&'static str> {
         let aims = Trigger::ALL.iter().map(|trigger| trigger.mark());
         let mut missed = self.never_hit();
-        missed.retain(|mark| !marks::OUT_OF_REACH.contains(mark));
+        missed.retain(|mark| !marks::NOT_REQUIRED.contains(mark));
         missed.extend(aims.filter(|mark| !self.marks.contains_key(mark)));
         missed
     }

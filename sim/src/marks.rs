@@ -22,8 +22,32 @@ pub const EVENTS: &[&str] = &[
     "event-truncated",
 ];
 
-/// The coverage points that no campaign is required to reach.
-pub const OUT_OF_REACH: &[&str] = &[];
+/// The coverage points that a campaign is not required to reach.
+pub const NOT_REQUIRED: &[&str] = &[
+    // Defences against a peer or a driver that breaks the protocol.
+    "answer-about-another-log",
+    "compacted-above-commit",
+    "completion-of-a-poisoned-log",
+    "malformed-append",
+    "no-space-while-poisoned",
+    "not-for-the-core",
+    "number-out-of-range",
+    "pin-without-image",
+    "reopened-without-a-fault",
+    "transfer-by-follower",
+    // Campaigns corrupt a log only while its process is down.
+    "damage-met-by-a-read",
+    "event-stepped-down-damaged",
+    // Blind spots: possible, but too rare to demand.
+    "chunk-of-an-older-transfer",
+    "confirm-reply-of-an-older-term",
+    "no-snapshot-to-offer",
+    "old-snapshot-offer",
+    "read-of-an-older-transfer",
+    "repair-does-not-fit",
+    "repair-refused-by-the-log",
+    "snapshot-overtaken",
+];
 
 /// Returns the coverage point that an event reaches, if any.
 #[must_use]
@@ -76,5 +100,7 @@ mod tests {
         assert_eq!(mark_of(&Event::Dropped { reason: "why" }), Some("why"));
         assert_eq!(mark_of(&Event::Headroom { low: false }), None);
         assert!(EVENTS.is_sorted());
+        let known = |mark| EVENTS.contains(mark) || holdfast_consensus::marks::MARKS.contains(mark);
+        assert!(NOT_REQUIRED.iter().all(known));
     }
 }

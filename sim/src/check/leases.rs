@@ -28,31 +28,38 @@ pub(super) fn check_holder(
     step.violates(PROPERTY, format!("claims a lease beyond the {left} us that a quorum granted"))
 }
 
-/// When a member's grants to the leader of each term expire, on its own clock.
+/// The leases that a member has granted.
 #[derive(Debug, Default)]
-pub(crate) struct Grants(BTreeMap<Term, Micros>);
+pub(crate) struct Grants {
+    /// When the grants to the leader of each term expire, on the member's clock.
+    ends: BTreeMap<Term, Micros>,
+    /// The terms that the inputs of the current step release, including grants made in that step.
+    released: Vec<Term>,
+}
 
 impl Grants {
     /// Carries the grants over a restart. `then` on the old clock is `now` on the new one.
     pub(crate) fn restarted(mut self, then: Micros, now: Micros) -> Self {
-        self.0.values_mut().for_each(|end| *end = now + end.saturating_sub(then));
+        self.ends.values_mut().for_each(|end| *end = now + end.saturating_sub(then));
         self
     }
 
     /// A leader that transfers its leadership releases its grants.
     pub(super) fn on_message(&mut self, message: &Message) {
         match *message {
-            Message::TimeoutNow { term, .. } => self.0.remove(&term),
+            Message::TimeoutNow { term, .. } => self.released.push(term),
             Message::Vote { term, transfer: true, .. } => {
-                self.0.remove(&Term(term.0.saturating_sub(1)))
+                self.released.push(Term(term.0.saturating_sub(1)));
             }
-            _ => None,
-        };
+            _ => {}
+        }
     }
 
     /// Checks the acknowledgements of a step. A commit in a term ends the leases of earlier terms.
     pub(super) fn check(&mut self, step: &Step<'_>, committed: Term) -> Verdict {
-        self.0.retain(|term, end| *term >= committed && *end > step.now);
+        let released = std::mem::take(&mut self.released);
+        self.ends
+            .retain(|term, end| *term >= committed && *end > step.now && !released.contains(term));
         for (_, message) in step.sent() {
             let Message::AppendReply { term, result: Ok(id), promise, .. } = *message else {
                 continue;
@@ -60,15 +67,15 @@ impl Grants {
             // A leader's announcement of its own durable position counts towards no quorum.
             if id.term == term
                 && !step.after.leads()
-                && let Some((holder, end)) = self.0.range(..term).next()
+                && let Some((holder, end)) = self.ends.range(..term).next()
             {
                 let left = end - step.now;
                 let what =
                     format!("acknowledges {id}, {left} us before its grant in {holder} ends");
                 return step.violates(PROPERTY, what);
             }
-            if promise > 0 {
-                self.0.insert(term, step.now + promise);
+            if promise > 0 && !released.contains(&term) {
+                self.ends.insert(term, step.now + promise);
             }
         }
         Ok(())

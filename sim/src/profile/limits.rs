@@ -37,14 +37,14 @@ impl Limits {
         write_stall: 2_000_000,
     };
 
-    /// Draws the limits. They always admit one value of `value_bytes`.
+    /// Draws the limits. They always admit a compare-and-set with two values of `value_bytes`.
     pub(super) fn draw(choices: &mut Choices, value_bytes: u64) -> Self {
         let vary = choices.plays_everything();
         let mut draw = |name, usual: u64, [low, other]: [u64; 2]| {
             let options = [usual, usual, low, other];
             choices.choose(name, (low, 1 << 30), &options[..if vary { 4 } else { 1 }])
         };
-        let (usual, one) = (Self::USUAL, value_bytes + 1024);
+        let (usual, one) = (Self::USUAL, 2 * value_bytes + 1024);
         let write_stall = draw("write-stall", usual.write_stall, [400_000, 800_000]);
         let mut size = |name, usual: usize, others| {
             usize::try_from(draw(name, usual as u64, others)).unwrap_or(usual)

@@ -2,9 +2,9 @@
 
 use super::*;
 use holdfast_consensus::event::Event;
-use holdfast_consensus::job::{Call, Job, LogJob};
+use holdfast_consensus::job::{Call, Done, Job, LogDone, LogJob, LogResult};
 use holdfast_consensus::message::{Outcome, SendLane};
-use holdfast_consensus::{Entries, Ticket};
+use holdfast_consensus::{Entries, Seq, Ticket};
 
 const TERM: Term = Term(2);
 
@@ -115,6 +115,25 @@ fn a_grant_binds_a_follower_against_later_leaders() {
     };
     assert_eq!(acknowledges_at(999), Some("leases"));
     assert_eq!(acknowledges_at(1_000), None);
+}
+
+#[test]
+fn a_transfer_releases_a_grant_that_is_made_in_the_same_step() {
+    let mut bench = Bench::follower();
+    let vote = Message::Vote { term: Term(3), pre: false, last: LogId::new(2, 9), transfer: true };
+    assert_eq!(bench.step(&from(3, vote), &[send(2, ack(2, 1, 1_000))]), None);
+    assert_eq!(bench.step(&Input::Wake, &[send(3, ack(3, 1, 1_000))]), None);
+}
+
+#[test]
+fn a_failed_disk_operation_forbids_a_report_of_durability() {
+    let persisted = |failed| {
+        let result = LogResult::Persisted { through: Seq(1) };
+        let done = LogDone { result, again: None, spare: None, low: false, room: true };
+        let verdict = Storage::default().on_done("n1", &Done::Log(Ok(done)), failed);
+        verdict.err().map(|violation| violation.property)
+    };
+    assert_eq!((persisted(false), persisted(true)), (None, Some("write-errors")));
 }
 
 #[test]
