@@ -61,6 +61,7 @@ fn steering_and_failing_fast_do_not_depend_on_the_threads() {
         let totals = campaign.run_wrapped(&|_, _| {}, &|seed, _| {
             let mut run = calm.clone();
             (run.seed, run.summary.hash) = (seed, seed);
+            run.summary.marks.insert("made-up");
             run.violation = (seed & 0xfff >= 131).then(|| Violation::new("made-up", ""));
             run
         });

@@ -26,8 +26,8 @@ pub(super) struct Responses {
     /// When each round was first sent, in ascending order.
     rounds: Vec<(u64, Micros)>,
     peers: BTreeMap<MemberId, Peer>,
-    /// The leader has asked another member to campaign.
-    transferring: bool,
+    /// When the leader first asked another member to campaign.
+    transferred: Option<Micros>,
 }
 
 impl Responses {
@@ -46,11 +46,13 @@ impl Responses {
         round > 0 && (self.term, round) > earlier
     }
 
-    /// Until when the grants of a quorum last. A transfer of leadership ends the lease.
+    /// Until when the grants of a quorum last. A transfer of leadership ends the lease after the
+    /// step that requests it, which may have served a read first.
     pub(super) fn lease(&self, step: &Step<'_>) -> Micros {
         let ends = self.peers.values().map(|peer| peer.lease).chain([Micros::MAX]);
         let granted = |end: &Micros| step.has_quorum(|member| self.peer(member).lease >= *end);
-        ends.filter(|end| !self.transferring && granted(end)).max().unwrap_or(0)
+        let end = ends.filter(granted).max().unwrap_or(0);
+        self.transferred.map_or(end, |at| end.min(at + 1))
     }
 
     pub(super) fn on_message(&mut self, from: MemberId, message: &Message, now: Micros) {
@@ -87,7 +89,9 @@ impl Responses {
                 Message::Append { round, .. } if round > self.latest_round().1 => {
                     self.rounds.push((round, step.now));
                 }
-                Message::TimeoutNow { .. } => self.transferring = true,
+                Message::TimeoutNow { .. } => {
+                    self.transferred = self.transferred.or(Some(step.now))
+                }
                 _ => {}
             }
         }
