@@ -3,6 +3,7 @@
 //! Checkers observe effects, jobs, responses and states. They never influence the run, and each
 //! maintains its own model of the expected behaviour.
 
+pub(crate) mod budget;
 pub mod calls;
 pub mod commit_rule;
 pub mod commit_safety;
@@ -14,6 +15,8 @@ pub mod durable_promises;
 pub mod election_safety;
 pub mod ground;
 pub mod leader_completeness;
+mod leadership;
+pub(crate) mod leases;
 pub mod linearizable;
 pub mod log_matching;
 pub mod memory;
@@ -21,12 +24,17 @@ pub mod model;
 pub mod placement;
 pub mod progress;
 pub mod promises;
+mod read_quorum;
 pub mod read_your_writes;
 pub mod reads;
 pub mod reference;
+mod responses;
 pub mod results;
 pub mod state_machine;
+pub(crate) mod step;
+pub(crate) mod storage;
 pub mod stuck;
+mod voting;
 pub mod watermarks;
 
 use std::fmt;

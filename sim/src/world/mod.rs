@@ -4,7 +4,9 @@
 //! and clients are simulated. Virtual time jumps from event to event. Nothing here reads a real
 //! clock or draws randomness outside [`Choices`], so the seed determines the run.
 
+mod aim;
 mod altered;
+mod audit;
 mod broker;
 mod clients;
 pub mod clocks;
@@ -12,6 +14,7 @@ mod commands;
 mod conformance;
 mod connect;
 mod copies;
+mod echoes;
 mod effects;
 mod finish;
 mod focus;
@@ -23,6 +26,7 @@ mod members;
 mod mounts;
 mod nemesis;
 mod network;
+mod partitions;
 mod processes;
 mod record;
 pub mod refused_start;
@@ -32,11 +36,13 @@ pub mod script;
 mod scrub;
 mod suite;
 mod trace_events;
+mod triggers;
 mod watch;
 mod wishes;
 mod writeback;
 
 use crate::broker::io::{Note, Task};
+use crate::check::budget::Budget;
 use crate::check::ground::Ground;
 use crate::check::progress::Progress;
 use crate::check::{Verdict, Violation};
@@ -85,6 +91,7 @@ enum Event {
     Wish { slot: u64 },
     Commands { slot: u64 },
     Strike { slot: u64, kind: FaultKind },
+    Aim(aim::Strike),
     Crash { node: usize, life: u64, power: bool },
     Free { node: usize, life: u64, lane: Lane },
     Call { node: usize, life: u64, ticket: Ticket, call: Call, patience: Micros },
@@ -165,7 +172,7 @@ pub struct World {
     now: Micros,
     queue: Queue<Event>,
     /// Room for the effects of a replica; empty between its steps.
-    effects: Vec<effects::Effect>,
+    effects: Vec<crate::check::step::Effect>,
     choices: Choices,
     setup: Setup,
     names: Vec<String>,
@@ -180,10 +187,16 @@ pub struct World {
     /// Changes that somebody waits for: the entry that began each, and what was asked for.
     changes: BTreeMap<Ticket, (LogId, Membership)>,
     network: Network,
+    echoes: echoes::Echoes,
     clients: Clients,
     commands: commands::Commands,
     writebacks: writeback::Writebacks,
     suite: Suite,
+    /// By node.
+    audits: Vec<audit::Audit>,
+    budget: Budget,
+    /// The node and process generation of each aimed disk error.
+    disk_errors: Vec<(usize, u64)>,
     progress: Progress,
     phase: Phase,
     faults: Faults,
@@ -242,10 +255,14 @@ impl World {
             wanted: None,
             changes: BTreeMap::new(),
             network,
+            echoes: echoes::Echoes::default(),
             clients,
             commands: commands::Commands::default(),
             writebacks: None,
             suite: Suite::default(),
+            audits: std::iter::repeat_with(Default::default).take(setup.nodes).collect(),
+            budget: Budget::default(),
+            disk_errors: Vec::new(),
             progress: Progress::default(),
             phase: Phase::Active,
             faults: Faults::default(),
@@ -310,6 +327,7 @@ impl World {
         self.summary.events += 1;
         self.hash.fold(self.now);
         self.handle(event)?;
+        self.check_budget()?;
         self.failed.take().map_or(Ok(true), Err)
     }
 
@@ -409,6 +427,7 @@ impl World {
                 Ok(())
             }
             Event::Strike { slot, kind } => self.strike(slot, kind),
+            Event::Aim(strike) => self.strike_aimed(strike),
             Event::Wish { slot } => self.wish(slot),
             Event::Commands { slot } => self.give_commands(slot),
             Event::Crash { node, life, power } => {
