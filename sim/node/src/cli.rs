@@ -87,10 +87,7 @@ impl Campaign {
                 run.marks.iter().for_each(|(mark, count)| *marks.entry(mark).or_default() += count);
                 if let Some(violation) = run.violation {
                     stop.store(!self.keep_going, Ordering::Relaxed);
-                    eprintln!(
-                        "seed {seed} violates {}: {}",
-                        violation.property, violation.evidence
-                    );
+                    eprintln!("seed {seed} failed: {}: {}", violation.property, violation.evidence);
                     failures.insert(seed, violation);
                 }
             }

@@ -10,6 +10,7 @@ pub const MARKS: &[&str] = &[
     "current-read",
     "drained",
     "event-appended",
+    "event-expired",
     "exported",
     "fault-on-an-event",
     "imported",
@@ -19,6 +20,7 @@ pub const MARKS: &[&str] = &[
     "leadership-transferred",
     "left",
     "partition-moved",
+    "pipelined",
     "power-loss-inside-a-job",
     "rebalanced",
     "records-moved",
@@ -31,5 +33,6 @@ pub const MARKS: &[&str] = &[
     "stale-read",
     "streams-followed",
     "topic-changed",
+    "upgraded",
     "watch-compacted",
 ];

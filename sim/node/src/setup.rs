@@ -19,6 +19,8 @@ pub(crate) struct Setup {
     pub(crate) kept_entries: u64,
     /// A cluster with a peer token rejects anonymous callers from its start.
     pub(crate) has_peer_token: bool,
+    /// Until then the first node runs an older build.
+    pub(crate) upgrade_at: Micros,
     /// The permanent extra latency of the last machine. Only tapes set it.
     pub(crate) distance: Micros,
 }
@@ -41,6 +43,8 @@ impl Setup {
             snapshot_entries: choices.choose("snapshot-entries", (5, 8192), &[8192, 30, 100]),
             kept_entries: choices.choose("kept-entries", (1, 8192), &[8192, 5, 40]),
             has_peer_token: choices.chance("peer-token", 300),
+            upgrade_at: SECOND
+                * choices.choose("upgrade-second", (0, 5), &[0, 0, 0, 0, 0, 0, 2, 4]),
             distance: choices.choose("distance-micros", (0, SECOND), &[0]),
         };
         choices.leave();

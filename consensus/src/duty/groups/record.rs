@@ -56,14 +56,24 @@ pub struct Record {
 
 impl Record {
     /// The same with this node in it, and founded if it was the last one that was missing.
+    ///
+    /// Invariant: a group does not bootstrap with a voter whose removal is announced. That node stops as soon as it is
+    /// removed, and the group might never have a quorum.
     #[must_use]
-    pub fn joined(&self, (name, me): (&str, Here), nodes: &Membership, epoch: u64) -> Self {
+    pub fn joined(
+        &self,
+        (name, me): (&str, Here),
+        nodes: &Membership,
+        epoch: u64,
+        now_ms: u64,
+    ) -> Self {
         let mut next = self.clone();
         next.here.insert(name.to_owned(), me);
         let founded = next.founded.take();
         let founded = founded.or_else(|| {
             // While members change, who votes next is not settled.
-            let settled = nodes.outgoing.is_empty() && !nodes.voters.is_empty();
+            let is_leaving = self.leaves_at(now_ms).is_some_and(|node| nodes.is_voter(node));
+            let settled = nodes.outgoing.is_empty() && !nodes.voters.is_empty() && !is_leaving;
             let voters = nodes
                 .voters
                 .iter()
@@ -154,16 +164,16 @@ mod tests {
     #[test]
     fn a_group_is_founded_by_the_last_voter_and_never_again() {
         let three = nodes(&[(1, "n1"), (2, "n2"), (3, "n3")]);
-        let first = Record::default().joined(("n1", here(1, 11)), &three, 7);
+        let first = Record::default().joined(("n1", here(1, 11)), &three, 7, 0);
         // Somebody else bore the name of n2 before.
-        let first = first.joined(("n2", here(9, 99)), &three, 7);
-        let first = first.joined(("n3", here(3, 13)), &three, 7);
+        let first = first.joined(("n2", here(9, 99)), &three, 7, 0);
+        let first = first.joined(("n3", here(3, 13)), &three, 7, 0);
         assert_eq!((&first.founded, first.missing(&three)), (&None, vec!["n2".to_owned()]));
-        let founded = first.joined(("n2", here(2, 12)), &three, 8);
+        let founded = first.joined(("n2", here(2, 12)), &three, 8, 0);
         let voters = founded.founded.as_ref().map(Founded::membership);
         assert_eq!(voters, Some(nodes(&[(11, "n1"), (12, "n2"), (13, "n3")])));
         // Whoever comes later, or comes back with an empty directory, founds nothing.
-        let later = founded.joined(("n1", here(1, 21)), &three, 9);
+        let later = founded.joined(("n1", here(1, 21)), &three, 9, 0);
         assert_eq!(later.founded, founded.founded);
     }
 
@@ -171,9 +181,9 @@ mod tests {
     fn nobody_founds_while_the_nodes_change() {
         let mut joint = nodes(&[(1, "n1")]);
         joint.outgoing = vec![MemberId(2)];
-        assert_eq!(Record::default().joined(("n1", here(1, 11)), &joint, 7).founded, None);
+        assert_eq!(Record::default().joined(("n1", here(1, 11)), &joint, 7, 0).founded, None);
         let none = Membership::default();
-        assert_eq!(Record::default().joined(("n1", here(1, 11)), &none, 7).founded, None);
+        assert_eq!(Record::default().joined(("n1", here(1, 11)), &none, 7, 0).founded, None);
     }
 
     #[test]
@@ -206,5 +216,23 @@ mod tests {
         assert_eq!(restored_once.restored(me, &members, 6), restored_once);
         // A member that was not taken in yet knows no configuration.
         assert_eq!(Record::default().restored(me, &Membership::default(), 5).founded, None);
+    }
+
+    #[test]
+    fn a_group_does_not_bootstrap_with_a_voter_that_is_leaving() {
+        let nodes = |ids: &[u64]| {
+            Membership::of_voters(ids.iter().map(|id| (MemberId(*id), format!("n{id}"))))
+        };
+        let record = Record::default().joined(("n2", here(2, 12)), &nodes(&[1, 2]), 7, 0);
+        let record = Record { leaving: Some(Leaving { node: 2, until_ms: 100 }), ..record };
+        let voters = |ids, now_ms| {
+            record
+                .joined(("n1", here(1, 11)), &nodes(ids), 7, now_ms)
+                .founded
+                .map(|it| it.voters.len())
+        };
+        assert_eq!(voters(&[1, 2], 99), None);
+        assert_eq!(voters(&[1], 99), Some(1), "the removal is complete");
+        assert_eq!(voters(&[1, 2], 100), Some(2), "the removal was given up");
     }
 }

@@ -5,7 +5,7 @@
 //! knows which of its members work, and it rejects a change that the working members could not commit.
 
 use super::record::{LEAVES_WITHIN_MS, Leaving, Record, read, replace};
-use super::survey::{Confirmed, survey};
+use super::survey::{Confirmed, Survey, survey};
 use crate::clock;
 use crate::host_core::HostCore;
 use holdfast_consensus::{MemberId, Membership};
@@ -27,9 +27,19 @@ impl Departure<'_> {
     /// removal has to wait.
     pub(crate) async fn prepare(&self, host: &HostCore, until: Instant) -> Result<(), String> {
         let mut outcome = Ok(());
-        for confirmed in survey(host, until).await? {
-            // The announcement must outlast the removal, or the group would promote the node again.
-            let leaving = confirmed.record.leaves_at(clock::wall_millis() + LEAVES_WITHIN_MS / 2);
+        let Survey { confirmed, waiting } = survey(host, until).await?;
+        // The announcement must outlast the removal, or the group would give the node a vote again.
+        let leaving =
+            |record: &Record| record.leaves_at(clock::wall_millis() + LEAVES_WITHIN_MS / 2);
+        // The announcement and the bootstrap both replace the record, so one of them sees the other.
+        for (group, _) in waiting.iter().filter(|(_, record)| leaving(record) != Some(self.voter)) {
+            if self.has_turn {
+                announce(host, *group, self.voter).await;
+            }
+            outcome = Err(format!("group {group} is about to bootstrap"));
+        }
+        for confirmed in confirmed {
+            let leaving = leaving(&confirmed.record);
             if self.is_safe(&confirmed, leaving) {
                 continue;
             }

@@ -13,7 +13,12 @@ pub(crate) async fn check(
     newcomer: Option<&str>,
     until: Instant,
 ) -> Result<(), String> {
-    survey(host, until).await?.iter().find_map(|group| lag(group, newcomer)).map_or(Ok(()), Err)
+    survey(host, until)
+        .await?
+        .confirmed
+        .iter()
+        .find_map(|group| lag(group, newcomer))
+        .map_or(Ok(()), Err)
 }
 
 /// What this group still has to do, if anything.

@@ -239,7 +239,7 @@ async fn form(
                 .await;
             }
             let epoch = fresh_epoch().map_err(GroupError::Random)?;
-            let next = known.record.joined((&me.name, here), &nodes, epoch);
+            let next = known.record.joined((&me.name, here), &nodes, epoch, clock::wall_millis());
             let missing = next.missing(&nodes).join(", ");
             if !missing.is_empty() && said.is_news("missing", &missing) {
                 tracing::info!(group, "waiting for {missing} to bootstrap group {group}");

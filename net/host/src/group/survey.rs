@@ -26,18 +26,29 @@ pub(super) struct Confirmed {
     pub(super) runs_everywhere: bool,
 }
 
-/// The required group and every group that is open on this host. The error names what could not be confirmed.
-pub(super) async fn survey(host: &HostCore, until: Instant) -> Result<Vec<Confirmed>, String> {
+/// The required group and every group that is open on this host.
+#[derive(Default)]
+pub(super) struct Survey {
+    pub(super) confirmed: Vec<Confirmed>,
+    /// The groups that wait to bootstrap, with their records.
+    pub(super) waiting: Vec<(u64, Record)>,
+}
+
+/// The error names what could not be confirmed.
+pub(super) async fn survey(host: &HostCore, until: Instant) -> Result<Survey, String> {
     host.catch_up(until).await?;
     let required = host.read_registry(|registry| registry.required_group()).await?;
-    let open = host.groups.statuses().into_iter().map(|status| status.group);
-    let mut confirmed = Vec::new();
-    for group in open.chain(required).collect::<BTreeSet<_>>() {
+    let mut survey = Survey::default();
+    for group in host.groups.numbers().into_iter().chain(required).collect::<BTreeSet<_>>() {
         let Current { known, nodes } = read_current(host, group, until).await.ok_or(UNCONFIRMED)?;
         if !is_bootstrapped(host, group).await {
+            survey.waiting.push((group, known.record));
             continue;
         }
         let runs_everywhere = Some(group) == required;
+        if !runs_everywhere && host.groups.handle(group).is_none() {
+            continue;
+        }
         let members = members(host, group, until).await.map_err(|why| {
             match host.registry().filter(|_| runs_everywhere) {
                 Some(registry) => registry.explain_required(group, why),
@@ -47,9 +58,15 @@ pub(super) async fn survey(host: &HostCore, until: Instant) -> Result<Vec<Confir
             }
         })?;
         let members = members.ok_or_else(|| format!("group {group} is changing its members"))?;
-        confirmed.push(Confirmed { group, record: known.record, nodes, members, runs_everywhere });
+        survey.confirmed.push(Confirmed {
+            group,
+            record: known.record,
+            nodes,
+            members,
+            runs_everywhere,
+        });
     }
-    Ok(confirmed)
+    Ok(survey)
 }
 
 /// The committed configuration of a group, or `None` while it is changing. The error is `None` if the group is not

@@ -65,6 +65,11 @@ impl Groups {
         self.stopping.subscribe()
     }
 
+    /// The groups that are running or being opened.
+    pub(crate) fn numbers(&self) -> Vec<u64> {
+        self.open.borrow().keys().copied().collect()
+    }
+
     /// The latest status of each group.
     #[must_use]
     pub fn statuses(&self) -> Vec<Arc<GroupStatus>> {

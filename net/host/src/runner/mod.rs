@@ -29,13 +29,13 @@ use holdfast_consensus::job::{Done, ReplicaEffect, ReplicaInput};
 use holdfast_consensus::message::{Message, Outcome};
 use holdfast_consensus::replica::Replica;
 use holdfast_consensus::traits::{LogStore, StateMachine};
-use holdfast_consensus::{Membership, Micros, Ticket};
+use holdfast_consensus::{MemberId, Membership, Micros, Ticket};
 use holdfast_env as env;
 use holdfast_env::Task;
 use holdfast_log::{Log, RealDisk};
 use lanes::{Lanes, Workers, panicked};
 use link::{Link, bounce};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -88,6 +88,8 @@ pub(crate) struct Runner<M: StateMachine> {
     to_wake: Vec<Arc<Outbox>>,
     /// Member names for log lines.
     names: Membership,
+    /// The members of every configuration that this process has known to be committed.
+    past_members: BTreeSet<MemberId>,
     has_been_ready: bool,
     leads_since: Option<Micros>,
     said: Said,
@@ -126,6 +128,7 @@ impl<M: StateMachine> Runner<M> {
             burst: Vec::new(),
             effects: Vec::new(),
             to_wake: Vec::new(),
+            past_members: BTreeSet::new(),
             has_been_ready: false,
             leads_since: None,
             said: Said::default(),
@@ -339,6 +342,9 @@ impl<M: StateMachine> Runner<M> {
         let mut status = self.replica.status(self.now);
         if let Some(why) = status.not_ready.as_mut().filter(|_| status.leader.is_none()) {
             why.push_str(&reach::missed(&self.link.host.peers.missed()));
+        }
+        if self.replica.core().membership().0 <= status.commit {
+            self.past_members.extend(status.membership.names.keys());
         }
         let core = self.replica.core();
         self.handle.metrics.leased.store(core.leased(self.now).is_some().into(), Ordering::Relaxed);

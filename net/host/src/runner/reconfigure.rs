@@ -26,11 +26,16 @@ impl<M: StateMachine> Runner<M> {
 
     fn attempt(&mut self, attempt: &Attempt) -> Result<Stage, MembershipBlocker> {
         let (host, status) = (&self.link.host, self.replica.status(self.now));
+        // A removed member may still seem connected. It must not be taken for the empty node that gets its name.
+        let mut peers = host.peers.acquaintances();
+        peers.retain(|id, _| {
+            status.membership.names.contains_key(id) || !self.past_members.contains(id)
+        });
         let leader = Leader {
             status: &status,
             configured_at: self.replica.core().membership().0,
             cluster: host.peers.me().cluster,
-            peers: host.peers.acquaintances(),
+            peers,
             led_for: self.leads_since.map_or(0, |since| self.now.saturating_sub(since)),
             election_max_ms: host.settings.timing.election_max_ms,
         };

@@ -64,10 +64,13 @@ pub(super) fn on_commit(world: &World, metadata: &Log, streams: Option<&Log>) {
     if streams.is_some() {
         let before = log.model(log.end() - 1);
         for name in crate::clients::streams::NAMES {
-            let known = before.events(name).last().map_or(0, |(version, _)| *version);
-            for (_, value) in step.model.events(name).iter().filter(|(version, _)| *version > known)
-            {
+            let (old, new) = (before.events(name), step.model.events(name));
+            for (_, value) in new.iter().filter(|event| !old.contains(event)) {
                 take_effect(world, metadata, value, log.end());
+            }
+            for (_, value) in old.iter().filter(|event| !new.contains(event)) {
+                world.mark("event-expired");
+                world.check("expiry", has_lived(world, value));
             }
         }
     }
@@ -112,13 +115,18 @@ fn is_expiry(step: &Step) -> bool {
 fn expired(world: &World, log: &Log, key: &Bytes) -> Result<(), String> {
     world.mark("key-expired");
     let (_, value) = log.value(key, log.end() - 1).ok_or("a key expired that did not exist")?;
+    has_lived(world, value)
+}
+
+/// Requires that the TTL or the retention of a value has passed in true time.
+fn has_lived(world: &World, value: &Bytes) -> Result<(), String> {
     let writes = world.writes.borrow();
     let Write { ttl_ms, renewed_at, .. } = &writes.0[value];
-    let ttl = ttl_ms.ok_or_else(|| format!("{key:?} expired without a TTL"))? * MILLISECOND;
+    let ttl = ttl_ms.ok_or_else(|| format!("{value:?} expired without a TTL"))? * MILLISECOND;
     let lived = world.now() - renewed_at;
     ensure!(
         lived >= ttl - ttl * DRIFT_MAX / 1_000_000,
-        "{key:?} expired after {lived} of its {ttl} microseconds"
+        "{value:?} expired after {lived} of its {ttl} microseconds"
     );
     Ok(())
 }

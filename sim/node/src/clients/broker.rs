@@ -139,11 +139,12 @@ pub(crate) async fn audit(world: Rc<World>) {
 }
 
 fn has_records(world: &World, row: &Assignment) -> Result<(), String> {
-    // The operator has destroyed the volume, or has given up its records.
-    if row.forced_at.is_some() || machine_of(world, &row.owner).is_none() {
-        return Ok(());
+    let partition = (row.topic.incarnation, row.partition);
+    // The operator has destroyed the volume.
+    if machine_of(world, &row.owner).is_none() {
+        world.records.borrow_mut().remove(&partition);
     }
-    let acknowledged = world.records.borrow().get(&(row.topic.incarnation, row.partition)).copied();
+    let acknowledged = world.records.borrow().get(&partition).copied();
     let found = directory(world, row, &row.owner).and_then(|directory| number(&directory, RECORDS));
     let (topic, owner) = (&row.topic.name, &row.owner.node);
     ensure!(

@@ -47,7 +47,7 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
     }
 }
 
-fn new_value(request: &Request, key: &str, ttl_ms: Option<u64>) -> Bytes {
+pub(super) fn new_value(request: &Request, key: &str, ttl_ms: Option<u64>) -> Bytes {
     request.world.writes.borrow_mut().begin(request.claim(Right::key(Level::Write, key)), ttl_ms)
 }
 

@@ -6,6 +6,8 @@ pub(crate) mod export;
 mod keys;
 pub(crate) mod members;
 pub(crate) mod operator;
+mod pipeline;
+mod probes;
 mod reads;
 pub(crate) mod request;
 pub(crate) mod streams;
@@ -24,7 +26,7 @@ const PREFIXES: &[&str] = &["a/", "b/", "c/", ""];
 /// Runs until the workload has ended and every client has its last response.
 pub(crate) async fn run(world: Rc<World>) {
     let world = &world;
-    let clients: [Pin<Box<dyn Future<Output = ()>>>; 8] = [
+    let clients: [Pin<Box<dyn Future<Output = ()>>>; 10] = [
         Box::pin(keys::run(world, 0)),
         Box::pin(keys::run(world, 1)),
         Box::pin(reads::run(world, 2)),
@@ -33,6 +35,8 @@ pub(crate) async fn run(world: Rc<World>) {
         Box::pin(topics::run(world, 5)),
         Box::pin(streams::run(world, 6)),
         Box::pin(streams::run(world, 7)),
+        Box::pin(pipeline::run(world, 12)),
+        Box::pin(probes::run(world, 13)),
     ];
     join_all(clients).await;
 }

@@ -14,7 +14,7 @@ use holdfast_service::{Age, Consistency, Context, Need, Read, Service};
 use holdfast_sim::choices::{Actor, Stream};
 use std::rc::Rc;
 
-const LEVELS: &[Consistency] =
+pub(super) const LEVELS: &[Consistency] =
     &[Consistency::Linearizable, Consistency::Local, Consistency::MaxAgeMs(300)];
 
 pub(super) async fn run(world: &Rc<World>, client: usize) {
@@ -85,7 +85,7 @@ async fn read(
     }
 }
 
-fn check(
+pub(super) fn check(
     request: &Request,
     (name, level): (&str, Consistency),
     arrived: Micros,

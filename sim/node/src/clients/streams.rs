@@ -110,10 +110,14 @@ pub(crate) async fn events(
 
 async fn read(request: Request, name: &'static str) -> Result<(), String> {
     let (world, floor) = (&request.world, request.world.ledger.borrow().streams.end());
+    let oldest = world.machines[request.machine].applied();
     let result = events(&request, name).await;
     let ledger = world.ledger.borrow();
     match result {
         Ok((applied, events)) => {
+            // The groups have no common order, so the right may be as old as the node's metadata.
+            let claim = request.claim(Right::Name(Level::Read, "streams", name.to_owned()));
+            world.check("authorization", claim.since(world, &ledger.metadata, oldest));
             let expected = ledger.streams.model(applied).events(name);
             ensure!(
                 applied >= floor,

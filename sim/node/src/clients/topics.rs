@@ -15,7 +15,7 @@ use serde_json::{Value, from_value, json};
 use std::rc::Rc;
 
 /// Brokers write records only to the topics that start with `data`.
-const NAMES: &[&str] = &["data-1", "data-2", "empty"];
+pub(super) const NAMES: &[&str] = &["data-1", "data-2", "empty"];
 
 pub(super) async fn run(world: &Rc<World>, client: usize) {
     let kinds = [("create-topic", 4), ("alter-topic", 1), ("delete-topic", 1)];

@@ -32,10 +32,10 @@ pub(crate) struct Machine {
     pub(crate) is_enabled: Cell<bool>,
     /// An empty node takes part in bootstrapping.
     pub(crate) bootstraps: Cell<bool>,
+    /// The node acts as the first release, which lacks most entry types.
+    pub(crate) is_outdated: Cell<bool>,
     /// The node has a reason to be fenced or to refuse to run.
     pub(crate) may_fail: Cell<bool>,
-    /// Why the node last stopped itself.
-    pub(crate) failure: RefCell<Option<String>>,
     /// The supervisor does not start the node before this time.
     pub(crate) down_until: Cell<Micros>,
     pub(super) has_power: Cell<bool>,
@@ -63,8 +63,8 @@ impl Machine {
             node: RefCell::default(),
             is_enabled: Cell::new(number < setup.nodes),
             bootstraps: Cell::new(number < setup.nodes),
+            is_outdated: Cell::new(number == 0 && setup.upgrade_at > 0),
             may_fail: Cell::new(false),
-            failure: RefCell::default(),
             down_until: Cell::new(rng.between(0, SECOND / 4)),
             has_power: Cell::new(true),
             owner: RefCell::default(),
@@ -93,6 +93,11 @@ impl Machine {
     /// True if its node believes that it leads the metadata group.
     pub(crate) fn leads(&self) -> bool {
         self.node().is_some_and(|node| node.published().leads_since.is_some())
+    }
+
+    /// The index of the metadata that its node has applied, or zero.
+    pub(crate) fn applied(&self) -> u64 {
+        self.node().and_then(|node| node.view()?.applied().ok()).map_or(0, |(last, _)| last.index.0)
     }
 
     pub(crate) fn address(&self, port: u16) -> SocketAddr {

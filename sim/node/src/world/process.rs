@@ -3,6 +3,8 @@
 use super::machine::{DATA_DIR, Machine};
 use super::{MILLISECOND, SECOND, World, sleep};
 use crate::clients::broker;
+use holdfast_fsm::command::kind;
+use holdfast_fsm::levels::TYPE_OF_FIRST_RELEASE;
 use holdfast_host::config::Timing;
 use holdfast_host::internal::Listener;
 use holdfast_host::peer::auth::Token;
@@ -18,10 +20,14 @@ use tokio::sync::oneshot;
 
 const PEER_PORT: u16 = 7700;
 
-/// Starts each enabled node that is not running, as a service manager would.
+/// Starts each enabled node that is not running, as a service manager would, and upgrades an outdated one.
 pub(super) async fn supervise(world: Rc<World>) {
     loop {
         for machine in &world.machines {
+            if world.now() >= world.setup.upgrade_at && machine.is_outdated.replace(false) {
+                world.mark("upgraded");
+                world.kill(machine);
+            }
             let is_due = machine.is_enabled.get() && machine.down_until.get() <= world.now();
             if is_due && machine.process().is_none() {
                 world.start(machine);
@@ -78,8 +84,10 @@ impl World {
         self.new_process(machine, async move {
             let machine = &world.machines[number];
             tracing::info!("starts");
+            let newest =
+                if machine.is_outdated.get() { TYPE_OF_FIRST_RELEASE } else { kind::NEWEST };
             let listener = Listener::Simulated(super::network::listen(&world, number));
-            let end = match Node::builder(config).start_on(listener) {
+            let end = match Node::builder(config).newest_entry_type(newest).start_on(listener) {
                 Ok(running) => {
                     machine.node.replace(Some(Arc::clone(&running.node)));
                     let broker = broker::run(Rc::clone(&world), number, Arc::clone(&running.node));
@@ -92,11 +100,10 @@ impl World {
             if machine.disk().is_blown() {
                 return;
             }
-            if let Err(error) = end {
-                machine.failure.replace(Some(error.to_string()));
-                if !machine.may_fail.get() {
-                    world.fail("unexpected-stop", format!("{} stopped: {error}", machine.name));
-                }
+            if let Err(error) = end
+                && !machine.may_fail.get()
+            {
+                world.fail("unexpected-stop", format!("{} stopped: {error}", machine.name));
             }
             tracing::info!("exits");
             machine.down_until.set(machine.down_until.get().max(world.now() + SECOND / 4));

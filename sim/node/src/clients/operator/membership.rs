@@ -21,6 +21,7 @@ pub(crate) fn start_empty(world: &World, machine: &Machine, keeps_data: bool) {
         machine.owner.take();
     }
     machine.bootstraps.set(false);
+    machine.is_outdated.set(false);
     machine.is_enabled.set(true);
 }
 
@@ -30,7 +31,13 @@ pub(crate) async fn change(world: &Rc<World>, machine: &Machine, request: Member
     let command = async move |service: &Service, cx: Context| {
         done(service.change_member(&cx, &Relay(None), &name, Some(sent)).await?)
     };
-    let last = repeat(world, (&what, Need::Recent), command).await;
+    let mut last = repeat(world, (&what, Need::Recent), command.clone()).await;
+    // A leader that has removed itself may learn of the commit before the ledger does.
+    if last.machine == machine.number && matches!(request, MembershipRequest::Leave { .. }) {
+        machine.is_enabled.set(false);
+        world.cut_power(machine);
+        last = repeat(world, (&what, Need::Recent), command).await;
+    }
     if !world.ledger.borrow().is_closed {
         world.check(
             "membership",
@@ -123,6 +130,7 @@ pub(super) async fn leave(world: &Rc<World>, number: usize) {
     }
     machine.is_enabled.set(false);
     world.cut_power(machine);
+    partitions::abort_stranded_moves(world).await;
     world.mark("left");
 }
 
@@ -165,6 +173,7 @@ pub(super) async fn replace(world: &Rc<World>, number: usize, slot: &Slot) {
         );
     }
     if !keeps_data {
+        partitions::abort_stranded_moves(world).await;
         partitions::drain(world, number, true).await;
         partitions::resume(world, number).await;
     }

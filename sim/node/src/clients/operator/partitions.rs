@@ -77,3 +77,25 @@ pub(super) async fn move_one(world: &Rc<World>, to: usize, slot: &Slot) {
         world.mark("partition-moved");
     }
 }
+
+/// Aborts the moves to volumes that were destroyed. The cluster leaves that to the operator who started them.
+pub(super) async fn abort_stranded_moves(world: &Rc<World>) {
+    let rows = world.ledger.borrow().metadata.latest().assignments();
+    for row in rows {
+        let is_gone =
+            |owner| machine_of(world, owner).is_none_or(|machine| !machine.is_enabled.get());
+        let Some(of) =
+            row.target.as_ref().filter(|it| is_gone(&it.owner)).map(|it| it.stamp.incarnation)
+        else {
+            continue;
+        };
+        let command = async move |service: &Service, cx: Context| match service
+            .abort_move(&cx, (&row.topic.name, row.partition), Some(of))
+            .await
+        {
+            Err(error) if !matches!(error.kind, Kind::NotFound | Kind::Conflict) => Err(error),
+            _ => Ok(()),
+        };
+        repeat(world, ("abort a move", Need::Recent), command).await;
+    }
+}
