@@ -12,7 +12,7 @@ use crate::store::{Reader, Store};
 use bytes::Bytes;
 use holdfast_consensus::LogId;
 use holdfast_consensus::fault::StoreFault;
-use holdfast_consensus::traits::SnapshotSource;
+use holdfast_consensus::traits::{SNAPSHOT_CHUNK_MAX, SnapshotSource};
 use std::sync::Arc;
 
 /// The state at one index, as a snapshot stream. Holds a read transaction: pages of that moment
@@ -29,6 +29,8 @@ pub struct Image {
     header: Header,
     /// Full keys of the rows that are left out.
     omitted: Vec<Vec<u8>>,
+    /// What is left of the current frame.
+    rest: Bytes,
 }
 
 enum Stage {
@@ -44,7 +46,16 @@ impl Image {
         let (reader, lasting) = store.read_long()?;
         let (header, omitted) = (Header::clone(&reader.header), Vec::new());
         let stage = Stage::Header;
-        Ok(Self { reader, _lasting: lasting, store, bytes: 0, stage, header, omitted })
+        Ok(Self {
+            reader,
+            _lasting: lasting,
+            store,
+            bytes: 0,
+            stage,
+            header,
+            omitted,
+            rest: Bytes::new(),
+        })
     }
 
     pub(crate) fn reader(&self) -> &Reader {
@@ -106,6 +117,16 @@ impl Image {
 
 impl SnapshotSource for Image {
     fn next_chunk(&mut self) -> Result<Option<Bytes>, StoreFault> {
+        if self.rest.is_empty() {
+            let Some(frame) = self.next_frame()? else { return Ok(None) };
+            self.rest = frame;
+        }
+        Ok(Some(self.rest.split_to(self.rest.len().min(SNAPSHOT_CHUNK_MAX))))
+    }
+}
+
+impl Image {
+    fn next_frame(&mut self) -> Result<Option<Bytes>, StoreFault> {
         loop {
             match &self.stage {
                 Stage::Header => {

@@ -11,10 +11,12 @@
 
 use crate::header::{Header, HeaderFault};
 use crate::records::{Counts, Record, TableId};
+use crate::rules::PARTITIONS_MAX;
 use crate::{command::kind, records};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use holdfast_consensus::codec;
-use holdfast_consensus::traits::SNAPSHOT_CHUNK_MAX;
+use holdfast_consensus::fault::StoreFault;
+use holdfast_consensus::traits::{SNAPSHOT_CHUNK_MAX, SnapshotSink};
 
 /// Magic of the header frame.
 pub const SNAPSHOT_MAGIC: [u8; 4] = *b"HFSN";
@@ -25,8 +27,10 @@ pub const SNAPSHOT_VERSION: u16 = 2;
 pub(crate) const FRAME_HEAD: usize = 9;
 /// A record frame is closed once its payload has this many bytes.
 const FRAME_TARGET: usize = 64 << 10;
-/// Longest payload. A frame is at most one chunk.
-const PAYLOAD_MAX: usize = SNAPSHOT_CHUNK_MAX - FRAME_HEAD;
+/// Longest payload. Invariant: every record fits after a frame that is almost closed. The largest one is a link, with
+/// eight bytes for each partition of its parent. Such a frame spans several chunks.
+const PAYLOAD_MAX: usize = 1 << 20;
+const _: () = assert!(FRAME_TARGET + 8 * PARTITIONS_MAX as usize + (16 << 10) <= PAYLOAD_MAX);
 
 const KIND_HEADER: u8 = 1;
 const KIND_RECORDS: u8 = 2;
@@ -49,7 +53,7 @@ pub enum Part {
 }
 
 fn frame(kind: u8, payload: &[u8]) -> Bytes {
-    assert!(payload.len() <= PAYLOAD_MAX, "a snapshot frame must fit into one chunk");
+    assert!(payload.len() <= PAYLOAD_MAX, "every record fits into a snapshot frame");
     let length = u32::try_from(payload.len()).expect("at most PAYLOAD_MAX, asserted above");
     let mut out = BytesMut::with_capacity(FRAME_HEAD + payload.len());
     out.put_u8(kind);
@@ -57,6 +61,11 @@ fn frame(kind: u8, payload: &[u8]) -> Bytes {
     out.put_u32_le(checksum(kind, payload));
     out.put_slice(payload);
     out.freeze()
+}
+
+/// Appends a frame to a snapshot, in as many chunks as it needs.
+pub(crate) fn put_frame(sink: &mut impl SnapshotSink, frame: &[u8]) -> Result<(), StoreFault> {
+    frame.chunks(SNAPSHOT_CHUNK_MAX).try_for_each(|chunk| sink.put_chunk(sink.offset(), chunk))
 }
 
 fn checksum(kind: u8, payload: &[u8]) -> u32 {

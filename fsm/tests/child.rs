@@ -1,12 +1,14 @@
 //! Creating a topic together with its link.
 
 use crate::common::*;
-use holdfast_consensus::traits::StateMachine;
-use holdfast_consensus::{Body, Index};
+use holdfast_consensus::traits::{SNAPSHOT_CHUNK_MAX, StateMachine};
+use holdfast_consensus::{Body, ClusterId, Index, MemberId};
+use holdfast_fsm::backup::{self, Beginning};
 use holdfast_fsm::child::CreateChild;
+use holdfast_fsm::rules::PARTITIONS_MAX;
 use holdfast_fsm::topics::{CreateWhole, TopicAnswer, TopicChange, TopicRule};
-use holdfast_fsm::{Answer, CreateTopic, Metastore, OnceAnswer, Rule, Ticket};
-use holdfast_log::MemDisk;
+use holdfast_fsm::{Answer, Command, CreateTopic, Metastore, OnceAnswer, Rule, Ticket};
+use holdfast_log::{HomeOptions, LogOptions, MemDisk};
 
 const TICKET: Ticket = Ticket { key: 1, request: 2 };
 
@@ -94,4 +96,38 @@ fn a_retry_gets_the_first_response_and_creates_nothing() {
     assert_eq!(again, OnceAnswer::Before { index: 2, answer: created.encode() });
     assert_eq!(machine.view().topic("c").expect("read").value, None);
     assert_eq!(machine.view().link("c").expect("read").value, None);
+}
+
+#[test]
+fn the_largest_link_fits_into_a_snapshot_and_a_backup() {
+    let mut machine = fresh();
+    let parent = CreateTopic {
+        name: "p".to_owned(),
+        partitions: PARTITIONS_MAX,
+        retention_ms: None,
+        created_at_ms: 5,
+    };
+    apply_one(&mut machine, None, &Command::CreateTopic(parent));
+    assert_eq!(
+        apply(&mut machine, None, &child_of("p", "c")),
+        done(TopicAnswer::Created { incarnation: 2 })
+    );
+    let (meta, chunks) = snapshot(&mut machine);
+    assert!(chunks.iter().all(|chunk| chunk.len() <= SNAPSHOT_CHUNK_MAX));
+    let mut target = fresh();
+    let sink = restore(&mut target, &meta, &chunks);
+    target.adopt(sink).unwrap();
+    assert_eq!(
+        target.view().link("c").unwrap().value.unwrap().tails.len(),
+        PARTITIONS_MAX as usize
+    );
+
+    let options = HomeOptions {
+        name: "n1".to_owned(),
+        fresh_member: MemberId(1),
+        log: LogOptions::default(),
+    };
+    let beginning = || Beginning { cluster: ClusterId(9), epoch: 9, state_epoch: 9 };
+    backup::restore(&chunks.concat()[..], |_| Ok((MemDisk::new(), options.clone(), beginning())))
+        .unwrap();
 }

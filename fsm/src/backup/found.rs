@@ -3,10 +3,10 @@
 use super::restamp::restamp;
 use super::{BackupError, Checker};
 use crate::header::Header;
-use crate::snapshot::{FRAME_HEAD, Parser, Part, frame_length, header_frame};
+use crate::snapshot::{FRAME_HEAD, Parser, Part, frame_length, header_frame, put_frame};
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
-use holdfast_consensus::traits::{LogStore, SnapshotSink, SnapshotSource, SnapshotStore};
+use holdfast_consensus::traits::{LogStore, SnapshotSource, SnapshotStore};
 use holdfast_consensus::{ClusterId, MemberId, Membership};
 use holdfast_log::disk::Disk;
 use holdfast_log::{Home, HomeOptions};
@@ -91,7 +91,7 @@ pub(super) fn bootstrap<D: Disk>(
     let mut next = Some(frame);
     while let Some(chunk) = next {
         checker.take(&chunk)?;
-        file.put_chunk(file.offset(), &chunk)?;
+        put_frame(&mut file, &chunk)?;
         next = rest()?;
     }
     // A member never begins with a part of a state.

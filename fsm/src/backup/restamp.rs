@@ -8,9 +8,9 @@ use super::BackupError;
 use crate::digest::record_hash;
 use crate::header::Header;
 use crate::records::{self, Assignment, Link, Record, Stamp, TableId, Topic};
-use crate::snapshot::{Parser, Part, RecordFrame, footer_frame, header_frame};
+use crate::snapshot::{Parser, Part, RecordFrame, footer_frame, header_frame, put_frame};
 use bytes::Bytes;
-use holdfast_consensus::traits::{SnapshotSink, SnapshotSource, SnapshotStore};
+use holdfast_consensus::traits::{SnapshotSource, SnapshotStore};
 use holdfast_consensus::{ClusterId, SnapshotMeta};
 
 type Rows = Vec<(TableId, Bytes, Bytes)>;
@@ -82,8 +82,7 @@ pub(super) fn restamp<S: SnapshotStore>(
     }
     header.digest = digest;
     let mut file = files.create(&header.label())?;
-    let mut put =
-        |frame: Option<Bytes>| frame.map_or(Ok(()), |it| file.put_chunk(file.offset(), &it));
+    let mut put = |frame: Option<Bytes>| frame.map_or(Ok(()), |it| put_frame(&mut file, &it));
     put(header_frame(header))?;
     each_frame(files, &snapshot, |rows| {
         let mut frame = RecordFrame::default();

@@ -64,6 +64,11 @@ async fn roll_back(world: &Rc<World>, machine: &Machine, within: &str) {
         eventually(world, ("progress", 10 * SECOND), append).await;
     }
     sleep(SECOND).await;
+    // Peers store what they remember every ten seconds, so it also outlasts their restart.
+    if machine.random().is_multiple_of(3) {
+        sleep(11 * SECOND).await;
+        world.machines.iter().for_each(|machine| world.cut_power(machine));
+    }
     let mut files = machine.disk().files();
     files.retain(|path, _| !path.starts_with(&prefix));
     files.extend(copy.into_iter().filter(|(path, _)| path.starts_with(&prefix)));

@@ -48,6 +48,11 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
             "replace" if voters.len() > 2 => membership::replace(&world, voter, &slot).await,
             "transfer" => transfer(&world, voter).await,
             "drain" if voters.len() > 1 => {
+                // An owner that is silent for longer than `LOST_AFTER` still keeps its records.
+                if slot.variant.is_multiple_of(3) {
+                    world.machines[voter].down_until.set(world.now() + 8 * SECOND);
+                    world.kill(&world.machines[voter]);
+                }
                 partitions::drain(&world, voter, false).await;
                 partitions::resume(&world, voter).await;
             }
