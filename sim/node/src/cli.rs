@@ -1,6 +1,7 @@
 //! The commands. Each returns whether all properties held.
 #![expect(
     clippy::disallowed_methods,
+    clippy::disallowed_types,
     reason = "the command line reads files and the clock, and starts threads"
 )]
 

@@ -28,7 +28,8 @@ pub(crate) struct Setup {
 impl Setup {
     pub(crate) fn draw(choices: &mut Choices) -> Self {
         choices.enter_at(Stream::Setup, Actor::World, 0);
-        let nodes = choices.choose("nodes", (1, 5), &[3, 3, 3, 3, 3, 3, 1, 2, 4, 5]) as usize;
+        let nodes = choices.choose("nodes", (1, 5), &[3, 3, 3, 3, 3, 3, 1, 2, 4, 5]);
+        let nodes = usize::try_from(nodes).expect("it is at most five");
         let setup = Self {
             seed: choices.bits("seed"),
             nodes,

@@ -40,7 +40,7 @@ impl Log {
     }
 
     pub(crate) fn step(&self, index: u64) -> Option<&Step> {
-        self.steps.get(index.checked_sub(1)? as usize)
+        self.steps.get(usize::try_from(index.checked_sub(1)?).ok()?)
     }
 
     pub(crate) fn changes(&self, index: u64) -> &[Change] {

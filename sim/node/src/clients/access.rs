@@ -36,10 +36,15 @@ type Effect = Box<dyn Fn(&Log, u64) -> bool>;
 
 pub(super) async fn run(world: &Rc<World>, client: usize) {
     let mut slots =
-        Slots::new(world, (Stream::Op, Actor::Client(client)), 200 * MILLISECOND, KINDS);
+        Slots::new(world, (Stream::Op, Actor::Client(client)), 100 * MILLISECOND, KINDS);
     while let Some(slot) = slots.next().await {
         let request = Request::draw(world, &slot, Need::Current);
-        let slot = Slot { kind: prerequisite(&request, &slot).unwrap_or(slot.kind), ..slot };
+        let (slot, request) = match prerequisite(&request, &slot) {
+            Some((kind, variant)) => {
+                (Slot { kind, variant, ..slot }, Request { caller: Caller::Owner, ..request })
+            }
+            None => (slot, request),
+        };
         let token =
             world.tokens.borrow().iter().rev().nth(slot.variant % 2).cloned().unwrap_or_default();
         // A user may revoke its own tokens.
@@ -79,14 +84,21 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
     }
 }
 
-/// What has to be created first, so that few operations are rejected for a missing record.
-fn prerequisite(request: &Request, slot: &Slot) -> Option<&'static str> {
+/// The kind and variant of what has to be created first, so that most runs have callers with some of the rights.
+fn prerequisite(request: &Request, slot: &Slot) -> Option<(&'static str, usize)> {
     let log = &request.world.ledger.borrow().metadata;
     let is_missing = |name: &str| record(log, name, request.floor).is_null();
+    let has_token =
+        request.world.tokens.borrow().last().is_some_and(|token| !is_missing(&token_record(token)));
     if is_missing(&format!("roles/{ROLE}")) {
-        return Some("set-role");
+        Some(("set-role", slot.variant))
+    } else if is_missing(&format!("users/{}", pick(USERS, slot.target))) {
+        // Only the first user is an administrator.
+        let is_first = USERS.iter().all(|user| is_missing(&format!("users/{user}")));
+        Some(("add-user", if is_first { 2 } else { 1 }))
+    } else {
+        (!has_token).then_some(("add-token", slot.variant))
     }
-    is_missing(&format!("users/{}", pick(USERS, slot.target))).then_some("add-user")
 }
 
 fn roles(slot: &Slot) -> Vec<String> {
@@ -94,7 +106,7 @@ fn roles(slot: &Slot) -> Vec<String> {
 }
 
 fn is_administrator(slot: &Slot) -> bool {
-    slot.variant.is_multiple_of(2)
+    slot.variant % 4 == 2
 }
 
 /// Returns the token that was issued, if any.

@@ -157,6 +157,9 @@ fn has_records(world: &World, row: &Assignment) -> Result<(), String> {
 
 /// Without its topic's tombstone, a directory could never be removed.
 fn has_tombstones(world: &World, machine: &Machine) -> Result<(), String> {
+    if !world.ledger.borrow().metadata.members().names.values().any(|name| *name == machine.name) {
+        return Ok(());
+    }
     let mut topics = ["topics", "trash"].into_iter().flat_map(|area| places(machine, area));
     let forgotten =
         topics.find(|topic| !world.ledger.borrow().metadata.latest().knows_topic(*topic));

@@ -253,6 +253,13 @@ async fn batch(mut request: Request, key: &'static str) -> Result<(), String> {
                 .collect::<Vec<_>>())
         };
         let results = request.send(operation).await.unwrap_or_default();
+        let is_reused = |result: &Result<u64, Error>| {
+            result.as_ref().is_err_and(|it| it.kind == Kind::Unprocessable)
+        };
+        ensure!(
+            !results.iter().any(is_reused),
+            "the writes of a batch share an idempotency ticket"
+        );
         for (value, index) in values
             .iter()
             .zip(&results)

@@ -82,15 +82,19 @@ impl Request {
         }
     }
 
-    /// A request to any node that should be running, by any caller. Recent tokens are the most likely.
+    /// A request by any caller to any node that should be running. A third go to the node that lags most.
     pub(crate) fn draw(world: &Rc<World>, slot: &Slot, need: Need) -> Self {
         let enabled: Vec<_> =
             world.machines.iter().filter(|it| it.is_enabled.get()).map(|it| it.number).collect();
         let mut callers = vec![Caller::Owner, Caller::Owner, Caller::Anonymous];
         callers.extend(world.tokens.borrow().iter().rev().take(3).cloned().map(Caller::Token));
         let (caller, timeout_ms) =
-            (pick(&callers, slot.caller), pick(&[2_000, 2_000, 300], slot.number as usize));
-        Self { caller, timeout_ms, ..Self::by_owner(world, pick(&enabled, slot.machine), need) }
+            (pick(&callers, slot.caller), pick(&[2_000, 2_000, 300], slot.variant / 7));
+        let running = world.machines.iter().filter(|it| slot.machine < 20 && it.node().is_some());
+        let machine = running
+            .min_by_key(|it| it.applied())
+            .map_or(pick(&enabled, slot.machine), |it| it.number);
+        Self { caller, timeout_ms, ..Self::by_owner(world, machine, need) }
     }
 
     pub(crate) fn claim(&self, right: Right) -> Claim {
@@ -129,6 +133,7 @@ impl Request {
                 Kind::Internal => {
                     world.fail("internal-error", format!("{}: {}", machine.name, error.message))
                 }
+                Kind::Unprocessable => world.fail("exactly-once", error.message.clone()),
                 Kind::Forbidden | Kind::Unauthenticated => world.mark("access-denied"),
                 _ => {}
             }

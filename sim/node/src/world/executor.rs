@@ -252,7 +252,8 @@ impl Executor {
             if !woken.is_empty() {
                 let position = self.rng.borrow_mut().between(0, woken.len() as u64);
                 let id =
-                    *woken.iter().nth(position as usize).expect("the position is within the set");
+                    usize::try_from(position).ok().and_then(|at| woken.iter().nth(at).copied());
+                let id = id.expect("the position is within the set");
                 woken.remove(&id);
                 return Ok(id);
             }
