@@ -54,6 +54,18 @@ typed
 section 'Rebalance'
 typed
 [ "$(holdfast node list | awk '$1 == "n2" { print $2 }')" = 2 ]
+section 'Placement rules'
+typed
+section 'Keep a child apart from its parent'
+typed
+owner() { holdfast partition list "$1" | awk -v name="$1/$2" '$1 == name && $2 != "-" { print $2 }'; }
+apart() { # apart PARTITION: parent and child both have an owner, and the owners differ
+  local parent child
+  parent=$(owner orders "$1") child=$(owner orders-copy "$1")
+  [ -n "$parent" ] && [ -n "$child" ] && [ "$parent" != "$child" ]
+}
+for partition in 0 1 2; do within 10 apart $partition; done
+holdfast cluster rules --rebalance-on-join off --separate-children off --check-owners off
 
 section 'Join and replace nodes automatically'
 typed

@@ -460,7 +460,7 @@ fn every_file_of_tests_is_compiled() {
         }
         roots += 1;
     }
-    assert_eq!(roots, 8, "the crates whose tests are one binary");
+    assert_eq!(roots, 9, "the crates whose tests are one binary");
 }
 
 #[test]

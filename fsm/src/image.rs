@@ -7,12 +7,12 @@ use crate::records::details::read;
 use crate::records::streams::group_key;
 use crate::records::{self, KvValue, TableId};
 use crate::rows::Walk;
-use crate::snapshot::{RecordFrame, footer_frame, header_frame};
+use crate::snapshot::{RecordFrame, footer_frame, header_frame, split_chunk};
 use crate::store::{Reader, Store};
 use bytes::Bytes;
 use holdfast_consensus::LogId;
 use holdfast_consensus::fault::StoreFault;
-use holdfast_consensus::traits::{SNAPSHOT_CHUNK_MAX, SnapshotSource};
+use holdfast_consensus::traits::SnapshotSource;
 use std::sync::Arc;
 
 /// The state at one index, as a snapshot stream. Holds a read transaction: pages of that moment
@@ -118,10 +118,9 @@ impl Image {
 impl SnapshotSource for Image {
     fn next_chunk(&mut self) -> Result<Option<Bytes>, StoreFault> {
         if self.rest.is_empty() {
-            let Some(frame) = self.next_frame()? else { return Ok(None) };
-            self.rest = frame;
+            self.rest = self.next_frame()?.unwrap_or_default();
         }
-        Ok(Some(self.rest.split_to(self.rest.len().min(SNAPSHOT_CHUNK_MAX))))
+        Ok(split_chunk(&mut self.rest))
     }
 }
 

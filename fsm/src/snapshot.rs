@@ -63,6 +63,11 @@ fn frame(kind: u8, payload: &[u8]) -> Bytes {
     out.freeze()
 }
 
+/// Takes the next chunk from the rest of a frame. Returns `None` if nothing is left.
+pub(crate) fn split_chunk(rest: &mut Bytes) -> Option<Bytes> {
+    (!rest.is_empty()).then(|| rest.split_to(rest.len().min(SNAPSHOT_CHUNK_MAX)))
+}
+
 /// Appends a frame to a snapshot, in as many chunks as it needs.
 pub(crate) fn put_frame(sink: &mut impl SnapshotSink, frame: &[u8]) -> Result<(), StoreFault> {
     frame.chunks(SNAPSHOT_CHUNK_MAX).try_for_each(|chunk| sink.put_chunk(sink.offset(), chunk))

@@ -19,7 +19,8 @@ fn an_append_of_an_older_term_is_answered_with_ours() {
         term: Some(Term(3)),
         first_of_term: Index(3),
     };
-    assert_eq!(sent(&out), [(B, reject(6, 9, conflict))]);
+    // Round 9 belongs to term 5, so a reply in term 6 must not carry it.
+    assert_eq!(sent(&out), [(B, reject(6, 0, conflict))]);
     assert_eq!(
         (rig.core.last(), rig.core.commit(), rig.core.leader()),
         (LogId::new(3, 5), Index(0), None)

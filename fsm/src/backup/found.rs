@@ -3,7 +3,9 @@
 use super::restamp::restamp;
 use super::{BackupError, Checker};
 use crate::header::Header;
-use crate::snapshot::{FRAME_HEAD, Parser, Part, frame_length, header_frame, put_frame};
+use crate::snapshot::{
+    FRAME_HEAD, Parser, Part, frame_length, header_frame, put_frame, split_chunk,
+};
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{LogStore, SnapshotSource, SnapshotStore};
@@ -27,12 +29,14 @@ pub struct Beginning {
 /// Reads an image frame by frame.
 pub struct Frames<R> {
     image: R,
+    /// What is left of the current frame.
+    rest: Bytes,
 }
 
 impl<R: Read + Send + 'static> Frames<R> {
     /// Reads `image` from its start.
     pub const fn new(image: R) -> Self {
-        Self { image }
+        Self { image, rest: Bytes::new() }
     }
 }
 
@@ -54,7 +58,12 @@ pub(super) fn next_frame(image: &mut impl Read) -> Result<Option<Bytes>, BackupE
 
 impl<R: Read + Send + 'static> SnapshotSource for Frames<R> {
     fn next_chunk(&mut self) -> Result<Option<Bytes>, StoreFault> {
-        next_frame(&mut self.image).map_err(|e| StoreFault::Snapshot(e.to_string()))
+        if self.rest.is_empty() {
+            let frame =
+                next_frame(&mut self.image).map_err(|e| StoreFault::Snapshot(e.to_string()))?;
+            self.rest = frame.unwrap_or_default();
+        }
+        Ok(split_chunk(&mut self.rest))
     }
 }
 

@@ -57,9 +57,12 @@ impl Attempts {
             (&mut new.socket).await
         };
         let result = timeout(within, first).await;
-        let mut attempts = self.lock();
-        if result.is_err() && attempts.iter().all(|attempt| attempt.address != address) {
-            attempts.push(earlier.unwrap_or(new));
+        if result.is_err() {
+            // The other lane may have left an attempt meanwhile.
+            let mut attempts = self.lock();
+            let others = attempts.extract_if(.., |attempt| attempt.address == address);
+            let oldest = others.chain(earlier).chain([new]).min_by_key(|attempt| attempt.begun);
+            attempts.extend(oldest);
         }
         result
     }

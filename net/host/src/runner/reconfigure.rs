@@ -27,9 +27,12 @@ impl<M: StateMachine> Runner<M> {
     fn attempt(&mut self, attempt: &Attempt) -> Result<Stage, MembershipBlocker> {
         let (host, status) = (&self.link.host, self.replica.status(self.now));
         // A removed member may still seem connected. It must not be taken for the empty node that gets its name.
+        // One that never received a configuration is still empty, and may join again.
         let mut peers = host.peers.acquaintances();
-        peers.retain(|id, _| {
-            status.membership.names.contains_key(id) || !self.past_members.contains(id)
+        peers.retain(|id, peer| {
+            status.membership.names.contains_key(id)
+                || !self.past_members.contains(id)
+                || peer.hello.membership.names.is_empty()
         });
         let leader = Leader {
             status: &status,

@@ -18,7 +18,7 @@ use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::testimony::PeerRecord;
 use holdfast_consensus::{LogId, MemberId, Term};
 use holdfast_env as env;
-use holdfast_log::{Disk, DiskFile, whole};
+use holdfast_log::{Disk, DiskFile, Mode, whole};
 use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
@@ -227,7 +227,11 @@ fn render(inode: u64, memory: &Memory) -> String {
 /// Replaces the file whole: a crash leaves the old one or the new one.
 fn write(dir: &Path, memory: &Memory) -> io::Result<()> {
     let disk = env::open_disk(dir)?;
-    let file = disk.create_private(FRESH)?;
+    match disk.unlink(FRESH) {
+        Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
+        _ => {}
+    }
+    let file = disk.open(FRESH, Mode::CreateNew)?;
     file.write_at(0, render(disk.inode(FRESH)?, memory).as_bytes())?;
     file.sync()?;
     disk.rename(FRESH, FILE)?;
