@@ -10,14 +10,14 @@
 //! | `clients` | callers, watchers, brokers and the operator; each checks the responses that it receives |
 //! | `check` | the committed logs with their model, the specification of rights, and the final checks |
 //! | `nemesis` | faults |
-//! | `disaster` | rolled-back directories, import and recovery |
+//! | `drills` | situations that a seed plays out after the faults, with exact expectations |
 //!
 //! This crate has no stable interface.
 #![forbid(unsafe_code)]
 
 mod check;
 mod clients;
-mod disaster;
+mod drills;
 mod marks;
 mod nemesis;
 mod run;

@@ -5,6 +5,7 @@ use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
 use holdfast_consensus::event::{Event, RoleKind};
+use holdfast_log::mem_disk::Op;
 use holdfast_sim::choices::{Actor, Stream};
 use std::rc::Rc;
 use std::time::Duration;
@@ -26,8 +27,14 @@ const FAULTS: &[(&str, u64)] = &[
     ("reset-connections", 1),
     ("stall-log", 3),
     ("stall-apply", 4),
+    ("stall-streams", 2),
     ("stall-pool", 1),
+    ("disk-full", 2),
+    ("disk-error", 1),
 ];
+
+/// What may strike the same node while a fault lasts.
+const SEQUELS: &[&str] = &["restart", "restart", "kill", "power-loss", "isolate", "stall-log"];
 
 /// When a fault strikes, and whom. An event strikes the node on which it occurs.
 const AIMS: &[&str] = &[
@@ -105,9 +112,24 @@ async fn victim<'a>(world: &'a World, slot: &Slot) -> Option<&'a Machine> {
     }
 }
 
-/// Every fault ends by the end of the workload.
+/// A quarter of the faults have a sequel.
 async fn fault(world: Rc<World>, slot: Slot) {
-    let Some(victim) = victim(&world, &slot).await.filter(|_| world.is_turbulent()) else { return };
+    let Some(victim) = victim(&world, &slot).await else { return };
+    let sequel = async {
+        if slot.one_in("has a sequel", 4) {
+            sleep(slot.pick("pause", &[20, 100, 300]) * MILLISECOND).await;
+            let (kind, variant) = (slot.pick("sequel", SEQUELS), slot.draw("duration"));
+            strike(&world, victim, Slot { kind, variant, ..slot }).await;
+        }
+    };
+    tokio::join!(strike(&world, victim, slot), sequel);
+}
+
+/// Every fault ends by the end of the workload.
+async fn strike(world: &World, victim: &Machine, slot: Slot) {
+    if !world.is_turbulent() {
+        return;
+    }
     let lasts =
         (pick(DURATIONS, slot.variant) * MILLISECOND).min(world.setup.duration - world.now());
     let until = world.now() + lasts;
@@ -130,8 +152,7 @@ async fn fault(world: Rc<World>, slot: Slot) {
         }
         "restart" => {
             keep_down(victim);
-            let (Some(process), Some(node)) = (victim.process(), victim.node()) else { return };
-            world.executor.spawn(process, Box::pin(async move { node.stop() }));
+            world.stop(victim);
         }
         "blackout" => world.machines.iter().for_each(|machine| world.cut_power(machine)),
         "pause" => {
@@ -142,12 +163,29 @@ async fn fault(world: Rc<World>, slot: Slot) {
         }
         "stall-log" => drop(victim.stalls.borrow_mut().insert("persist", until)),
         "stall-apply" => drop(victim.stalls.borrow_mut().insert("apply", until)),
+        "stall-streams" => drop(victim.stalls.borrow_mut().insert("apply-streams", until)),
+        "disk-full" | "disk-error" => disk_fault(world, victim, &slot, lasts).await,
         "stall-pool" => drop(victim.stalls.borrow_mut().insert("blocking", until)),
-        _ => network_fault(&world, &slot, victim.number, lasts).await,
+        _ => network_fault(world, &slot, victim.number, lasts).await,
     }
 }
 
-async fn network_fault(world: &World, slot: &Slot, victim: usize, lasts: Micros) {
+async fn disk_fault(world: &World, victim: &Machine, slot: &Slot, lasts: Micros) {
+    let disk = victim.disk();
+    victim.excused_until.update(|until| until.max(world.now() + lasts + 3 * SECOND));
+    match slot.kind {
+        "disk-full" => disk.set_budget(Some(disk.used() + slot.pick("room", &[0, 0, 100, 5_000]))),
+        _ => disk.fail_next(
+            slot.pick("operation", &[Op::Write, Op::Sync, Op::Rename, Op::Create, Op::SyncDir]),
+            "",
+        ),
+    }
+    sleep(lasts).await;
+    victim.disk().set_budget(None);
+    victim.disk().clear_failures();
+}
+
+pub(crate) async fn network_fault(world: &World, slot: &Slot, victim: usize, lasts: Micros) {
     let others: Vec<_> = (0..world.machines.len()).filter(|it| *it != victim).collect();
     let peer = pick(&others, slot.target);
     let both = |a, b| [(a, b), (b, a)];

@@ -1,9 +1,9 @@
-//! One run: faults and workload, the final checks, and perhaps a disaster.
+//! One run: faults and workload, the final checks, and drills.
 
-use crate::check::finish;
+use crate::check::{finish, promises};
 use crate::clients::{self, broker, export, operator, watcher};
 use crate::world::{SECOND, World, sleep, try_world};
-use crate::{disaster, nemesis};
+use crate::{drills, nemesis};
 use holdfast_consensus::Micros;
 use holdfast_sim::check::Violation;
 use holdfast_sim::choices::Choices;
@@ -63,6 +63,7 @@ async fn script(world: Rc<World>) {
     let shared = || Rc::clone(world);
     world.spawn(nemesis::run(shared()));
     world.spawn(broker::audit(shared()));
+    world.spawn(promises::audit(shared()));
     let watchers = async {
         let both = async { tokio::join!(watcher::run(shared(), 8), watcher::run(shared(), 9)) };
         tokio::select! {
@@ -79,7 +80,7 @@ async fn script(world: Rc<World>) {
     );
     tracing::info!("the workload has ended");
     finish::run(world).await;
-    disaster::run(world, backup).await;
+    drills::run(world, backup).await;
 }
 
 /// The virtual time and the node whose task is running, for log lines.

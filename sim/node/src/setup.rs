@@ -4,6 +4,9 @@ use crate::world::SECOND;
 use holdfast_consensus::Micros;
 use holdfast_sim::choices::{Actor, Choices, Stream};
 
+const LAGS: &[(&str, u64)] =
+    &[("none", 3), ("apply", 4), ("apply-streams", 2), ("persist", 2), ("blocking", 1)];
+
 pub(crate) struct Setup {
     /// Determines latencies, the order of tasks and the nodes' random numbers.
     pub(crate) seed: u64,
@@ -21,6 +24,12 @@ pub(crate) struct Setup {
     pub(crate) has_peer_token: bool,
     /// Until then the first node runs an older build.
     pub(crate) upgrade_at: Micros,
+    /// During the faults, all jobs of one kind are late on one machine: its number, the kind and the delay.
+    pub(crate) lag: (usize, &'static str, Micros),
+    /// Brokers in other processes hold leases.
+    pub(crate) has_leases: bool,
+    /// Clients create users.
+    pub(crate) has_users: bool,
     /// The permanent extra latency of the last machine. Only tapes set it.
     pub(crate) distance: Micros,
 }
@@ -34,7 +43,7 @@ impl Setup {
             seed: choices.bits("seed"),
             nodes,
             machines: nodes.max(3) + 1,
-            duration: SECOND * choices.choose("seconds", (1, 600), &[6, 9, 12, 18]),
+            duration: SECOND * choices.choose("seconds", (1, 600), &[6, 3, 5, 9, 12]),
             network_latency: choices.choose(
                 "network-micros",
                 (2, 50_000),
@@ -46,6 +55,13 @@ impl Setup {
             has_peer_token: choices.chance("peer-token", 300),
             upgrade_at: SECOND
                 * choices.choose("upgrade-second", (0, 5), &[0, 0, 0, 0, 0, 0, 2, 4]),
+            lag: (
+                choices.pick("lag-node", nodes),
+                LAGS[choices.among("lag", LAGS)].0,
+                choices.choose("lag-micros", (0, SECOND), &[30_000, 80_000, 150_000]),
+            ),
+            has_leases: choices.chance("leases", 300),
+            has_users: !choices.chance("no-users", 200),
             distance: choices.choose("distance-micros", (0, SECOND), &[0]),
         };
         choices.leave();

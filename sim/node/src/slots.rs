@@ -5,7 +5,9 @@
 
 use crate::world::{World, sleep};
 use holdfast_consensus::Micros;
+use holdfast_consensus::rng::SplitMix64;
 use holdfast_sim::choices::{Actor, Stream};
+use holdfast_sim::hash::of_bytes;
 use std::rc::Rc;
 
 /// What happens in one slot. Each kind interprets the numbers in its own way.
@@ -17,6 +19,25 @@ pub(crate) struct Slot {
     pub(crate) caller: usize,
     pub(crate) target: usize,
     pub(crate) variant: usize,
+}
+
+impl Slot {
+    /// A number that follows from this slot's decisions, and is independent for each purpose.
+    pub(crate) fn draw(&self, purpose: &str) -> usize {
+        let numbers = [self.machine, self.caller, self.target, self.variant];
+        let seed = numbers
+            .iter()
+            .fold(of_bytes(purpose.as_bytes()), |all, it| all.rotate_left(11) ^ *it as u64);
+        usize::try_from(SplitMix64::new(seed).between(0, 720_720)).expect("it is small")
+    }
+
+    pub(crate) fn pick<T: Clone>(&self, purpose: &str, items: &[T]) -> T {
+        pick(items, self.draw(purpose))
+    }
+
+    pub(crate) fn one_in(&self, purpose: &str, count: usize) -> bool {
+        self.draw(purpose).is_multiple_of(count)
+    }
 }
 
 /// Picks an item by a number of a [`Slot`].
@@ -70,18 +91,28 @@ impl Slots {
     }
 
     fn draw(&self, number: u64) -> Option<Slot> {
-        let mut choices = self.world.choices.borrow_mut();
-        choices.enter_at(self.place.0, self.place.1, number);
-        let kind = choices.among("kind", &self.kinds);
-        let slot = (kind > 0).then(|| Slot {
-            number,
-            kind: self.kinds[kind].0,
-            machine: choices.pick("node", 60),
-            caller: choices.pick("caller", 60),
-            target: choices.pick("target", 60),
-            variant: choices.pick("variant", 840),
-        });
-        choices.leave();
-        slot
+        draw(&self.world, self.place, number, &self.kinds)
     }
+}
+
+/// Draws one slot. The first of the `kinds` stands for an empty one.
+pub(crate) fn draw(
+    world: &World,
+    place: (Stream, Actor),
+    number: u64,
+    kinds: &[(&'static str, u64)],
+) -> Option<Slot> {
+    let mut choices = world.choices.borrow_mut();
+    choices.enter_at(place.0, place.1, number);
+    let kind = choices.among("kind", kinds);
+    let slot = (kind > 0).then(|| Slot {
+        number,
+        kind: kinds[kind].0,
+        machine: choices.pick("node", 60),
+        caller: choices.pick("caller", 60),
+        target: choices.pick("target", 60),
+        variant: choices.pick("variant", 840),
+    });
+    choices.leave();
+    slot
 }

@@ -7,7 +7,7 @@ use super::guarded::Guarded;
 use super::io::{About, Act, BrokerEffect, Note, Task};
 use super::layout::Copy;
 use super::ledger::Place;
-use super::reaping::Reaping;
+use super::reaping::Reaper;
 use super::records::{self, Record};
 use super::writer::Writer;
 use super::{Mode, layout, meta};
@@ -62,6 +62,8 @@ pub(super) enum Asked {
     Leader(Act),
     /// The guard's inquiry.
     Guard(Act, Box<Inquiry>),
+    /// A proposal of the duty that removes tombstones.
+    Reaping,
 }
 
 /// The broker of one process.
@@ -84,7 +86,7 @@ pub struct Broker {
     told: BTreeSet<String>,
     next_ask: u64,
     /// If tombstones go.
-    pub(super) reaping: Option<Reaping>,
+    pub(super) reaping: Option<Reaper>,
     /// What the broker wants done, in order.
     pub(super) effects: Vec<BrokerEffect>,
 }
@@ -284,6 +286,7 @@ impl Broker {
                 self.busy.remove(&act.key());
                 self.conclude(&act, *inquiry, outcome, local)
             }
+            Asked::Reaping => self.reaped(outcome, local),
             Asked::Leader(_) => Ok(()),
         }
     }

@@ -50,6 +50,7 @@ mod topics;
 mod transactions;
 
 pub use changes::Change;
+pub use inspect::StreamState;
 pub use mismatch::Mismatch;
 pub use reads::Query;
 pub use records::Origin;

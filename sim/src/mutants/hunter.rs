@@ -10,7 +10,8 @@ pub const NODE_SIMULATOR: &str = "holdfast-sim-node";
 pub const EVERYTHING: &str = "everything";
 
 /// The code that only the node simulator runs.
-const NODE_PATHS: [&str; 4] = ["net/", "fsm/controller/", "consensus/src/duty/", "sim/node/"];
+const NODE_PATHS: [&str; 5] =
+    ["net/", "fsm/controller/", "fsm/partitions/", "consensus/src/duty/", "sim/node/"];
 
 /// Returns the campaign for a patch, judging only by the files that it changes.
 #[must_use]

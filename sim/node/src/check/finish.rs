@@ -2,24 +2,24 @@
 
 use super::ensure;
 use super::rights::{Level, Right};
-use crate::clients::broker::{directory, places};
+use crate::clients::broker::{Activity, directory, places};
 use crate::clients::operator::{rules, voters};
 use crate::clients::request::{Request, json};
-use crate::clients::streams;
 use crate::clients::watcher::Watch;
+use crate::clients::{pipeline, streams};
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
 use holdfast_node::node::Node;
 use holdfast_service::keys::{Condition, Put};
 use holdfast_service::{Context, Need, Service};
-use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// How long the cluster may take to recover, and each duty to complete.
-const WITHIN: Micros = 30 * SECOND;
+pub(crate) const WITHIN: Micros = 30 * SECOND;
 
 /// Fails the run unless `check` succeeds within a time.
 pub(crate) async fn eventually(
@@ -55,9 +55,8 @@ pub(crate) fn is_ready(machine: &Machine) -> Result<(), String> {
 }
 
 pub(crate) async fn run(world: &Rc<World>) {
-    for machine in members(world) {
-        eventually(world, ("progress", WITHIN), async || is_ready(machine)).await;
-    }
+    world.brokers.set(Activity::Copying);
+    settle(world).await;
     // The longest TTL is three seconds, and a restart may have lost five seconds of log time.
     eventually(world, ("expiry", 6 * SECOND), async || has_expired(world)).await;
     for machine in members(world) {
@@ -68,7 +67,26 @@ pub(crate) async fn run(world: &Rc<World>) {
     for machine in members(world) {
         eventually(world, ("progress", WITHIN), async || has_converged(world, machine)).await;
     }
-    keeps_healthy_streams(world).await;
+}
+
+/// Waits until every member is ready, and both groups have the same members.
+pub(crate) async fn settle(world: &World) {
+    let is_settled = || {
+        members(world).try_for_each(is_ready)?;
+        let ledger = world.ledger.borrow();
+        let [nodes, streams] = [&ledger.metadata, &ledger.streams].map(|log| {
+            let members = log.members();
+            let roles =
+                members.names.iter().map(|(id, name)| (name.clone(), members.is_voter(*id)));
+            BTreeSet::from_iter(roles)
+        });
+        ensure!(
+            streams.is_empty() || nodes == streams,
+            "the streams group has {streams:?} instead of {nodes:?}"
+        );
+        Ok(())
+    };
+    eventually(world, ("progress", WITHIN), async || is_settled()).await;
 }
 
 /// Writes a key, and returns the index.
@@ -86,12 +104,7 @@ pub(crate) async fn put(request: &Request) -> Result<u64, String> {
 async fn serves(world: &Rc<World>, machine: &Machine) -> Result<(), String> {
     let request = Request::by_owner(world, machine.number, Need::Recent);
     let position = Some(holdfast_client::watch::Position { index: request.floor, history: None });
-    let watch = Watch {
-        request: request.clone(),
-        prefix: "",
-        position: Rc::new(Cell::new(position)),
-        pace: 0,
-    };
+    let watch = Watch::of_all(request.clone(), position);
     let watched =
         holdfast_env::timeout(Duration::from_secs(2), watch.follow(put(&request).await?)).await;
     ensure!(
@@ -99,6 +112,7 @@ async fn serves(world: &Rc<World>, machine: &Machine) -> Result<(), String> {
         "a watch at {} does not report a write: {watched:?}",
         machine.name
     );
+    pipeline::responds(&request).await?;
     if world.ledger.borrow().streams.end() > 0 {
         let failure = streams::append(request, streams::NAMES[0])
             .await
@@ -116,7 +130,7 @@ fn has_expired(world: &World) -> Result<(), String> {
 }
 
 /// Every partition has a voter as its owner and a directory there, and no directory of a deleted topic is left.
-fn is_placed(world: &World) -> Result<(), String> {
+pub(crate) fn is_placed(world: &World) -> Result<(), String> {
     let ledger = world.ledger.borrow();
     let (rows, partitions) =
         (ledger.metadata.latest().assignments(), ledger.metadata.latest().partitions());
@@ -147,7 +161,7 @@ fn is_placed(world: &World) -> Result<(), String> {
 }
 
 /// The preferred leader leads, and retention has removed old events and tombstones.
-fn follows_rules(world: &World) -> Result<(), String> {
+pub(crate) fn follows_rules(world: &World) -> Result<(), String> {
     let (rules, leader) =
         (rules(world), members(world).find(|it| it.leads()).ok_or("no node leads")?);
     let preferred = voters(world)
@@ -194,18 +208,13 @@ fn has_converged(world: &World, machine: &Machine) -> Result<(), String> {
     Ok(())
 }
 
-async fn keeps_healthy_streams(world: &Rc<World>) {
-    let Some((machine, group)) =
-        members(world).find_map(|it| Some((it, it.node()?.streams().number()?)))
-    else {
-        return;
-    };
+/// Asks a node to abandon the streams while their group has a quorum.
+pub(crate) async fn keeps_healthy_streams(world: &Rc<World>, machine: &Machine) {
+    let Some(group) = machine.node().and_then(|node| node.streams().number()) else { return };
     let request = Request::by_owner(world, machine.number, Need::Current);
-    if request
-        .send(async move |service: &Service, cx: Context| service.abandon_streams(&cx, group).await)
-        .await
-        .is_ok()
-    {
+    let abandon =
+        async move |service: &Service, cx: Context| service.abandon_streams(&cx, group).await;
+    if request.send(abandon).await.is_ok() {
         world.fail("no-data-loss", format!("{} abandoned a healthy streams group", machine.name));
     }
 }

@@ -1,10 +1,11 @@
 //! The committed log of each group, and the state that the independent model derives from it at every index.
 
-use super::{ensure, writes};
+use super::{ensure, membership, placement, records, writes};
 use crate::world::World;
 use bytes::Bytes;
 use holdfast_consensus::{Body, Entry, Membership, Micros};
 use holdfast_sim::model::{Change, Model};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
@@ -25,6 +26,10 @@ pub(crate) struct Log {
     empty: Model,
     /// The versions of each key, with the indexes that wrote or deleted them.
     keys: BTreeMap<Bytes, Vec<(u64, Option<Bytes>)>>,
+    /// The same for the cluster's own keys, parsed and without their prefix.
+    records: BTreeMap<String, Vec<(u64, Value)>>,
+    /// The indexes that changed users, roles or tokens.
+    access_changes: Vec<u64>,
     configurations: Vec<(u64, Membership)>,
 }
 
@@ -61,6 +66,35 @@ impl Log {
         let (written, value) =
             versions[..versions.partition_point(|(at, _)| *at <= index)].last()?;
         Some((*written, value.as_ref()?))
+    }
+
+    /// The values that `_holdfast/NAME` has had since an index, starting with the one at that index. Null stands for none.
+    pub(crate) fn records<'a>(
+        &'a self,
+        name: &str,
+        since: u64,
+    ) -> impl Iterator<Item = &'a Value> + use<'a> {
+        let versions = self.records.get(name).map_or(&[][..], Vec::as_slice);
+        let (earlier, later) = versions.split_at(versions.partition_point(|(at, _)| *at <= since));
+        let first = earlier.last().map_or(&Value::Null, |(_, value)| value);
+        [first].into_iter().chain(later.iter().map(|(_, value)| value))
+    }
+
+    pub(crate) fn record(&self, name: &str, index: u64) -> &Value {
+        self.records(name, index).next().expect("there is always a first value")
+    }
+
+    /// The records with a prefix at an index, without that prefix.
+    pub(crate) fn records_in(&self, prefix: &str, index: u64) -> Vec<(&str, &Value)> {
+        let row = |name| Some((str::strip_prefix(name, prefix)?, self.record(name, index)));
+        let rows = self.records.keys().map(String::as_str).filter_map(row);
+        rows.filter(|(_, value)| !value.is_null()).collect()
+    }
+
+    /// An index for each state of the users since `first`.
+    pub(crate) fn access_states(&self, first: u64) -> impl Iterator<Item = u64> {
+        let later = self.access_changes.partition_point(|at| *at <= first);
+        [first].into_iter().chain(self.access_changes[later..].iter().copied())
     }
 
     /// The keys with a prefix at an index, without the cluster's own.
@@ -102,14 +136,17 @@ impl Log {
         let mut model = self.latest().clone();
         let changes = model.apply(entry).map_err(|why| why.to_string())?.changes;
         for change in &changes {
-            match change {
-                Change::Put { key, value } => {
-                    self.keys.entry(key.clone()).or_default().push((index, Some(value.clone())))
-                }
-                Change::Delete { key } => {
-                    self.keys.entry(key.clone()).or_default().push((index, None))
-                }
-                _ => {}
+            let (key, value) = match change {
+                Change::Put { key, value } => (key, Some(value)),
+                Change::Delete { key } => (key, None),
+                _ => continue,
+            };
+            self.keys.entry(key.clone()).or_default().push((index, value.cloned()));
+            if let Some(name) = reserved(change) {
+                let record = value.and_then(|it| serde_json::from_slice(it).ok());
+                let versions = self.records.entry(name.to_owned()).or_default();
+                versions.push((index, record.unwrap_or_default()));
+                self.access_changes.extend(name.starts_with("access/").then_some(index));
             }
         }
         if let Body::Membership(members) = &entry.body {
@@ -118,6 +155,11 @@ impl Log {
         self.steps.push(Step { entry: entry.clone(), at: now, changes, model });
         Ok(true)
     }
+}
+
+/// The name of the cluster's own record that a change concerns, if any.
+fn reserved(change: &Change) -> Option<&str> {
+    str::from_utf8(change.name()).ok()?.strip_prefix("_holdfast/")
 }
 
 #[derive(Default)]
@@ -135,11 +177,22 @@ pub(crate) fn record(world: &World, group: u64, entries: &[Entry]) {
     for entry in entries.iter().filter(|_| !ledger.is_closed) {
         let log = if group == 0 { &mut ledger.metadata } else { &mut ledger.streams };
         match log.append(entry, world.now()) {
-            Ok(true) => {
-                writes::on_commit(world, &ledger.metadata, (group != 0).then_some(&ledger.streams))
-            }
+            Ok(true) if group == 0 => on_commit(world, ledger, entry),
+            Ok(true) => writes::on_commit(world, &ledger.metadata, Some(&ledger.streams)),
             Ok(false) => {}
             Err(why) => return world.fail("commit-safety", format!("group {group}: {why}")),
         }
+    }
+}
+
+/// Checks the last entry of the metadata.
+fn on_commit(world: &World, ledger: &Ledger, entry: &Entry) {
+    let (log, changes) = (&ledger.metadata, ledger.metadata.changes(entry.id.index.0));
+    writes::on_commit(world, log, None);
+    changes.iter().filter_map(reserved).for_each(|name| records::on_commit(world, log, name));
+    match entry.body {
+        Body::Membership(_) => world.check("membership", membership::on_commit(world, ledger)),
+        _ if changes.is_empty() => world.check("placement", placement::on_commit(world, log)),
+        _ => {}
     }
 }

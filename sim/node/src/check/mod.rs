@@ -1,7 +1,12 @@
 //! What the clients' responses are judged by.
 
 pub(crate) mod finish;
+pub(crate) mod intents;
 pub(crate) mod ledger;
+pub(crate) mod membership;
+mod placement;
+pub(crate) mod promises;
+mod records;
 pub(crate) mod rights;
 pub(crate) mod writes;
 

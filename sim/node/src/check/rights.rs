@@ -4,12 +4,13 @@ use super::ledger::Log;
 use crate::world::machine::{SKEW_MAX, WALL_ORIGIN};
 use crate::world::{MILLISECOND, World};
 use holdfast_consensus::Micros;
+use holdfast_fsm::topics::Visibility;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::ops::RangeInclusive;
 
 /// A revoked right may still authorize a write for three seconds. The rest allows for drift.
-const WRITE_GRACE: Micros = 3_020 * MILLISECOND;
+pub(crate) const WRITE_GRACE: Micros = 3_020 * MILLISECOND;
 
 /// What a caller presents.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +19,10 @@ pub(crate) enum Caller {
     Owner,
     Anonymous,
     Token(String),
+    /// The proof with which members call each other.
+    Member,
+    /// A member's proof for another request.
+    Forger,
 }
 
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,23 +39,88 @@ pub(crate) enum Right {
     Name(Level, &'static str, String),
     /// For all keys with a prefix.
     Prefix(Level, String),
+    /// Owning the topic at one of these indexes. To read it, it may also be public.
+    OwnTopic(Level, String, RangeInclusive<u64>),
+    /// Reading the members and the status.
+    Cluster,
     /// Changing members and placements.
     Operate,
     /// Managing users.
     Users,
+    /// Being the user with this id.
+    User(Value),
+    /// Being another member. Members have no other right.
+    Member,
+    /// All of these. Every client has `All(vec![])`.
+    All(Vec<Right>),
+    /// One of these. Nobody has `Any(vec![])`.
+    Any(Vec<Right>),
+}
+
+/// Who a caller is in one state.
+enum Identity<'a> {
+    Owner,
+    Member,
+    /// The cluster asks for no credentials.
+    Anybody,
+    User {
+        id: &'a Value,
+        grants: Vec<&'a str>,
+    },
+}
+
+fn texts(list: &Value) -> impl Iterator<Item = &str> {
+    list.as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
 impl Right {
+    pub(crate) const NOBODY: Self = Self::Any(Vec::new());
+
     pub(crate) fn key(level: Level, key: &str) -> Self {
         Self::Name(level, "keys", key.to_owned())
     }
 
-    fn is_granted_by(&self, grant: &str) -> bool {
-        if grant == "admin:cluster" {
-            return true;
+    pub(crate) fn stream(level: Level, name: &str) -> Self {
+        Self::Name(level, "streams", name.to_owned())
+    }
+
+    /// The right to a topic's name, which only a role grants.
+    pub(crate) fn topic(level: Level, name: &str) -> Self {
+        Self::Name(level, "topics", name.to_owned())
+    }
+
+    /// The right to a topic by a role, or by what the topic itself grants at one of these indexes.
+    pub(crate) fn whole_topic(level: Level, name: &str, at: RangeInclusive<u64>) -> Self {
+        Self::topic(level, name).or(Self::OwnTopic(level, name.to_owned(), at))
+    }
+
+    pub(crate) fn or(self, other: Self) -> Self {
+        Self::Any(vec![self, other])
+    }
+
+    fn is_held_by(&self, who: &Identity<'_>, log: &Log) -> bool {
+        match (self, who) {
+            (Self::Any(rights), _) => rights.iter().any(|it| it.is_held_by(who, log)),
+            (Self::Member, Identity::Member) => true,
+            (Self::Member, _) | (_, Identity::Member) => false,
+            (Self::All(rights), _) => rights.iter().all(|it| it.is_held_by(who, log)),
+            (Self::Users | Self::User(_), Identity::Anybody) => false,
+            (_, Identity::Owner | Identity::Anybody) => true,
+            (_, Identity::User { grants, .. }) if grants.contains(&"admin:cluster") => true,
+            (Self::User(wanted), Identity::User { id, .. }) => wanted == *id,
+            (Self::OwnTopic(level, name, indexes), Identity::User { id, .. }) => {
+                indexes.clone().filter_map(|index| log.model(index).topic(name)).any(|topic| {
+                    topic.details.owner.is_some_and(|owner| **id == owner.id)
+                        || *level == Level::Read && topic.details.visibility == Visibility::Public
+                })
+            }
+            (_, Identity::User { grants, .. }) => grants.iter().any(|it| self.is_granted_by(it)),
         }
+    }
+
+    fn is_granted_by(&self, grant: &str) -> bool {
         let [level, kind, pattern] = grant.splitn(3, ':').collect::<Vec<_>>()[..] else {
-            return false;
+            return grant == "read:cluster" && matches!(self, Self::Cluster);
         };
         let level = match level {
             "admin" => Level::Admin,
@@ -64,22 +134,26 @@ impl Right {
                 level >= *wanted && kind == *of && (pattern == name || covers(name))
             }
             Self::Prefix(wanted, prefix) => level >= *wanted && kind == "keys" && covers(prefix),
-            Self::Operate | Self::Users => false,
+            _ => false,
         }
     }
 }
 
 /// The record under `_holdfast/access/` at an index, or null.
-pub(crate) fn record(log: &Log, name: &str, index: u64) -> Value {
-    let value = log.value(format!("_holdfast/access/{name}").as_bytes(), index);
-    value.and_then(|(_, bytes)| serde_json::from_slice(bytes).ok()).unwrap_or_default()
+pub(crate) fn record<'a>(log: &'a Log, name: &str, index: u64) -> &'a Value {
+    log.record(&format!("access/{name}"), index)
 }
 
 /// The name of a token's record.
 pub(crate) fn token_record(token: &str) -> String {
-    Sha256::digest(token)
-        .iter()
-        .fold("tokens/".to_owned(), |name, byte| format!("{name}{byte:02x}"))
+    let digest = Sha256::digest(token);
+    let (halves, _) = digest.as_chunks();
+    let [high, low] = [halves[0], halves[1]].map(u128::from_be_bytes);
+    format!("tokens/{high:032x}{low:032x}")
+}
+
+pub(crate) fn has_administrator(log: &Log, index: u64) -> bool {
+    record(log, "state", index)["administrators"].as_object().is_some_and(|all| !all.is_empty())
 }
 
 /// A right that a caller needs at some time.
@@ -92,57 +166,46 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
-    /// True if the state at this index grants the right.
-    pub(crate) fn holds_at(&self, world: &World, log: &Log, index: u64) -> bool {
+    fn identify<'a>(&self, world: &World, log: &'a Log, index: u64) -> Option<Identity<'a>> {
         let state = record(log, "state", index);
-        let has_administrator =
-            state["administrators"].as_object().is_some_and(|all| !all.is_empty());
         let token = match &self.caller {
-            Caller::Owner => return true,
-            _ if !has_administrator => {
-                let is_open = if state.is_null() {
-                    !world.setup.has_peer_token
-                } else {
-                    state["strangers"] == "allowed"
+            Caller::Owner => return Some(Identity::Owner),
+            Caller::Member => return Some(Identity::Member),
+            Caller::Forger => return None,
+            _ if !has_administrator(log, index) => {
+                let is_open = match state.is_null() {
+                    true => !world.setup.has_peer_token,
+                    false => state["strangers"] == "allowed",
                 };
-                return is_open && !matches!(self.right, Right::Users);
+                return is_open.then_some(Identity::Anybody);
             }
-            Caller::Anonymous => return false,
+            Caller::Anonymous => return None,
             Caller::Token(token) => record(log, &token_record(token), index),
         };
-        let Some(name) = token["user"].as_str() else { return false };
+        let name = token["user"].as_str()?;
         let user = record(log, &format!("users/{name}"), index);
         let slowest_clock_ms = (WALL_ORIGIN + self.at - SKEW_MAX) / MILLISECOND;
-        if user["id"] != token["user_id"]
-            || token["expires_ms"].as_u64().is_some_and(|at| at <= slowest_clock_ms)
-        {
-            return false;
+        let has_expired = token["expires_ms"].as_u64().is_some_and(|at| at <= slowest_clock_ms);
+        if user["id"] != token["user_id"] || has_expired {
+            return None;
         }
-        let texts =
-            |list: &Value| serde_json::from_value::<Vec<String>>(list.clone()).unwrap_or_default();
-        let mut grants = texts(&user["roles"])
-            .into_iter()
-            .flat_map(|role| texts(&record(log, &format!("roles/{role}"), index)["grants"]));
-        state["administrators"][name] == user["id"]
-            || grants.any(|grant| self.right.is_granted_by(&grant))
+        let roles = texts(&user["roles"]).map(|role| record(log, &format!("roles/{role}"), index));
+        let mut grants: Vec<_> = roles.flat_map(|role| texts(&role["grants"])).collect();
+        grants.extend((state["administrators"][name] == user["id"]).then_some("admin:cluster"));
+        Some(Identity::User { id: &user["id"], grants })
     }
 
-    /// Requires the right at one of these indexes.
-    pub(crate) fn within(
-        &self,
-        world: &World,
-        log: &Log,
-        indexes: RangeInclusive<u64>,
-    ) -> Result<(), String> {
-        let first = *indexes.start();
-        let is_new = |index: &u64| {
-            *index == first
-                || log.changes(*index).iter().any(|it| it.name().starts_with(b"_holdfast/access/"))
-        };
-        match indexes.clone().filter(is_new).any(|index| self.holds_at(world, log, index)) {
+    /// True if the state at this index grants the right.
+    pub(crate) fn holds_at(&self, world: &World, log: &Log, index: u64) -> bool {
+        self.identify(world, log, index).is_some_and(|who| self.right.is_held_by(&who, log))
+    }
+
+    /// Requires the right in a state that is at least as new as this index.
+    pub(crate) fn since(&self, world: &World, log: &Log, first: u64) -> Result<(), String> {
+        match log.access_states(first).any(|index| self.holds_at(world, log, index)) {
             true => Ok(()),
             false => Err(format!(
-                "{:?} was allowed {:?}, but lacks that right at the indexes {indexes:?}",
+                "{:?} was allowed {:?}, but lacks that right since index {first}",
                 self.caller, self.right
             )),
         }
@@ -150,11 +213,15 @@ impl Claim {
 
     /// Requires the right in a state that may authorize a write.
     pub(crate) fn for_write(&self, world: &World, log: &Log) -> Result<(), String> {
-        self.within(world, log, log.end_at(self.at.saturating_sub(WRITE_GRACE))..=log.end())
+        self.since(world, log, log.end_at(self.at.saturating_sub(WRITE_GRACE)))
     }
 
-    /// Requires the right in a state that is at least as new as this index.
-    pub(crate) fn since(&self, world: &World, log: &Log, index: u64) -> Result<(), String> {
-        self.within(world, log, index..=log.end())
+    /// True if no node whose state is at least as new as this index can deny the right by now.
+    pub(crate) fn is_certain(&self, world: &World, log: &Log, first: u64) -> bool {
+        // By the fastest clock.
+        let latest = Self { at: world.now() + 2 * SKEW_MAX, ..self.clone() };
+        let holds = |index| has_administrator(log, index) && latest.holds_at(world, log, index);
+        self.caller == Caller::Owner && latest.holds_at(world, log, first)
+            || log.access_states(first).all(holds)
     }
 }

@@ -68,7 +68,8 @@ pub(super) fn on_commit(world: &World, metadata: &Log, streams: Option<&Log>) {
             for (_, value) in new.iter().filter(|event| !old.contains(event)) {
                 take_effect(world, metadata, value, log.end());
             }
-            for (_, value) in old.iter().filter(|event| !new.contains(event)) {
+            let is_deleted = step.model.stream(name).is_none();
+            for (_, value) in old.iter().filter(|event| !is_deleted && !new.contains(event)) {
                 world.mark("event-expired");
                 world.check("expiry", has_lived(world, value));
             }

@@ -1,6 +1,6 @@
 //! Manages users, roles and tokens.
 
-use super::request::Request;
+use super::request::{Request, body, number};
 use crate::check::ensure;
 use crate::check::ledger::Log;
 use crate::check::rights::{Caller, Right, record, token_record};
@@ -15,20 +15,19 @@ use std::rc::Rc;
 
 const KINDS: &[(&str, u64)] = &[
     ("add-user", 2),
-    ("set-role", 3),
-    ("set-roles", 3),
+    ("set-role", 5),
+    ("set-roles", 4),
     ("add-token", 3),
-    ("remove-token", 1),
+    ("remove-token", 2),
     ("remove-user", 1),
+    ("remove-role", 1),
 ];
-const USERS: &[&str] = &["ann", "bob"];
-const ROLE: &str = "staff";
-const GRANTS: &[&[&str]] = &[
-    &["write:keys:*", "admin:topics:*", "write:streams:*"],
-    &["read:keys:*", "read:topics:*", "read:streams:*"],
-    &["write:keys:a/*", "write:topics:*"],
-    &["read:keys:a/*", "write:keys:b/1", "write:streams:log"],
-    &[],
+pub(super) const USERS: &[&str] = &["ann", "bob", "cat"];
+const ROLES: &[&str] = &["staff", "guest"];
+const SUBJECTS: [&[&str]; 3] = [
+    &["keys:*", "keys:*", "keys:a/*", "keys:b/1", "keys:a"],
+    &["topics:*", "topics:*", "topics:data*", "topics:data-1", "topics:data"],
+    &["streams:*", "streams:*", "streams:log", "streams:none", "streams:none/reader"],
 ];
 
 /// What must be true of the records at some index during a request.
@@ -36,23 +35,28 @@ type Effect = Box<dyn Fn(&Log, u64) -> bool>;
 
 pub(super) async fn run(world: &Rc<World>, client: usize) {
     let mut slots =
-        Slots::new(world, (Stream::Op, Actor::Client(client)), 100 * MILLISECOND, KINDS);
+        Slots::new(world, (Stream::Op, Actor::Client(client)), 170 * MILLISECOND, KINDS);
     while let Some(slot) = slots.next().await {
         let request = Request::draw(world, &slot, Need::Current);
         let (slot, request) = match prerequisite(&request, &slot) {
+            _ if !world.setup.has_users => (Slot { kind: "set-strangers", ..slot }, request),
             Some((kind, variant)) => {
                 (Slot { kind, variant, ..slot }, Request { caller: Caller::Owner, ..request })
+            }
+            None if slot.one_in("by the owner", 2) => {
+                (slot, Request { caller: Caller::Owner, ..request })
             }
             None => (slot, request),
         };
         let token =
-            world.tokens.borrow().iter().rev().nth(slot.variant % 2).cloned().unwrap_or_default();
-        // A user may revoke its own tokens.
-        let request = if slot.kind == "remove-token" {
-            Request { caller: Caller::Owner, ..request }
-        } else {
-            request
-        };
+            world.tokens.borrow().iter().rev().nth(slot.variant % 3).cloned().unwrap_or_default();
+        let mut right = Right::Users;
+        if slot.kind == "remove-token" {
+            world.intents.borrow_mut().revocations.insert(token_record(&token));
+            let log = &world.ledger.borrow().metadata;
+            right =
+                Right::User(record(log, &token_record(&token), request.floor)["user_id"].clone());
+        }
         let shown = token.clone();
         let result = request
             .send(async move |service: &Service, cx: Context| {
@@ -66,12 +70,17 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
                 world.tokens.borrow_mut().extend(issued.clone());
                 effects(&slot, &issued.unwrap_or(token))
             }
-            Err(error) if error.kind == Kind::NotFound && slot.kind.starts_with("remove") => {
+            // A user does not learn whether the token of another one exists.
+            Err(error)
+                if error.kind == Kind::NotFound
+                    && slot.kind.starts_with("remove")
+                    && request.caller == Caller::Owner =>
+            {
                 effects(&slot, &token)
             }
             Err(_) => continue,
         };
-        world.check("authorization", request.claim(Right::Users).since(world, log, request.floor));
+        world.check("authorization", request.claim(right).since(world, log, request.floor));
         let holds = |effect: &Effect| -> Result<(), String> {
             let indexes = request.floor..=log.end();
             ensure!(
@@ -88,25 +97,45 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
 fn prerequisite(request: &Request, slot: &Slot) -> Option<(&'static str, usize)> {
     let log = &request.world.ledger.borrow().metadata;
     let is_missing = |name: &str| record(log, name, request.floor).is_null();
-    let has_token =
-        request.world.tokens.borrow().last().is_some_and(|token| !is_missing(&token_record(token)));
-    if is_missing(&format!("roles/{ROLE}")) {
+    let has_tokens = log.records_in("access/tokens/", request.floor).len() >= 3;
+    if is_missing(&format!("roles/{}", pick(ROLES, slot.caller))) {
         Some(("set-role", slot.variant))
     } else if is_missing(&format!("users/{}", pick(USERS, slot.target))) {
         // Only the first user is an administrator.
         let is_first = USERS.iter().all(|user| is_missing(&format!("users/{user}")));
         Some(("add-user", if is_first { 2 } else { 1 }))
     } else {
-        (!has_token).then_some(("add-token", slot.variant))
+        (!has_tokens).then_some(("add-token", slot.variant))
     }
 }
 
 fn roles(slot: &Slot) -> Vec<String> {
-    Vec::from_iter((!slot.variant.is_multiple_of(3)).then(|| ROLE.to_owned()))
+    let roles = slot
+        .pick("roles", &[&[pick(ROLES, slot.caller)][..], &[pick(ROLES, slot.caller)], ROLES, &[]])
+        .to_vec();
+    roles.into_iter().map(str::to_owned).collect()
+}
+
+/// At most one grant for each kind of name, and perhaps one for the cluster.
+fn grants(slot: &Slot) -> Vec<String> {
+    let grant = |subjects: &[&str]| {
+        let level = slot.pick(subjects[0], &["read", "read", "write", "write", "admin", ""]);
+        (!level.is_empty()).then(|| format!("{level}:{}", slot.pick(subjects[2], subjects)))
+    };
+    let cluster = slot.one_in("cluster", 3).then(|| "read:cluster".to_owned());
+    SUBJECTS.into_iter().filter_map(grant).chain(cluster).collect()
 }
 
 fn is_administrator(slot: &Slot) -> bool {
-    slot.variant % 4 == 2
+    slot.variant % 5 == 2
+}
+
+fn lasts_s(slot: &Slot) -> Option<u64> {
+    slot.pick("lasts", &[None, None, None, Some(1), Some(3)])
+}
+
+fn strangers(slot: &Slot) -> &'static str {
+    slot.pick("strangers", &["allowed", "allowed", "refused"])
 }
 
 /// Returns the token that was issued, if any.
@@ -128,17 +157,19 @@ async fn change(
                 .await?,
         ),
         "set-role" => {
-            let grants: Vec<_> = pick(GRANTS, slot.variant)
-                .iter()
-                .map(|it| it.parse().expect("it is valid"))
-                .collect();
-            service.set_role(cx, ROLE, &grants, None).await?;
+            let grants: Vec<_> =
+                grants(slot).iter().map(|it| it.parse().expect("it is valid")).collect();
+            service.set_role(cx, pick(ROLES, slot.caller), &grants, None).await?;
         }
+        "remove-role" => drop(service.remove_role(cx, pick(ROLES, slot.caller)).await?),
+        "set-strangers" => drop(service.set_strangers(cx, body(json!(strangers(slot)))).await?),
         "set-roles" => drop(service.set_roles(cx, name, roles, administrator).await?),
         "add-token" => {
-            let lasts_s = slot.variant.is_multiple_of(4).then_some(1);
             return Ok(Some(
-                service.add_token(cx, Some(name.to_owned()), lasts_s, String::new()).await?.token,
+                service
+                    .add_token(cx, Some(name.to_owned()), lasts_s(slot), String::new())
+                    .await?
+                    .token,
             ));
         }
         "remove-token" => drop(service.remove_token(cx, token).await?),
@@ -148,7 +179,7 @@ async fn change(
 }
 
 fn effects(slot: &Slot, token: &str) -> Vec<Effect> {
-    let name = pick(USERS, slot.target);
+    let (name, role) = (pick(USERS, slot.target), format!("roles/{}", pick(ROLES, slot.caller)));
     let field = |of: String, field: &'static str, value: serde_json::Value| -> Effect {
         Box::new(move |log, index| record(log, &of, index)[field] == value)
     };
@@ -167,10 +198,17 @@ fn effects(slot: &Slot, token: &str) -> Vec<Effect> {
                 administers(is_administrator(slot)),
             ]
         }
-        "set-role" => {
-            vec![field(format!("roles/{ROLE}"), "grants", json!(pick(GRANTS, slot.variant)))]
+        "set-role" => vec![field(role, "grants", json!(grants(slot)))],
+        "remove-role" => vec![Box::new(move |log, index| record(log, &role, index).is_null())],
+        "set-strangers" => vec![field("state".to_owned(), "strangers", json!(strangers(slot)))],
+        "add-token" => {
+            let (token, lasts_ms) = (token_record(token), lasts_s(slot).map(|it| it * 1000));
+            vec![Box::new(move |log, index| {
+                let token = record(log, &token, index);
+                let expires_ms = lasts_ms.map(|it| it + number(token, "created_ms"));
+                token["user"] == name && token["expires_ms"] == json!(expires_ms)
+            })]
         }
-        "add-token" => vec![field(token_record(token), "user", json!(name))],
         "remove-token" => vec![field(token_record(token), "user", json!(null))],
         _ => vec![field(format!("users/{name}"), "id", json!(null))],
     }

@@ -18,6 +18,14 @@ use std::sync::Arc;
 
 const RECORDS: &str = "records";
 
+#[derive(Copy, Clone, PartialEq, Eq)]
+pub(crate) enum Activity {
+    Writing,
+    /// They complete moves, but write no new records.
+    Copying,
+    Stopped,
+}
+
 /// The machine that has this volume.
 pub(crate) fn machine_of<'a>(world: &'a World, owner: &Owner) -> Option<&'a Machine> {
     world.machines.iter().find(|machine| machine.owner.borrow().as_ref() == Some(owner))
@@ -57,9 +65,9 @@ pub(crate) async fn run(world: Rc<World>, machine: usize, node: Arc<Node>) {
             .assignments_of(partitions.owner(), None, 100)
             .map(|rows| rows.value)
             .unwrap_or_default();
-        for row in rows.iter().filter(|row| {
-            row.topic.name.starts_with("data") && node.published().not_ready().is_none()
-        }) {
+        let works =
+            world.brokers.get() != Activity::Stopped && node.published().not_ready().is_none();
+        for row in rows.iter().filter(|row| works && row.topic.name.starts_with("data")) {
             let done = match row.owner == *partitions.owner() {
                 true => write(&world, &partitions, row),
                 false => take_over(&world, machine, partitions.owner(), row),
@@ -87,7 +95,7 @@ fn write(world: &World, partitions: &Partitions, row: &Assignment) -> io::Result
         (Some(_), None) if directory.is_dir("records.tmp").is_ok() => {
             directory.unlink("records.tmp")?
         }
-        (None, _) if world.is_turbulent() => {
+        (None, _) if world.brokers.get() == Activity::Writing => {
             let count = count.unwrap_or(0) + 1;
             whole::replace(&directory, RECORDS, count.to_string().as_bytes())?;
             let mut acknowledged = world.records.borrow_mut();

@@ -25,7 +25,7 @@ pub(crate) async fn run(world: Rc<World>, client: usize) -> Option<Backup> {
     let mut slots = Slots::new(
         &world,
         (Stream::Op, Actor::Client(client)),
-        1_700 * MILLISECOND,
+        900 * MILLISECOND,
         &[("export", 1)],
     );
     let mut last = None;

@@ -1,12 +1,13 @@
 //! Serves the requests that members send to each other's client API.
 
 use super::request::{inside, json};
-use crate::world::World;
 use crate::world::network::travel;
+use crate::world::{World, world};
 use holdfast_env::Request;
 use holdfast_node::auth::caller::Origin;
 use holdfast_node::auth::{Shown, members};
 use holdfast_node::error::Error;
+use holdfast_service::leader::Relay;
 use holdfast_service::partitions::ListPartitions;
 use holdfast_service::{BARRIER_TIMEOUT, Consistency, Credentials, Need, Service};
 use hyper::Method;
@@ -35,12 +36,19 @@ pub(crate) async fn serve(
 }
 
 async fn route(service: &Service, request: &Request, origin: Origin) -> Result<Value, Error> {
-    let shown = request
-        .credentials
-        .as_ref()
-        .and_then(|text| members::heard(text, &Method::GET, &request.path));
+    let relayed =
+        request.path.strip_prefix("/relayed/").and_then(|number| number.parse::<usize>().ok());
+    let method = if relayed.is_some() { Method::POST } else { Method::GET };
+    let shown =
+        request.credentials.as_ref().and_then(|text| members::heard(text, &method, &request.path));
     let credentials = Credentials::new(shown.unwrap_or(Shown::Nothing), origin);
     let caller = |need| service.authenticate(credentials, need, BARRIER_TIMEOUT);
+    if let Some(number) = relayed {
+        let command = world().commands.borrow()[number].clone();
+        let mut cx = caller(command.need()).await?.with_timeout(Some(200));
+        let _audit = service.audit_request(&mut cx, "relayed request".to_owned());
+        return Box::pin(command.execute(service, &cx, &Relay(None))).await.map(|()| Value::Null);
+    }
     match request.path.as_str() {
         "/v1/partitions?moving=true&here=true" => {
             let list = ListPartitions {

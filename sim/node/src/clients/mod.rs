@@ -2,11 +2,14 @@
 
 mod access;
 pub(crate) mod broker;
+mod catalog;
 pub(crate) mod export;
 mod keys;
+pub(crate) mod leases;
+mod links;
 pub(crate) mod members;
 pub(crate) mod operator;
-mod pipeline;
+pub(crate) mod pipeline;
 mod probes;
 mod reads;
 pub(crate) mod request;
@@ -26,7 +29,7 @@ const PREFIXES: &[&str] = &["a/", "b/", "c/", ""];
 /// Runs until the workload has ended and every client has its last response.
 pub(crate) async fn run(world: Rc<World>) {
     let world = &world;
-    let clients: [Pin<Box<dyn Future<Output = ()>>>; 10] = [
+    let clients: [Pin<Box<dyn Future<Output = ()>>>; 15] = [
         Box::pin(keys::run(world, 0)),
         Box::pin(keys::run(world, 1)),
         Box::pin(reads::run(world, 2)),
@@ -37,6 +40,11 @@ pub(crate) async fn run(world: Rc<World>) {
         Box::pin(streams::run(world, 7)),
         Box::pin(pipeline::run(world, 12)),
         Box::pin(probes::run(world, 13)),
+        Box::pin(catalog::run(world, 14)),
+        Box::pin(access::run(world, 15)),
+        Box::pin(links::run(world, 16)),
+        Box::pin(leases::run(world, 17)),
+        Box::pin(leases::run(world, 18)),
     ];
     join_all(clients).await;
 }

@@ -1,17 +1,21 @@
 //! Carries a request to a node's service, as a protocol would.
 
-use crate::check::rights::{Caller, Claim, Right};
+use crate::check::ensure;
+use crate::check::rights::{Caller, Claim, Right, WRITE_GRACE, has_administrator};
 use crate::slots::{Slot, pick};
 use crate::world::machine::Machine;
-use crate::world::{World, sleep};
+use crate::world::{MILLISECOND, World, sleep};
+use futures_util::future::LocalBoxFuture;
 use holdfast_consensus::Micros;
-use holdfast_node::auth::Shown;
 use holdfast_node::auth::caller::Origin;
+use holdfast_node::auth::{Shown, members};
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::Node;
 use holdfast_service::{Context, Credentials, Need, Service};
+use hyper::Method;
 use serde::Serialize;
 use serde_json::Value;
+use std::any::Any;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,9 +24,28 @@ use tokio::sync::oneshot;
 /// How long a client waits after the timeout of its request. It then disconnects, which cancels the request.
 const PATIENCE: Duration = Duration::from_secs(2);
 
+/// Operations are boxed, so that the code that carries them is compiled once.
+type Operation<T> = Box<dyn FnOnce(Service, Context) -> LocalBoxFuture<'static, Result<T, Error>>>;
+
 /// A response as clients see it.
 pub(crate) fn json(response: &impl Serialize) -> Value {
     serde_json::to_value(response).expect("responses are JSON")
+}
+
+/// The body of a request.
+pub(crate) fn body<T: serde::de::DeserializeOwned>(body: Value) -> T {
+    serde_json::from_value(body).expect("the body is valid")
+}
+
+/// A numeric field of a response, or zero.
+pub(crate) fn number(response: &Value, field: &str) -> u64 {
+    response[field].as_u64().unwrap_or(0)
+}
+
+/// True if the error depends on the request and the state, and not on the node's health or the caller's rights.
+pub(crate) const fn is_verdict(error: &Error) -> bool {
+    use Kind::{Conflict, Gone, Invalid, NotFound, PreconditionFailed, TooLarge};
+    matches!(error.kind, Conflict | Gone | Invalid | NotFound | PreconditionFailed | TooLarge)
 }
 
 /// Runs `work` in the process of a machine. Returns `None` if it has no node, or ends first.
@@ -44,11 +67,18 @@ pub(crate) async fn inside<T: 'static>(
     response.await.ok()
 }
 
-pub(crate) fn credentials(node: &Node, caller: &Caller) -> Credentials {
+pub(crate) async fn credentials(node: &Node, caller: &Caller) -> Credentials {
     let shown = match caller {
         Caller::Owner => Shown::Token(node.auth().door().secret().to_owned()),
         Caller::Anonymous => Shown::Nothing,
         Caller::Token(token) => Shown::Token(token.clone()),
+        Caller::Member | Caller::Forger => {
+            let path = if *caller == Caller::Member { "/" } else { "/other" };
+            let proof = node.vouch(&Method::GET, path).await;
+            let unproved = || format!("Holdfast-Member n1 {}", "00".repeat(32));
+            members::heard(&proof.unwrap_or_else(unproved), &Method::GET, "/")
+                .expect("it is a member's proof")
+        }
     };
     Credentials::new(shown, Origin { address: Some([10, 1, 0, 1].into()), is_here: false })
 }
@@ -61,44 +91,104 @@ pub(crate) struct Request {
     pub(crate) caller: Caller,
     pub(crate) need: Need,
     pub(crate) key: Option<String>,
+    /// The idempotency key may have been used for another request.
+    pub(crate) reuses_key: bool,
+    /// After its response the request is sent once more, with this delay, as a proxy or an impatient client would.
+    pub(crate) duplicate_after: Option<Micros>,
     pub(crate) timeout_ms: u64,
     pub(crate) begun: Micros,
     /// The last committed index of the metadata at that time.
     pub(crate) floor: u64,
+    /// The index of the metadata that the node had applied at that time.
+    pub(crate) applied: u64,
+    /// The highest index that a client had read at the node by then.
+    pub(crate) seen: u64,
 }
 
 impl Request {
     pub(crate) fn by_owner(world: &Rc<World>, machine: usize, need: Need) -> Self {
-        let (begun, floor) = (world.now(), world.ledger.borrow().metadata.end());
         Self {
             world: Rc::clone(world),
             machine,
             caller: Caller::Owner,
             need,
             key: None,
+            reuses_key: false,
+            duplicate_after: None,
             timeout_ms: 2_000,
-            begun,
-            floor,
+            begun: world.now(),
+            floor: world.ledger.borrow().metadata.end(),
+            applied: world.machines[machine].applied(),
+            seen: world.machines[machine].last_read.get(),
         }
     }
 
-    /// A request by any caller to any node that should be running. A third go to the node that lags most.
+    /// A request by any caller to any node that should be running. A third go to the node that lags most, and a
+    /// sixth to a node that believes that it leads.
     pub(crate) fn draw(world: &Rc<World>, slot: &Slot, need: Need) -> Self {
-        let enabled: Vec<_> =
-            world.machines.iter().filter(|it| it.is_enabled.get()).map(|it| it.number).collect();
+        let enabled: Vec<_> = world.machines.iter().filter(|it| it.is_enabled.get()).collect();
         let mut callers = vec![Caller::Owner, Caller::Owner, Caller::Anonymous];
-        callers.extend(world.tokens.borrow().iter().rev().take(3).cloned().map(Caller::Token));
-        let (caller, timeout_ms) =
-            (pick(&callers, slot.caller), pick(&[2_000, 2_000, 300], slot.variant / 7));
-        let running = world.machines.iter().filter(|it| slot.machine < 20 && it.node().is_some());
-        let machine = running
-            .min_by_key(|it| it.applied())
-            .map_or(pick(&enabled, slot.machine), |it| it.number);
-        Self { caller, timeout_ms, ..Self::by_owner(world, machine, need) }
+        callers.extend(world.tokens.borrow().iter().rev().take(4).cloned().map(Caller::Token));
+        let running = enabled.iter().copied().filter(|it| it.node().is_some());
+        let aimed = match slot.machine {
+            0..20 => running.min_by_key(|it| (it.applied() + it.applied_in_streams(), !it.lags())),
+            20..30 => running.filter(|it| it.leads()).min_by_key(|it| it.applied()),
+            _ => None,
+        };
+        let machine = aimed.unwrap_or(pick(&enabled, slot.machine)).number;
+        Self {
+            caller: slot.pick("caller", &callers),
+            timeout_ms: slot.pick("timeout", &[2_000, 2_000, 400]),
+            ..Self::by_owner(world, machine, need)
+        }
+    }
+
+    /// Gives two thirds of the requests an idempotency key, and duplicates half of those.
+    pub(crate) fn with_key(self, client: usize, slot: &Slot) -> Self {
+        // A node that has not learned of the first administrator files the key under another user.
+        let log = || self.world.ledger.borrow();
+        let mut nodes = self.world.machines.iter().filter(|it| it.node().is_some());
+        let is_known = !matches!(self.caller, Caller::Token(_))
+            || nodes.all(|it| has_administrator(&log().metadata, it.applied()));
+        let key =
+            (is_known && !slot.one_in("key", 3)).then(|| format!("c{client}-{}", slot.number));
+        let delay = slot.pick("duplicate", &[None, None, Some(0), Some(600 * MILLISECOND)]);
+        Self { duplicate_after: delay.filter(|_| key.is_some()), key, ..self }
     }
 
     pub(crate) fn claim(&self, right: Right) -> Claim {
         Claim { caller: self.caller.clone(), right, at: self.begun }
+    }
+
+    /// The oldest state that may authorize this request.
+    pub(crate) fn oldest(&self) -> u64 {
+        let log = &self.world.ledger.borrow().metadata;
+        match self.need {
+            Need::Current => self.floor,
+            Need::Recent => log.end_at(self.begun.saturating_sub(WRITE_GRACE)).max(self.applied),
+            _ => self.applied,
+        }
+    }
+
+    /// Requires that the caller was served only with the right since the index `oldest`, and rejected only without it.
+    pub(crate) fn check_right<T>(&self, right: Right, oldest: u64, result: &Result<T, Error>) {
+        let (world, claim) = (&self.world, self.claim(right));
+        let log = &world.ledger.borrow().metadata;
+        match result {
+            Err(error) if matches!(error.kind, Kind::Forbidden | Kind::Unauthenticated) => {
+                // An unknown token is rejected only after a barrier.
+                let is_unknown = error.kind == Kind::Unauthenticated;
+                let is_token = matches!(self.caller, Caller::Token(_));
+                let first = if is_unknown && is_token { self.floor } else { self.applied };
+                let is_certain =
+                    self.caller != Caller::Member && claim.is_certain(world, log, first);
+                if is_certain && (!is_unknown || has_administrator(log, self.applied)) {
+                    world.fail("authorization", format!("{claim:?} was denied: {}", error.message));
+                }
+            }
+            Err(error) if !is_verdict(error) => {}
+            _ => world.check("authorization", claim.since(world, log, oldest)),
+        }
     }
 
     /// Sends the request once.
@@ -106,58 +196,121 @@ impl Request {
         &self,
         operation: impl AsyncFnOnce(&Service, Context) -> Result<T, Error> + 'static,
     ) -> Result<T, Error> {
+        let response = self.carry(Box::new(|service, cx| {
+            Box::pin(async move { Ok(Box::new(operation(&service, cx).await?) as Box<dyn Any>) })
+        }));
+        Ok(*response.await?.downcast().expect("the operation has returned it"))
+    }
+
+    fn carry(
+        &self,
+        operation: Operation<Box<dyn Any>>,
+    ) -> LocalBoxFuture<'_, Result<Box<dyn Any>, Error>> {
         let (world, request) = (&self.world, self.clone());
         let (machine, within) =
             (&world.machines[self.machine], Duration::from_millis(self.timeout_ms));
-        let delay = || sleep(world.network.borrow_mut().delay(None));
-        delay().await;
-        if machine.node().is_none() {
-            return Err(Error::unavailable("the connection was refused"));
-        }
         let serve = async move |node: Arc<Node>| {
-            let (credentials, service) = (credentials(&node, &request.caller), Service::new(node));
+            let (credentials, service) =
+                (credentials(&node, &request.caller).await, Service::new(node));
             let cx = service.authenticate(credentials, request.need, within).await?;
             let mut cx =
                 cx.with_timeout(Some(request.timeout_ms)).with_idempotency_key(request.key);
             let _audit = service.audit_request(&mut cx, "simulated request".to_owned());
-            Box::pin(operation(&service, cx)).await
+            operation(service, cx).await
         };
-        let response =
-            holdfast_env::timeout(within + PATIENCE, inside(world, machine, serve)).await;
-        delay().await;
-        let lost =
-            || Err(Error { may_commit: Some(true), ..Error::unavailable("there was no response") });
-        response.ok().flatten().unwrap_or_else(lost).inspect_err(|error| {
-            tracing::debug!("{} responds {}: {}", machine.name, error.code, error.message);
-            match error.kind {
-                Kind::Internal => {
-                    world.fail("internal-error", format!("{}: {}", machine.name, error.message))
-                }
-                Kind::Unprocessable => world.fail("exactly-once", error.message.clone()),
-                Kind::Forbidden | Kind::Unauthenticated => world.mark("access-denied"),
-                _ => {}
+        Box::pin(async move {
+            let delay = || sleep(world.network.borrow_mut().delay(None));
+            delay().await;
+            if machine.node().is_none() {
+                return Err(Error::unavailable("the connection was refused"));
             }
+            let response =
+                holdfast_env::timeout(within + PATIENCE, inside(world, machine, serve)).await;
+            delay().await;
+            let lost =
+                || Error { may_commit: Some(true), ..Error::unavailable("there was no response") };
+            response.ok().flatten().unwrap_or_else(|| Err(lost())).inspect_err(|it| self.note(it))
         })
     }
 
-    /// Sends the request. With an idempotency key, it is sent to other nodes while its outcome is unknown.
-    pub(crate) async fn retry<T: 'static>(
+    fn note(&self, error: &Error) {
+        let (world, machine) = (&self.world, &self.world.machines[self.machine]);
+        tracing::debug!("{} responds {}: {}", machine.name, error.code, error.message);
+        match error.kind {
+            Kind::Internal if !machine.is_excused(self.begun) => {
+                world.fail("internal-error", format!("{}: {}", machine.name, error.message))
+            }
+            Kind::Unprocessable if !self.reuses_key => {
+                world.fail("exactly-once", error.message.clone())
+            }
+            Kind::Forbidden | Kind::Unauthenticated => world.mark("access-denied"),
+            _ => {}
+        }
+    }
+
+    /// Sends a write. With an idempotency key, it is sent to other nodes while its outcome is unknown.
+    pub(crate) async fn retry(
+        self,
+        operation: impl AsyncFnOnce(&Service, Context) -> Result<Value, Error> + Clone + 'static,
+    ) -> Result<Value, Error> {
+        self.retry_storing(None, operation).await
+    }
+
+    /// Like [`Self::retry`], for a write whose rejection with the code `stored` is as final as its success.
+    pub(crate) async fn retry_storing(
+        self,
+        stored: Option<&'static str>,
+        operation: impl AsyncFnOnce(&Service, Context) -> Result<Value, Error> + Clone + 'static,
+    ) -> Result<Value, Error> {
+        let attempt = move |request: Self| -> LocalBoxFuture<'static, _> {
+            let operation = operation.clone();
+            Box::pin(async move { request.send(operation).await })
+        };
+        self.attempts(stored, Box::new(attempt)).await
+    }
+
+    pub(crate) fn at_next_node(&self) -> Self {
+        let machines = self.world.machines.iter().cycle().skip(self.machine + 1);
+        let next = machines.take(self.world.machines.len()).find(|it| it.is_enabled.get());
+        Self { machine: next.map_or(self.machine, |it| it.number), ..self.clone() }
+    }
+
+    async fn attempts(
         mut self,
-        operation: impl AsyncFnOnce(&Service, Context) -> Result<T, Error> + Clone + 'static,
-    ) -> Result<T, Error> {
-        let mut result = self.send(operation.clone()).await;
+        stored: Option<&'static str>,
+        attempt: Box<dyn Fn(Self) -> LocalBoxFuture<'static, Result<Value, Error>>>,
+    ) -> Result<Value, Error> {
+        let is_final = move |result: &Result<Value, Error>| {
+            result.as_ref().err().is_none_or(|error| Some(error.code) == stored)
+        };
+        let mut result = attempt(self.clone()).await;
         for _ in 0..if self.key.is_some() { 3 } else { 0 } {
             if !result.as_ref().is_err_and(Error::is_in_doubt) {
                 break;
             }
             self.world.mark("retried-with-a-key");
-            self.machine = (self.machine + 1) % self.world.machines.len();
-            match self.send(operation.clone()).await {
-                // This says nothing about the earlier attempt.
-                Err(error) if error.kind != Kind::PreconditionFailed => {}
-                settled => result = settled,
-            }
+            self = self.at_next_node();
+            // Any other error says nothing about the earlier attempt.
+            result = Some(attempt(self.clone()).await).filter(is_final).unwrap_or(result);
+        }
+        if let Some(delay) = self.duplicate_after.filter(|_| is_final(&result)) {
+            let (world, first) = (Rc::clone(&self.world), result.clone());
+            self.world.clone().spawn(async move {
+                sleep(delay).await;
+                let second = attempt(self.at_next_node()).await;
+                // Without its rights a caller may have become anonymous, and has other keys then.
+                if self.caller == Caller::Owner && second.as_ref().err().is_none_or(is_verdict) {
+                    world.mark("duplicated");
+                    world.check("exactly-once", is_same(first, second));
+                }
+            });
         }
         result
     }
+}
+
+fn is_same(first: Result<Value, Error>, second: Result<Value, Error>) -> Result<(), String> {
+    let [first, second] = [first, second].map(|it| it.map_err(|error| error.code));
+    ensure!(first == second, "a request got {first:?}, but its duplicate got {second:?}");
+    Ok(())
 }

@@ -1,7 +1,7 @@
 //! Watches changes, and resumes at another node whenever a watch ends.
 
 use super::PREFIXES;
-use super::request::{Request, credentials, inside};
+use super::request::{Request, body, credentials, inside};
 use crate::check::ensure;
 use crate::check::rights::{Claim, Level, Right};
 use crate::slots::{Slots, pick};
@@ -18,6 +18,8 @@ use holdfast_sim::choices::{Actor, Stream};
 use holdfast_sim::model::Change;
 use serde::{Deserialize, Serialize};
 use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +34,8 @@ type Event = (u64, String, Bytes, Bytes);
 enum Chunk {
     /// All changes up to this index.
     Changes(u64, Vec<Event>),
-    Progress(u64),
+    /// The position, and whether the caller may read only some of what it watches.
+    Progress(u64, bool),
     End {
         is_gone: bool,
     },
@@ -91,8 +94,8 @@ impl Encoder for Cursor {
         }
     }
 
-    fn progress(&self, _is_partial: bool) -> String {
-        encode(&Chunk::Progress(self.position().index))
+    fn progress(&self, is_partial: bool) -> String {
+        encode(&Chunk::Progress(self.position().index, is_partial))
     }
 
     fn end(&self, why: &Error) -> String {
@@ -104,11 +107,15 @@ impl Encoder for Cursor {
 #[derive(Clone)]
 pub(crate) struct Watch {
     pub(crate) request: Request,
-    pub(crate) prefix: &'static str,
+    prefix: &'static str,
+    /// `keys` or `topics`.
+    only: Option<&'static str>,
+    /// The parameter that carries the position.
+    resumes_by: &'static str,
     /// The last index that the client has seen. `None` starts at the node's applied index.
-    pub(crate) position: Rc<Cell<Option<Position>>>,
+    position: Rc<Cell<Option<Position>>>,
     /// How long the client takes for each chunk.
-    pub(crate) pace: Micros,
+    pace: Micros,
 }
 
 /// Keeps a watch open until the workload ends.
@@ -122,6 +129,8 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
         let watch = Watch {
             request,
             prefix,
+            only: slot.pick("only", &[None, None, Some("keys"), Some("topics")]),
+            resumes_by: slot.pick("parameter", &["last-event", "after", "from"]),
             position: Rc::clone(&position),
             pace: pick(&[0, 0, 0, 300 * MILLISECOND], slot.variant),
         };
@@ -136,6 +145,36 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
 }
 
 impl Watch {
+    pub(crate) fn of_all(request: Request, position: Option<Position>) -> Self {
+        let position = Rc::new(Cell::new(position));
+        Self { request, prefix: "", only: None, resumes_by: "last-event", position, pace: 0 }
+    }
+
+    fn start(&self) -> Start {
+        let by = |parameter| self.position.get().filter(|_| self.resumes_by == parameter);
+        let (last_event, from) = (by("last-event"), by("from").map(|seen| seen.index + 1));
+        // A browser reconnects to its first URL.
+        let first = last_event.map(|seen| Position { index: seen.index / 2, ..seen });
+        Start { last_event, after: by("after").or(first), from }
+    }
+
+    /// A watch that can never report anything must be rejected.
+    fn needs(&self) -> Right {
+        let names = [
+            ("keys", super::KEYS),
+            ("keys", &["a"]),
+            ("topics", super::topics::NAMES),
+            ("topics", &["data"]),
+        ];
+        let kinds =
+            names.into_iter().filter(|(kind, _)| self.only.is_none_or(|only| only == *kind));
+        let rights = kinds.flat_map(|(kind, names)| {
+            let names = names.iter().chain([&self.prefix]).filter(|it| it.starts_with(self.prefix));
+            names.map(move |name| Right::Name(Level::Read, kind, (*name).to_owned()))
+        });
+        Right::Any(rights.collect())
+    }
+
     /// Checks every chunk until the client has seen the index `until`. The error says why the watch ended before.
     pub(crate) async fn follow(self, until: u64) -> Result<(), Error> {
         let world = Rc::clone(&self.request.world);
@@ -154,27 +193,30 @@ impl Watch {
             (applied().unwrap_or(0), world.now().saturating_sub(1_010 * MILLISECOND));
         let cx = service
             .authenticate(
-                credentials(&node, &self.request.caller),
+                credentials(&node, &self.request.caller).await,
                 Need::Read,
                 Duration::from_secs(1),
             )
             .await?;
-        let start = Start { last_event: self.position.get(), after: None, from: None };
+        let only = self.only.map(|only| body(only.into()));
         let chunks = service
-            .watch(cx, self.prefix.to_owned(), None, start, |next, history| Cursor {
+            .watch(cx, self.prefix.to_owned(), only, self.start(), |next, history| Cursor {
                 next,
                 history,
             })
             .await?;
         let (mut chunks, granted) =
             (Box::pin(chunks), oldest..=world.ledger.borrow().metadata.end());
-        let mut pulled = world.now();
+        let claim = self.request.claim(self.needs());
+        world.check("authorization", claim.since(world, &world.ledger.borrow().metadata, oldest));
+        let (mut pulled, mut is_partial, mut names) = (world.now(), true, BTreeSet::new());
         while let Some(Ok(chunk)) = chunks.next().await {
             let (through, events) = match serde_json::from_str(&chunk)
                 .expect("the cursor has encoded it")
             {
                 Chunk::Changes(through, events) => (through, events),
-                Chunk::Progress(through) => {
+                Chunk::Progress(through, reported) => {
+                    is_partial &= reported;
                     let due = world.ledger.borrow().metadata.end_at(confirmed);
                     if let Some(applied) = applied().filter(|applied| *applied < due) {
                         world.fail("watch", format!("a node reported progress at index {applied}, long after {due} was committed"));
@@ -197,7 +239,7 @@ impl Watch {
                 self.check(
                     (seen.map_or(through, |seen| seen.index), through),
                     &events,
-                    granted.clone(),
+                    (Some(granted.clone()).filter(|_| is_partial), &mut names),
                     pulled,
                 ),
             );
@@ -212,12 +254,12 @@ impl Watch {
     }
 
     /// `events` must be the committed changes after `seen`, in order. Only those that the caller could not read when
-    /// the watch began may be missing.
+    /// the watch began may be missing, and only if the node has said so and has not `reported` that name.
     fn check(
         &self,
         (seen, through): (u64, u64),
         events: &[Event],
-        granted: std::ops::RangeInclusive<u64>,
+        (granted, reported): (Option<RangeInclusive<u64>>, &mut BTreeSet<Bytes>),
         pulled: Micros,
     ) -> Result<(), String> {
         let world = &self.request.world;
@@ -231,13 +273,21 @@ impl Watch {
             .flat_map(|index| log.changes(index).iter().map(move |it| (index, it)))
         {
             let (name, (kind, expected)) = (change.name(), expected(index, change));
-            if !name.starts_with(self.prefix.as_bytes()) || name.starts_with(b"_holdfast/") {
+            if !name.starts_with(self.prefix.as_bytes())
+                || name.starts_with(b"_holdfast/")
+                || self.only.is_some_and(|only| only != kind)
+            {
                 continue;
             }
             let right = Right::Name(Level::Read, kind, String::from_utf8_lossy(name).into_owned());
             let claim = |at| Claim { at, ..self.request.claim(right.clone()) };
             if events.next_if_eq(&&expected).is_some() {
+                // A new topic's settings are reported as an alteration in the same entry.
+                events.next_if(|next| {
+                    (next.0, &next.1[..], &expected.1[..]) == (index, "alter topic", "create topic")
+                });
                 world.mark("change-watched");
+                reported.insert(expected.2.clone());
                 world.check(
                     "authorization",
                     claim(pulled.saturating_sub(TOKEN_GRACE)).since(world, log, index),
@@ -245,9 +295,11 @@ impl Watch {
             } else {
                 let may_lack = granted
                     .clone()
+                    .into_iter()
+                    .flatten()
                     .any(|index| !claim(self.request.begun).holds_at(world, log, index));
                 ensure!(
-                    may_lack,
+                    may_lack && !reported.contains(&expected.2),
                     "a watch skipped {expected:?}; its next event is {:?}",
                     events.peek()
                 );

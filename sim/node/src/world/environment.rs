@@ -119,6 +119,7 @@ impl Simulation for Environment {
     }
 
     fn committed(&self, group: u64, entries: &[Entry]) {
+        on_machine(|machine, _| machine.applying.set(group));
         check::ledger::record(&world(), group, entries);
     }
 }

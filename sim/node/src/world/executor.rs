@@ -101,6 +101,11 @@ impl Executor {
         self.now.get()
     }
 
+    /// Suspends every machine for this long.
+    pub(crate) fn skip(&self, duration: Micros) {
+        self.now.set(self.now.get() + duration);
+    }
+
     pub(crate) fn polls(&self) -> u64 {
         self.polls.get()
     }

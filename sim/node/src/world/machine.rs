@@ -32,10 +32,22 @@ pub(crate) struct Machine {
     pub(crate) is_enabled: Cell<bool>,
     /// An empty node takes part in bootstrapping.
     pub(crate) bootstraps: Cell<bool>,
-    /// The node acts as the first release, which lacks most entry types.
-    pub(crate) is_outdated: Cell<bool>,
+    /// Until then the node acts as the first release, which lacks most entry types. Zero if it is upgraded.
+    pub(crate) outdated_until: Cell<Micros>,
+    /// The digits of its peer token.
+    pub(crate) peer_token: Cell<Option<char>>,
     /// The node has a reason to be fenced or to refuse to run.
     pub(crate) may_fail: Cell<bool>,
+    /// Its disk has a fault, or had one recently, until this time.
+    pub(crate) excused_until: Cell<Micros>,
+    /// Rises whenever its files are replaced.
+    pub(crate) generation: Cell<u64>,
+    /// The highest index of the metadata that a client has read here.
+    pub(crate) last_read: Cell<u64>,
+    /// The group of the next apply job.
+    pub(super) applying: Cell<u64>,
+    /// The kind of jobs that are late, their delay, and the time at which that ends.
+    lag: Option<(&'static str, Micros, Micros)>,
     /// The supervisor does not start the node before this time.
     pub(crate) down_until: Cell<Micros>,
     pub(super) has_power: Cell<bool>,
@@ -63,8 +75,15 @@ impl Machine {
             node: RefCell::default(),
             is_enabled: Cell::new(number < setup.nodes),
             bootstraps: Cell::new(number < setup.nodes),
-            is_outdated: Cell::new(number == 0 && setup.upgrade_at > 0),
+            outdated_until: Cell::new(if number == 0 { setup.upgrade_at } else { 0 }),
+            peer_token: Cell::new(setup.has_peer_token.then_some('a')),
             may_fail: Cell::new(false),
+            excused_until: Cell::new(0),
+            generation: Cell::new(0),
+            last_read: Cell::new(0),
+            applying: Cell::new(0),
+            lag: Some((setup.lag.1, setup.lag.2, setup.duration))
+                .filter(|(kind, ..)| setup.lag.0 == number && *kind != "none"),
             down_until: Cell::new(rng.between(0, SECOND / 4)),
             has_power: Cell::new(true),
             owner: RefCell::default(),
@@ -100,6 +119,21 @@ impl Machine {
         self.node().and_then(|node| node.view()?.applied().ok()).map_or(0, |(last, _)| last.index.0)
     }
 
+    /// The same for the streams group.
+    pub(crate) fn applied_in_streams(&self) -> u64 {
+        let applied = |node: Arc<Node>| node.streams().running()?.view().applied().ok();
+        self.node().and_then(applied).map_or(0, |(last, _)| last.index.0)
+    }
+
+    pub(crate) const fn lags(&self) -> bool {
+        self.lag.is_some()
+    }
+
+    /// True if a disk fault may explain a failure at this time.
+    pub(crate) fn is_excused(&self, time: Micros) -> bool {
+        time < self.excused_until.get()
+    }
+
     pub(crate) fn address(&self, port: u16) -> SocketAddr {
         let host = u8::try_from(self.number + 1).expect("a run has few machines");
         (Ipv4Addr::new(10, 0, 0, host), port).into()
@@ -130,6 +164,7 @@ impl Machine {
 
     /// The delays before a job runs and before its result arrives. One in fifty is much longer than usual.
     pub(super) fn latency(&self, job: &'static str, now: Micros) -> (Micros, Micros) {
+        let job = if job == "apply" && self.applying.get() != 0 { "apply-streams" } else { job };
         let mut rng = self.jitter.borrow_mut();
         let usual = if job == "blocking" { self.disk_latency / 8 } else { self.disk_latency };
         let mut delay = || {
@@ -137,6 +172,9 @@ impl Machine {
             rng.between(0, most + 1)
         };
         let stall = self.stalls.borrow().get(job).map_or(0, |until| until.saturating_sub(now));
-        (stall + delay(), delay() / 4)
+        let lag = self.lag.filter(|(kind, _, until)| *kind == job && now < *until);
+        // A request runs several jobs on the blocking pool.
+        let lag = lag.map_or(0, |(_, lag, _)| if job == "blocking" { lag / 5 } else { lag });
+        (stall + lag + delay(), delay() / 4)
     }
 }

@@ -9,8 +9,12 @@ pub(crate) mod process;
 
 pub(crate) use executor::{ProcessId, sleep};
 
+use crate::check::intents::Intents;
 use crate::check::ledger::Ledger;
 use crate::check::writes::Writes;
+use crate::clients::broker::Activity;
+use crate::clients::leases::Grant;
+use crate::clients::operator::Command;
 use crate::nemesis::Triggers;
 use crate::setup::Setup;
 use executor::Executor;
@@ -48,6 +52,13 @@ pub(crate) struct World {
     pub(crate) network: RefCell<Network>,
     pub(crate) ledger: RefCell<Ledger>,
     pub(crate) writes: RefCell<Writes>,
+    pub(crate) intents: RefCell<Intents>,
+    /// The leases that brokers rely on.
+    pub(crate) leases: RefCell<Vec<Grant>>,
+    /// The commands that nodes may relay to the leader. A relayed request names one by its position.
+    pub(crate) commands: RefCell<Vec<Command>>,
+    /// What the brokers in the nodes do.
+    pub(crate) brokers: Cell<Activity>,
     pub(crate) triggers: RefCell<Triggers>,
     /// Every token that was ever issued, including revoked ones.
     pub(crate) tokens: RefCell<Vec<String>>,
@@ -73,6 +84,10 @@ impl World {
             choices: RefCell::new(choices),
             ledger: RefCell::default(),
             writes: RefCell::default(),
+            intents: RefCell::default(),
+            leases: RefCell::default(),
+            commands: RefCell::default(),
+            brokers: Cell::new(Activity::Writing),
             triggers: RefCell::default(),
             tokens: RefCell::default(),
             records: RefCell::default(),

@@ -24,7 +24,8 @@ const PEER_PORT: u16 = 7700;
 pub(super) async fn supervise(world: Rc<World>) {
     loop {
         for machine in &world.machines {
-            if world.now() >= world.setup.upgrade_at && machine.is_outdated.replace(false) {
+            if (1..=world.now()).contains(&machine.outdated_until.get()) {
+                machine.outdated_until.set(0);
                 world.mark("upgraded");
                 world.kill(machine);
             }
@@ -54,9 +55,10 @@ impl World {
             peer_addr: machine.address(PEER_PORT),
             members: self.machines[..listed].iter().map(entry).collect(),
             cluster_state: if bootstraps { ClusterState::New } else { ClusterState::Existing },
-            token: setup
-                .has_peer_token
-                .then(|| Token::parse(&"0123456789abcdef".repeat(2)).expect("it is valid")),
+            token: machine
+                .peer_token
+                .get()
+                .map(|digit| Token::parse(&digit.to_string().repeat(32)).expect("it is valid")),
             timing: Timing::new(None, None, None).expect("the defaults are valid"),
             snapshot_entries: setup.snapshot_entries,
             kept_entries: setup.kept_entries,
@@ -85,7 +87,7 @@ impl World {
             let machine = &world.machines[number];
             tracing::info!("starts");
             let newest =
-                if machine.is_outdated.get() { TYPE_OF_FIRST_RELEASE } else { kind::NEWEST };
+                if machine.outdated_until.get() > 0 { TYPE_OF_FIRST_RELEASE } else { kind::NEWEST };
             let listener = Listener::Simulated(super::network::listen(&world, number));
             let end = match Node::builder(config).newest_entry_type(newest).start_on(listener) {
                 Ok(running) => {
@@ -102,6 +104,7 @@ impl World {
             }
             if let Err(error) = end
                 && !machine.may_fail.get()
+                && !machine.is_excused(world.now())
             {
                 world.fail("unexpected-stop", format!("{} stopped: {error}", machine.name));
             }
@@ -124,6 +127,13 @@ impl World {
         result
     }
 
+    /// Asks the node to stop gracefully.
+    pub(crate) fn stop(&self, machine: &Machine) {
+        if let (Some(process), Some(node)) = (machine.process(), machine.node()) {
+            self.executor.spawn(process, Box::pin(async move { node.stop() }));
+        }
+    }
+
     /// Kills the process. What it has written stays in the page cache.
     pub(crate) fn kill(&self, machine: &Machine) {
         self.end_process(machine, machine.disk().kill());
@@ -140,6 +150,8 @@ impl World {
     /// Kills the process, and replaces all files of the machine.
     pub(crate) fn replace_files(&self, machine: &Machine, files: BTreeMap<String, Vec<u8>>) {
         self.end_process(machine, machine.disk().with_files(files));
+        machine.generation.update(|it| it + 1);
+        machine.last_read.set(0);
     }
 
     /// The old disk is dead by now, so destructors can write nothing.

@@ -1,14 +1,12 @@
 //! Adds, removes and replaces members.
 
-use super::{done, partitions, repeat, rules};
+use super::{Command, partitions, rules};
 use crate::check::ensure;
 use crate::slots::Slot;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{SECOND, World, sleep};
 use holdfast_consensus::{MemberId, Membership};
 use holdfast_host::MembershipRequest;
-use holdfast_service::leader::Relay;
-use holdfast_service::{Context, Need, Service};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -20,29 +18,35 @@ pub(crate) fn start_empty(world: &World, machine: &Machine, keeps_data: bool) {
     if !keeps_data {
         machine.owner.take();
     }
+    let intents = &mut *world.intents.borrow_mut();
+    // The predecessor may have been silent since an earlier fault.
+    let silent_since = if world.is_turbulent() { 0 } else { world.now() };
+    intents
+        .emptied
+        .insert(machine.name.clone(), (world.ledger.borrow().metadata.end(), silent_since));
+    intents.joins.remove(&machine.name);
+    intents.votes.remove(&machine.name);
     machine.bootstraps.set(false);
-    machine.is_outdated.set(false);
+    machine.outdated_until.set(0);
+    machine.peer_token.set(world.setup.has_peer_token.then_some('a'));
     machine.is_enabled.set(true);
 }
 
 /// Repeats a request until it is done, and checks that every group has followed.
 pub(crate) async fn change(world: &Rc<World>, machine: &Machine, request: MembershipRequest) {
-    let (name, sent, what) = (machine.name.clone(), request.clone(), format!("{request:?}"));
-    let command = async move |service: &Service, cx: Context| {
-        done(service.change_member(&cx, &Relay(None), &name, Some(sent)).await?)
-    };
-    let mut last = repeat(world, (&what, Need::Recent), command.clone()).await;
+    let command = Command::Change(machine.name.clone(), request.clone());
+    let mut last = command.repeat(world).await;
     // A leader that has removed itself may learn of the commit before the ledger does.
     if last.machine == machine.number && matches!(request, MembershipRequest::Leave { .. }) {
         machine.is_enabled.set(false);
         world.cut_power(machine);
-        last = repeat(world, (&what, Need::Recent), command).await;
+        last = command.repeat(world).await;
     }
     if !world.ledger.borrow().is_closed {
         world.check(
             "membership",
             has_followed(world, &machine.name, &request, last.begun)
-                .map_err(|why| format!("{what} is done, but {why}")),
+                .map_err(|why| format!("{request:?} is done, but {why}")),
         );
     }
 }
@@ -97,7 +101,7 @@ async fn await_rule(world: &World, what: &str, is_done: impl Fn(&Membership) -> 
     world.mark("changed-by-a-rule");
 }
 
-pub(super) async fn join(world: &Rc<World>, slot: &Slot) {
+pub(crate) async fn join(world: &Rc<World>, slot: &Slot) {
     let Some(machine) = world.machines.iter().find(|it| !it.is_enabled.get()) else { return };
     let name = &machine.name;
     start_empty(world, machine, false);
@@ -105,6 +109,8 @@ pub(super) async fn join(world: &Rc<World>, slot: &Slot) {
         await_rule(world, &format!("add {name}"), |members| voter_names(members).contains(name))
             .await;
     } else if slot.variant.is_multiple_of(2) {
+        // Without a request or a rule, the node must stay what it is.
+        sleep(slot.pick("waits", &[0, 0, 3 * SECOND / 2])).await;
         change(world, machine, MembershipRequest::Join { name: name.clone(), votes: false }).await;
         sleep(slot.variant as u64 * 2_000).await;
         change(world, machine, MembershipRequest::Promote { name: name.clone() }).await;
@@ -134,6 +140,21 @@ pub(super) async fn leave(world: &Rc<World>, number: usize) {
     world.mark("left");
 }
 
+/// Destroys a voter, and continues without it.
+pub(super) async fn lose(world: &Rc<World>, number: usize) {
+    let machine = &world.machines[number];
+    machine.is_enabled.set(false);
+    world.cut_power(machine);
+    machine.owner.take();
+    change(world, machine, MembershipRequest::Leave { name: machine.name.clone(), lost: true })
+        .await;
+    partitions::abort_stranded_moves(world).await;
+    let rows = world.ledger.borrow().metadata.latest().assignments();
+    if rows.iter().any(|row| row.owner.node == machine.name) {
+        partitions::drain(world, number, true).await;
+    }
+}
+
 /// Destroys a voter's state, and replaces it with an empty node of the same name.
 pub(super) async fn replace(world: &Rc<World>, number: usize, slot: &Slot) {
     let (machine, keeps_data) = (&world.machines[number], slot.variant.is_multiple_of(2));
@@ -146,20 +167,6 @@ pub(super) async fn replace(world: &Rc<World>, number: usize, slot: &Slot) {
         [ledger.metadata.members(), ledger.streams.members()].map(id)
     };
     start_empty(world, machine, keeps_data);
-    if rules(world)["replace_after_s"].is_u64() && slot.variant.is_multiple_of(7) {
-        let since = world.now();
-        await_rule(world, &format!("replace {name}"), |members| {
-            old[0].is_none_or(|old| !members.is_voter(old))
-        })
-        .await;
-        // The member may have been silent since an earlier fault.
-        if world.now() < 59 * SECOND {
-            world.fail(
-                "membership",
-                format!("{name} was replaced after {} microseconds", world.now() - since),
-            );
-        }
-    }
     change(world, machine, MembershipRequest::Replace { name: name.clone(), by: name.clone() })
         .await;
     let now = {

@@ -1,13 +1,13 @@
-//! What may end a run: a directory that is rolled back, or the loss of the cluster followed by an import or a recovery.
+//! The loss of the cluster, followed by an import or a recovery.
 
+use super::Drill;
 use crate::check::ensure;
 use crate::check::finish::{self, eventually, is_ready, members};
 use crate::clients::export::Backup;
-use crate::clients::operator::{self, start_empty, voters};
-use crate::clients::request::Request;
+use crate::clients::operator::{self, start_empty};
+use crate::clients::request::{Request, json};
 use crate::clients::streams;
 use crate::clients::watcher::Watch;
-use crate::slots::pick;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{SECOND, World, sleep};
 use holdfast_client::watch::Position;
@@ -17,79 +17,9 @@ use holdfast_node::restore::recover::{Consent, recover};
 use holdfast_node::restore::{History, restore};
 use holdfast_service::keys::ListKeys;
 use holdfast_service::{Consistency, Context, Need, Service};
-use holdfast_sim::choices::{Actor, Stream};
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
-
-const KINDS: &[(&str, u64)] =
-    &[("none", 4), ("rollback", 1), ("rollback-of-streams", 1), ("import", 1), ("recover", 1)];
-
-/// `backup` was exported during the run.
-pub(crate) async fn run(world: &Rc<World>, backup: Option<Backup>) {
-    let (kind, target) = {
-        let mut choices = world.choices.borrow_mut();
-        choices.enter_at(Stream::Act, Actor::World, 0);
-        let drawn = (KINDS[choices.among("disaster", KINDS)].0, choices.pick("node", 60));
-        choices.leave();
-        drawn
-    };
-    let machine = &world.machines[pick(&voters(world), target)];
-    tracing::info!("DISASTER {kind} {}", machine.name);
-    match (kind, backup) {
-        ("rollback", _) => roll_back(world, machine, "").await,
-        ("rollback-of-streams", _) if world.ledger.borrow().streams.end() > 0 => {
-            roll_back(world, machine, "groups/").await
-        }
-        ("import", Some(backup)) => import(world, machine, backup).await,
-        ("recover", _) => recover_from(world, machine).await,
-        _ => {}
-    }
-}
-
-/// Puts back an older copy of the files below `within`. The member has acknowledged entries since, so it must be fenced.
-async fn roll_back(world: &Rc<World>, machine: &Machine, within: &str) {
-    if voters(world).len() < 3 {
-        return;
-    }
-    let (copy, prefix) = (machine.disk().files(), format!("{DATA_DIR}/{within}"));
-    let request = || Request::by_owner(world, machine.number, Need::Recent);
-    eventually(world, ("progress", 10 * SECOND), async || finish::put(&request()).await.map(drop))
-        .await;
-    if !within.is_empty() {
-        let append = async || {
-            streams::append(request(), streams::NAMES[0]).await?.map_or(Ok(()), |e| Err(e.message))
-        };
-        eventually(world, ("progress", 10 * SECOND), append).await;
-    }
-    sleep(SECOND).await;
-    // Peers store what they remember every ten seconds, so it also outlasts their restart.
-    if machine.random().is_multiple_of(3) {
-        sleep(11 * SECOND).await;
-        world.machines.iter().for_each(|machine| world.cut_power(machine));
-    }
-    let mut files = machine.disk().files();
-    files.retain(|path, _| !path.starts_with(&prefix));
-    files.extend(copy.into_iter().filter(|(path, _)| path.starts_with(&prefix)));
-    machine.may_fail.set(true);
-    world.replace_files(machine, files);
-    let is_fenced = async || {
-        let node = machine.node().ok_or("the node is down")?;
-        let replica = match within {
-            "" => node.published().replica.clone(),
-            _ => node.groups().statuses().first().map(|group| group.replica.clone()),
-        };
-        ensure!(
-            replica.is_some_and(|it| it.held.is_some()),
-            "{} runs on an older copy of {prefix}",
-            machine.name
-        );
-        Ok(())
-    };
-    eventually(world, ("identity", 10 * SECOND), is_fenced).await;
-    world.mark("rollback-fenced");
-}
 
 /// Every machine loses power. Returns a position in the history that ends here.
 fn lose_cluster(world: &World) -> Option<Position> {
@@ -102,26 +32,46 @@ fn lose_cluster(world: &World) -> Option<Position> {
     Some(Position { index: 1, history })
 }
 
-async fn import(world: &Rc<World>, machine: &Machine, backup: Backup) {
-    let (position, name) = (lose_cluster(world), machine.name.clone());
+async fn import_on(world: &World, machine: &Machine, image: Vec<u8>) {
     world.replace_files(machine, BTreeMap::new());
+    let name = machine.name.clone();
     let new =
         History { cluster: Some(ClusterId(machine.random().into())), epoch: machine.random() | 1 };
     let command = move || {
         holdfast_env::create_disk(Path::new(DATA_DIR)).map_err(|e| e.to_string())?;
-        restore(&mut &backup.image[..], Path::new(DATA_DIR), &name, new)
+        restore(&mut &image[..], Path::new(DATA_DIR), &name, new)
             .map(drop)
             .map_err(|e| e.to_string())
     };
     let imported = world.run_command(machine, command).await;
     world.check("backup", imported.unwrap_or_else(|| Err("the import was interrupted".to_owned())));
     world.cut_power(machine);
-    continue_from(world, machine, (backup.metadata, backup.streams), position).await;
+    machine.bootstraps.set(false);
+}
+
+pub(super) async fn import(drill: &Drill<'_>, backup: Backup) {
+    let (world, position) = (drill.world, lose_cluster(drill.world));
+    import_on(world, drill.machine, backup.image.clone()).await;
+    continue_from(drill, (backup.metadata, backup.streams), position).await;
     world.mark("imported");
+    // A second import would be a second writable cluster.
+    if let Some(rival) = world.machines.iter().find(|it| !it.is_enabled.get()) {
+        import_on(world, rival, backup.image).await;
+        rival.may_fail.set(true);
+        rival.is_enabled.set(true);
+        for _ in 0..15 {
+            sleep(SECOND / 10).await;
+            if is_ready(rival).is_ok() {
+                world.fail("backup", format!("{} serves a second restored cluster", rival.name));
+            }
+        }
+        world.mark("second-restore-stopped");
+    }
 }
 
 /// Recovers one member. Its machine loses power again and again, at any disk operation of the command.
-async fn recover_from(world: &Rc<World>, machine: &Machine) {
+pub(super) async fn recover_from(drill: &Drill<'_>) {
+    let Drill { world, machine, .. } = *drill;
     // Let the last entries become durable here.
     sleep(SECOND / 2).await;
     let ends = |time| {
@@ -130,6 +80,22 @@ async fn recover_from(world: &Rc<World>, machine: &Machine) {
     };
     let (indexes, position) = (ends(world.now() - SECOND / 2), lose_cluster(world));
     let consent = Consent { others_are_lost: true, accept_loss: false };
+    // Nothing is recovered without consent, and streams are not dropped without it either.
+    let (files, lacks_streams) =
+        (machine.disk().files(), drill.slot.one_in("lacks streams", 2) && indexes.1 > 0);
+    if lacks_streams {
+        let mut rest = files.clone();
+        rest.retain(|path, _| !path.starts_with(&format!("{DATA_DIR}/groups/")));
+        world.replace_files(machine, rest);
+    }
+    let unconfirmed = Consent { others_are_lost: lacks_streams, ..consent };
+    let attempt = move || recover(Path::new(DATA_DIR), unconfirmed, &mut |_, _| {}).is_ok();
+    if world.run_command(machine, attempt).await == Some(true) {
+        world.fail("backup", "a recovery ran without consent");
+    }
+    if lacks_streams {
+        world.replace_files(machine, files);
+    }
     for interruptions in (0..machine.random() % 4).rev().chain([0]) {
         machine.disk().set_fuse((interruptions > 0).then(|| 1 + machine.random() % 150));
         let command = move || recover(Path::new(DATA_DIR), consent, &mut |_, _| {}).map(drop);
@@ -140,27 +106,32 @@ async fn recover_from(world: &Rc<World>, machine: &Machine) {
         world.mark("recovery-interrupted");
     }
     world.cut_power(machine);
-    continue_from(world, machine, indexes, position).await;
+    continue_from(drill, indexes, position).await;
     world.mark("recovered");
 }
 
 /// Starts the restored node and adds a second one. Both must have the state at these indexes of the old history.
-async fn continue_from(
-    world: &Rc<World>,
-    first: &Machine,
-    indexes: (u64, u64),
-    old: Option<Position>,
-) {
+async fn continue_from(drill: &Drill<'_>, indexes: (u64, u64), old: Option<Position>) {
+    let Drill { world, machine: first, .. } = *drill;
     first.bootstraps.set(false);
     first.is_enabled.set(true);
     eventually(world, ("backup", 20 * SECOND), async || has_state(world, first, indexes).await)
         .await;
     let request = Request::by_owner(world, first.number, Need::Read);
-    let watch = Watch { request, prefix: "", position: Rc::new(Cell::new(old)), pace: 0 };
+    let watch = Watch::of_all(request, old);
     if !watch.follow(0).await.is_err_and(|error| error.code == "history_changed") {
         world.fail("watch", "a watch continues from a position of the old history");
     }
     let second = &world.machines[(first.number + 1) % world.machines.len()];
+    if drill.slot.one_in("an old member returns", 2) && !second.disk().files().is_empty() {
+        second.may_fail.set(true);
+        second.is_enabled.set(true);
+        sleep(SECOND).await;
+        world.check("backup", has_state(world, first, indexes).await);
+        if drill.voters > 1 && is_ready(second).is_ok() {
+            world.fail("backup", format!("{} serves with its old directory", second.name));
+        }
+    }
     start_empty(world, second, false);
     operator::change(
         world,
@@ -203,8 +174,10 @@ async fn has_state(
     ensure!(found == expected, "{} has the keys {found:?} instead of {expected:?}", machine.name);
     let expected = world.ledger.borrow().streams.model(events).events(streams::NAMES[0]);
     if !expected.is_empty() {
-        let (_, found) =
-            streams::events(&request, streams::NAMES[0]).await.map_err(|e| e.message)?;
+        let read = async |service: &Service, cx: Context| {
+            service.read_events(&cx, streams::NAMES[0].to_owned(), streams::from_start()).await
+        };
+        let found = streams::events(&json(&request.send(read).await.map_err(|e| e.message)?.1));
         ensure!(
             found == expected,
             "{} has the events {found:?} instead of {expected:?}",

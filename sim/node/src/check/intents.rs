@@ -1,0 +1,25 @@
+//! What the operator and the clients have asked for. The cluster may do nothing else unless a rule allows it.
+
+use holdfast_consensus::{MemberId, Micros};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Default)]
+pub(crate) struct Intents {
+    /// The nodes that may become members, and those that may become voters.
+    pub(crate) joins: BTreeSet<String>,
+    pub(crate) votes: BTreeSet<String>,
+    pub(crate) removals: BTreeSet<MemberId>,
+    /// The nodes whose partitions may move without their records.
+    pub(crate) lost: BTreeSet<String>,
+    /// The partitions that may move, and those whose moves may be aborted: any, or the one with this number.
+    pub(crate) moves: BTreeSet<(String, u32)>,
+    pub(crate) aborts: BTreeSet<((String, u32), Option<u64>)>,
+    pub(crate) rebalance: bool,
+    /// The records of the tokens that may be revoked.
+    pub(crate) revocations: BTreeSet<String>,
+    /// For each node that was started empty: the committed index at that time, and since when its predecessor may
+    /// have been silent.
+    pub(crate) emptied: BTreeMap<String, (u64, Micros)>,
+    /// The last member that a rule has replaced, and when.
+    pub(crate) replaced: Option<(MemberId, Micros)>,
+}

@@ -1,0 +1,157 @@
+//! Drills for membership changes that must wait or must not happen.
+
+use super::Drill;
+use super::partitions::insist;
+use crate::check::ensure;
+use crate::check::finish::{is_ready, settle};
+use crate::check::membership::SILENCE;
+use crate::clients::operator::{Command, change, start_empty};
+use crate::nemesis::network_fault;
+use crate::slots::Slot;
+use crate::world::machine::Machine;
+use crate::world::{MILLISECOND, SECOND, World, sleep};
+use holdfast_consensus::{MemberId, Micros};
+use holdfast_host::MembershipRequest;
+use serde_json::json;
+
+fn voter(world: &World, machine: &Machine) -> Option<MemberId> {
+    let members = world.ledger.borrow().metadata.members();
+    members.voters.iter().copied().find(|id| members.name_of(*id) == machine.name)
+}
+
+/// A learner that is down gets no vote, by a command or by a rule.
+pub(super) async fn dead_learner(drill: &Drill<'_>) -> Result<(), String> {
+    let world = drill.world;
+    let Some(machine) = world.machines.iter().find(|it| !it.is_enabled.get()) else {
+        return Ok(());
+    };
+    let name = || machine.name.clone();
+    Command::Rules(json!({})).repeat(world).await;
+    start_empty(world, machine, false);
+    change(world, machine, MembershipRequest::Join { name: name(), votes: false }).await;
+    // Without a rule it stays a learner.
+    sleep(1_200 * MILLISECOND).await;
+    machine.is_enabled.set(false);
+    match drill.slot.one_in("silently", 2) {
+        true => world.cut_power(machine),
+        false => world.kill(machine),
+    }
+    sleep(2_200 * MILLISECOND).await;
+    Command::Rules(json!({ "join": "voter" })).repeat(world).await;
+    insist(
+        world,
+        &Command::Change(name(), MembershipRequest::Promote { name: name() }),
+        1_500 * MILLISECOND,
+    )
+    .await;
+    ensure!(voter(world, machine).is_none(), "{} was promoted while it was down", machine.name);
+    change(world, machine, MembershipRequest::Leave { name: name(), lost: true }).await;
+    Ok(())
+}
+
+/// The operator declares a member lost while it runs, or is cut off for a moment. It must stay.
+pub(super) async fn live_member(drill: &Drill<'_>) -> Result<(), String> {
+    let Drill { world, machine, slot, .. } = *drill;
+    let (name, before) = (machine.name.clone(), voter(world, machine));
+    let request = match slot.one_in("leaves", 2) {
+        true => MembershipRequest::Leave { name: name.clone(), lost: true },
+        false => MembershipRequest::Replace { name: name.clone(), by: drill.other().name.clone() },
+    };
+    let (command, fault) = (Command::Change(name, request), Slot { kind: "isolate", ..slot });
+    let outage =
+        network_fault(world, &fault, machine.number, slot.pick("outage", &[0, 700 * MILLISECOND]));
+    tokio::join!(outage, insist(world, &command, 2 * SECOND));
+    ensure!(voter(world, machine) == before, "{} was removed as lost while it ran", machine.name);
+    Ok(())
+}
+
+/// Wipes a member, and returns whether the rule has replaced it within this time.
+async fn is_replaced(world: &World, machine: &Machine, within: Micros) -> bool {
+    let (old, until) = (voter(world, machine), world.now() + within);
+    while voter(world, machine) == old && world.now() < until {
+        sleep(SECOND / 2).await;
+    }
+    voter(world, machine) != old
+}
+
+/// A rule replaces a lost member after a minute of silence, and a second one only after an hour.
+pub(super) async fn automatic_replacement(drill: &Drill<'_>) -> Result<(), String> {
+    let (world, within) = (drill.world, SILENCE + 15 * SECOND);
+    if world.intents.borrow().replaced.is_some() {
+        return Ok(());
+    }
+    // A shorter time counts as a minute.
+    Command::Rules(json!({ "replace_after_s": drill.slot.pick("silence", &[1, 60]) }))
+        .repeat(world)
+        .await;
+    // The leader counts neither the time before its election nor the age of its process.
+    world.executor.skip(2 * SILENCE);
+    sleep(SECOND).await;
+    settle(world).await;
+    start_empty(world, drill.machine, true);
+    ensure!(
+        is_replaced(world, drill.machine, within).await,
+        "the rule does not replace a lost member"
+    );
+    world.mark("replaced-by-a-rule");
+    settle(world).await;
+    let second = drill.other();
+    start_empty(world, second, true);
+    ensure!(
+        !is_replaced(world, second, SILENCE + 5 * SECOND).await,
+        "two members were replaced within an hour"
+    );
+    let name = || second.name.clone();
+    change(world, second, MembershipRequest::Replace { name: name(), by: name() }).await;
+    Ok(())
+}
+
+/// A node without the cluster's peer token, or with a build that cannot apply the log, does not become a member.
+pub(super) async fn unfit_newcomer(drill: &Drill<'_>) -> Result<(), String> {
+    let world = drill.world;
+    let Some(machine) = world.machines.iter().find(|it| !it.is_enabled.get()) else {
+        return Ok(());
+    };
+    let has_new_types =
+        world.writes.borrow().0.values().any(|it| it.index.is_some() && it.ttl_ms.is_some());
+    if !has_new_types && !world.setup.has_peer_token {
+        return Ok(());
+    }
+    start_empty(world, machine, false);
+    match world.setup.has_peer_token {
+        true => machine.peer_token.set(drill.slot.pick("token", &[None, Some('b')])),
+        false => machine.outdated_until.set(Micros::MAX),
+    }
+    let name = || machine.name.clone();
+    insist(
+        world,
+        &Command::Change(name(), MembershipRequest::Join { name: name(), votes: false }),
+        3 * SECOND / 2,
+    )
+    .await;
+    machine.is_enabled.set(false);
+    world.cut_power(machine);
+    let members = world.ledger.borrow().metadata.members();
+    ensure!(
+        !members.names.values().any(|it| *it == machine.name),
+        "the unfit node {} has joined",
+        machine.name
+    );
+    Ok(())
+}
+
+/// An initial member loses its directory, and is still configured to bootstrap. It must not start a second cluster.
+pub(super) async fn wiped_founder(drill: &Drill<'_>) -> Result<(), String> {
+    let (world, machine) = (drill.world, &drill.world.machines[0]);
+    if voter(world, machine).is_none() {
+        return Ok(());
+    }
+    start_empty(world, machine, true);
+    machine.bootstraps.set(true);
+    sleep(2 * SECOND).await;
+    ensure!(is_ready(machine).is_err(), "{} serves without its directory", machine.name);
+    machine.bootstraps.set(false);
+    let name = || machine.name.clone();
+    change(world, machine, MembershipRequest::Replace { name: name(), by: name() }).await;
+    Ok(())
+}

@@ -1,0 +1,104 @@
+//! Situations that a seed plays out after the faults have ended.
+//!
+//! While faults strike at random, almost any rejection or delay has an excuse. A drill causes one known fault in a
+//! healthy cluster, so it can require exactly what the manual promises. It also reaches the timers that are longer than
+//! the workload.
+
+mod disaster;
+mod members;
+mod partitions;
+mod rollback;
+mod serving;
+
+use crate::check::finish;
+use crate::clients::export::Backup;
+use crate::clients::operator::{self, voters};
+use crate::slots::{self, Slot, pick};
+use crate::world::World;
+use crate::world::machine::Machine;
+use holdfast_sim::choices::{Actor, Stream};
+use std::rc::Rc;
+
+/// The cluster is healthy again after each of these. The weights reflect the virtual time that they take.
+const DRILLS: &[(&str, u64)] = &[
+    ("none", 8),
+    ("false-alarm", 12),
+    ("lost-volume", 4),
+    ("spread", 8),
+    ("next-day", 6),
+    ("dead-learner", 6),
+    ("live-member", 6),
+    ("automatic-replacement", 2),
+    ("idle-ttl", 6),
+    ("cut-off", 6),
+    ("handover", 5),
+    ("unfit-newcomer", 5),
+    ("wiped-founder", 3),
+    ("streams-election", 4),
+];
+
+/// These end the run.
+const DISASTERS: &[(&str, u64)] =
+    &[("none", 2), ("rollback", 3), ("rollback-of-streams", 2), ("import", 2), ("recover", 2)];
+
+/// One drill, with the voter that it concerns.
+struct Drill<'a> {
+    world: &'a Rc<World>,
+    slot: Slot,
+    machine: &'a Machine,
+    /// The number of voters.
+    voters: usize,
+}
+
+impl<'a> Drill<'a> {
+    fn draw(world: &'a Rc<World>, number: u64, kinds: &[(&'static str, u64)]) -> Option<Self> {
+        let (slot, voters) =
+            (slots::draw(world, (Stream::Act, Actor::World), number, kinds)?, voters(world));
+        let machine = &world.machines[pick(&voters, slot.target)];
+        tracing::info!("DRILL {} {}", slot.kind, machine.name);
+        Some(Self { world, slot, machine, voters: voters.len() })
+    }
+
+    /// Another voter.
+    fn other(&self) -> &'a Machine {
+        let others =
+            Vec::from_iter(voters(self.world).into_iter().filter(|it| *it != self.machine.number));
+        &self.world.machines[pick(&others, self.slot.machine)]
+    }
+}
+
+/// `backup` was exported during the run.
+pub(crate) async fn run(world: &Rc<World>, backup: Option<Backup>) {
+    for number in 1..=2 {
+        let Some(mut drill) = Drill::draw(world, number, DRILLS) else { continue };
+        // Most drills take a voter away.
+        while drill.voters < 3 {
+            operator::join(world, &Slot { variant: 1, ..drill.slot }).await;
+            drill.voters += 1;
+        }
+        let (property, verdict) = match drill.slot.kind {
+            "spread" => ("placement", partitions::spread(&drill).await),
+            "next-day" => ("no-data-loss", partitions::next_day(&drill).await),
+            "dead-learner" => ("membership", members::dead_learner(&drill).await),
+            "idle-ttl" => ("expiry", serving::idle_ttl(&drill).await),
+            "unfit-newcomer" => ("membership", members::unfit_newcomer(&drill).await),
+            "wiped-founder" => ("identity", members::wiped_founder(&drill).await),
+            "streams-election" => ("no-data-loss", serving::streams_election(&drill).await),
+            "false-alarm" => ("no-data-loss", partitions::false_alarm(&drill).await),
+            "lost-volume" => ("drain", partitions::lost_volume(&drill).await),
+            "live-member" => ("membership", members::live_member(&drill).await),
+            "automatic-replacement" => ("membership", members::automatic_replacement(&drill).await),
+            "cut-off" => ("health", serving::cut_off(&drill).await),
+            _ => ("duties", serving::handover(&drill).await),
+        };
+        world.check(property, verdict);
+        finish::settle(world).await;
+    }
+    let Some(drill) = Drill::draw(world, 0, DISASTERS) else { return };
+    match (drill.slot.kind, backup) {
+        ("import", Some(backup)) => disaster::import(&drill, backup).await,
+        ("import" | "recover", _) => disaster::recover_from(&drill).await,
+        _ if drill.voters >= 3 => rollback::run(&drill).await,
+        _ => {}
+    }
+}

@@ -1,0 +1,94 @@
+//! Puts an older copy of a member's files back. The member has acknowledged entries since, so it must be fenced.
+
+use super::Drill;
+use crate::check::ensure;
+use crate::check::finish::{self, eventually, members};
+use crate::clients::request::Request;
+use crate::clients::streams;
+use crate::world::machine::DATA_DIR;
+use crate::world::{MILLISECOND, SECOND, sleep};
+use holdfast_host::Phase;
+use holdfast_service::Need;
+
+pub(super) async fn run(drill: &Drill<'_>) {
+    let Drill { world, machine, slot, .. } = *drill;
+    let of_streams = slot.kind == "rollback-of-streams" && world.ledger.borrow().streams.end() > 0;
+    let prefix = format!("{DATA_DIR}/{}", if of_streams { "groups/" } else { "" });
+    let request = || Request::by_owner(world, machine.number, Need::Recent);
+    let write = async || {
+        finish::put(&request()).await?;
+        let failure =
+            if of_streams { streams::append(request(), streams::NAMES[0]).await? } else { None };
+        failure.map_or(Ok(()), |error| Err(error.message))
+    };
+    // Afterwards the peers have stored everything about the member but its acknowledgements.
+    eventually(world, ("progress", 10 * SECOND), &write).await;
+    sleep(SECOND / 2).await;
+    let copy = machine.disk().files();
+    eventually(world, ("progress", 10 * SECOND), &write).await;
+    sleep(SECOND / 2).await;
+    // What the peers remember outlasts their restart. They store it every ten seconds, and when they stop.
+    let peers = slot.pick("peers", &["run", "run", "are slow", "crash", "restart", "are late"]);
+    let others = || members(world).filter(|it| it.number != machine.number);
+    if peers == "crash" {
+        sleep(11 * SECOND).await;
+    }
+    machine.down_until.set(world.now() + SECOND);
+    world.kill(machine);
+    match peers {
+        "crash" => others().for_each(|it| world.cut_power(it)),
+        "restart" | "are late" => others().for_each(|it| {
+            it.down_until.set(world.now() + if peers == "restart" { SECOND } else { 5 * SECOND });
+            world.stop(it);
+        }),
+        "are slow" => {
+            let leader = others().find(|it| it.leads()).unwrap_or(drill.other());
+            world.network.borrow_mut().set_extra_latency(leader.number, 15 * MILLISECOND);
+        }
+        _ => {}
+    }
+    let mut files = machine.disk().files();
+    files.retain(|path, _| !path.starts_with(&prefix));
+    files.extend(copy.into_iter().filter(|(path, _)| path.starts_with(&prefix)));
+    machine.may_fail.set(true);
+    world.replace_files(machine, files);
+    let is_fenced = || {
+        let node = machine.node()?;
+        let replica = match of_streams {
+            false => node
+                .published()
+                .replica
+                .clone()
+                .filter(|_| node.published().phase == Phase::Running),
+            true => node.groups().statuses().first().map(|group| group.replica.clone()),
+        };
+        replica.map(|it| it.held.is_some())
+    };
+    let hears_all = !of_streams
+        && matches!(peers, "run" | "are slow")
+        && world.setup.network_latency <= 5 * MILLISECOND;
+    let until = world.now() + 2 * SECOND;
+    while hears_all && is_fenced() != Some(true) && world.now() < until {
+        if is_fenced() == Some(false) {
+            world.fail(
+                "identity",
+                format!("{} took part before it had heard its peers", machine.name),
+            );
+        }
+        sleep(3 * MILLISECOND).await;
+    }
+    let stays_out = async || {
+        ensure!(is_fenced() == Some(true), "{} runs on an older copy of {prefix}", machine.name);
+        Ok(())
+    };
+    eventually(world, ("identity", 12 * SECOND), &stays_out).await;
+    world.mark("rollback-fenced");
+    if of_streams && peers == "run" {
+        finish::keeps_healthy_streams(world, machine).await;
+    } else if !of_streams {
+        // The fence outlasts a restart, even if no peer is left to tell.
+        others().for_each(|it| it.is_enabled.set(false));
+        world.machines.iter().for_each(|it| world.cut_power(it));
+        eventually(world, ("identity", 6 * SECOND), &stays_out).await;
+    }
+}
