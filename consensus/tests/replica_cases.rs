@@ -10,7 +10,7 @@ use bytes::Bytes;
 use holdfast_consensus::fault::{Refusal, StopReason};
 use holdfast_consensus::job::Call;
 use holdfast_consensus::memory::{MemoryLogDisk, MemoryMachineDisk};
-use holdfast_consensus::message::Outcome;
+use holdfast_consensus::message::{CONFIRM_QUESTION_MAX, Outcome};
 use holdfast_consensus::replica::{Replica, ReplicaConfig};
 use holdfast_consensus::traits::{LogStore, SnapshotSink, SnapshotSource, SnapshotStore};
 use holdfast_consensus::types::{ClusterId, Index, LogId, MemberId};
@@ -61,6 +61,18 @@ fn a_single_member_serves_writes_and_barriers() {
     world.start(0);
     pass(&mut world, 5 * SECOND);
     world.check_converged();
+}
+
+#[test]
+fn an_idle_single_member_stays_ready() {
+    let mut world = cluster(1);
+    write(&mut world, 0, 1);
+    pass(&mut world, 2 * SECOND);
+    // A rejected call advances the replica's clock without a step of the core.
+    world.call(0, Call::Confirm { question: Bytes::from(vec![0; CONFIRM_QUESTION_MAX + 1]) });
+    let status = world.status(0);
+    assert_eq!(status.not_ready, None);
+    assert_eq!(status.contact.map(|contact| contact.at), Some(world.now));
 }
 
 #[test]

@@ -367,7 +367,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             snapshot: self.newest.as_ref().map_or(Index(0), |meta| meta.last.index),
             membership: self.core.membership().1.clone(),
             peers: self.core.peers(now),
-            contact: self.core.contact(),
+            contact: self.contact(),
             not_ready: self.not_ready(),
             no_space: self.no_space(),
             proved: self.core.proved(),
@@ -379,7 +379,11 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// Returns the latest contact with the current leader since startup and the last snapshot
     /// install.
     pub fn contact(&self) -> Option<Contact> {
-        self.core.contact()
+        let contact = self.core.contact()?;
+        // A sole voter is its own quorum. Its core has no timer, so the core's clock can be old.
+        let member = self.core.member();
+        let is_alone = contact.leader == member && self.core.membership().1.is_sole_voter(member);
+        Some(if is_alone { Contact { at: self.now, ..contact } } else { contact })
     }
 
     /// True once the replica has stopped itself.

@@ -60,9 +60,11 @@ const DURATIONS: &[Micros] = &[50, 400, 400, 900, 1_500, 4_000, 7_000];
 pub(crate) struct Triggers(Vec<(&'static str, oneshot::Sender<usize>)>);
 
 pub(crate) async fn run(world: Rc<World>) {
-    let mut slots = Slots::new(&world, (Stream::Nemesis, Actor::World), 450 * MILLISECOND, FAULTS);
+    let mut slots = Slots::new(&world, (Stream::Nemesis, Actor::World), 600 * MILLISECOND, FAULTS);
     while let Some(slot) = slots.next().await {
-        world.spawn(fault(Rc::clone(&world), slot));
+        if world.now() >= world.setup.calm_until {
+            world.spawn(fault(Rc::clone(&world), slot));
+        }
     }
 }
 

@@ -16,6 +16,8 @@ pub(crate) struct Setup {
     pub(crate) machines: usize,
     /// How long the faults and the workload last.
     pub(crate) duration: Micros,
+    /// The faults start at this time, so that many runs have users, topics and streams by then.
+    pub(crate) calm_until: Micros,
     pub(crate) network_latency: Micros,
     pub(crate) disk_latency: Micros,
     pub(crate) snapshot_entries: u64,
@@ -43,13 +45,18 @@ impl Setup {
             seed: choices.bits("seed"),
             nodes,
             machines: nodes.max(3) + 1,
-            duration: SECOND * choices.choose("seconds", (1, 600), &[6, 3, 5, 9, 12]),
+            duration: SECOND * choices.choose("seconds", (1, 600), &[6, 4, 6, 9, 12]),
+            calm_until: SECOND * choices.choose("calm-seconds", (0, 5), &[0, 2, 2]),
             network_latency: choices.choose(
                 "network-micros",
                 (2, 50_000),
-                &[200, 1_000, 5_000, 15_000],
+                &[200, 200, 1_000, 1_000, 5_000, 15_000],
             ),
-            disk_latency: choices.choose("disk-micros", (8, 50_000), &[400, 2_000, 8_000]),
+            disk_latency: choices.choose(
+                "disk-micros",
+                (8, 50_000),
+                &[400, 400, 2_000, 2_000, 8_000],
+            ),
             snapshot_entries: choices.choose("snapshot-entries", (5, 8192), &[8192, 30, 100]),
             kept_entries: choices.choose("kept-entries", (1, 8192), &[8192, 5, 40]),
             has_peer_token: choices.chance("peer-token", 300),

@@ -17,7 +17,7 @@ const WRITE_ERRORS: &str = "write-errors";
 #[derive(Debug, Default)]
 pub(crate) struct Storage {
     snapshot: Index,
-    checkpoint: Index,
+    pub(crate) checkpoint: Index,
 }
 
 impl Storage {

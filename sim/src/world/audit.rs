@@ -18,6 +18,13 @@ pub(super) struct Audit {
     stepped: (Micros, Micros),
 }
 
+impl Audit {
+    /// The last index that the store of this member has reported as durable.
+    pub(super) fn checkpoint(&self, member: MemberId) -> Index {
+        if self.member == member { self.checkers.storage.checkpoint } else { Index(0) }
+    }
+}
+
 impl World {
     /// A process starts. Only the leases that its member has granted outlive the previous one.
     pub(super) fn begin_audit(&mut self, node: usize, recovered: &Recovered, applied: &Applied) {

@@ -19,9 +19,11 @@
 
 use super::World;
 use super::script::Script;
+use crate::check::{Verdict, Violation};
 use crate::choices::Actor;
 use crate::faults::Fault;
 use crate::trace::What;
+use holdfast_consensus::Entry;
 
 impl World {
     /// A clock runs at another rate from now on.
@@ -38,6 +40,18 @@ impl World {
         self.plan_wake(node);
     }
 
+    /// Log time advances no faster than the fastest clock, or keys and sessions would expire early.
+    pub(super) fn check_log_time(&self, node: usize, entry: &Entry) -> Verdict {
+        let most = self.now + self.now.div_ceil(TRUE_RATE) * self.setup.drift + self.jumped;
+        // Scripts and other groups move the clocks in ways that are not counted here.
+        if entry.time <= most || self.setup.clients == 0 || self.has_company() {
+            return Ok(());
+        }
+        let (name, Entry { id, time, .. }) = (&self.nodes[node].name, entry);
+        let what = format!("{name} writes {id} with log time {time}, but only {most} has passed");
+        Err(Violation::new("log-time", what))
+    }
+
     /// A clock jumps forward: mostly by less than a second, now and then by many.
     pub(super) fn clock_jump(&mut self, node: usize) {
         self.faults.count(Fault::ClockJump);
@@ -48,6 +62,7 @@ impl World {
             return self.pause_for(node, by);
         }
         self.nodes[node].clock.jump(by);
+        self.jumped += by;
         self.note(Some(node), || What::fault("clock-jump", format!("{by} us forward")));
         self.plan_wake(node);
     }

@@ -132,6 +132,7 @@ impl World {
 
     fn change_disk(&mut self, node: usize, files: Files) {
         self.nodes[node].disk = self.nodes[node].disk.with_files(files);
+        self.audits[node].checkers.storage = Default::default();
     }
 
     /// The backup of a member is started: in its place, or beside it. True if it is held; else it is thrown away.

@@ -222,6 +222,8 @@ impl World {
 
     /// Entries go to a log: they match every other log, and no committed one is cut.
     fn written(&mut self, node: usize, batches: &[Persist]) -> Verdict {
+        let mut entries = batches.iter().flat_map(|batch| batch.append.as_slice().last());
+        entries.try_for_each(|entry| self.check_log_time(node, entry))?;
         let n = &mut self.nodes[node];
         n.ground.writes(batches);
         for batch in batches {

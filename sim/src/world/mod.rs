@@ -30,6 +30,7 @@ mod partitions;
 mod processes;
 mod record;
 pub mod refused_start;
+mod restarts;
 pub mod restored_cluster;
 pub(crate) mod rot;
 pub mod script;
@@ -205,6 +206,8 @@ pub struct World {
     summary: Summary,
     next_ticket: u64,
     next_cut: u64,
+    /// The sum of all forward jumps of clocks.
+    jumped: Micros,
     cuts: BTreeMap<u64, Vec<(usize, usize)>>,
     /// By node: what happened to a process that stands still, in order.
     held: Vec<Vec<Event>>,
@@ -274,6 +277,7 @@ impl World {
             cuts: BTreeMap::new(),
             held: std::iter::repeat_with(Vec::new).take(setup.nodes).collect(),
             scripted: script::Calls::default(),
+            jumped: 0,
             brokers: None,
             liveness: liveness::Liveness::default(),
             failed: None,

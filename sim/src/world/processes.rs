@@ -181,6 +181,7 @@ impl World {
         let recovered = process.log.recovered();
         let applied = process.machine.applied();
         self.expects_damage(node, &recovered)?;
+        self.check_restart(node, &process, &recovered)?;
         self.memories[node].starts(&recovered);
         let n = &mut self.nodes[node];
         n.shadow = Shadow::of(&recovered);

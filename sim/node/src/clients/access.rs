@@ -34,15 +34,21 @@ const SUBJECTS: [&[&str]; 3] = [
 type Effect = Box<dyn Fn(&Log, u64) -> bool>;
 
 pub(super) async fn run(world: &Rc<World>, client: usize) {
-    let mut slots =
-        Slots::new(world, (Stream::Op, Actor::Client(client)), 170 * MILLISECOND, KINDS);
+    let mut slots = Slots::new(world, (Stream::Op, Actor::Client(client)), 60 * MILLISECOND, KINDS);
     while let Some(slot) = slots.next().await {
         let request = Request::draw(world, &slot, Need::Current);
         let (slot, request) = match prerequisite(&request, &slot) {
+            _ if !world.setup.has_users && !slot.one_in("acts", 12) => continue,
             _ if !world.setup.has_users => (Slot { kind: "set-strangers", ..slot }, request),
             Some((kind, variant)) => {
-                (Slot { kind, variant, ..slot }, Request { caller: Caller::Owner, ..request })
+                let leader = world
+                    .machines
+                    .iter()
+                    .find(|it| it.leads())
+                    .map_or(request.machine, |it| it.number);
+                (Slot { kind, variant, ..slot }, Request::by_owner(world, leader, Need::Current))
             }
+            None if !slot.one_in("acts", 3) => continue,
             None if slot.one_in("by the owner", 2) => {
                 (slot, Request { caller: Caller::Owner, ..request })
             }

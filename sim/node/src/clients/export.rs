@@ -25,12 +25,12 @@ pub(crate) async fn run(world: Rc<World>, client: usize) -> Option<Backup> {
     let mut slots = Slots::new(
         &world,
         (Stream::Op, Actor::Client(client)),
-        900 * MILLISECOND,
+        400 * MILLISECOND,
         &[("export", 1)],
     );
     let mut last = None;
     while let Some(slot) = slots.next().await {
-        match export(&Request::draw(&world, &slot, Need::Read)).await {
+        match export(&Request::draw(&world, &slot, Need::Read).with_key(client, &slot)).await {
             Ok(backup) => last = backup.or(last),
             Err(evidence) => world.fail("backup", evidence),
         }

@@ -34,7 +34,7 @@ const KINDS: &[(&str, u64)] = &[
 ];
 
 pub(super) async fn run(world: &Rc<World>, client: usize) {
-    let mut slots = Slots::new(world, (Stream::Op, Actor::Client(client)), 90 * MILLISECOND, KINDS);
+    let mut slots = Slots::new(world, (Stream::Op, Actor::Client(client)), 60 * MILLISECOND, KINDS);
     let mut used = BTreeMap::new();
     while let Some(slot) = slots.next().await {
         let request = Request::draw(world, &slot, Need::Recent).with_key(client, &slot);

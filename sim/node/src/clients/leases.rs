@@ -73,7 +73,7 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
         return;
     }
     let mut slots =
-        Slots::new(world, (Stream::Op, Actor::Client(client)), 300 * MILLISECOND, KINDS);
+        Slots::new(world, (Stream::Op, Actor::Client(client)), 200 * MILLISECOND, KINDS);
     let mut fences = BTreeMap::new();
     while let Some(slot) = slots.next().await {
         let request =

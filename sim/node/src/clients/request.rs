@@ -143,8 +143,12 @@ impl Request {
         }
     }
 
-    /// Gives two thirds of the requests an idempotency key, and duplicates half of those.
-    pub(crate) fn with_key(self, client: usize, slot: &Slot) -> Self {
+    /// Prepares a write. Few users have the right to it, so the owner sends more of them. Two thirds get an
+    /// idempotency key, and half of those are duplicated.
+    pub(crate) fn with_key(mut self, client: usize, slot: &Slot) -> Self {
+        if slot.one_in("by the owner", 3) {
+            self.caller = Caller::Owner;
+        }
         // A node that has not learned of the first administrator files the key under another user.
         let log = || self.world.ledger.borrow();
         let mut nodes = self.world.machines.iter().filter(|it| it.node().is_some());

@@ -32,8 +32,7 @@ const KINDS: &[(&str, u64)] = &[
 ];
 
 pub(super) async fn run(world: &Rc<World>, client: usize) {
-    let mut slots =
-        Slots::new(world, (Stream::Op, Actor::Client(client)), 130 * MILLISECOND, KINDS);
+    let mut slots = Slots::new(world, (Stream::Op, Actor::Client(client)), 70 * MILLISECOND, KINDS);
     while let Some(slot) = slots.next().await {
         let (name, request) =
             (pick(&NAMES, slot.target), Request::draw(world, &slot, Need::Recent));

@@ -31,9 +31,9 @@ struct Write {
 }
 
 pub(super) async fn run(world: &Rc<World>, client: usize) {
-    let kinds = [("create-topic", 4), ("alter-topic", 3), ("delete-topic", 1)];
+    let kinds = [("create-topic", 1), ("alter-topic", 5), ("delete-topic", 2)];
     let mut slots =
-        Slots::new(world, (Stream::Op, Actor::Client(client)), 250 * MILLISECOND, &kinds);
+        Slots::new(world, (Stream::Op, Actor::Client(client)), 80 * MILLISECOND, &kinds);
     while let Some(slot) = slots.next().await {
         let request = Request::draw(world, &slot, Need::Recent).with_key(client, &slot);
         let write = Write::draw(&request, &slot);
@@ -52,7 +52,9 @@ fn version(topic: WholeTopic) -> (u64, u64) {
 
 impl Write {
     fn draw(request: &Request, slot: &Slot) -> Self {
-        let (kind, name) = (slot.kind, pick(NAMES, slot.target));
+        let (log, name) = (&request.world.ledger.borrow().metadata, pick(NAMES, slot.target));
+        let is_missing = log.latest().topic(name).is_none() && !slot.one_in("stays missing", 4);
+        let kind = if is_missing { "create-topic" } else { slot.kind };
         let mut fields = json!({ "partitions": 1 + slot.variant % 4 });
         if kind == "create-topic" {
             fields["name"] = json!(name);
@@ -65,14 +67,16 @@ impl Write {
                 fields.as_object_mut().and_then(|it| it.remove("partitions"));
             }
         }
-        if slot.one_in("owned", 2) {
-            fields["owner"] = json!(slot.pick("owner", USERS));
+        let owner = slot.pick("owner", USERS);
+        if slot.one_in("owned", 2)
+            && log.records(&format!("access/users/{owner}"), 0).any(|it| !it.is_null())
+        {
+            fields["owner"] = json!(owner);
         }
         if slot.one_in("visible", 3) {
             fields["visibility"] = json!(slot.pick("visibility", &["public", "private"]));
         }
-        let known =
-            request.world.ledger.borrow().metadata.model(remembered(request, slot)).topic(name);
+        let known = log.model(remembered(request, slot)).topic(name);
         Self { kind, name, fields, pinned: known.filter(|_| slot.one_in("pinned", 2)).map(version) }
     }
 

@@ -21,14 +21,14 @@ use std::rc::Rc;
 
 /// The cluster is healthy again after each of these. The weights reflect the virtual time that they take.
 const DRILLS: &[(&str, u64)] = &[
-    ("none", 8),
+    ("none", 40),
     ("false-alarm", 12),
     ("lost-volume", 4),
     ("spread", 8),
     ("next-day", 6),
     ("dead-learner", 6),
     ("live-member", 6),
-    ("automatic-replacement", 2),
+    ("automatic-replacement", 1),
     ("idle-ttl", 6),
     ("cut-off", 6),
     ("handover", 5),
@@ -39,7 +39,7 @@ const DRILLS: &[(&str, u64)] = &[
 
 /// These end the run.
 const DISASTERS: &[(&str, u64)] =
-    &[("none", 2), ("rollback", 3), ("rollback-of-streams", 2), ("import", 2), ("recover", 2)];
+    &[("none", 4), ("rollback", 3), ("rollback-of-streams", 2), ("import", 2), ("recover", 2)];
 
 /// One drill, with the voter that it concerns.
 struct Drill<'a> {

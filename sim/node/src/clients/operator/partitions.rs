@@ -63,8 +63,9 @@ pub(super) async fn move_one(world: &Rc<World>, to: usize, slot: &Slot) {
 pub(super) async fn abort_stranded_moves(world: &Rc<World>) {
     let rows = world.ledger.borrow().metadata.latest().assignments();
     for row in rows {
-        let is_gone =
-            |owner: &Owner| machine_of(world, owner).is_none_or(|machine| !machine.is_enabled.get());
+        let is_gone = |owner: &Owner| {
+            machine_of(world, owner).is_none_or(|machine| !machine.is_enabled.get())
+        };
         if let Some(target) = row.target.filter(|it| is_gone(&it.owner)) {
             let partition = (row.topic.name, row.partition);
             Command::Abort(partition, Some(target.stamp.incarnation)).repeat(world).await;
