@@ -168,7 +168,9 @@ async fn change(
             service.set_role(cx, pick(ROLES, slot.caller), &grants, None).await?;
         }
         "remove-role" => drop(service.remove_role(cx, pick(ROLES, slot.caller)).await?),
-        "set-strangers" => drop(service.set_strangers(cx, body(json!(strangers(slot)))).await?),
+        "set-strangers" => {
+            service.set_strangers(cx, body(json!(strangers(slot)))).await?;
+        }
         "set-roles" => drop(service.set_roles(cx, name, roles, administrator).await?),
         "add-token" => {
             return Ok(Some(

@@ -115,7 +115,8 @@ async fn act(
     };
     match kind {
         "forget" => {
-            return Ok(drop(forget(&Request { need: Need::Current, ..request }, node).await));
+            forget(&Request { need: Need::Current, ..request }, node).await;
+            return Ok(());
         }
         "release" => {
             world.leases.borrow_mut().retain(|it| (it.node, &it.instance) != (node, &instance))
