@@ -196,7 +196,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         if self.core.role() == RoleKind::Leader {
             // An own-term entry is committed only with a quorum; check-quorum ends the role of a
             // leader that has lost it.
-            let fresh = self.contact()
+            let fresh = self
+                .contact()
                 .is_some_and(|contact| contact.at + self.config.core.election_max >= self.now);
             if self.core.committed_own_term() && fresh {
                 return None;
