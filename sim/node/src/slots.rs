@@ -19,9 +19,15 @@ pub(crate) struct Slot {
     pub(crate) caller: usize,
     pub(crate) target: usize,
     pub(crate) variant: usize,
+    /// The machine that must get the request.
+    pub(crate) aim: Option<usize>,
 }
 
 impl Slot {
+    pub(crate) const fn at(self, machine: usize) -> Self {
+        Self { aim: Some(machine), ..self }
+    }
+
     /// A number that follows from this slot's decisions, and is independent for each purpose.
     pub(crate) fn draw(&self, purpose: &str) -> usize {
         let numbers = [self.machine, self.caller, self.target, self.variant];
@@ -112,6 +118,7 @@ pub(crate) fn draw(
         caller: choices.pick("caller", 60),
         target: choices.pick("target", 60),
         variant: choices.pick("variant", 840),
+        aim: None,
     });
     choices.leave();
     slot

@@ -64,6 +64,8 @@ pub(super) enum Asked {
     Guard(Act, Box<Inquiry>),
     /// A proposal of the duty that removes tombstones.
     Reaping,
+    /// The write of the rule that enables that duty.
+    ReapingRule,
 }
 
 /// The broker of one process.
@@ -148,7 +150,9 @@ impl Broker {
         self.asked.retain(|_, (until, _)| *until > local.now);
         self.guard.walk(local.view);
         self.catch_up(local)?;
-        if task == Task::Sweep {
+        // The duty expects no timer while it waits for the outcome of a proposal.
+        let is_reaping = self.asked.values().any(|(_, asked)| matches!(asked, Asked::Reaping));
+        if task == Task::Sweep && !is_reaping {
             self.reap(local)?;
         }
         match task {
@@ -287,7 +291,7 @@ impl Broker {
                 self.conclude(&act, *inquiry, outcome, local)
             }
             Asked::Reaping => self.reaped(outcome, local),
-            Asked::Leader(_) => Ok(()),
+            Asked::Leader(_) | Asked::ReapingRule => Ok(()),
         }
     }
 

@@ -45,7 +45,8 @@ impl Broker {
             return self.step_reaping(Event::Timer, local);
         }
         let value = format!(r#"{{"keep_tombstones_ms":{keep_ms}}}"#).into();
-        self.propose(&Proposal::Command(Command::KvPut { key: Rules::KEY.into(), value }), local)
+        let rule = Proposal::Command(Command::KvPut { key: Rules::KEY.into(), value });
+        self.propose(Asked::ReapingRule, &rule, local)
     }
 
     /// Passes the outcome of a proposal to the duty.
@@ -69,9 +70,9 @@ impl Broker {
                 let cleared = reaper.clearing.look(plane, local.view, applied);
                 self.step_reaping(Event::Response(Ok(cleared.map_err(io::Error::other)?)), local)
             }
-            Action::Propose(proposals) => {
-                proposals.iter().try_for_each(|proposal| self.propose(proposal, local))
-            }
+            Action::Propose(proposals) => proposals
+                .iter()
+                .try_for_each(|proposal| self.propose(Asked::Reaping, proposal, local)),
             Action::Wait(_) | Action::Barrier => Ok(()),
         }
     }
@@ -100,7 +101,12 @@ impl Broker {
         }
     }
 
-    fn propose(&mut self, proposal: &Proposal, local: &BrokerView<'_>) -> io::Result<()> {
+    fn propose(
+        &mut self,
+        asked: Asked,
+        proposal: &Proposal,
+        local: &BrokerView<'_>,
+    ) -> io::Result<()> {
         let Some(reaper) = &mut self.reaping else { return Ok(()) };
         reaper.proposals += 1;
         let unique = u128::from(local.now) << 16 ^ u128::from(reaper.proposals);
@@ -110,7 +116,7 @@ impl Broker {
             self.effects.push(BrokerEffect::Say(format!("reaps {}", names.join(", "))));
         }
         let call = Call::Propose { command: command.map_err(io::Error::other)? };
-        self.call(Asked::Reaping, call, local);
+        self.call(asked, call, local);
         Ok(())
     }
 }

@@ -9,7 +9,7 @@ pub const NODE_SIMULATOR: &str = "holdfast-sim-node";
 /// The name of the campaign `run --everything` of the replica simulator.
 pub const EVERYTHING: &str = "everything";
 
-/// The code that only the node simulator runs.
+/// The code that the node simulator runs, and that `run --everything` of the replica simulator does not.
 const NODE_PATHS: [&str; 5] =
     ["net/", "fsm/controller/", "fsm/partitions/", "consensus/src/duty/", "sim/node/"];
 

@@ -41,10 +41,14 @@ struct Query {
 pub(super) async fn run(world: &Rc<World>, client: usize) {
     let mut slots = Slots::new(world, (Stream::Op, Actor::Client(client)), 70 * MILLISECOND, KINDS);
     while let Some(slot) = slots.next().await {
-        let (request, level) = reads::draw(world, &slot);
-        let query = Query::draw(&slot, level);
-        world.spawn(async move { request.world.check("reads", query.check(&request).await) });
+        start(world, slot);
     }
+}
+
+pub(super) fn start(world: &Rc<World>, slot: Slot) {
+    let (request, level) = reads::draw(world, &slot);
+    let query = Query::draw(&slot, level);
+    world.spawn(async move { request.world.check("reads", query.check(&request).await) });
 }
 
 impl Query {
@@ -144,29 +148,8 @@ impl Query {
                 .into_iter()
                 .map(|it| (Right::Cluster, it))
                 .collect(),
-            "users" => Vec::from_iter(log.records_in("access/users/", index).into_iter().map(
-                |(name, it)| {
-                    let administers =
-                        record(log, "state", index)["administrators"][name] == it["id"];
-                    (
-                        Right::Users,
-                        json!({ "name": name, "roles": it["roles"], "administrator": administers }),
-                    )
-                },
-            )),
-            _ => Vec::from_iter(log.records_in("access/tokens/", index).into_iter().map(
-                |(hash, it)| {
-                    let user = record(
-                        log,
-                        &format!("users/{}", it["user"].as_str().unwrap_or_default()),
-                        index,
-                    );
-                    (
-                        Right::User(user["id"].clone()),
-                        json!({ "id": hash[..16], "user": it["user"] }),
-                    )
-                },
-            )),
+            "users" => users(log, index),
+            _ => tokens(log, index),
         }
     }
 
@@ -217,4 +200,25 @@ impl Query {
         }
         Ok(())
     }
+}
+
+fn users(log: &Log, index: u64) -> Vec<(Right, Value)> {
+    let administrators = &record(log, "state", index)["administrators"];
+    let row = |(name, user): (&str, &Value)| {
+        let administers = administrators[name] == user["id"];
+        (
+            Right::Users,
+            json!({ "name": name, "roles": user["roles"], "administrator": administers }),
+        )
+    };
+    log.records_in("access/users/", index).into_iter().map(row).collect()
+}
+
+fn tokens(log: &Log, index: u64) -> Vec<(Right, Value)> {
+    let row = |(hash, token): (&str, &Value)| {
+        let name = token["user"].as_str().unwrap_or_default();
+        let user = record(log, &format!("users/{name}"), index);
+        (Right::User(user["id"].clone()), json!({ "id": hash[..16], "user": name }))
+    };
+    log.records_in("access/tokens/", index).into_iter().map(row).collect()
 }

@@ -58,6 +58,13 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
     }
 }
 
+pub(super) fn start_delete_prefix(world: &Rc<World>, slot: Slot) {
+    let request = Request { caller: Caller::Owner, ..Request::draw(world, &slot, Need::Recent) };
+    let deletion = delete_prefix(request, pick(&PREFIXES[..3], slot.target));
+    let shared = Rc::clone(world);
+    world.spawn(async move { shared.check("honest-results", deletion.await) });
+}
+
 pub(super) fn new_value(request: &Request, key: &str, ttl_ms: Option<u64>) -> Bytes {
     request.world.writes.borrow_mut().begin(request.claim(Right::key(Level::Write, key)), ttl_ms)
 }

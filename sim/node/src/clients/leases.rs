@@ -1,6 +1,6 @@
 //! Brokers in processes of their own, which compete for the lease of a node.
 
-use super::request::{Request, body, json, number};
+use super::request::{Request, body, json};
 use crate::check::ensure;
 use crate::check::finish::{WITHIN, eventually, members};
 use crate::check::ledger::Log;
@@ -24,6 +24,14 @@ pub(crate) struct Grant {
     instance: String,
     fence: u64,
     until: Micros,
+}
+
+/// What a broker remembers about the lease of one node.
+#[derive(Default)]
+struct Memory {
+    fence: Option<u64>,
+    /// The highest fence of a release whose outcome is unknown.
+    released: u64,
 }
 
 fn written(log: &Log, key: &str, node: &str, index: u64) -> Option<u64> {
@@ -74,11 +82,12 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
     }
     let mut slots =
         Slots::new(world, (Stream::Op, Actor::Client(client)), 200 * MILLISECOND, KINDS);
-    let mut fences = BTreeMap::new();
+    let mut memories = BTreeMap::new();
     while let Some(slot) = slots.next().await {
         let request =
             Request { caller: Caller::Owner, ..Request::draw(world, &slot, Need::Recent) };
-        world.check("broker-leases", act(request, &slot, format!("c{client}"), &mut fences).await);
+        world
+            .check("broker-leases", act(request, &slot, format!("c{client}"), &mut memories).await);
     }
     // A node whose broker is dead gets no partitions until an operator removes the registration.
     let forget_all = async || {
@@ -104,14 +113,15 @@ async fn act(
     request: Request,
     slot: &Slot,
     instance: String,
-    fences: &mut BTreeMap<&'static str, u64>,
+    memories: &mut BTreeMap<&'static str, Memory>,
 ) -> Result<(), String> {
     let (world, node) = (&request.world, slot.pick("node", NODES));
     let current = written(&world.ledger.borrow().metadata, "record", node, request.floor);
+    let memory = memories.entry(node).or_default();
     // A usurper sends the current fence, which may be that of its rival.
     let (kind, fence) = match slot.kind {
         "usurp" => (slot.pick("usurps by", &["heartbeat", "release"]), current),
-        kind => (kind, fences.get(node).copied()),
+        kind => (kind, memory.fence),
     };
     match kind {
         "forget" => {
@@ -136,24 +146,22 @@ async fn act(
     match result {
         Ok(lease) if kind != "release" => {
             world.mark("lease-granted");
-            let (fence, until) = (
-                number(&lease, "fence"),
-                request.begun + number(&lease, "serve_for_ms") * MILLISECOND,
-            );
-            fences.insert(node, fence);
+            let number = |field| lease[field].as_u64().ok_or(format!("{lease} has no {field}"));
+            let (fence, until) =
+                (number("fence")?, request.begun + number("serve_for_ms")? * MILLISECOND);
+            memory.fence = Some(fence);
             ensure!(
                 kind == "register"
                     || (request.floor..=log.end()).any(|at| is_of_member(log, node, at)),
                 "the lease of a former member {node} was renewed"
             );
             // A release whose outcome is unknown may still end this lease.
-            if fences.get("in doubt").is_none_or(|released| fence > *released) {
+            if fence > memory.released {
                 world.leases.borrow_mut().push(Grant { node, instance, fence, until });
             }
         }
         Err(error) if kind == "release" && error.is_in_doubt() => {
-            let released = fences.entry("in doubt").or_default();
-            *released = fence.unwrap_or(0).max(*released);
+            memory.released = memory.released.max(fence.unwrap_or(0));
         }
         Err(error) if error.code == "lease_lost" => world.mark("lease-lost"),
         _ => {}

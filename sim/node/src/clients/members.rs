@@ -1,12 +1,12 @@
 //! Serves the requests that members send to each other's client API.
 
-use super::request::{inside, json};
+use super::request::{inside, internal_error, json};
 use crate::world::network::travel;
 use crate::world::{World, world};
 use holdfast_env::Request;
 use holdfast_node::auth::caller::Origin;
 use holdfast_node::auth::{Shown, members};
-use holdfast_node::error::Error;
+use holdfast_node::error::{Error, Kind};
 use holdfast_service::leader::Relay;
 use holdfast_service::partitions::ListPartitions;
 use holdfast_service::{BARRIER_TIMEOUT, Consistency, Credentials, Need, Service};
@@ -23,6 +23,7 @@ pub(crate) async fn serve(
     let machine = world.machines.iter().find(|it| it.endpoint() == request.endpoint);
     let machine = machine.ok_or(io::ErrorKind::HostUnreachable)?;
     let origin = Origin { address: Some(world.machines[from].address(0).ip()), is_here: false };
+    let begun = world.now();
     travel(&world, from, machine.number).await;
     let response = inside(&world, machine, async move |node| {
         route(&Service::new(node), &request, origin).await
@@ -31,7 +32,12 @@ pub(crate) async fn serve(
     travel(&world, machine.number, from).await;
     Ok(match response.ok_or(io::ErrorKind::ConnectionReset)? {
         Ok(body) => (200, body.to_string().into_bytes()),
-        Err(error) => (503, error.message.into_bytes()),
+        Err(error) => {
+            if error.kind == Kind::Internal {
+                internal_error(&world, machine, begun, &error.message);
+            }
+            (503, error.message.into_bytes())
+        }
     })
 }
 

@@ -2,6 +2,7 @@
 
 mod access;
 pub(crate) mod broker;
+mod bursts;
 mod catalog;
 pub(crate) mod export;
 mod keys;
@@ -29,7 +30,7 @@ const PREFIXES: &[&str] = &["a/", "b/", "c/", ""];
 /// Runs until the workload has ended and every client has its last response.
 pub(crate) async fn run(world: Rc<World>) {
     let world = &world;
-    let clients: [Pin<Box<dyn Future<Output = ()>>>; 15] = [
+    let clients: [Pin<Box<dyn Future<Output = ()>>>; 16] = [
         Box::pin(keys::run(world, 0)),
         Box::pin(keys::run(world, 1)),
         Box::pin(reads::run(world, 2)),
@@ -45,6 +46,7 @@ pub(crate) async fn run(world: Rc<World>) {
         Box::pin(links::run(world, 16)),
         Box::pin(leases::run(world, 17)),
         Box::pin(leases::run(world, 18)),
+        Box::pin(bursts::run(world, 19)),
     ];
     join_all(clients).await;
 }

@@ -2,7 +2,7 @@
 
 use super::keys::{new_value, settle};
 use super::reads::{self, Listing};
-use super::request::{Request, credentials, inside};
+use super::request::{Request, credentials, inside, internal_error};
 use super::{KEYS, topics};
 use crate::check::ensure;
 use crate::check::rights::{Caller, Level, Right, has_administrator};
@@ -10,7 +10,6 @@ use crate::slots::{Slot, Slots};
 use crate::world::{MILLISECOND, World};
 use bytes::Bytes;
 use holdfast_client::protocol::{self, Ask, Found, Query, Said};
-
 use holdfast_fsm::command::DetachChild;
 use holdfast_fsm::transaction::{Operation, Repeated, Transaction};
 use holdfast_fsm::{Command, DeleteTopic, OnceAnswer, Ticket};
@@ -29,17 +28,19 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
     let mut slots =
         Slots::new(world, (Stream::Op, Actor::Client(client)), 100 * MILLISECOND, &kinds);
     while let Some(slot) = slots.next().await {
-        let request = Request::draw(world, &slot, Need::Recent);
-        world.spawn(async move {
-            match slot.kind {
-                "probe" => probe(&request, &slot).await,
-                "transaction" => {
-                    request.world.check("honest-results", transact(&request, &slot).await)
-                }
-                _ => request.world.check("reads", read_and_write(&request, &slot).await),
-            }
-        });
+        start(world, slot);
     }
+}
+
+pub(super) fn start(world: &Rc<World>, slot: Slot) {
+    let request = Request::draw(world, &slot, Need::Recent);
+    world.spawn(async move {
+        match slot.kind {
+            "probe" => probe(&request, &slot).await,
+            "transaction" => request.world.check("honest-results", transact(&request, &slot).await),
+            _ => request.world.check("reads", read_and_write(&request, &slot).await),
+        }
+    });
 }
 
 fn encoded(command: &Command) -> Ask {
@@ -190,12 +191,21 @@ async fn probe(request: &Request, slot: &Slot) {
 /// Returns the responses by the positions of their requests.
 async fn send(request: &Request, asks: Vec<Ask>) -> BTreeMap<u32, Said> {
     let (world, caller) = (&request.world, request.caller.clone());
-    let exchange = inside(world, &world.machines[request.machine], async move |node| {
+    let machine = &world.machines[request.machine];
+    let exchange = inside(world, machine, async move |node| {
         let credentials = credentials(&node, &caller).await;
         exchange(&Service::new(node).pipeline(credentials), asks).await
     });
     let responses = holdfast_env::timeout(Duration::from_secs(2), exchange).await.ok().flatten();
-    responses.inspect(|_| world.mark("pipelined")).unwrap_or_default()
+    let responses = responses.inspect(|_| world.mark("pipelined")).unwrap_or_default();
+    for said in responses.values() {
+        if let Said::Refused(why) = said
+            && why.code == "internal"
+        {
+            internal_error(world, machine, request.begun, &why.message);
+        }
+    }
+    responses
 }
 
 async fn exchange(pipeline: &Pipeline, asks: Vec<Ask>) -> BTreeMap<u32, Said> {

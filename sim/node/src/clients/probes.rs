@@ -48,8 +48,12 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
     let mut slots =
         Slots::new(world, (Stream::Op, Actor::Client(client)), 30 * MILLISECOND, &kinds);
     while let Some(slot) = slots.next().await {
-        world.spawn(probe(Rc::clone(world), slot));
+        start(world, slot);
     }
+}
+
+pub(super) fn start(world: &Rc<World>, slot: Slot) {
+    world.spawn(probe(Rc::clone(world), slot));
 }
 
 async fn probe(world: Rc<World>, slot: Slot) {

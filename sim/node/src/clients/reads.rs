@@ -75,10 +75,13 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
     let mut slots =
         Slots::new(world, (Stream::Op, Actor::Client(client)), 70 * MILLISECOND, &kinds);
     while let Some(slot) = slots.next().await {
-        let (request, level) = draw(world, &slot);
-        world
-            .spawn(async move { request.world.check("reads", read(&request, &slot, level).await) });
+        start(world, slot);
     }
+}
+
+pub(super) fn start(world: &Rc<World>, slot: Slot) {
+    let (request, level) = draw(world, &slot);
+    world.spawn(async move { request.world.check("reads", read(&request, &slot, level).await) });
 }
 
 async fn read(request: &Request, slot: &Slot, level: Consistency) -> Result<(), String> {

@@ -48,6 +48,13 @@ pub(crate) const fn is_verdict(error: &Error) -> bool {
     matches!(error.kind, Conflict | Gone | Invalid | NotFound | PreconditionFailed | TooLarge)
 }
 
+/// Only a disk fault excuses an internal error of a request that started at the time `begun`.
+pub(crate) fn internal_error(world: &World, machine: &Machine, begun: Micros, message: &str) {
+    if !machine.is_excused(begun) {
+        world.fail("internal-error", format!("{}: {message}", machine.name));
+    }
+}
+
 /// Runs `work` in the process of a machine. Returns `None` if it has no node, or ends first.
 pub(crate) async fn inside<T: 'static>(
     world: &World,
@@ -135,7 +142,7 @@ impl Request {
             20..30 => running.filter(|it| it.leads()).min_by_key(|it| it.applied()),
             _ => None,
         };
-        let machine = aimed.unwrap_or(pick(&enabled, slot.machine)).number;
+        let machine = slot.aim.unwrap_or(aimed.unwrap_or(pick(&enabled, slot.machine)).number);
         Self {
             caller: slot.pick("caller", &callers),
             timeout_ms: slot.pick("timeout", &[2_000, 2_000, 400]),
@@ -241,9 +248,7 @@ impl Request {
         let (world, machine) = (&self.world, &self.world.machines[self.machine]);
         tracing::debug!("{} responds {}: {}", machine.name, error.code, error.message);
         match error.kind {
-            Kind::Internal if !machine.is_excused(self.begun) => {
-                world.fail("internal-error", format!("{}: {}", machine.name, error.message))
-            }
+            Kind::Internal => internal_error(world, machine, self.begun, &error.message),
             Kind::Unprocessable if !self.reuses_key => {
                 world.fail("exactly-once", error.message.clone())
             }

@@ -37,10 +37,7 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
         let (name, request) =
             (pick(&NAMES, slot.target), Request::draw(world, &slot, Need::Recent));
         match slot.kind {
-            "read-events" | "describe-stream" => world.spawn(async move {
-                let request = Request { need: Need::Read, ..request };
-                request.world.check("reads", read(&request, &slot, name).await);
-            }),
+            "read-events" | "describe-stream" => start_read(world, slot),
             "append" => {
                 let options = Options::draw(world, &slot, name);
                 let appended = append_with(request.with_key(client, &slot), name, options).await;
@@ -52,6 +49,11 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
             ),
         }
     }
+}
+
+pub(super) fn start_read(world: &Rc<World>, slot: Slot) {
+    let (name, request) = (pick(&NAMES, slot.target), Request::draw(world, &slot, Need::Read));
+    world.spawn(async move { request.world.check("reads", read(&request, &slot, name).await) });
 }
 
 fn state(world: &World, name: &str, index: u64) -> Option<StreamState> {

@@ -160,6 +160,13 @@ impl Write {
             is_creation || holds_at(index - 1) != Some(false),
             "{expected:?} ignored its condition"
         );
+        world.mark("topic-changed");
+        self.has_fields(request, index)
+    }
+
+    /// The entry at this index has stored the fields of the request.
+    fn has_fields(&self, request: &Request, index: u64) -> Result<(), String> {
+        let log = &request.world.ledger.borrow().metadata;
         if let Some(WholeTopic { topic, details, .. }) = log.model(index).topic(self.name) {
             let owner = details.owner.filter(|owner| {
                 let mut users = (request.floor..index)
@@ -177,7 +184,6 @@ impl Write {
                 self.fields
             );
         }
-        world.mark("topic-changed");
         Ok(())
     }
 }

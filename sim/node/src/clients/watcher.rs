@@ -36,9 +36,8 @@ enum Chunk {
     Changes(u64, Vec<Event>),
     /// The position, and whether the caller may read only some of what it watches.
     Progress(u64, bool),
-    End {
-        is_gone: bool,
-    },
+    /// The position from which the client resumes, and whether the log no longer has it.
+    End(u64, bool),
 }
 
 struct Cursor {
@@ -99,7 +98,7 @@ impl Encoder for Cursor {
     }
 
     fn end(&self, why: &Error) -> String {
-        encode(&Chunk::End { is_gone: why.kind == Kind::Gone })
+        encode(&Chunk::End(self.position().index, why.kind == Kind::Gone))
     }
 }
 
@@ -211,6 +210,7 @@ impl Watch {
         world.check("authorization", claim.since(world, &world.ledger.borrow().metadata, oldest));
         let (mut pulled, mut is_partial, mut names) = (world.now(), true, BTreeSet::new());
         while let Some(Ok(chunk)) = chunks.next().await {
+            let mut end = None;
             let (through, events) = match serde_json::from_str(&chunk)
                 .expect("the cursor has encoded it")
             {
@@ -223,12 +223,9 @@ impl Watch {
                     }
                     (through, Vec::new())
                 }
-                Chunk::End { is_gone } => {
-                    return Err(Error::new(
-                        if is_gone { Kind::Gone } else { Kind::Unavailable },
-                        "ended",
-                        "the watch ended",
-                    ));
+                Chunk::End(through, is_gone) => {
+                    end = Some(if is_gone { Kind::Gone } else { Kind::Unavailable });
+                    (through, Vec::new())
                 }
             };
             let seen = self
@@ -243,6 +240,9 @@ impl Watch {
                     pulled,
                 ),
             );
+            if let Some(kind) = end {
+                return Err(Error::new(kind, "ended", "the watch ended"));
+            }
             if through >= until {
                 return Ok(());
             }

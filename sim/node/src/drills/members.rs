@@ -1,7 +1,6 @@
 //! Drills for membership changes that must wait or must not happen.
 
-use super::Drill;
-use super::partitions::insist;
+use super::{Drill, insist};
 use crate::check::ensure;
 use crate::check::finish::{is_ready, settle};
 use crate::check::membership::SILENCE;
@@ -46,6 +45,7 @@ pub(super) async fn dead_learner(drill: &Drill<'_>) -> Result<(), String> {
     .await;
     ensure!(voter(world, machine).is_none(), "{} was promoted while it was down", machine.name);
     change(world, machine, MembershipRequest::Leave { name: name(), lost: true }).await;
+    world.mark("dead-learner");
     Ok(())
 }
 
@@ -53,19 +53,17 @@ pub(super) async fn dead_learner(drill: &Drill<'_>) -> Result<(), String> {
 pub(super) async fn live_member(drill: &Drill<'_>) -> Result<(), String> {
     let Drill { world, machine, slot, .. } = *drill;
     let (name, before) = (machine.name.clone(), voter(world, machine));
-    let request = match slot.one_in("leaves", 2) {
-        true => MembershipRequest::Leave { name: name.clone(), lost: true },
-        false => MembershipRequest::Replace { name: name.clone(), by: drill.other().name.clone() },
-    };
+    let request = MembershipRequest::Leave { name: name.clone(), lost: true };
     let (command, fault) = (Command::Change(name, request), Slot { kind: "isolate", ..slot });
     let outage =
         network_fault(world, &fault, machine.number, slot.pick("outage", &[0, 700 * MILLISECOND]));
     tokio::join!(outage, insist(world, &command, 2 * SECOND));
     ensure!(voter(world, machine) == before, "{} was removed as lost while it ran", machine.name);
+    world.mark("live-member");
     Ok(())
 }
 
-/// Wipes a member, and returns whether the rule has replaced it within this time.
+/// Returns whether the member on this machine is replaced within this time.
 async fn is_replaced(world: &World, machine: &Machine, within: Micros) -> bool {
     let (old, until) = (voter(world, machine), world.now() + within);
     while voter(world, machine) == old && world.now() < until {
@@ -137,6 +135,7 @@ pub(super) async fn unfit_newcomer(drill: &Drill<'_>) -> Result<(), String> {
         "the unfit node {} has joined",
         machine.name
     );
+    world.mark("unfit-newcomer");
     Ok(())
 }
 
@@ -150,6 +149,7 @@ pub(super) async fn wiped_founder(drill: &Drill<'_>) -> Result<(), String> {
     machine.bootstraps.set(true);
     sleep(2 * SECOND).await;
     ensure!(is_ready(machine).is_err(), "{} serves without its directory", machine.name);
+    world.mark("wiped-founder");
     machine.bootstraps.set(false);
     let name = || machine.name.clone();
     change(world, machine, MembershipRequest::Replace { name: name(), by: name() }).await;

@@ -12,10 +12,11 @@ mod serving;
 
 use crate::check::finish;
 use crate::clients::export::Backup;
-use crate::clients::operator::{self, voters};
+use crate::clients::operator::{self, Command, voters};
 use crate::slots::{self, Slot, pick};
-use crate::world::World;
 use crate::world::machine::Machine;
+use crate::world::{MILLISECOND, World, sleep};
+use holdfast_consensus::Micros;
 use holdfast_sim::choices::{Actor, Stream};
 use std::rc::Rc;
 
@@ -67,6 +68,16 @@ impl<'a> Drill<'a> {
     }
 }
 
+/// Repeats a command for a while, without allowing its effect.
+async fn insist(world: &Rc<World>, command: &Command, duration: Micros) {
+    let until = world.now() + duration;
+    for attempt in (1..).take_while(|_| world.now() < until) {
+        // Whether it is rejected or stays pending is the cluster's choice.
+        command.attempt(world, attempt, 200).await.ok();
+        sleep(50 * MILLISECOND).await;
+    }
+}
+
 /// `backup` was exported during the run.
 pub(crate) async fn run(world: &Rc<World>, backup: Option<Backup>) {
     for number in 1..=2 {
@@ -89,7 +100,8 @@ pub(crate) async fn run(world: &Rc<World>, backup: Option<Backup>) {
             "live-member" => ("membership", members::live_member(&drill).await),
             "automatic-replacement" => ("membership", members::automatic_replacement(&drill).await),
             "cut-off" => ("health", serving::cut_off(&drill).await),
-            _ => ("duties", serving::handover(&drill).await),
+            "handover" => ("duties", serving::handover(&drill).await),
+            other => unreachable!("there is no drill {other}"),
         };
         world.check(property, verdict);
         finish::settle(world).await;

@@ -1,6 +1,6 @@
 //! Drills for placement, moves and the trash.
 
-use super::Drill;
+use super::{Drill, insist};
 use crate::check::ensure;
 use crate::check::finish::{WITHIN, eventually, follows_rules, is_placed, members, settle};
 use crate::clients::broker::{Activity, places};
@@ -12,7 +12,6 @@ use holdfast_fsm::DeleteTopic;
 use holdfast_fsm::records::Assignment;
 use holdfast_service::{Context, Need, Service};
 use serde_json::{Value, json};
-use std::rc::Rc;
 
 const HOUR: Micros = 3_600 * SECOND;
 
@@ -57,16 +56,6 @@ async fn partition_with_records(drill: &Drill<'_>) -> Option<Command> {
         to: drill.other().name.clone(),
         lost: true,
     })
-}
-
-/// Repeats a command for a while, without allowing its effect.
-pub(super) async fn insist(world: &Rc<World>, command: &Command, duration: Micros) {
-    let until = world.now() + duration;
-    for attempt in (1..).take_while(|_| world.now() < until) {
-        // Whether it is rejected or stays pending is the cluster's choice.
-        command.attempt(world, attempt, 200).await.ok();
-        sleep(50 * MILLISECOND).await;
-    }
 }
 
 /// The operator declares a node lost, but it returns within five seconds. Its records must stay, also during a later
@@ -124,6 +113,7 @@ pub(super) async fn lost_volume(drill: &Drill<'_>) -> Result<(), String> {
     machine.down_until.set(0);
     resume(world, machine.number).await;
     eventually(world, ("placement", WITHIN), async || is_placed(world)).await;
+    world.mark("lost-volume");
     Ok(())
 }
 
@@ -154,7 +144,7 @@ pub(super) async fn spread(drill: &Drill<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// A deleted topic stays in the trash for a day, and then it goes with its tombstone.
+/// A deleted topic stays in the trash for a day, and is then removed.
 pub(super) async fn next_day(drill: &Drill<'_>) -> Result<(), String> {
     let world = drill.world;
     let name = create(drill, "data-doomed", Value::Null).await;

@@ -52,6 +52,11 @@ pub(super) async fn run(drill: &Drill<'_>) {
     files.extend(copy.into_iter().filter(|(path, _)| path.starts_with(&prefix)));
     machine.may_fail.set(true);
     world.replace_files(machine, files);
+    expect_fence(drill, of_streams, peers).await;
+}
+
+async fn expect_fence(drill: &Drill<'_>, of_streams: bool, peers: &str) {
+    let Drill { world, machine, .. } = *drill;
     let is_fenced = || {
         let node = machine.node()?;
         let replica = match of_streams {
@@ -78,7 +83,7 @@ pub(super) async fn run(drill: &Drill<'_>) {
         sleep(3 * MILLISECOND).await;
     }
     let stays_out = async || {
-        ensure!(is_fenced() == Some(true), "{} runs on an older copy of {prefix}", machine.name);
+        ensure!(is_fenced() == Some(true), "{} runs on an older copy of its files", machine.name);
         Ok(())
     };
     eventually(world, ("identity", 12 * SECOND), &stays_out).await;
@@ -87,7 +92,7 @@ pub(super) async fn run(drill: &Drill<'_>) {
         finish::keeps_healthy_streams(world, machine).await;
     } else if !of_streams {
         // The fence outlasts a restart, even if no peer is left to tell.
-        others().for_each(|it| it.is_enabled.set(false));
+        members(world).for_each(|it| it.is_enabled.set(it.number == machine.number));
         world.machines.iter().for_each(|it| world.cut_power(it));
         eventually(world, ("identity", 6 * SECOND), &stays_out).await;
     }

@@ -57,6 +57,7 @@ pub(super) async fn idle_ttl(drill: &Drill<'_>) -> Result<(), String> {
     };
     eventually(world, ("expiry", deadline.saturating_sub(world.now()).max(SECOND)), has_expired)
         .await;
+    world.mark("idle-ttl");
     Ok(())
 }
 
@@ -106,7 +107,12 @@ pub(super) async fn cut_off(drill: &Drill<'_>) -> Result<(), String> {
         network_fault(world, &fault, machine.number, 9 * SECOND).await;
     };
     let (watched, verdict, ()) = tokio::join!(watch, checks, outage);
-    ensure!(watched.is_ok(), "a watch stays open at {}, which is cut off", machine.name);
+    let ended =
+        watched.map_err(|_| format!("a watch stays open at {}, which is cut off", machine.name))?;
+    // On a slow network, the cut may come before the watch has opened.
+    if ended.is_err_and(|error| error.code == "ended") {
+        world.mark("cut-off");
+    }
     verdict
 }
 
@@ -135,6 +141,7 @@ pub(super) async fn handover(drill: &Drill<'_>) -> Result<(), String> {
         "{} has stopped without handing over",
         machine.name
     );
+    world.mark("handover");
     Ok(())
 }
 
@@ -161,5 +168,6 @@ pub(super) async fn streams_election(drill: &Drill<'_>) -> Result<(), String> {
         finish::keeps_healthy_streams(world, asked).await;
     };
     futures_util::future::join_all((0..20).map(abandon)).await;
+    world.mark("streams-election");
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! The simulated world of one run. It lives in a thread-local, because the code under test calls into it.
 
 mod environment;
-mod executor;
+pub(crate) mod executor;
 pub(crate) mod machine;
 pub(crate) mod network;
 mod panics;
