@@ -38,7 +38,8 @@ pub trait LogStore: Send + 'static {
     /// entries.
     fn persist(&mut self, batches: &[Persist]) -> Result<Seq, LogFault>;
     /// Records the durable position and this commit index. The record becomes durable with the next
-    /// batch, or after a second call with no write in between.
+    /// batch, or after a second call with no write in between. `commit` must not exceed
+    /// [`Core::durable_commit`](crate::core::Core::durable_commit).
     ///
     /// # Errors
     /// As [`LogStore::persist`].

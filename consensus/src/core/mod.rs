@@ -414,6 +414,15 @@ impl Core {
         self.shared.commit()
     }
 
+    /// Returns the commit index that may be [recorded in the log](crate::traits::LogStore::watermark).
+    ///
+    /// Invariant: the log on disk holds committed entries through this index. Beyond it, the disk
+    /// may still have entries that a leader has replaced, and a restart must not apply those.
+    #[must_use]
+    pub fn durable_commit(&self) -> Index {
+        self.commit().min(self.proved().index)
+    }
+
     /// Term of the entry at `index`: `None` if unknown (compacted or beyond the end), never zero
     /// for unknown.
     #[must_use]

@@ -277,7 +277,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             self.log.spare_at = None;
             self.log.poll = true;
         }
-        let commit = self.core.commit().min(self.core.proved().index);
+        let commit = self.core.durable_commit();
         if commit > self.log.marked && self.log.idle == IdleState::Done {
             self.log.mark_dirty(now);
         }

@@ -71,6 +71,15 @@ fn a_truncation_lowers_the_watermark_at_once() {
 }
 
 #[test]
+fn the_durable_commit_index_excludes_entries_that_are_being_replaced() {
+    let mut rig = Rig::follower(3, 3, &[(1, 1), (1, 2), (1, 3)]);
+    rig.deliver(B, append(3, 1, (1, 1), 2, &[(3, 2)]));
+    assert_eq!((rig.core.commit(), rig.core.durable_commit()), (Index(2), Index(1)));
+    rig.sync();
+    assert_eq!(rig.core.durable_commit(), Index(2));
+}
+
+#[test]
 fn promises_of_an_older_term_are_void() {
     let mut rig = Rig::follower(3, 4, &[(4, 1)]);
     rig.deliver(B, append(4, 1, (4, 1), 0, &[(4, 2)]));

@@ -49,6 +49,7 @@ pub const MARKS: &[&str] = &[
     "second-restore-stopped",
     "snapshot-installed",
     "stale-read",
+    "stopped-gracefully",
     "stream-changed",
     "streams-election",
     "streams-followed",

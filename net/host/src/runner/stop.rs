@@ -112,7 +112,8 @@ impl<M: StateMachine> Runner<M> {
             self.effects.retain(|effect| matches!(effect, ReplicaEffect::Answer { .. }));
             self.perform();
             let status = self.replica.status(self.now);
-            progress = status.held.is_none().then_some((status.proved, status.commit));
+            let commit = self.replica.core().durable_commit();
+            progress = status.held.is_none().then_some((status.proved, commit));
             let difference = self.replica.compared().contradiction.as_ref();
             divergence = difference.map(|it| it.evidence(&status.membership));
             self.handle.state.update(|p| (p.phase, p.replica) = (Phase::Stopping, Some(status)));
@@ -131,7 +132,7 @@ pub struct Stopped<M> {
     /// `None` after a graceful stop.
     reason: Option<StopReason>,
     rolled_back: Option<String>,
-    /// The durable end of the log and the commit index. `None` if the directory must not be modified.
+    /// The durable end of the log and its durable commit index. `None` if the directory must not be modified.
     progress: Option<(LogId, Index)>,
     divergence: Option<String>,
 }

@@ -8,6 +8,7 @@ mod placement;
 pub(crate) mod promises;
 mod records;
 pub(crate) mod rights;
+pub(crate) mod shutdown;
 pub(crate) mod writes;
 
 /// Fails a check with this evidence unless the condition holds.

@@ -2,6 +2,7 @@
 
 use super::machine::{DATA_DIR, Machine};
 use super::{MILLISECOND, SECOND, World, sleep};
+use crate::check::shutdown;
 use crate::clients::broker;
 use holdfast_fsm::command::kind;
 use holdfast_fsm::levels::TYPE_OF_FIRST_RELEASE;
@@ -102,11 +103,12 @@ impl World {
             if machine.disk().is_blown() {
                 return;
             }
-            if let Err(error) = end
-                && !machine.may_fail.get()
-                && !machine.is_excused(world.now())
-            {
-                world.fail("unexpected-stop", format!("{} stopped: {error}", machine.name));
+            match end {
+                _ if machine.may_fail.get() || machine.is_excused(world.now()) => {}
+                Ok(()) => shutdown::on_exit(&world, machine),
+                Err(error) => {
+                    world.fail("unexpected-stop", format!("{} stopped: {error}", machine.name));
+                }
             }
             tracing::info!("exits");
             machine.down_until.set(machine.down_until.get().max(world.now() + SECOND / 4));
