@@ -2,6 +2,7 @@
 
 /// Situations that a campaign must reach. Otherwise a property could hold only because nothing tests it.
 pub const MARKS: &[&str] = &[
+    "absent-voter",
     "access-changed",
     "access-denied",
     "blocking-call",
@@ -26,6 +27,7 @@ pub const MARKS: &[&str] = &[
     "joined",
     "key-expired",
     "key-written",
+    "large-value",
     "leadership-transferred",
     "lease-granted",
     "lease-lost",
@@ -33,6 +35,7 @@ pub const MARKS: &[&str] = &[
     "link-attached",
     "live-member",
     "lost-volume",
+    "move-aborted",
     "move-forced",
     "partition-moved",
     "pipelined",
@@ -54,6 +57,7 @@ pub const MARKS: &[&str] = &[
     "streams-election",
     "streams-followed",
     "topic-changed",
+    "two-departures",
     "unfit-newcomer",
     "upgraded",
     "watch-compacted",

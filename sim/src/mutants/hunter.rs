@@ -10,8 +10,14 @@ pub const NODE_SIMULATOR: &str = "holdfast-sim-node";
 pub const EVERYTHING: &str = "everything";
 
 /// The code that the node simulator runs, and that `run --everything` of the replica simulator does not.
-const NODE_PATHS: [&str; 5] =
-    ["net/", "fsm/controller/", "fsm/partitions/", "consensus/src/duty/", "sim/node/"];
+const NODE_PATHS: [&str; 6] = [
+    "net/",
+    "fsm/controller/",
+    "fsm/partitions/",
+    "fsm/src/backup",
+    "consensus/src/duty/",
+    "sim/node/",
+];
 
 /// Returns the campaign for a patch, judging only by the files that it changes.
 #[must_use]

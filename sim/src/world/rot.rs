@@ -28,6 +28,8 @@ const NEAR: u64 = 6000;
 const HEADER: u64 = 120;
 /// How far behind the first the second copy of a header lies.
 const COPY: u64 = 4096;
+/// The unit in which a disk loses data.
+const BLOCK: u64 = 4096;
 
 /// The files of a log with the length up to which each is proved durable by what is synced. What a
 /// killed process wrote and did not sync proves nothing of the disk: a watermark waits for its sync
@@ -85,6 +87,9 @@ impl World {
         if self.choices.chance("rot-identity", 100) {
             return self.rot_identity(node, &places);
         }
+        if self.choices.chance("rot-zero", 150) {
+            return self.zero_block(node, &places);
+        }
         let all: u64 = places.iter().map(|(_, len)| len).sum();
         for at in self.rotten(all, &places) {
             let bit = u8::try_from(self.choices.bits(Stream::Disk) % 8).unwrap_or(0);
@@ -110,6 +115,27 @@ impl World {
         }
         let (_, both) = all.swap_remove(self.choices.pick("rot-entry", all.len()));
         both.iter().try_for_each(|(file, at)| self.flip(node, file, *at, 3))
+    }
+
+    /// A block of a log reads as zeros, which is also how the unwritten rest of a segment looks.
+    fn zero_block(&mut self, node: usize, places: &[(String, u64)]) -> Verdict {
+        let blocks: Vec<_> = places
+            .iter()
+            .flat_map(|(file, len)| (0..len / BLOCK).map(move |it| (file, it * BLOCK)))
+            .collect();
+        if blocks.is_empty() {
+            return Ok(());
+        }
+        let (file, start) = blocks[self.choices.pick("rot-block", blocks.len())];
+        let n = &mut self.nodes[node];
+        n.disk.zero(file, start..start + BLOCK).map_err(|e| {
+            Violation::new("plot", format!("{} {file} offset {start}: {e}", n.name))
+        })?;
+        (n.damaged, n.sick) = (true, true);
+        self.faults.count(Fault::Rotten);
+        let text = format!("the block at byte {start} of {file} is zeroed");
+        self.note(Some(node), || What::fault("rot", text));
+        Ok(())
     }
 
     /// Which bytes, counted over all proved places: anywhere, close together (a record and what the

@@ -48,6 +48,24 @@ impl MemDisk {
         Ok(())
     }
 
+    /// Overwrites these bytes with zeros, in the cache and on the medium.
+    ///
+    /// # Errors
+    /// As [`MemDisk::flip_bit`].
+    pub fn zero(&self, path: &str, bytes: std::ops::Range<u64>) -> io::Result<()> {
+        let mut image = self.image();
+        let ino = image.file_at(path)?;
+        let file = image.get_mut(ino)?;
+        for offset in bytes {
+            let at = usize::try_from(offset).unwrap_or(usize::MAX);
+            *file.now.get_mut(at).ok_or(io::ErrorKind::UnexpectedEof)? = 0;
+            if let Some(byte) = file.durable.get_mut(at) {
+                *byte = 0;
+            }
+        }
+        Ok(())
+    }
+
     /// Silently loses the next write to a path that contains `path_part`, along with any other
     /// unsynced data in its sectors.
     pub fn lose_next(&self, path_part: &str) {

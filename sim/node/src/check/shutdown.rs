@@ -31,7 +31,7 @@ pub(crate) fn on_exit(world: &World, machine: &Machine) {
 }
 
 fn check(disk: MemDisk, group: u64, name: &str, committed: &Log) -> Result<(), String> {
-    let log = LogOptions { segment_bytes: 64 << 10, ..LogOptions::default() };
+    let log = LogOptions { segment_bytes: 64 << 10 };
     let options = HomeOptions { name: name.to_owned(), fresh_member: MemberId(1), log };
     let mut home = Home::open_group(disk, group, &options).map_err(|why| why.to_string())?;
     let log = home.log().recovered();

@@ -29,7 +29,17 @@ pub(crate) struct Writes(pub(crate) BTreeMap<Bytes, Write>);
 impl Writes {
     /// Returns a new value for a request that starts now.
     pub(crate) fn begin(&mut self, claim: Claim, ttl_ms: Option<u64>) -> Bytes {
-        let value = Bytes::from(format!("v{}", self.0.len()));
+        self.begin_padded(claim, ttl_ms, 0)
+    }
+
+    /// The same with a value that is longer by this many bytes.
+    pub(crate) fn begin_padded(
+        &mut self,
+        claim: Claim,
+        ttl_ms: Option<u64>,
+        padding: usize,
+    ) -> Bytes {
+        let value = Bytes::from(format!("v{}{}", self.0.len(), ".".repeat(padding)));
         self.0.insert(
             value.clone(),
             Write { renewed_at: claim.at, claim, ttl_ms, index: None, is_rejected: false },

@@ -119,17 +119,32 @@ fn take_over(world: &Rc<World>, machine: usize, me: &Owner, row: &Assignment) ->
     if number(&directory, RECORDS) < Some(length) {
         whole::replace(&directory, RECORDS, length.to_string().as_bytes())?;
     }
-    let (topic, partition, of) = (row.topic.name.clone(), row.partition, target.stamp.incarnation);
+    let (partition, of) = ((row.topic.name.clone(), row.partition), target.stamp.incarnation);
     let request = Request::by_owner(world, machine, Need::Recent);
-    world.spawn(async move {
-        let complete = async move |service: &Service, cx: Context| {
-            service.complete_move(&cx, (&topic, partition), of, length, false).await
-        };
-        if request.send(complete).await.is_ok() {
-            request.world.mark("records-moved");
-        }
-    });
+    world.spawn(complete(request, partition, of, length));
     Ok(())
+}
+
+/// Reports that the move `of` is complete. If the cluster agrees, that move must have given the partition an owner.
+pub(crate) async fn complete(request: Request, partition: (String, u32), of: u64, length: u64) {
+    let (topic, number) = partition.clone();
+    let complete = async move |service: &Service, cx: Context| {
+        service.complete_move(&cx, (&topic, number), of, length, false).await
+    };
+    if request.send(complete).await.is_err() {
+        return;
+    }
+    let world = &request.world;
+    world.mark("records-moved");
+    let log = &world.ledger.borrow().metadata;
+    let mut rows = (of..=log.end()).rev().flat_map(|index| log.model(index).assignments());
+    if !rows.any(|row| row.stamp.incarnation == of && (row.topic.name, row.partition) == partition)
+    {
+        world.fail(
+            "placement",
+            format!("the move {of} of {partition:?} was reported complete, but is not"),
+        );
+    }
 }
 
 /// Checks again and again that the owner of each partition has every acknowledged record, and that no tombstone

@@ -21,6 +21,8 @@ use std::rc::Rc;
 /// Brokers write records only to the topics that start with `data`.
 pub(crate) const NAMES: &[&str] = &["data-1", "data-2", "empty"];
 
+const LIMITS: [&str; 2] = ["retention_ms", "max_record_bytes"];
+
 #[derive(Clone)]
 struct Write {
     kind: &'static str,
@@ -75,6 +77,10 @@ impl Write {
         }
         if slot.one_in("visible", 3) {
             fields["visibility"] = json!(slot.pick("visibility", &["public", "private"]));
+        }
+        for limit in LIMITS.into_iter().filter(|limit| slot.one_in(limit, 3)) {
+            // Null removes the limit.
+            fields[limit] = json!(slot.pick("limit", &[None, Some(60_000), Some(90_000)]));
         }
         let known = log.model(remembered(request, slot)).topic(name);
         Self { kind, name, fields, pinned: known.filter(|_| slot.one_in("pinned", 2)).map(version) }
@@ -175,14 +181,11 @@ impl Write {
             });
             let stored = json!({
                 "partitions": topic.partitions, "visibility": details.visibility, "owner": owner.map(|it| it.name),
+                "retention_ms": topic.retention_ms, "max_record_bytes": details.max_record_bytes,
             });
-            let has =
-                |field: &&str| self.fields[field].is_null() || self.fields[field] == stored[field];
-            ensure!(
-                ["partitions", "visibility", "owner"].iter().all(has),
-                "{} became {stored}",
-                self.fields
-            );
+            let has = |field: &str| self.fields.get(field).is_none_or(|it| *it == stored[field]);
+            let mut fields = ["partitions", "visibility", "owner"].into_iter().chain(LIMITS);
+            ensure!(fields.all(has), "{} became {stored}", self.fields);
         }
         Ok(())
     }

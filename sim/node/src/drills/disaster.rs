@@ -21,15 +21,26 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 
-/// Every machine loses power. Returns a position in the history that ends here.
-fn lose_cluster(world: &World) -> Option<Position> {
+/// The history that a disaster has ended.
+struct Lost {
+    position: Position,
+    state_epoch: Option<u64>,
+}
+
+fn state_epoch(machine: &Machine) -> Option<u64> {
+    Some(machine.node()?.view()?.held().ok()?.state_epoch)
+}
+
+/// Every machine loses power.
+fn lose_cluster(world: &World) -> Lost {
     let history = members(world).find_map(Machine::node).map(|node| node.history_id());
+    let state_epoch = members(world).find_map(state_epoch);
     world.ledger.borrow_mut().is_closed = true;
     for machine in &world.machines {
         machine.is_enabled.set(false);
         world.cut_power(machine);
     }
-    Some(Position { index: 1, history })
+    Lost { position: Position { index: 1, history }, state_epoch }
 }
 
 async fn import_on(world: &World, machine: &Machine, image: Vec<u8>) {
@@ -50,9 +61,9 @@ async fn import_on(world: &World, machine: &Machine, image: Vec<u8>) {
 }
 
 pub(super) async fn import(drill: &Drill<'_>, backup: Backup) {
-    let (world, position) = (drill.world, lose_cluster(drill.world));
+    let (world, old) = (drill.world, lose_cluster(drill.world));
     import_on(world, drill.machine, backup.image.clone()).await;
-    continue_from(drill, (backup.metadata, backup.streams), position).await;
+    continue_from(drill, (backup.metadata, backup.streams), old).await;
     world.mark("imported");
     // A second import would be a second writable cluster.
     if let Some(rival) = world.machines.iter().find(|it| !it.is_enabled.get()) {
@@ -78,7 +89,7 @@ pub(super) async fn recover_from(drill: &Drill<'_>) {
         let ledger = world.ledger.borrow();
         (ledger.metadata.end_at(time), ledger.streams.end_at(time))
     };
-    let (indexes, position) = (ends(world.now() - SECOND / 2), lose_cluster(world));
+    let (indexes, old) = (ends(world.now() - SECOND / 2), lose_cluster(world));
     let consent = Consent { others_are_lost: true, accept_loss: false };
     // Nothing is recovered without consent, and streams are not dropped without it either.
     let (files, lacks_streams) =
@@ -106,19 +117,23 @@ pub(super) async fn recover_from(drill: &Drill<'_>) {
         world.mark("recovery-interrupted");
     }
     world.cut_power(machine);
-    continue_from(drill, indexes, position).await;
+    continue_from(drill, indexes, old).await;
     world.mark("recovered");
 }
 
 /// Starts the restored node and adds a second one. Both must have the state at these indexes of the old history.
-async fn continue_from(drill: &Drill<'_>, indexes: (u64, u64), old: Option<Position>) {
+async fn continue_from(drill: &Drill<'_>, indexes: (u64, u64), old: Lost) {
     let Drill { world, machine: first, .. } = *drill;
     first.bootstraps.set(false);
     first.is_enabled.set(true);
     eventually(world, ("backup", 20 * SECOND), async || has_state(world, first, indexes).await)
         .await;
+    // Otherwise a tombstone of the old history would permit deletions in the new one.
+    if state_epoch(first) <= old.state_epoch {
+        world.fail("backup", "the restored state has the epoch of the old history");
+    }
     let request = Request::by_owner(world, first.number, Need::Read);
-    let watch = Watch::of_all(request, old);
+    let watch = Watch::of_all(request, Some(old.position));
     if !watch.follow(0).await.is_err_and(|error| error.code == "history_changed") {
         world.fail("watch", "a watch continues from a position of the old history");
     }

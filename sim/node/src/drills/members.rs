@@ -4,7 +4,7 @@ use super::{Drill, insist};
 use crate::check::ensure;
 use crate::check::finish::{is_ready, settle};
 use crate::check::membership::SILENCE;
-use crate::clients::operator::{Command, change, start_empty};
+use crate::clients::operator::{Command, change, drain, leave, start_empty};
 use crate::nemesis::network_fault;
 use crate::slots::Slot;
 use crate::world::machine::Machine;
@@ -12,22 +12,45 @@ use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::{MemberId, Micros};
 use holdfast_host::MembershipRequest;
 use serde_json::json;
+use std::rc::Rc;
 
 fn voter(world: &World, machine: &Machine) -> Option<MemberId> {
     let members = world.ledger.borrow().metadata.members();
     members.voters.iter().copied().find(|id| members.name_of(*id) == machine.name)
 }
 
+/// Adds a learner on a spare machine, if there is one.
+async fn add_learner(world: &Rc<World>) -> Option<&Machine> {
+    let machine = world.machines.iter().find(|it| !it.is_enabled.get())?;
+    Command::Rules(json!({})).repeat(world).await;
+    start_empty(world, machine, false);
+    change(world, machine, MembershipRequest::Join { name: machine.name.clone(), votes: false })
+        .await;
+    Some(machine)
+}
+
+/// No rule promotes a learner while a voter is down, because the quorum would grow.
+pub(super) async fn absent_voter(drill: &Drill<'_>) -> Result<(), String> {
+    let Drill { world, machine: absent, .. } = *drill;
+    let Some(learner) = add_learner(world).await else { return Ok(()) };
+    absent.down_until.set(Micros::MAX);
+    world.kill(absent);
+    sleep(3_500 * MILLISECOND).await;
+    Command::Rules(json!({ "join": "voter" })).repeat(world).await;
+    sleep(1_500 * MILLISECOND).await;
+    let name = learner.name.clone();
+    ensure!(voter(world, learner).is_none(), "{name} was promoted while {} was down", absent.name);
+    absent.down_until.set(0);
+    change(world, learner, MembershipRequest::Join { name, votes: true }).await;
+    world.mark("absent-voter");
+    Ok(())
+}
+
 /// A learner that is down gets no vote, by a command or by a rule.
 pub(super) async fn dead_learner(drill: &Drill<'_>) -> Result<(), String> {
     let world = drill.world;
-    let Some(machine) = world.machines.iter().find(|it| !it.is_enabled.get()) else {
-        return Ok(());
-    };
+    let Some(machine) = add_learner(world).await else { return Ok(()) };
     let name = || machine.name.clone();
-    Command::Rules(json!({})).repeat(world).await;
-    start_empty(world, machine, false);
-    change(world, machine, MembershipRequest::Join { name: name(), votes: false }).await;
     // Without a rule it stays a learner.
     sleep(1_200 * MILLISECOND).await;
     machine.is_enabled.set(false);
@@ -60,6 +83,20 @@ pub(super) async fn live_member(drill: &Drill<'_>) -> Result<(), String> {
     tokio::join!(outage, insist(world, &command, 2 * SECOND));
     ensure!(voter(world, machine) == before, "{} was removed as lost while it ran", machine.name);
     world.mark("live-member");
+    Ok(())
+}
+
+/// Two operators remove a voter each at the same time. Both are done, and both groups keep their quorum.
+pub(super) async fn two_departures(drill: &Drill<'_>) -> Result<(), String> {
+    let (world, first, second) = (drill.world, drill.machine.number, drill.other().number);
+    drain(world, first, false).await;
+    drain(world, second, false).await;
+    let later = async {
+        sleep(drill.slot.pick("delay", &[0, 10, 60]) * MILLISECOND).await;
+        leave(world, second).await;
+    };
+    tokio::join!(leave(world, first), later);
+    world.mark("two-departures");
     Ok(())
 }
 

@@ -22,20 +22,24 @@ use std::rc::Rc;
 
 /// The cluster is healthy again after each of these. The weights reflect the virtual time that they take.
 const DRILLS: &[(&str, u64)] = &[
-    ("none", 40),
+    ("none", 25),
     ("false-alarm", 12),
-    ("lost-volume", 4),
+    ("lost-volume", 7),
+    ("aborted-move", 6),
     ("spread", 8),
     ("next-day", 6),
     ("dead-learner", 6),
+    ("absent-voter", 4),
     ("live-member", 6),
+    ("two-departures", 6),
     ("automatic-replacement", 1),
     ("idle-ttl", 6),
     ("cut-off", 6),
+    ("catch-up", 6),
     ("handover", 5),
     ("unfit-newcomer", 5),
     ("wiped-founder", 3),
-    ("streams-election", 4),
+    ("streams-election", 6),
 ];
 
 /// These end the run.
@@ -97,6 +101,10 @@ pub(crate) async fn run(world: &Rc<World>, backup: Option<Backup>) {
             "streams-election" => ("no-data-loss", serving::streams_election(&drill).await),
             "false-alarm" => ("no-data-loss", partitions::false_alarm(&drill).await),
             "lost-volume" => ("drain", partitions::lost_volume(&drill).await),
+            "aborted-move" => ("placement", partitions::aborted_move(&drill).await),
+            "two-departures" => ("membership", members::two_departures(&drill).await),
+            "absent-voter" => ("membership", members::absent_voter(&drill).await),
+            "catch-up" => ("reads", serving::catch_up(&drill).await),
             "live-member" => ("membership", members::live_member(&drill).await),
             "automatic-replacement" => ("membership", members::automatic_replacement(&drill).await),
             "cut-off" => ("health", serving::cut_off(&drill).await),

@@ -3,7 +3,7 @@
 use super::{Drill, insist};
 use crate::check::ensure;
 use crate::check::finish::{WITHIN, eventually, follows_rules, is_placed, members, settle};
-use crate::clients::broker::{Activity, places};
+use crate::clients::broker::{Activity, complete, places};
 use crate::clients::operator::{Command, drain, resume, voters};
 use crate::clients::request::{Request, body};
 use crate::world::{MILLISECOND, SECOND, World, sleep};
@@ -117,6 +117,39 @@ pub(super) async fn lost_volume(drill: &Drill<'_>) -> Result<(), String> {
     Ok(())
 }
 
+/// A move is aborted and started again. Delayed messages about the first move do not affect the second.
+pub(super) async fn aborted_move(drill: &Drill<'_>) -> Result<(), String> {
+    let world = drill.world;
+    let Some(Command::Move { partition, to, .. }) = partition_with_records(drill).await else {
+        return Ok(());
+    };
+    world.brokers.set(Activity::Stopped);
+    let start = Command::Move { partition: partition.clone(), to, lost: false };
+    let running = || {
+        let row = rows(world, &partition.0).into_iter().find(|it| it.partition == partition.1)?;
+        Some(row.target?.stamp.incarnation)
+    };
+    let begin = async || {
+        start.intend(world);
+        insist(world, &start, 100 * MILLISECOND).await;
+        running()
+    };
+    if let Some(first) = begin().await {
+        let of = drill.slot.pick("named", &[None, Some(first)]);
+        Command::Abort(partition.clone(), of).repeat(world).await;
+        ensure!(running() != Some(first), "the move {first} was aborted, but continues");
+        let second = if drill.slot.one_in("again", 2) { begin().await } else { None };
+        let request = Request::by_owner(world, drill.other().number, Need::Recent);
+        complete(request, partition.clone(), first, 0).await;
+        Command::Abort(partition.clone(), Some(first)).repeat(world).await;
+        ensure!(second.is_none() || running() == second, "the move {first} has ended {second:?}");
+        world.mark("move-aborted");
+    }
+    world.brokers.set(Activity::Copying);
+    eventually(world, ("placement", WITHIN), async || is_placed(world)).await;
+    Ok(())
+}
+
 /// New partitions and a rebalance spread the load evenly, and a child avoids the nodes of its parent.
 pub(super) async fn spread(drill: &Drill<'_>) -> Result<(), String> {
     let world = drill.world;
@@ -129,6 +162,10 @@ pub(super) async fn spread(drill: &Drill<'_>) -> Result<(), String> {
         pairs.all(|(parent, child)| parent.owner != child.owner)
     };
     ensure!(is_apart(), "{child} shares a node with its parent: {:?}", rows(world, ""));
+    // A new leader must first hear from the members.
+    if drill.slot.one_in("new leader", 2) {
+        Command::Lead(drill.other().name.clone()).attempt(world, 1, 500).await.ok();
+    }
     Command::Rebalance.repeat(world).await;
     world.mark("rebalanced");
     let all = rows(world, "");

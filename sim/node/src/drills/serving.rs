@@ -11,6 +11,7 @@ use crate::nemesis::network_fault;
 use crate::slots::{Slot, pick};
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
+use holdfast_consensus::Micros;
 use holdfast_service::keys::{Condition, Put};
 use holdfast_service::{Context, Need, Service};
 use serde_json::Value;
@@ -84,7 +85,8 @@ pub(super) async fn cut_off(drill: &Drill<'_>) -> Result<(), String> {
     let watch = holdfast_env::timeout(Duration::from_secs(9), watch.follow(u64::MAX));
     let fault = Slot { kind: "isolate", ..slot };
     let checks = async {
-        sleep(3_200 * MILLISECOND).await;
+        // A read lease lets a leader pass barriers for up to a second after the cut.
+        sleep(4_200 * MILLISECOND).await;
         let readiness =
             inside(world, machine, async |node| Service::new(node).readiness().await).await;
         ensure!(
@@ -163,11 +165,47 @@ pub(super) async fn streams_election(drill: &Drill<'_>) -> Result<(), String> {
     Command::Lead(asked.name.clone()).attempt(world, 1, 500).await.ok();
     leader.down_until.set(world.now() + SECOND);
     world.kill(leader);
+    // Slow disks prolong the election, so that for a moment no node knows a leader.
+    let until = world.now() + drill.slot.pick("stall", &[0, 120 * MILLISECOND, 120 * MILLISECOND]);
+    for machine in members(world) {
+        machine.stalls.borrow_mut().insert("persist", until);
+    }
     let abandon = async |turn: u64| {
         sleep(turn * 15 * MILLISECOND).await;
         finish::keeps_healthy_streams(world, asked).await;
     };
     futures_util::future::join_all((0..20).map(abandon)).await;
     world.mark("streams-election");
+    Ok(())
+}
+
+/// A node misses writes, one of them larger than a batch of messages. It is not ready before it has them all.
+pub(super) async fn catch_up(drill: &Drill<'_>) -> Result<(), String> {
+    let Drill { world, machine, slot, .. } = *drill;
+    machine.down_until.set(Micros::MAX);
+    world.kill(machine);
+    let request = || Request::by_owner(world, drill.other().number, Need::Recent);
+    eventually(world, ("progress", WITHIN), async || finish::put(&request()).await.map(drop)).await;
+    let claim = request().claim(Right::key(Level::Write, "large"));
+    let value = world.writes.borrow_mut().begin_padded(claim, Some(3_000), 300 << 10);
+    let put =
+        Put { key: "large".to_owned(), value, condition: Condition::None, ttl_ms: Some(3_000) };
+    if request()
+        .send(async |service: &Service, cx: Context| service.put(&cx, put).await)
+        .await
+        .is_ok()
+    {
+        world.mark("large-value");
+    }
+    let (missed, deadline) = (world.ledger.borrow().metadata.end(), world.now() + WITHIN);
+    machine.down_until.set(0);
+    let stall = slot.pick("stall", &[0, 300 * MILLISECOND]);
+    machine.stalls.borrow_mut().insert("apply", world.now() + stall);
+    while machine.node().is_none_or(|node| node.published().not_ready().is_some()) {
+        ensure!(world.now() < deadline, "{} does not catch up", machine.name);
+        sleep(2 * MILLISECOND).await;
+    }
+    let applied = machine.applied();
+    ensure!(applied >= missed, "{} is ready at index {applied}, before {missed}", machine.name);
     Ok(())
 }

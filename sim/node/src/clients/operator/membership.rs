@@ -119,7 +119,7 @@ pub(crate) async fn join(world: &Rc<World>, slot: &Slot) {
     world.mark("joined");
 }
 
-pub(super) async fn leave(world: &Rc<World>, number: usize) {
+pub(crate) async fn leave(world: &Rc<World>, number: usize) {
     let machine = &world.machines[number];
     partitions::drain(world, number, false).await;
     change(world, machine, MembershipRequest::Leave { name: machine.name.clone(), lost: false })

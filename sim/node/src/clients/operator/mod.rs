@@ -5,7 +5,7 @@ mod membership;
 mod partitions;
 
 pub(crate) use command::Command;
-pub(crate) use membership::{change, join, start_empty};
+pub(crate) use membership::{change, join, leave, start_empty};
 pub(crate) use partitions::{drain, resume};
 
 use crate::slots::{Slot, Slots, pick};
