@@ -149,3 +149,20 @@ fn a_committed_tape_is_seen_to_fail_where_its_property_does_not_hold() {
     assert_eq!(run_source(&Source::Tape(tape.clone()), TAPED).violation, None);
     assert_eq!(replayed(&tape, None).violation.map(|v| v.property), Some("two-down"));
 }
+
+#[test]
+fn decisions_without_an_effect_are_described() {
+    let read = |lines: &str| Tape::parse(&format!("holdfast-tape 1\n{lines}")).expect("a tape");
+    let tape = read("setup: nodes=5 nonsense=7\ncrash n1 0: kill=1\n");
+    let note = tape.describe_unused(&read("setup: nodes=5\n")).expect("two are unused");
+    assert!(note.starts_with("2 of the 3 decisions"), "{note}");
+    assert!(note.contains("`setup: nonsense=7`"), "{note}");
+    assert_eq!(tape.describe_unused(&tape), None);
+}
+
+#[test]
+fn a_byte_order_mark_and_crlf_do_not_change_a_tape() {
+    let read = |text| Tape::parse(text).expect("a tape").render();
+    let saved = "\u{feff}holdfast-tape 1\r\nsetup: nodes=5\r\n";
+    assert_eq!(read(saved), read("holdfast-tape 1\nsetup: nodes=5\n"));
+}

@@ -144,6 +144,11 @@ impl Replay {
         let logs = tracing_subscriber::fmt().with_timer(prefix).with_target(false).with_ansi(false);
         logs.with_max_level(self.log).log_internal_errors(false).init();
         let run = run(&self.source);
+        if let Source::Tape(tape) = &self.source
+            && let Some(note) = tape.describe_unused(&run.tape)
+        {
+            eprintln!("{note}");
+        }
         let verdict = run.violation.as_ref().map_or("all properties hold".to_owned(), |it| {
             format!("violates {}: {}", it.property, it.evidence)
         });

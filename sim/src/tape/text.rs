@@ -26,7 +26,7 @@ use crate::broker::Mode;
 use crate::choices::{Actor, Stream};
 use crate::profile::{PROFILES, Profile};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The first line of every tape.
@@ -76,6 +76,23 @@ impl fmt::Display for Decision {
 }
 
 impl Tape {
+    /// Describes the decisions that are missing from `made`, the tape of a replay. A mistyped line
+    /// shows up here.
+    #[must_use]
+    pub fn describe_unused(&self, made: &Self) -> Option<String> {
+        let key = |d: &Decision| (d.place.clone(), d.name.clone(), d.repeat);
+        let made: BTreeSet<_> = made.decisions.iter().map(key).collect();
+        let unused: Vec<_> = self.decisions.iter().filter(|d| !made.contains(&key(d))).collect();
+        let first = unused.first()?;
+        Some(format!(
+            "{} of the {} decisions on the tape had no effect, because the run never reached \
+             them or they equal the default; the first is `{}: {first}`",
+            unused.len(),
+            self.decisions.len(),
+            first.place,
+        ))
+    }
+
     /// Renders the tape as text.
     #[must_use]
     pub fn render(&self) -> String {
@@ -118,7 +135,7 @@ impl Tape {
     /// # Errors
     /// [`BadTape`] for the first invalid line.
     pub fn parse(text: &str) -> Result<Self, BadTape> {
-        let mut lines = text.lines().enumerate();
+        let mut lines = text.trim_start_matches('\u{feff}').lines().enumerate();
         let first = lines.next().map_or("", |(_, line)| line);
         if first != MAGIC {
             let why = format!(

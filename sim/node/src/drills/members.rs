@@ -19,6 +19,14 @@ fn voter(world: &World, machine: &Machine) -> Option<MemberId> {
     members.voters.iter().copied().find(|id| members.name_of(*id) == machine.name)
 }
 
+/// Peers notice a killed process immediately, and a power failure only by its silence.
+fn take_down(drill: &Drill<'_>, machine: &Machine) {
+    match drill.slot.one_in("silently", 2) {
+        true => drill.world.cut_power(machine),
+        false => drill.world.kill(machine),
+    }
+}
+
 /// Adds a learner on a spare machine, if there is one.
 async fn add_learner(world: &Rc<World>) -> Option<&Machine> {
     let machine = world.machines.iter().find(|it| !it.is_enabled.get())?;
@@ -34,7 +42,7 @@ pub(super) async fn absent_voter(drill: &Drill<'_>) -> Result<(), String> {
     let Drill { world, machine: absent, .. } = *drill;
     let Some(learner) = add_learner(world).await else { return Ok(()) };
     absent.down_until.set(Micros::MAX);
-    world.kill(absent);
+    take_down(drill, absent);
     sleep(3_500 * MILLISECOND).await;
     Command::Rules(json!({ "join": "voter" })).repeat(world).await;
     sleep(1_500 * MILLISECOND).await;
@@ -54,10 +62,7 @@ pub(super) async fn dead_learner(drill: &Drill<'_>) -> Result<(), String> {
     // Without a rule it stays a learner.
     sleep(1_200 * MILLISECOND).await;
     machine.is_enabled.set(false);
-    match drill.slot.one_in("silently", 2) {
-        true => world.cut_power(machine),
-        false => world.kill(machine),
-    }
+    take_down(drill, machine);
     sleep(2_200 * MILLISECOND).await;
     Command::Rules(json!({ "join": "voter" })).repeat(world).await;
     insist(

@@ -104,8 +104,9 @@ impl World {
                 return;
             }
             match end {
-                _ if machine.may_fail.get() || machine.is_excused(world.now()) => {}
+                _ if machine.may_fail.get() => {}
                 Ok(()) => shutdown::on_exit(&world, machine),
+                Err(_) if machine.is_excused(world.now()) => {}
                 Err(error) => {
                     world.fail("unexpected-stop", format!("{} stopped: {error}", machine.name));
                 }
