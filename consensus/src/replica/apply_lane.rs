@@ -313,6 +313,11 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
         if matches!(out, Out::Entries { .. }) {
             self.settle_forwarded(&done.commands, &done.replies);
+        } else if through.index > before.last.index {
+            // Invariant: a command is forwarded again only if every entry since its first attempt
+            // was seen here. An adopted snapshot hides entries, and so can a reopened store.
+            self.calls.forget_forwarded();
+            self.shorten_forwarded();
         }
         if !out.upkeep() {
             self.answer_applied(done.replies);

@@ -69,7 +69,8 @@ pub struct ReplicaConfig {
     pub read_your_writes: Micros,
     /// How long to keep reopening a failing store and replaying the log before the replica stops.
     pub store_retry: Micros,
-    /// The maximum number of bytes of calls waiting for an outcome; beyond it `Busy`.
+    /// The maximum number of bytes of calls waiting for an outcome; beyond it `Busy`. A membership
+    /// change is admitted regardless.
     pub waiting_bytes: usize,
 }
 

@@ -336,8 +336,6 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// The store is swapped in: the last step of the install is done.
     pub(super) fn on_adopted(&mut self, through: LogId) {
         self.install = Install::Idle;
-        self.calls.forget_forwarded();
-        self.shorten_forwarded();
         self.observe(Event::Installed { last: through });
     }
 }

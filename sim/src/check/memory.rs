@@ -30,7 +30,8 @@ pub fn check(who: &str, weights: &Weights, config: &ReplicaConfig) -> Verdict {
         ("uncommitted entries", weights.uncommitted, core.uncommitted_bytes + run_max(config)),
         ("bytes in flight to a peer", weights.flight_bytes, core.window_bytes + run_max(config)),
         ("appends in flight to a peer", weights.flight_messages, core.window_messages),
-        ("bytes of pending calls", weights.waiting, config.waiting_bytes),
+        // Clients that fill the limit do not block a membership change.
+        ("bytes of pending calls", weights.waiting, config.waiting_bytes + SLACK),
         ("reads waiting for a quorum round", weights.reads, core.reads),
     ];
     match limits.iter().find(|(_, is, most)| is > most) {

@@ -74,7 +74,15 @@ impl Watermarks {
     /// # Errors
     /// It removed a committed or applied entry.
     pub fn on_truncated(&self, who: &str, from: Index) -> Verdict {
-        let floor = self.commit.max(self.applied);
+        Self::keeps(who, from, self.commit.max(self.applied))
+    }
+
+    /// Records a truncation of a corrupt log that is rewritten beyond the applied index.
+    pub(crate) fn on_rewritten(&self, who: &str, from: Index) -> Verdict {
+        Self::keeps(who, from, self.commit)
+    }
+
+    fn keeps(who: &str, from: Index, floor: Index) -> Verdict {
         if from <= floor {
             return Err(Violation::new(
                 PROPERTY,

@@ -314,16 +314,7 @@ impl World {
                 }
                 Ok(())
             }
-            Seen::Truncated { from, why, .. } => {
-                let kept = n.process().and_then(|process| {
-                    let term = process.replica.core().term_at(from.prev())?;
-                    Some(LogId { term, index: from.prev() })
-                });
-                if let (Cut::Replaced | Cut::Snapshot, Some(kept)) = (why, kept) {
-                    n.promises.on_replaced(*from, kept);
-                }
-                n.marks.on_truncated(&n.name, *from)
-            }
+            Seen::Truncated { from, why, .. } => self.on_truncated(node, *from, *why),
             Seen::Applied { through, digest, skipped } => {
                 let before = n.marks.applied();
                 n.marks.on_applied(&n.name, *through)?;
@@ -353,6 +344,25 @@ impl World {
                 Ok(())
             }
             _ => Ok(()),
+        }
+    }
+
+    fn on_truncated(&mut self, node: usize, from: Index, why: Cut) -> Verdict {
+        let n = &mut self.nodes[node];
+        let kept = n.process().and_then(|process| {
+            let term = process.replica.core().term_at(from.prev())?;
+            Some(LogId { term, index: from.prev() })
+        });
+        if let (Cut::Replaced | Cut::Snapshot, Some(kept)) = (why, kept) {
+            n.promises.on_replaced(from, kept);
+        }
+        // A corrupt entry of unknown identity is cut with a conflict after it, and is
+        // rewritten in the same batch. The store may have applied it before the corruption.
+        let last = n.process().map(|process| process.replica.core().last().index);
+        let is_rewritten = n.damaged && last > Some(n.marks.applied());
+        match is_rewritten {
+            true => n.marks.on_rewritten(&n.name, from),
+            false => n.marks.on_truncated(&n.name, from),
         }
     }
 }

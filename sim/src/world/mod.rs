@@ -198,6 +198,8 @@ pub struct World {
     budget: Budget,
     /// The node and process generation of each aimed disk error.
     disk_errors: Vec<(usize, u64)>,
+    /// The same for the nemesis, which fails syncs of the log.
+    sync_failures: Vec<(usize, u64)>,
     progress: Progress,
     phase: Phase,
     faults: Faults,
@@ -266,6 +268,7 @@ impl World {
             audits: std::iter::repeat_with(Default::default).take(setup.nodes).collect(),
             budget: Budget::default(),
             disk_errors: Vec::new(),
+            sync_failures: Vec::new(),
             progress: Progress::default(),
             phase: Phase::Active,
             faults: Faults::default(),

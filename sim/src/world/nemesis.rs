@@ -19,6 +19,9 @@ const PROCESS: Stream = Stream::Process;
 /// Length of a slot.
 const SLOT: Micros = 50_000;
 
+/// With the aimed disk errors, this stays below the ten failures at which a replica gives its log up.
+const SYNC_FAILURES_PER_PROCESS: usize = 6;
+
 impl World {
     /// True if a tape has something for a later slot.
     pub(super) fn foresees_faults(&self) -> bool {
@@ -115,6 +118,12 @@ impl World {
                 self.note(Some(node), || lasting("stall", "the disk is slow", until));
             }
             FaultKind::SyncFailure if running => {
+                let process = (node, self.nodes[node].life);
+                let earlier = self.sync_failures.iter().filter(|it| **it == process);
+                if earlier.count() >= SYNC_FAILURES_PER_PROCESS {
+                    return;
+                }
+                self.sync_failures.push(process);
                 self.faults.count(Fault::SyncFailed);
                 self.nodes[node].disk.fail_next(Op::Sync, "log/");
                 self.note(Some(node), || {
