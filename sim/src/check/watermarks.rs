@@ -77,7 +77,8 @@ impl Watermarks {
         Self::keeps(who, from, self.commit.max(self.applied))
     }
 
-    /// Records a truncation of a corrupt log that is rewritten beyond the applied index.
+    /// Records a truncation at a corrupt entry, after which the log is rewritten beyond the applied
+    /// index.
     pub(crate) fn on_rewritten(&self, who: &str, from: Index) -> Verdict {
         Self::keeps(who, from, self.commit)
     }

@@ -359,7 +359,7 @@ impl World {
         // A corrupt entry of unknown identity is cut with a conflict after it, and is
         // rewritten in the same batch. The store may have applied it before the corruption.
         let last = n.process().map(|process| process.replica.core().last().index);
-        let is_rewritten = n.damaged && last > Some(n.marks.applied());
+        let is_rewritten = n.ground.holes().contains(&from) && last > Some(n.marks.applied());
         match is_rewritten {
             true => n.marks.on_rewritten(&n.name, from),
             false => n.marks.on_truncated(&n.name, from),
