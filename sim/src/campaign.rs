@@ -7,17 +7,18 @@ use crate::choices::{Choices, Stream};
 use crate::faults::Faults;
 use crate::hash::TraceHash;
 use crate::marks;
+use crate::playground;
 use crate::profile::{Profile, Trigger};
+pub use crate::run::{Run, catch_panics};
+pub(crate) use crate::run::{discard, judge};
 use crate::scenario;
 use crate::tape::{Play, Tape};
 use crate::trace::{Recording, Trace};
 use crate::world::{Groups, Io, Summary, World};
 use holdfast_consensus::Micros;
 use holdfast_consensus::marks::MARKS;
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use steering::{GENERATION, Steering};
@@ -27,23 +28,6 @@ pub const DETERMINISM: &str = "determinism";
 
 /// The number of seeds that are handed to the threads together, unless the campaign is steered.
 const BATCH: u64 = 1 << 16;
-
-/// The result of one run.
-#[derive(Clone, Debug)]
-pub struct Run {
-    /// The seed, or zero if the run came from a tape.
-    pub seed: u64,
-    /// Statistics of the run.
-    pub summary: Summary,
-    /// The violated property, if any.
-    pub violation: Option<Violation>,
-    /// The trace. Empty unless it was requested.
-    pub trace: Recording,
-    /// The run's decisions, if they were requested.
-    pub tape: Tape,
-    /// A scenario's narration, line by line. Empty in a campaign.
-    pub story: Vec<String>,
-}
 
 /// The combined results of many runs.
 #[derive(Clone, Debug, Default)]
@@ -67,10 +51,6 @@ pub struct Totals {
     pub failed: Vec<(u64, Violation)>,
 }
 
-thread_local! {
-    static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
-}
-
 impl Totals {
     /// Returns the coverage points that no seed reached, except those on branches that should be
     /// impossible.
@@ -90,33 +70,6 @@ impl Totals {
         missed.retain(|mark| !marks::NOT_REQUIRED.contains(mark));
         missed.extend(aims.filter(|mark| !self.marks.contains_key(mark)));
         missed
-    }
-}
-
-/// Captures panic messages for the report instead of printing them. Call it once in each process
-/// that runs campaigns.
-pub fn catch_panics() {
-    panic::set_hook(Box::new(|info| {
-        PANIC.with(|slot| *slot.borrow_mut() = Some(info.to_string()));
-    }));
-}
-
-/// What a run violated. A panic is a violation of the property `panic`, with its text.
-pub(crate) fn judge(run: impl FnOnce() -> Verdict) -> Option<Violation> {
-    match panic::catch_unwind(AssertUnwindSafe(run)) {
-        Ok(verdict) => verdict.err(),
-        Err(_) => {
-            let text = PANIC.with(|slot| slot.borrow_mut().take());
-            let text = text.unwrap_or_else(|| "a panic without a message".to_owned());
-            Some(Violation::new("panic", text.replace('\n', " ")))
-        }
-    }
-}
-
-/// Drops a world. What a panic left half done is not worth dropping in order.
-pub(crate) fn discard<T>(world: T) {
-    if panic::catch_unwind(AssertUnwindSafe(|| drop(world))).is_err() {
-        PANIC.with(|slot| *slot.borrow_mut() = None);
     }
 }
 
@@ -178,6 +131,11 @@ pub fn run_seed(seed: u64, profile: Profile, traced: bool) -> Run {
 /// Runs a seed or a tape. A panic is a violation of the property `panic`.
 #[must_use]
 pub fn run_source(source: &Source, watch: Watch) -> Run {
+    if let Source::Tape(tape) = source
+        && playground::is_session(tape)
+    {
+        return playground::replay(tape, watch.trace);
+    }
     let trace = if watch.trace { Trace::on() } else { Trace::default() };
     let (mut choices, profile) = match source {
         Source::Seed(seed, profile) => (Choices::new(*seed), *profile),
@@ -193,15 +151,9 @@ pub fn run_source(source: &Source, watch: Watch) -> Run {
     if let Some(play) = source.play() {
         return run_play(play, source.seed(), choices, watch);
     }
-    let mut world = World::of(choices, profile, trace);
     let limit = watch.until.unwrap_or(Micros::MAX);
-    let violation = judge(|| world.run_within(limit, watch.check));
-    let mut trace = world.take_trace();
-    trace.conclude(violation.as_ref());
-    let summary = world.summary();
-    let tape = Tape { decisions: world.choices().take_tape(), ..Tape::calm(profile) };
-    discard(world);
-    Run { seed: source.seed(), summary, violation, trace, tape, story: Vec::new() }
+    let run = Run::of(World::of(choices, profile, trace), profile, limit, watch.check);
+    Run { seed: source.seed(), ..run }
 }
 
 /// A scenario as a run: what it loses is a violation as well.

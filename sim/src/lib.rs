@@ -35,10 +35,16 @@
 //! assert_eq!(scenario::run(sweep, Mode::On, seed, traced).verdict(), "KEPT");
 //! ```
 //!
+//! # Features
+//!
+//! `metastore` is on by default. It adds the metadata store with its campaigns and scenarios, and
+//! the `holdfast-sim` command. [`lab`] does not need it.
+//!
 //! # Modules
 //!
 //! | module | purpose |
 //! |---|---|
+//! | [`lab`] | runs your own state machine under every fault, inside a test |
 //! | [`campaign`] | runs one seed, or many on several threads |
 //! | [`scenario`], [`broker`] | named, scripted runs, and the small broker that they use |
 //! | [`world`] | nodes, network, clients and faults; [`world::script`] for your own scripts |
@@ -50,24 +56,39 @@
 //! | [`explore`] | exhaustive search of a small cluster, on the Raft core alone |
 //! | [`mutants`] | injected bugs that test the checkers |
 #![forbid(unsafe_code)]
+// Parts of the shared code serve only the metadata store, and only its worlds can be named.
+#![cfg_attr(not(feature = "metastore"), allow(dead_code, private_interfaces, unreachable_pub))]
 
+#[cfg(feature = "metastore")]
 pub mod broker;
+#[cfg(feature = "metastore")]
 pub mod campaign;
 pub mod check;
 pub mod choices;
+#[cfg(feature = "metastore")]
 pub mod damage;
+#[cfg(feature = "metastore")]
 pub mod explore;
 pub mod faults;
+#[cfg(feature = "metastore")]
 pub mod flips;
 pub mod hash;
 pub mod history;
+pub mod lab;
 pub mod marks;
+#[cfg(feature = "metastore")]
 #[doc(hidden)]
 pub mod model;
+#[cfg(feature = "metastore")]
 pub mod mutants;
 pub mod node;
+#[cfg(feature = "metastore")]
+#[doc(hidden)]
+pub mod playground;
 pub mod profile;
 pub mod queue;
+mod run;
+#[cfg(feature = "metastore")]
 pub mod scenario;
 pub mod shadow;
 pub mod shrink;

@@ -35,6 +35,8 @@ enum Verb {
     Replay(cli::replay::Replay),
     /// Reduce a failing seed or tape to a small tape that still fails.
     Shrink(cli::shrink::Shrink),
+    /// Serve a page on loopback in which you drive a simulated cluster, with guided tours.
+    Play(cli::play::Play),
     /// Explore every state of a small, bounded cluster; exit 1 if a property is violated.
     Explore(cli::explore::Explore),
     /// Test log recovery after a power failure at every point of short workloads; exit 1 if
@@ -54,6 +56,8 @@ enum Verb {
     /// Model-check the TLA+ specification and validate simulator traces against it; exit 1 if
     /// either fails.
     Tla(cli::tla::Tla),
+    /// Measure the results in the book's tables again, and update its pages.
+    Evidence(cli::evidence::Evidence),
 }
 
 fn main() -> ExitCode {
@@ -62,6 +66,7 @@ fn main() -> ExitCode {
         Verb::Run(command) => command.execute(),
         Verb::Replay(command) => command.execute(),
         Verb::Shrink(command) => command.execute(),
+        Verb::Play(command) => command.execute(),
         Verb::Explore(command) => command.execute(),
         Verb::CrashExplore(command) => command.execute(),
         Verb::Damage(command) => command.execute(),
@@ -70,5 +75,6 @@ fn main() -> ExitCode {
         Verb::Mutants(command) => command.execute(),
         Verb::CheckHistory(command) => command.execute(),
         Verb::Tla(command) => command.execute(),
+        Verb::Evidence(command) => command.execute(),
     }
 }

@@ -1,11 +1,17 @@
 //! A simulated machine: a disk, a clock, and possibly a process that runs a replica.
 
+pub(crate) mod directory;
+#[cfg(feature = "metastore")]
+mod metastore;
+
 use crate::check::ground::Ground;
 use crate::check::promises::Promises;
 use crate::check::read_your_writes::Answered;
 use crate::check::watermarks::Watermarks;
 use crate::profile::Setup;
 use crate::shadow::Shadow;
+use crate::world::{Standard, Subject};
+use directory::{DataDirectory, StartError, Started};
 use holdfast_consensus::bootstrap::Forming;
 use holdfast_consensus::handshake::{Hello, PROTOCOL_VERSION};
 use holdfast_consensus::io::CoreConfig;
@@ -13,18 +19,13 @@ use holdfast_consensus::job::{Job, Lane, ReplicaInput};
 use holdfast_consensus::replica::{Replica, ReplicaConfig};
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{ClusterId, Index, MemberId, Membership, Micros};
-use holdfast_fsm::startup::{Directory, Member, Partitions, Refusal};
-use holdfast_fsm::{Metastore, StoreOptions, View};
-use holdfast_log::{HomeOptions, Identity, Log, LogOptions, MemDisk, Scrub, promise};
+use holdfast_log::{HomeOptions, Log, LogOptions, MemDisk, Scrub, promise};
+#[cfg(feature = "metastore")]
+pub use metastore::{TheMachine, TheReplica, open, run};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The log under test.
 pub type TheLog = Log<MemDisk>;
-/// The state machine under test.
-pub type TheMachine = Metastore<MemDisk>;
-/// The replica under test.
-pub type TheReplica = Replica<TheLog, TheMachine>;
-
 /// A monotonic clock with an arbitrary offset and a small drift.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Clock {
@@ -90,21 +91,21 @@ impl Clock {
 }
 
 /// A process that runs a replica.
-pub struct Process {
+pub struct Process<S: Subject = Standard> {
     /// The replica.
-    pub replica: TheReplica,
+    pub replica: Replica<TheLog, S::Machine>,
     /// Jobs in flight.
-    pub lanes: BTreeMap<Lane, Job<TheLog, TheMachine>>,
+    pub lanes: BTreeMap<Lane, Job<TheLog, S::Machine>>,
     /// Inputs that arrived while the process was busy.
-    pub gathered: Vec<ReplicaInput<TheLog, TheMachine>>,
+    pub gathered: Vec<ReplicaInput<TheLog, S::Machine>>,
     /// Local reads.
-    pub view: View,
+    pub view: <S::Machine as StateMachine>::View,
     /// The log: owned by the log lane.
     pub log: TheLog,
     /// The scrubber, which verifies sealed segments again.
     pub scrub: Scrub<MemDisk>,
     /// The state machine: owned by the apply lane.
-    pub machine: TheMachine,
+    pub machine: S::Machine,
     /// Cluster and epoch.
     pub cluster: (ClusterId, u64),
     /// The member is fenced, so it neither votes nor acknowledges.
@@ -114,13 +115,13 @@ pub struct Process {
 }
 
 /// What runs on a machine.
-pub enum State {
+pub enum State<S: Subject = Standard> {
     /// Nothing.
     Down,
     /// A member that waits for a cluster.
-    Forming(Box<(Directory<MemDisk>, Forming)>),
+    Forming(Box<(S::Directory, Forming)>),
     /// A member of the cluster.
-    Up(Box<Process>),
+    Up(Box<Process<S>>),
 }
 
 /// A replica's configuration, as reported by its events.
@@ -151,7 +152,7 @@ impl Configured {
 }
 
 /// One machine.
-pub struct Node {
+pub struct Node<S: Subject = Standard> {
     /// Configured name.
     pub name: String,
     /// The disk, or this group's directory on it.
@@ -161,7 +162,7 @@ pub struct Node {
     /// Its clock.
     pub clock: Clock,
     /// What runs on it.
-    pub state: State,
+    pub state: State<S>,
     /// The process generation. Events for earlier generations are ignored.
     pub life: u64,
     /// The process is paused.
@@ -219,21 +220,28 @@ pub struct Node {
     /// The configuration that its replica uses for quorums.
     pub configured: Configured,
     /// Whether startup manages the partition directories. A simulated broker manages them itself.
-    pub partitions: Partitions,
+    #[cfg(feature = "metastore")]
+    pub partitions: holdfast_fsm::startup::Partitions,
 }
 
 /// The outcome of a startup.
-pub enum Boot {
+pub enum Boot<S: Subject = Standard> {
     /// The member waits for a cluster.
-    Forming(Box<(Directory<MemDisk>, Forming)>),
+    Forming(Box<(S::Directory, Forming)>),
     /// The member is running.
-    Up(Box<Process>),
+    Up(Box<Process<S>>),
 }
 
 impl Node {
     /// Creates a machine that has never been started.
     #[must_use]
     pub fn new(name: String, clock: Clock) -> Self {
+        Self::unstarted(name, clock)
+    }
+}
+
+impl<S: Subject> Node<S> {
+    pub(crate) fn unstarted(name: String, clock: Clock) -> Self {
         Self {
             name,
             disk: MemDisk::new(),
@@ -267,7 +275,8 @@ impl Node {
             member: MemberId::default(),
             founds: true,
             configured: Configured::default(),
-            partitions: Partitions::Here,
+            #[cfg(feature = "metastore")]
+            partitions: Default::default(),
         }
     }
 
@@ -290,7 +299,7 @@ impl Node {
 
     /// The process, if it runs a replica.
     #[must_use]
-    pub fn process(&self) -> Option<&Process> {
+    pub fn process(&self) -> Option<&Process<S>> {
         match &self.state {
             State::Up(process) => Some(process),
             State::Down | State::Forming(_) => None,
@@ -298,7 +307,7 @@ impl Node {
     }
 
     /// Same as [`Node::process`].
-    pub fn process_mut(&mut self) -> Option<&mut Process> {
+    pub fn process_mut(&mut self) -> Option<&mut Process<S>> {
         match &mut self.state {
             State::Up(process) => Some(process),
             State::Down | State::Forming(_) => None,
@@ -343,56 +352,40 @@ impl Node {
     }
 }
 
-/// Opens a machine's data directory with the same code and checks as a real node.
-///
-/// # Errors
-/// The reason why the member cannot start.
-pub fn open(
-    node: &Node,
+/// The options with which a machine opens its data directory.
+pub(crate) fn home_options(name: &str, setup: &Setup, fresh_member: MemberId) -> HomeOptions {
+    let log = LogOptions { segment_bytes: setup.segment_bytes };
+    HomeOptions { name: name.to_owned(), fresh_member, log }
+}
+
+/// Starts the replica in an open directory, or waits for a cluster if the member has none.
+pub(crate) fn boot<S: Subject>(
+    node: &Node<S>,
+    directory: S::Directory,
     setup: &Setup,
     initial: &[String],
-    fresh: MemberId,
     seed: u64,
     now: Micros,
-) -> Result<(MemberId, Boot), Refusal> {
-    let directory = directory(node, &node.disk, setup, fresh)?;
+) -> Result<(MemberId, Boot<S>), StartError<S>> {
     let member = directory.identity().member;
     if directory.is_formed() {
-        return Ok((member, Boot::Up(Box::new(run(node, directory, setup, seed, now)?))));
+        return Ok((member, Boot::Up(Box::new(start(node, directory, setup, seed, now)?))));
     }
     let forming = Forming::new(&node.name, member, initial);
     Ok((member, Boot::Forming(Box::new((directory, forming)))))
 }
 
-/// The data directory of a machine on this disk, looked at and locked.
-pub(crate) fn directory(
-    node: &Node,
-    disk: &MemDisk,
-    setup: &Setup,
-    fresh: MemberId,
-) -> Result<Directory<MemDisk>, Refusal> {
-    let options = HomeOptions {
-        name: node.name.clone(),
-        fresh_member: fresh,
-        log: LogOptions { segment_bytes: setup.segment_bytes },
-    };
-    Directory::open_group(disk.clone(), node.group, &options, StoreOptions::small, node.partitions)
-}
-
 /// Starts the replica of a member that belongs to a cluster.
-///
-/// # Errors
-/// Why the member does not start.
-pub fn run(
-    node: &Node,
-    directory: Directory<MemDisk>,
+pub(crate) fn start<S: Subject>(
+    node: &Node<S>,
+    directory: S::Directory,
     setup: &Setup,
     seed: u64,
     now: Micros,
-) -> Result<Process, Refusal> {
-    let config = |identity: &Identity| replica_config(setup, identity.member);
-    let member = directory.start(config, seed, node.clock.show(now))?;
-    let Member { lock, identity, log, store: machine, mut replica, .. } = member;
+) -> Result<Process<S>, StartError<S>> {
+    let config = replica_config(setup, directory.identity().member);
+    let started = directory.start(config, seed, node.clock.show(now))?;
+    let Started { lock, identity, log, machine, mut replica } = started;
     let recovered = log.recovered();
     if setup.lease > 0 && recovered.held.is_none() {
         let written = promise::longest(&node.disk) >= setup.lease

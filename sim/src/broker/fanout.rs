@@ -42,6 +42,17 @@ impl Seen {
 }
 
 impl Broker {
+    /// Describes each running cursor.
+    pub(crate) fn describe_cursors(&self) -> Vec<String> {
+        let describe = |Cursor { link, next, .. }: &Cursor| {
+            format!(
+                "cursor of {} at offset {next} (attachment {})",
+                link.child.name, link.stamp.incarnation
+            )
+        };
+        self.cursors.values().map(describe).collect()
+    }
+
     /// Makes what the node owns, starts the cursors of links that it sees and stops the others.
     pub(super) fn reconcile(&mut self, local: &BrokerView<'_>) -> io::Result<()> {
         if self.waits_to_catch_up(local) {

@@ -8,6 +8,7 @@ use super::{Verdict, commit_rule};
 use holdfast_consensus::Micros;
 use holdfast_consensus::job::{Done, Job, LogJob};
 use holdfast_consensus::message::Message;
+use holdfast_consensus::traits::StateMachine;
 
 const PROPERTY: &str = "leadership";
 
@@ -20,7 +21,7 @@ pub(super) struct Leadership {
 }
 
 impl Leadership {
-    pub(super) const fn on_input(&mut self, input: &Input) {
+    pub(super) const fn on_input(&mut self, input: &Input<impl StateMachine>) {
         match input {
             Input::Wake => self.woken = true,
             Input::Done(Done::Log(_)) => self.writing_since = None,
@@ -28,8 +29,13 @@ impl Leadership {
         }
     }
 
-    pub(super) fn check(&mut self, step: &Step<'_>, responses: &Responses) -> Verdict {
-        let writes = |effect: &Effect| matches!(effect, Effect::Run(Job::Log(LogJob::Persist(_))));
+    pub(super) fn check(
+        &mut self,
+        step: &Step<'_, impl StateMachine>,
+        responses: &Responses,
+    ) -> Verdict {
+        let writes =
+            |effect: &Effect<_>| matches!(effect, Effect::Run(Job::Log(LogJob::Persist(_))));
         if step.effects.iter().any(writes) {
             self.writing_since = Some(step.now);
         }
@@ -48,7 +54,11 @@ impl Leadership {
         if woken { self.check_deadlines(step, responses) } else { Ok(()) }
     }
 
-    fn check_deadlines(&self, step: &Step<'_>, responses: &Responses) -> Verdict {
+    fn check_deadlines(
+        &self,
+        step: &Step<'_, impl StateMachine>,
+        responses: &Responses,
+    ) -> Verdict {
         let timeout = step.config.election_max;
         if !step.has_quorum(|peer| responses.peer(peer).heard + timeout >= step.now) {
             let what = "still leads, but no quorum of voters responded within an election timeout";
@@ -64,7 +74,7 @@ impl Leadership {
     }
 }
 
-fn check_transfers(step: &Step<'_>, responses: &Responses) -> Verdict {
+fn check_transfers(step: &Step<'_, impl StateMachine>, responses: &Responses) -> Verdict {
     for (to, message) in step.sent() {
         let Message::TimeoutNow { last, .. } = message else { continue };
         if !step.memberships.iter().any(|membership| membership.voters.contains(&to)) {

@@ -6,6 +6,7 @@ use super::Verdict;
 use super::responses::Responses;
 use super::step::Step;
 use holdfast_consensus::message::Message;
+use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{Micros, Term};
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ pub(crate) const PROPERTY: &str = "leases";
 
 /// Checks that the replica would serve no lease read after its grants expire.
 pub(super) fn check_holder(
-    step: &Step<'_>,
+    step: &Step<'_, impl StateMachine>,
     responses: &Responses,
     leased: impl Fn(Micros) -> bool,
 ) -> Verdict {
@@ -56,7 +57,7 @@ impl Grants {
     }
 
     /// Checks the acknowledgements of a step. A commit in a term ends the leases of earlier terms.
-    pub(super) fn check(&mut self, step: &Step<'_>, committed: Term) -> Verdict {
+    pub(super) fn check(&mut self, step: &Step<'_, impl StateMachine>, committed: Term) -> Verdict {
         let released = std::mem::take(&mut self.released);
         self.ends
             .retain(|term, end| *term >= committed && *end > step.now && !released.contains(term));

@@ -4,12 +4,15 @@
 //! maintains its own model of the expected behaviour.
 
 pub(crate) mod budget;
+#[cfg(feature = "metastore")]
 pub mod calls;
 pub mod commit_rule;
 pub mod commit_safety;
 pub mod configurations;
+#[cfg(feature = "metastore")]
 pub mod conformance;
 pub mod disk_images;
+#[cfg(feature = "metastore")]
 pub mod durability;
 pub mod durable_promises;
 pub mod election_safety;
@@ -20,15 +23,20 @@ pub(crate) mod leases;
 pub mod linearizable;
 pub mod log_matching;
 pub mod memory;
+#[cfg(feature = "metastore")]
 pub mod model;
+#[cfg(feature = "metastore")]
 pub mod placement;
 pub mod progress;
 pub mod promises;
 mod read_quorum;
 pub mod read_your_writes;
+#[cfg(feature = "metastore")]
 pub mod reads;
+#[cfg(feature = "metastore")]
 pub mod reference;
 mod responses;
+#[cfg(feature = "metastore")]
 pub mod results;
 pub mod state_machine;
 pub(crate) mod step;
@@ -38,6 +46,11 @@ mod voting;
 pub mod watermarks;
 
 use std::fmt;
+
+/// The property that a response agrees with the committed log.
+pub(crate) const RESULTS: &str = "honest-results";
+/// The property that a read returns a state that is recent enough.
+pub(crate) const READS: &str = "reads";
 
 /// A property violation.
 #[derive(Clone, Debug, PartialEq, Eq)]

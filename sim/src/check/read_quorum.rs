@@ -10,6 +10,7 @@ use super::responses::Responses;
 use super::step::{Effect, Input, Step};
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::{Message, Outcome};
+use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{Index, MemberId, Term, Ticket};
 use std::collections::BTreeMap;
 
@@ -39,7 +40,12 @@ pub(super) struct Reads {
 }
 
 impl Reads {
-    pub(super) fn on_input(&mut self, input: &Input, responses: &Responses, floor: Index) {
+    pub(super) fn on_input(
+        &mut self,
+        input: &Input<impl StateMachine>,
+        responses: &Responses,
+        floor: Index,
+    ) {
         let (request, may_use_lease) = match input {
             Input::Call { ticket, call: Call::Barrier, .. } => ((None, *ticket), true),
             Input::Call { ticket, call: Call::Confirm { .. }, .. } => ((None, *ticket), false),
@@ -61,7 +67,11 @@ impl Reads {
         self.pending.values_mut().for_each(|read| read.confirmed |= ticket > read.forwarded);
     }
 
-    pub(super) fn check(&mut self, step: &Step<'_>, responses: &Responses) -> Verdict {
+    pub(super) fn check(
+        &mut self,
+        step: &Step<'_, impl StateMachine>,
+        responses: &Responses,
+    ) -> Verdict {
         if step.before.leads() || step.after.leads() {
             for read in self.pending.values_mut().filter(|read| !read.confirmed) {
                 read.confirmed = step.has_quorum(|peer| responses.answered_after(peer, read.round))
@@ -92,7 +102,12 @@ impl Reads {
     }
 
     /// A request gets its response: an index, or `None` for a rejection.
-    fn complete(&mut self, step: &Step<'_>, request: Request, index: Option<Index>) -> Verdict {
+    fn complete(
+        &mut self,
+        step: &Step<'_, impl StateMachine>,
+        request: Request,
+        index: Option<Index>,
+    ) -> Verdict {
         let Some(read) = self.pending.get_mut(&request) else { return Ok(()) };
         read.copies -= 1;
         let Pending { confirmed, floor, copies, .. } = *read;

@@ -11,7 +11,7 @@ use holdfast_consensus::Index;
 use holdfast_fsm::View;
 
 /// The name of this property.
-pub const PROPERTY: &str = "reads";
+pub const PROPERTY: &str = super::READS;
 
 /// A value was read on a node whose state was at `applied`; the reader may rely on everything up
 /// to `floor`.

@@ -3,6 +3,7 @@
 
 use super::step::Step;
 use holdfast_consensus::message::Message;
+use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{Index, MemberId, Micros, Term};
 use std::collections::BTreeMap;
 
@@ -48,7 +49,7 @@ impl Responses {
 
     /// Until when the grants of a quorum last. A transfer of leadership ends the lease after the
     /// step that requests it, which may have served a read first.
-    pub(super) fn lease(&self, step: &Step<'_>) -> Micros {
+    pub(super) fn lease(&self, step: &Step<'_, impl StateMachine>) -> Micros {
         let ends = self.peers.values().map(|peer| peer.lease).chain([Micros::MAX]);
         let granted = |end: &Micros| step.has_quorum(|member| self.peer(member).lease >= *end);
         let end = ends.filter(granted).max().unwrap_or(0);
@@ -70,7 +71,7 @@ impl Responses {
         }
     }
 
-    pub(super) fn on_step(&mut self, step: &Step<'_>) {
+    pub(super) fn on_step(&mut self, step: &Step<'_, impl StateMachine>) {
         if !step.after.leads() {
             return;
         }

@@ -10,7 +10,7 @@ use holdfast_consensus::LogId;
 use holdfast_fsm::{Answer, SessionRef};
 
 /// The name of this property.
-pub const PROPERTY: &str = "honest-results";
+pub const PROPERTY: &str = super::RESULTS;
 
 /// An acknowledged call.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,16 +11,17 @@ use super::responses::Responses;
 use super::storage::Storage;
 use super::voting::Voting;
 use super::{Verdict, Violation};
-use crate::node::{TheLog, TheMachine};
+use crate::node::TheLog;
 use holdfast_consensus::core::Core;
 use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::io::CoreConfig;
 use holdfast_consensus::job::{ReplicaEffect, ReplicaInput};
 use holdfast_consensus::message::Message;
+use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{Index, LogId, MemberId, Membership, Micros, Term};
 
-pub(crate) type Input = ReplicaInput<TheLog, TheMachine>;
-pub(crate) type Effect = ReplicaEffect<TheLog, TheMachine>;
+pub(crate) type Input<M> = ReplicaInput<TheLog, M>;
+pub(crate) type Effect<M> = ReplicaEffect<TheLog, M>;
 
 /// The Raft state of a replica between two steps.
 #[derive(Copy, Clone, Debug)]
@@ -54,7 +55,7 @@ impl RaftState {
 }
 
 /// A finished step.
-pub(crate) struct Step<'a> {
+pub(crate) struct Step<'a, M: StateMachine> {
     pub(crate) who: &'a str,
     pub(crate) config: &'a CoreConfig,
     /// The time on the replica's clock.
@@ -63,10 +64,10 @@ pub(crate) struct Step<'a> {
     pub(crate) after: RaftState,
     /// The configurations before and after the step. Either may justify a decision.
     pub(crate) memberships: [&'a Membership; 2],
-    pub(crate) effects: &'a [Effect],
+    pub(crate) effects: &'a [Effect<M>],
 }
 
-impl Step<'_> {
+impl<M: StateMachine> Step<'_, M> {
     /// True if the replica and the peers that satisfy the predicate are a quorum of voters.
     pub(crate) fn has_quorum(&self, peer: impl Fn(MemberId) -> bool) -> bool {
         let counts = |member| member == self.config.member || peer(member);
@@ -100,7 +101,7 @@ pub(crate) struct StepCheckers {
 
 impl StepCheckers {
     /// Records an input of the next step. A read that arrives now must cover `floor`.
-    pub(crate) fn on_input(&mut self, input: &Input, now: Micros, floor: Index) {
+    pub(crate) fn on_input(&mut self, input: &Input<impl StateMachine>, now: Micros, floor: Index) {
         self.reads.on_input(input, &self.responses, floor);
         self.voting.on_input(input, now);
         self.leadership.on_input(input);
@@ -114,7 +115,7 @@ impl StepCheckers {
     /// and `committed` is the last entry that any member has committed.
     pub(crate) fn check(
         &mut self,
-        step: &Step<'_>,
+        step: &Step<'_, impl StateMachine>,
         leased: impl Fn(Micros) -> bool,
         committed: LogId,
     ) -> Verdict {

@@ -6,9 +6,10 @@
 
 use super::step::{Effect, Step};
 use super::{Verdict, Violation};
-use crate::node::{TheLog, TheMachine};
+use crate::node::TheLog;
 use holdfast_consensus::Index;
 use holdfast_consensus::job::{Done, Job, LogDone, LogJob, LogResult, SideDone};
+use holdfast_consensus::traits::StateMachine;
 
 const COMPACTION: &str = "compaction";
 const WRITE_ERRORS: &str = "write-errors";
@@ -30,7 +31,7 @@ impl Storage {
     pub(crate) fn on_done(
         &mut self,
         who: &str,
-        done: &Done<TheLog, TheMachine>,
+        done: &Done<TheLog, impl StateMachine>,
         failed: bool,
     ) -> Verdict {
         match done {
@@ -49,7 +50,7 @@ impl Storage {
         Ok(())
     }
 
-    pub(super) fn check(&self, step: &Step<'_>) -> Verdict {
+    pub(super) fn check(&self, step: &Step<'_, impl StateMachine>) -> Verdict {
         let Self { snapshot, checkpoint } = *self;
         for effect in step.effects {
             let (through, limit) = match effect {

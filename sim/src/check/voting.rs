@@ -10,6 +10,7 @@ use super::Verdict;
 use super::step::{Effect, Input, Step};
 use holdfast_consensus::event::{Event, RoleKind};
 use holdfast_consensus::message::Message;
+use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{LogId, MemberId, Micros, Term};
 use std::collections::BTreeSet;
 
@@ -45,7 +46,7 @@ pub(super) struct Voting {
 }
 
 impl Voting {
-    pub(super) fn on_input(&mut self, input: &Input, now: Micros) {
+    pub(super) fn on_input(&mut self, input: &Input<impl StateMachine>, now: Micros) {
         self.inputs.count += 1;
         if let Input::PeerReset(_) = input {
             self.heard = None;
@@ -70,7 +71,7 @@ impl Voting {
         }
     }
 
-    pub(super) fn check(&mut self, step: &Step<'_>) -> Verdict {
+    pub(super) fn check(&mut self, step: &Step<'_, impl StateMachine>) -> Verdict {
         let inputs = std::mem::take(&mut self.inputs);
         if step.after.term < inputs.term && !step.effects.iter().any(is_out_of_service) {
             let what = format!("stays in {} after a message of {}", step.after.term, inputs.term);
@@ -89,7 +90,7 @@ impl Voting {
         Ok(())
     }
 
-    fn check_request(&self, step: &Step<'_>, request: Request) -> Verdict {
+    fn check_request(&self, step: &Step<'_, impl StateMachine>, request: Request) -> Verdict {
         let Request { from, term, pre, last, transfer } = request;
         let before = step.before;
         let pre_vote = step.sent().find_map(|(to, message)| match *message {
@@ -118,7 +119,12 @@ impl Voting {
         step.violates(PROPERTY, format!("{what}: {from} has {last}, and it has {}", before.last))
     }
 
-    fn check_role(&self, step: &Step<'_>, role: RoleKind, term: Term) -> Verdict {
+    fn check_role(
+        &self,
+        step: &Step<'_, impl StateMachine>,
+        role: RoleKind,
+        term: Term,
+    ) -> Verdict {
         let won = |pre| step.has_quorum(|voter| self.grants.contains(&(term, pre, voter)));
         // A member may campaign while the configuration that removes it is uncommitted.
         let may_vote = step.before.configured > step.before.commit
@@ -136,7 +142,7 @@ impl Voting {
 }
 
 /// True if the effect shows that the replica is fenced or stops, and so ignores messages.
-fn is_out_of_service(effect: &Effect) -> bool {
+fn is_out_of_service(effect: &Effect<impl StateMachine>) -> bool {
     matches!(
         effect,
         Effect::Stop(_) | Effect::Observe(Event::Dropped { reason: "message-while-held" })

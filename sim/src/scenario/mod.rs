@@ -32,7 +32,7 @@ use crate::check::{Verdict, Violation};
 use crate::choices::Choices;
 use crate::tape::Decision;
 use crate::trace::Recording;
-use crate::world::Summary;
+use crate::world::{Frame, Summary};
 use driver::ScenarioDriver;
 
 /// The former name of [`driver`].
@@ -531,6 +531,14 @@ pub const ALL: &[Scenario] = &[
     },
 ];
 
+/// Stands for a session of the playground on its tape. The moves are on the tape, not in a program.
+pub(crate) const PLAYGROUND: &Scenario = &Scenario {
+    name: "playground",
+    summary: "the moves that somebody made in `holdfast-sim play`",
+    loss: false,
+    program: |_| Err(driver::off_plot("a session of the playground runs only from its tape")),
+};
+
 /// Looks up a scenario by name.
 #[must_use]
 pub fn named(name: &str) -> Option<&'static Scenario> {
@@ -571,17 +579,7 @@ impl Report {
     /// Returns the violation to show in the trace. A data loss counts as one.
     #[must_use]
     pub fn broken(&self) -> Option<Violation> {
-        let first = self.lost.first().map(|lost| {
-            let (id, topic, how) = (lost.id, &lost.place.topic, &lost.how);
-            let evidence = format!(
-                "{} of {} expected records are missing; the first is record {id} of \
-                 {topic}, {how}",
-                self.lost.len(),
-                self.due
-            );
-            Violation::new("no-live-data-destroyed", evidence)
-        });
-        self.violation.clone().or(first)
+        self.violation.clone().or_else(|| data_loss(&self.lost, self.due))
     }
 
     /// Returns the verdict line, such as `KEPT` or `LOST 20`.
@@ -598,10 +596,30 @@ impl Report {
     }
 }
 
+/// Returns the violation for these lost records, out of `due` expected ones.
+pub(crate) fn data_loss(lost: &[Lost], due: usize) -> Option<Violation> {
+    let Lost { id, place, how, .. } = lost.first()?;
+    let evidence = format!(
+        "{} of {due} expected records are missing; the first is record {id} of {}, {how}",
+        lost.len(),
+        place.topic
+    );
+    Some(Violation::new(crate::trace::cause::DATA_LOSS, evidence))
+}
+
 /// Runs a scenario. A panic is a violation of the property `panic`.
 #[must_use]
 pub fn run(scenario: &Scenario, mode: Mode, seed: u64, traced: bool) -> Report {
     Report { seed, ..run_by(scenario, mode, Choices::new(seed), traced) }
+}
+
+/// Runs seed 0 of a scenario, and records its frames.
+pub(crate) fn run_with_frames(scenario: &Scenario, mode: Mode) -> (Report, Vec<Frame>) {
+    let mut driver = ScenarioDriver::new(mode, Choices::new(0), true);
+    driver.world.record_frames();
+    let violation = campaign::judge(|| (scenario.program)(&mut driver));
+    let frames = driver.world.frames().0.to_vec();
+    (driver.end(violation), frames)
 }
 
 /// Runs a scenario with these choices, as [`run`] does.

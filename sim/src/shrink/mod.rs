@@ -10,14 +10,16 @@
 //! best result so far.
 
 mod passes;
+#[cfg(feature = "metastore")]
+mod task;
 
-use crate::broker::Mode;
-use crate::broker::ledger::PROPERTY;
-use crate::campaign::{Check, Run, Source, Watch, run_source};
 use crate::check::Violation;
 use crate::choices::Stream;
+use crate::run::Run;
 use crate::tape::{Decision, Tape, Value};
 use holdfast_consensus::Micros;
+#[cfg(feature = "metastore")]
+pub use task::{NotFailing, Task, shrink};
 
 /// The size of a failing run. Fields are compared in order.
 ///
@@ -66,20 +68,6 @@ fn weight(decision: &Decision) -> u64 {
     }
 }
 
-/// What to shrink, and how far.
-pub struct Task<'a> {
-    /// Where the failure comes from.
-    pub source: Source,
-    /// The property that must fail; `None` for whichever fails first.
-    pub property: Option<String>,
-    /// An additional property, checked after every event.
-    pub check: Option<Check>,
-    /// Maximum number of runs.
-    pub runs: u64,
-    /// Called after every run with the run count and the best size. Return `false` to stop.
-    pub go_on: &'a mut dyn FnMut(u64, Size) -> bool,
-}
-
 /// The result of shrinking.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
@@ -95,43 +83,24 @@ pub struct Shrunk {
     pub runs: u64,
 }
 
-/// Why nothing was shrunk.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotFailing {
-    /// Every property held.
-    #[error("no property is violated, so there is nothing to shrink")]
-    Held,
-    /// Another property failed.
-    #[error("the run violates {0}, not the requested property")]
-    Other(String),
+/// How the shrinker runs and judges candidates.
+pub(crate) struct Trial<'a> {
+    /// Runs a tape until a virtual time at most, and records its tape again.
+    pub(crate) run: &'a dyn Fn(Tape, Micros) -> Run,
+    /// A further condition on a smaller tape that violates the same property.
+    pub(crate) accepts: &'a dyn Fn(&Tape, &Violation) -> bool,
+    /// Called after every run with the run count and the best size. Returns `false` to stop.
+    pub(crate) go_on: &'a mut dyn FnMut(u64, Size) -> bool,
 }
 
-/// Shrinks a failing run.
-///
-/// # Errors
-/// [`NotFailing`] if the input does not violate the property.
-pub fn shrink(task: Task<'_>) -> Result<Shrunk, NotFailing> {
-    let watch = Watch { tape: true, check: task.check, ..Watch::default() };
-    let run = run_source(&task.source, watch);
-    let Some(violation) = run.violation.clone() else { return Err(NotFailing::Held) };
-    if task.property.as_ref().is_some_and(|wanted| *wanted != violation.property) {
-        return Err(NotFailing::Other(violation.property.to_owned()));
-    }
+/// Shrinks a run that has recorded its tape and ended with this violation.
+pub(crate) fn reduce(run: Run, violation: Violation, trial: Trial<'_>) -> Shrunk {
     let size = Size::of(&run);
-    let guarded = is_kept(&run.tape);
     let best = Best { tape: run.tape, violation, size, end: run.summary.virtual_micros };
-    let mut shrinker = Shrinker {
-        best,
-        check: task.check,
-        guarded,
-        runs: 1,
-        most: task.runs,
-        go_on: task.go_on,
-        ended: false,
-    };
+    let mut shrinker = Shrinker { best, trial, runs: 1, ended: false };
     shrinker.exhaust();
     let Best { tape, violation, size: least, .. } = shrinker.best;
-    Ok(Shrunk { tape, violation, size: least, from: size, runs: shrinker.runs })
+    Shrunk { tape, violation, size: least, from: size, runs: shrinker.runs }
 }
 
 /// The smallest failing run so far.
@@ -144,12 +113,8 @@ struct Best {
 
 struct Shrinker<'a> {
     best: Best,
-    check: Option<Check>,
-    /// What the guard prevents is shrunk to something that it prevents.
-    guarded: bool,
+    trial: Trial<'a>,
     runs: u64,
-    most: u64,
-    go_on: &'a mut dyn FnMut(u64, Size) -> bool,
     ended: bool,
 }
 
@@ -176,18 +141,16 @@ impl Shrinker<'_> {
             return false;
         }
         let (profile, play) = (self.best.tape.profile, self.best.tape.play);
-        let source = Source::Tape(Tape { decisions, play, ..Tape::calm(profile) });
-        // Who does not fail within a fair time after the best of them is not worth waiting for.
-        let until = Some(self.best.end + self.best.end / 2 + 5_000_000);
-        let watch = Watch { tape: true, check: self.check, until, ..Watch::default() };
-        let run = run_source(&source, watch);
+        // A candidate that has not failed soon after the best one is not worth waiting for.
+        let until = self.best.end + self.best.end / 2 + 5_000_000;
+        let run = (self.trial.run)(Tape { decisions, play, ..Tape::calm(profile) }, until);
         self.runs += 1;
         let size = Size::of(&run);
         let kept = match run.violation {
             Some(violation)
-                if same(&violation, &self.best.violation)
+                if violation.property == self.best.violation.property
                     && size < self.best.size
-                    && (!self.guarded || is_kept(&run.tape)) =>
+                    && (self.trial.accepts)(&run.tape, &violation) =>
             {
                 let end = run.summary.virtual_micros;
                 self.best = Best { tape: run.tape, violation, size, end };
@@ -195,30 +158,7 @@ impl Shrinker<'_> {
             }
             _ => false,
         };
-        self.ended = self.runs >= self.most || !(self.go_on)(self.runs, self.best.size);
+        self.ended = !(self.trial.go_on)(self.runs, self.best.size);
         kept
     }
-}
-
-/// True if a scenario without the guard keeps everything with it, by the same moves.
-fn is_kept(tape: &Tape) -> bool {
-    let unguarded = tape.play.filter(|play| play.guard != Mode::On);
-    unguarded.is_some_and(|play| {
-        let play = Some(play.guarded(Mode::On));
-        let source = Source::Tape(Tape { play, ..tape.clone() });
-        run_source(&source, Watch::default()).violation.is_none()
-    })
-}
-
-/// The same property; panics only if they come from the same line of code, losses only if what is
-/// lost was due for the same reason: a record that its owner holds and one that a child is owed are
-/// lost by different acts.
-fn same(a: &Violation, b: &Violation) -> bool {
-    let place = |v: &Violation| {
-        v.evidence.split_whitespace().find(|word| word.contains(".rs:")).map(str::to_owned)
-    };
-    let reason = |v: &Violation| v.evidence.replace(|c: char| c.is_ascii_digit(), "");
-    a.property == b.property
-        && (a.property != "panic" || place(a) == place(b))
-        && (a.property != PROPERTY || reason(a) == reason(b))
 }

@@ -5,12 +5,13 @@
 //! and unused ones are ignored, so a tape survives unrelated code changes. With the same code, a
 //! recorded tape replays its run exactly.
 
+#[cfg_attr(not(feature = "metastore"), path = "no_play.rs")]
+mod play;
 pub mod text;
 
-use crate::broker::Mode;
 use crate::choices::{Actor, Stream, decision_key, mix, place_key};
 use crate::profile::Profile;
-use crate::scenario::{self, Scenario};
+pub use play::Play;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,37 +71,6 @@ pub struct Decision {
 impl Decision {
     fn key(&self) -> u64 {
         decision_key(self.place.key(), &self.name, self.repeat)
-    }
-}
-
-/// A scenario with a guard mode. A scenario's tape has this instead of a profile.
-#[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub struct Play {
-    scenario: &'static str,
-    /// What the brokers check before they destroy data.
-    pub guard: Mode,
-}
-
-impl Play {
-    /// The scenario of this name; `None` if there is none.
-    #[must_use]
-    pub fn of(scenario: &str, guard: Mode) -> Option<Self> {
-        scenario::named(scenario).map(|found| Self { scenario: found.name, guard })
-    }
-
-    /// Returns the same scenario with another guard mode.
-    #[must_use]
-    pub const fn guarded(self, guard: Mode) -> Self {
-        Self { guard, ..self }
-    }
-
-    /// Returns the scenario.
-    ///
-    /// # Panics
-    /// Never, because a `Play` can only name an existing scenario.
-    #[must_use]
-    pub fn scenario(self) -> &'static Scenario {
-        scenario::named(self.scenario).expect("a play is made of a scenario that exists")
     }
 }
 

@@ -22,7 +22,6 @@
 //! line that begins with a blank continues the one before. Times are microseconds.
 
 use super::{Decision, Place, Play, Tape, Value};
-use crate::broker::Mode;
 use crate::choices::{Actor, Stream};
 use crate::profile::{PROFILES, Profile};
 use std::borrow::Cow;
@@ -102,10 +101,7 @@ impl Tape {
         }
         match self.play {
             None => text.push_str(&format!("profile {}\n", self.profile.name())),
-            Some(play) => {
-                let (name, guard) = (play.scenario().name, play.guard.name());
-                text.push_str(&format!("scenario {name} {guard}\n"));
-            }
+            Some(play) => text.push_str(&format!("scenario {}\n", play.render())),
         }
         let mut at: BTreeMap<&Place, Vec<&Decision>> = BTreeMap::new();
         for decision in &self.decisions {
@@ -169,7 +165,7 @@ fn parse_line(line: &str, tape: &mut Tape, place: &mut Option<Place>) -> Result<
         return Ok(());
     }
     if let Some(words) = line.strip_prefix("scenario ") {
-        tape.play = Some(parse_play(words)?);
+        tape.play = Some(Play::parse(words)?);
         return Ok(());
     }
     let words = match line.strip_prefix(' ') {
@@ -187,18 +183,6 @@ fn parse_line(line: &str, tape: &mut Tape, place: &mut Option<Place>) -> Result<
         tape.decisions.push(parse_decision(place, word)?);
     }
     Ok(())
-}
-
-fn parse_play(words: &str) -> Result<Play, String> {
-    let (name, guard) = words
-        .split_once(' ')
-        .ok_or_else(|| format!("expected a scenario and a guard mode, found {words:?}"))?;
-    let guard = Mode::named(guard).ok_or_else(|| {
-        format!("unknown guard mode {guard:?}; expected one of {}", Mode::NAMES.join(", "))
-    })?;
-    Play::of(name, guard).ok_or_else(|| {
-        format!("unknown scenario {name:?}; run `holdfast-sim scenario list` to see the names")
-    })
 }
 
 fn parse_place(head: &str) -> Result<Place, String> {

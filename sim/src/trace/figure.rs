@@ -58,7 +58,7 @@ pub(super) fn applies_to(recording: &Recording) -> bool {
     recording.items.iter().any(|item| matches!(item.what, What::Guard(..)))
 }
 
-fn is_marker(item: &Item, marker: &str) -> bool {
+pub(crate) fn is_marker(item: &Item, marker: &str) -> bool {
     matches!(item.what, What::Life { kind, .. } if kind == marker)
 }
 

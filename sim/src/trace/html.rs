@@ -88,6 +88,7 @@ fn data(recording: &Recording) -> Value {
         "facts": recording.facts,
         "nodes": recording.nodes,
         "violation": violation,
+    "cause": super::cause::of_data_loss(recording),
         "words": in_order(tables.words),
         "states": in_order(tables.states),
         "items": items,

@@ -5,8 +5,11 @@
 //! renders a recording as aligned lines, [`html`] as an interactive page, [`svg`] as a static
 //! figure, and [`tla`] as a module that TLC validates against the specification.
 
+pub(crate) mod cause;
 pub(crate) mod figure;
 pub mod html;
+#[cfg(feature = "metastore")]
+mod metastore;
 pub mod steps;
 pub mod svg;
 pub mod text;
@@ -15,11 +18,13 @@ mod words;
 
 use crate::check::Violation;
 use crate::node::{Node, State};
+use crate::world::Subject;
 use holdfast_consensus::event::{Event, RoleKind};
 use holdfast_consensus::job::Lane;
 use holdfast_consensus::message::Message;
 use holdfast_consensus::{Index, LogId, MemberId, Micros, Term};
 
+pub(crate) use words::Labels;
 pub use words::{call, outcome, read};
 
 /// The id of one copy of a message, which links its sending to its arrival. It is unique within a
@@ -300,7 +305,7 @@ pub enum Standing {
 }
 
 impl Standing {
-    fn of(node: &Node) -> Self {
+    fn of(node: &Node<impl Subject>) -> Self {
         match &node.state {
             State::Down => Self::Down,
             State::Forming(_) => Self::Forming,
@@ -348,6 +353,7 @@ pub struct Recording {
     open: Option<usize>,
     copies: Copy,
     steps: steps::Steps,
+    labels: Labels,
 }
 
 impl Recording {
@@ -382,7 +388,7 @@ impl Recording {
         }
     }
 
-    fn push(&mut self, at: Micros, node: Option<(usize, &Node)>, what: What) {
+    fn push(&mut self, at: Micros, node: Option<(usize, &Node<impl Subject>)>, what: What) {
         let opens = matches!(
             what,
             What::Arrived { .. } | What::Timer | What::JobEnded { .. } | What::Called { .. }
@@ -445,13 +451,39 @@ impl Trace {
         node: Option<(usize, &Node)>,
         what: impl FnOnce() -> W,
     ) {
+        self.add_at(now, node, what);
+    }
+
+    /// Gives a command or a response the text by which later transitions show it.
+    pub(crate) fn label(&mut self, bytes: &[u8], text: impl FnOnce() -> String) {
+        if let Some(recording) = &mut self.0 {
+            recording.labels.insert(bytes, &text());
+        }
+    }
+
+    /// Returns the transitions so far.
+    pub(crate) fn items(&self) -> &[Item] {
+        self.0.as_ref().map_or(&[], |recording| &recording.items)
+    }
+
+    /// Returns the labels so far, or `None` if tracing is off.
+    pub(crate) fn labels(&self) -> Option<&Labels> {
+        self.0.as_ref().map(|recording| &recording.labels)
+    }
+
+    pub(crate) fn add_at<W: Into<What>>(
+        &mut self,
+        now: Micros,
+        node: Option<(usize, &Node<impl Subject>)>,
+        what: impl FnOnce() -> W,
+    ) {
         if let Some(recording) = &mut self.0 {
             recording.push(now, node, what().into());
         }
     }
 
     /// Adds an event of a replica, if it is on.
-    pub fn inside(&mut self, now: Micros, node: (usize, &Node), event: &Event) {
+    pub fn inside(&mut self, now: Micros, node: (usize, &Node<impl Subject>), event: &Event) {
         if let Some(recording) = &mut self.0 {
             let (kind, text) = words::event(event, &|member| recording.who(member));
             recording.push_within(now, node, What::Inside { kind, text });
@@ -462,7 +494,7 @@ impl Trace {
     pub fn job(
         &mut self,
         now: Micros,
-        node: (usize, &Node),
+        node: (usize, &Node<impl Subject>),
         lane: Lane,
         kind: &'static str,
         begins: bool,
@@ -484,7 +516,7 @@ impl Trace {
     pub fn sent(
         &mut self,
         now: Micros,
-        node: (usize, &Node),
+        node: (usize, &Node<impl Subject>),
         to: usize,
         message: &Message,
         fate: Fate,
@@ -492,7 +524,7 @@ impl Trace {
         let Some(recording) = &mut self.0 else { return 0 };
         recording.copies += 1;
         let copy = recording.copies;
-        let (kind, text) = words::message(message);
+        let (kind, text) = recording.labels.message(message);
         recording.push_within(now, node, What::Sent { copy, to, kind, text, fate });
         copy
     }
@@ -501,13 +533,13 @@ impl Trace {
     pub fn arrived(
         &mut self,
         now: Micros,
-        node: (usize, &Node),
+        node: (usize, &Node<impl Subject>),
         from: MemberId,
         copy: Copy,
         message: &Message,
     ) {
         if let Some(recording) = &mut self.0 {
-            let (kind, text) = words::message(message);
+            let (kind, text) = recording.labels.message(message);
             let from = recording.number(from);
             recording.push(now, Some(node), What::Arrived { copy, from, kind, text });
         }
@@ -517,20 +549,20 @@ impl Trace {
     pub fn missed(
         &mut self,
         now: Micros,
-        node: (usize, &Node),
+        node: (usize, &Node<impl Subject>),
         from: MemberId,
         copy: Copy,
         message: &Message,
     ) {
         if let Some(recording) = &mut self.0 {
-            let (kind, _) = words::message(message);
+            let (kind, _) = recording.labels.message(message);
             let from = recording.number(from);
             recording.push(now, Some(node), What::Missed { copy, from, kind });
         }
     }
 
     /// Ends a replica's step, and attaches the resulting state to the input that caused it.
-    pub fn settle(&mut self, node: (usize, &Node)) {
+    pub fn settle(&mut self, node: (usize, &Node<impl Subject>)) {
         let Some(recording) = &mut self.0 else { return };
         // The input that caused the step was recorded just before it.
         let at = recording.items.last().map_or(0, |item| item.at);
@@ -546,7 +578,7 @@ impl Trace {
 
 impl Recording {
     /// As [`Recording::push`], for what a step brings about: the input stays open.
-    fn push_within(&mut self, at: Micros, node: (usize, &Node), what: What) {
+    fn push_within(&mut self, at: Micros, node: (usize, &Node<impl Subject>), what: What) {
         let open = self.open;
         self.push(at, Some(node), what);
         self.open = open;

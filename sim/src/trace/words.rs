@@ -4,21 +4,54 @@
 //! its own is written as the code names it.
 
 use super::What;
+#[cfg(feature = "metastore")]
+use super::metastore::{command, response};
 use holdfast_consensus::event::Event;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::{Confirmation, Conflict, Message, Outcome};
 use holdfast_consensus::{Body, Entries, Index, LogId, MemberId};
-use holdfast_fsm::command::decode;
-use holdfast_fsm::{Answer, Command, SessionRef};
+use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
+#[cfg(not(feature = "metastore"))]
+use {plain as command, plain as response};
 
 /// Longest text of a value or of something without words of its own.
 const TEXT_MAX: usize = 160;
 /// Entries of a message that are written out.
 const ENTRIES_MAX: usize = 4;
 
+/// The texts of commands and responses. Bytes without a label are decoded as the metadata store's.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Labels(BTreeMap<Vec<u8>, String>);
+
+impl Labels {
+    pub(super) fn insert(&mut self, bytes: &[u8], text: &str) {
+        self.0.insert(bytes.to_vec(), short(&format_args!("{text}")));
+    }
+
+    fn find(&self, bytes: &[u8], decode: fn(&[u8]) -> String) -> String {
+        self.0.get(bytes).cloned().unwrap_or_else(|| decode(bytes))
+    }
+
+    pub(crate) fn command(&self, bytes: &[u8]) -> String {
+        self.find(bytes, command)
+    }
+
+    pub(super) fn message(&self, of: &Message) -> (&'static str, String) {
+        message(of, self)
+    }
+
+    pub(crate) fn call(&self, call: &Call) -> (&'static str, String) {
+        labelled_call(call, self)
+    }
+
+    pub(crate) fn outcome(&self, outcome: &Outcome) -> (&'static str, String) {
+        labelled_outcome(outcome, self)
+    }
+}
+
 /// Kind and content of a message.
-pub(super) fn message(message: &Message) -> (&'static str, String) {
+fn message(message: &Message, labels: &Labels) -> (&'static str, String) {
     match message {
         Message::Vote { term, pre, last, transfer } => {
             let kind = if *pre { "PreVote" } else { "Vote" };
@@ -36,8 +69,11 @@ pub(super) fn message(message: &Message) -> (&'static str, String) {
         Message::Append { term, round, prev, commit, commit_own_term, entries } => {
             let kind = if entries.is_empty() { "Heartbeat" } else { "Append" };
             let own = if *commit_own_term { "" } else { " (none of my term)" };
-            let what =
-                if entries.is_empty() { String::new() } else { format!(" {}", list(entries)) };
+            let what = if entries.is_empty() {
+                String::new()
+            } else {
+                format!(" {}", list(entries, labels))
+            };
             (kind, format!("{term} #{round} after {}, commit {commit}{own}{what}", id(*prev)))
         }
         Message::AppendReply { term, round, result, low, .. } => {
@@ -58,7 +94,7 @@ pub(super) fn message(message: &Message) -> (&'static str, String) {
             ("SnapshotAck", format!("{transfer} {state:?}, next {next}"))
         }
         Message::Forward { ticket, command: bytes, .. } => {
-            ("Forward", format!("{ticket} {}", command(bytes)))
+            ("Forward", format!("{ticket} {}", labels.command(bytes)))
         }
         Message::ForwardReply { ticket, outcome: o } => {
             ("ForwardReply", format!("{ticket} {}", outcome(o).1))
@@ -150,9 +186,13 @@ pub(super) fn event(event: &Event, who: &dyn Fn(MemberId) -> String) -> (&'stati
 /// Kind and content of a client's call.
 #[must_use]
 pub fn call(call: &Call) -> (&'static str, String) {
+    Labels::default().call(call)
+}
+
+fn labelled_call(call: &Call, labels: &Labels) -> (&'static str, String) {
     match call {
-        Call::Propose { command: bytes } => ("propose", command(bytes)),
-        Call::ProposeUnique { command: bytes } => ("propose-unique", command(bytes)),
+        Call::Propose { command: bytes } => ("propose", labels.command(bytes)),
+        Call::ProposeUnique { command: bytes } => ("propose-unique", labels.command(bytes)),
         Call::Barrier => ("barrier", "a linearizable read".to_owned()),
         Call::Confirm { question } => {
             ("confirm", format!("a confirmation query of {} bytes", question.len()))
@@ -171,9 +211,13 @@ pub fn read(key: &[u8], value: Option<&[u8]>, applied: Index) -> What {
 /// Kind and content of an outcome.
 #[must_use]
 pub fn outcome(outcome: &Outcome) -> (&'static str, String) {
+    Labels::default().outcome(outcome)
+}
+
+fn labelled_outcome(outcome: &Outcome, labels: &Labels) -> (&'static str, String) {
     match outcome {
         Outcome::Committed { at, result } => {
-            let answer = Answer::decode(result).map_or_else(|e| e.to_string(), |a| short(&a));
+            let answer = labels.find(result, response);
             ("committed", format!("committed at {}: {answer}", id(*at)))
         }
         Outcome::Ready { applied, age: 0 } => ("ready", format!("ready at {applied}")),
@@ -209,10 +253,10 @@ fn id(id: LogId) -> String {
     if id == LogId::default() { "none".to_owned() } else { id.to_string() }
 }
 
-fn list(entries: &Entries) -> String {
+fn list(entries: &Entries, labels: &Labels) -> String {
     let all = entries.as_slice();
     let shown = all.iter().take(ENTRIES_MAX).map(|entry| match &entry.body {
-        Body::Command(bytes) => format!("{} {}", entry.id, command(bytes)),
+        Body::Command(bytes) => format!("{} {}", entry.id, labels.command(bytes)),
         other => format!("{} {}", entry.id, short(other)),
     });
     let mut parts: Vec<String> = shown.collect();
@@ -222,41 +266,14 @@ fn list(entries: &Entries) -> String {
     format!("[{}]", parts.join("; "))
 }
 
-/// A command of the metastore in words.
-fn command(bytes: &[u8]) -> String {
-    let (by, command) = match decode(bytes) {
-        Ok(decoded) => decoded,
-        Err(fault) => return format!("{} bytes ({fault})", bytes.len()),
-    };
-    let by = by.map_or_else(String::new, |SessionRef { client, sequence }| {
-        format!(" (session {client} #{sequence})")
-    });
-    let what = match &command {
-        Command::KvPut { key, value } => format!("put {}={}", plain(key), plain(value)),
-        Command::KvCas { key, expected, value } => {
-            let expected = expected.as_ref().map_or_else(|| "nothing".to_owned(), |v| plain(v));
-            format!("cas {} {expected}->{}", plain(key), plain(value))
-        }
-        Command::KvDelete { key } => format!("delete {}", plain(key)),
-        Command::CreateTopic(c) => format!("create topic {}", c.name),
-        Command::DeleteTopic(c) => {
-            let which = c.incarnation.map_or_else(String::new, |i| format!(" (incarnation {i})"));
-            format!("delete topic {}{which}", c.name)
-        }
-        Command::RegisterSession => "register a session".to_owned(),
-        other => short(other),
-    };
-    format!("{what}{by}")
-}
-
 /// Bytes as text, without the padding of values.
-fn plain(bytes: &[u8]) -> String {
+pub(super) fn plain(bytes: &[u8]) -> String {
     let text: String =
         bytes.iter().take(48).map(|b| char::from(*b).escape_default().to_string()).collect();
     text.trim_end_matches('.').to_owned()
 }
 
-fn short(value: &impl Debug) -> String {
+pub(super) fn short(value: &impl Debug) -> String {
     let text = format!("{value:?}");
     match text.char_indices().nth(TEXT_MAX) {
         Some((at, _)) => format!("{}...", &text[..at]),
@@ -269,12 +286,16 @@ mod tests {
     use super::*;
     use bytes::Bytes;
     use holdfast_consensus::Term;
+    use holdfast_fsm::{Command, SessionRef};
 
     #[test]
     fn a_message_is_told_in_the_words_of_the_paper() {
         let last = LogId { term: Term(2), index: Index(5) };
         let vote = Message::Vote { term: Term(3), pre: false, last, transfer: false };
-        assert_eq!(message(&vote), ("Vote", "for t3, my log ends at t2.i5".to_owned()));
+        assert_eq!(
+            Labels::default().message(&vote),
+            ("Vote", "for t3, my log ends at t2.i5".to_owned())
+        );
         let round = 7;
         let beat = Message::Append {
             term: Term(3),
@@ -284,7 +305,10 @@ mod tests {
             commit_own_term: true,
             entries: Entries::empty(),
         };
-        assert_eq!(message(&beat), ("Heartbeat", "t3 #7 after none, commit i0".to_owned()));
+        assert_eq!(
+            Labels::default().message(&beat),
+            ("Heartbeat", "t3 #7 after none, commit i0".to_owned())
+        );
     }
 
     #[test]

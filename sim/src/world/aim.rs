@@ -4,17 +4,15 @@
 //! `aim n2 elected 0: fault=isolate`. A tape therefore keeps hitting the same event when timing
 //! changes.
 
+use super::Subject;
 use super::{Event, Phase, World};
-use crate::check::{Verdict, Violation};
+use crate::check::Verdict;
 use crate::choices::{Actor, Stream};
 use crate::faults::Fault;
 use crate::profile::{REACTIONS, Reaction, Trigger};
 use crate::trace::What;
 use holdfast_consensus::job::{Call, Lane};
 use holdfast_consensus::{Micros, Ticket};
-use holdfast_fsm::guard::Claim;
-use holdfast_fsm::guard::inquiry::Question;
-use holdfast_fsm::records::{ResourceKind, Stamp};
 use holdfast_log::mem_disk::Op;
 
 /// A replica stops by design if its log fails ten times within an hour.
@@ -51,7 +49,7 @@ pub(super) struct Strike {
     power: bool,
 }
 
-impl World {
+impl<S: Subject> World<S> {
     /// A trigger occurs at a node, possibly in the middle of its step.
     pub(super) fn aim(&mut self, node: usize, trigger: Trigger, lane: Lane) {
         let armed = self.setup.aims.is_armed(trigger) || self.choices.is_tape();
@@ -154,15 +152,14 @@ impl World {
 
     /// Sends a read and a query to a node. Only the step checkers look at the responses.
     pub(super) fn probe(&mut self, node: usize, at: Micros) -> Verdict {
-        let n = &self.nodes[node];
-        let Some(process) = n.process() else { return Ok(()) };
-        let (cluster, epoch) = process.cluster;
-        let (group, kind, name) = (n.group, ResourceKind::Topic, "t0".to_owned());
-        let claim = Claim::Gone(Stamp { cluster, epoch, group, kind, name, incarnation: 1 });
-        let question = Question { cluster, epoch, asker: n.member, nonce: self.next_ticket, claim };
-        let question = question.encode().map_err(|e| Violation::new("codec", e.to_string()))?;
+        if self.nodes[node].process().is_none() {
+            return Ok(());
+        }
+        let question = S::question(self, node)?;
         self.call_at(node, at, Call::Barrier);
-        self.call_at(node, at, Call::Confirm { question });
+        if let Some(question) = question {
+            self.call_at(node, at, Call::Confirm { question });
+        }
         Ok(())
     }
 

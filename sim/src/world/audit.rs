@@ -1,5 +1,6 @@
 //! Connects the [step checkers](crate::check::step) and the budget to the world.
 
+use super::Subject;
 use super::World;
 use crate::check::Verdict;
 use crate::check::budget::{CHECK_EVERY, Usage};
@@ -25,7 +26,7 @@ impl Audit {
     }
 }
 
-impl World {
+impl<S: Subject> World<S> {
     /// A process starts. Only the leases that its member has granted outlive the previous one.
     pub(super) fn begin_audit(&mut self, node: usize, recovered: &Recovered, applied: &Applied) {
         let n = &self.nodes[node];
@@ -43,7 +44,7 @@ impl World {
     }
 
     /// A replica is about to handle an input.
-    pub(super) fn audit_input(&mut self, node: usize, input: &Input) {
+    pub(super) fn audit_input(&mut self, node: usize, input: &Input<S::Machine>) {
         // `respects_leases` judges the freshness of lease reads, which depends on the clocks.
         let floor = if self.setup.lease == 0 { self.committed() } else { Index(0) };
         let now = self.nodes[node].clock.show(self.now);
@@ -51,7 +52,12 @@ impl World {
     }
 
     /// A replica has made a step.
-    pub(super) fn audit(&mut self, node: usize, before: RaftState, effects: &[Effect]) -> Verdict {
+    pub(super) fn audit(
+        &mut self,
+        node: usize,
+        before: RaftState,
+        effects: &[Effect<S::Machine>],
+    ) -> Verdict {
         let (n, audit) = (&self.nodes[node], &mut self.audits[node]);
         let Some(process) = n.process() else { return Ok(()) };
         let core = process.replica.core();

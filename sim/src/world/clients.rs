@@ -1,48 +1,48 @@
-//! Clients: sessions, writes with unique values, retries under the same session and sequence,
-//! barriers, local reads.
+//! The life cycle of clients: they draw an operation, call a node, and retry until it has an outcome.
+//! The [`Subject`] supplies the operations and checks their results.
 
-use super::record::process_of;
-use super::{Event, World};
-use crate::check::reads;
-use crate::check::results::Acked;
-use crate::check::{Verdict, Violation};
+use super::{Event, Subject, World};
+use crate::check::{READS, Verdict, Violation};
 use crate::choices::{Actor, Stream};
-use crate::profile::{OPERATIONS, Setup};
-use crate::trace::{self, What};
+use crate::profile::Setup;
+use crate::trace::What;
 use bytes::Bytes;
 use holdfast_consensus::job::{Call, ReplicaInput};
 use holdfast_consensus::message::Outcome;
-use holdfast_consensus::{Index, Micros, Ticket};
-use holdfast_fsm::{Answer, Command, CreateTopic, DeleteTopic, SessionRef};
+use holdfast_consensus::{Index, LogId, Micros, Ticket};
+use std::fmt::Debug;
 
-/// What a client is at.
-#[derive(Clone, Debug)]
-pub(super) struct Work {
-    /// The write; a barrier if there is none.
-    pub(super) write: Option<Command>,
-    by: Option<SessionRef>,
-    pub(super) key: Option<Bytes>,
+/// The operation that a client is working on.
+#[derive(Debug)]
+struct Work<O> {
+    operation: O,
     /// When the replica must have answered, on its own clock.
     deadline: Micros,
     /// True while every attempt was refused for sure.
     refused: bool,
     /// What a barrier must cover.
     floor: Index,
-    /// It is in the history.
-    pub(super) recorded: bool,
 }
 
-#[derive(Clone, Debug, Default)]
-struct Client {
-    session: Option<u64>,
-    sequence: u64,
-    work: Option<Work>,
+/// An operation that has succeeded.
+pub struct Completed<O> {
+    pub(crate) client: usize,
+    /// The node that responded.
+    pub(crate) node: usize,
+    pub(crate) operation: O,
+    /// The position and response of a write, or `None` for a barrier.
+    pub(crate) write: Option<(LogId, Bytes)>,
+    /// The index that a read on that node must now reflect.
+    pub(crate) floor: Index,
+}
+
+struct Client<O> {
+    work: Option<Work<O>>,
     ticket: Option<(Ticket, usize)>,
     turn: u64,
     acked: u64,
     /// Operations that came to their end, those that were given up among them.
     ended: u64,
-    unique: u64,
     /// Number of the operation it is at, or begins next; [`NO_MORE`] if a tape has no further one.
     operation: u64,
 }
@@ -50,36 +50,31 @@ struct Client {
 /// A client whose tape has come to its end.
 const NO_MORE: u64 = u64::MAX;
 
-impl Client {
+impl<O> Client<O> {
     const fn is_done(&self, quota: u64) -> bool {
         self.work.is_none() && (self.ended >= quota || self.operation == NO_MORE)
     }
 }
 
-/// What a read returned.
-pub(super) enum Seen {
-    /// The store is closed or catching up.
-    Refused,
-    /// The value, if there is one.
-    Value(Option<Bytes>),
-}
-
 /// All of them.
-pub(super) struct Clients {
-    all: Vec<Client>,
+pub(crate) struct Clients<O> {
+    all: Vec<Client<O>>,
     quota: u64,
     /// Highest index acknowledged to anybody.
     floor: Index,
 }
 
-impl Clients {
+impl<O: Debug> Clients<O> {
     pub(super) fn new(setup: &Setup) -> Self {
-        let all = vec![Client::default(); setup.clients];
+        let idle =
+            || Client { work: None, ticket: None, turn: 0, acked: 0, ended: 0, operation: 0 };
+        let all = std::iter::repeat_with(idle).take(setup.clients).collect();
         Self { all, quota: setup.quota, floor: Index(0) }
     }
 
-    pub(super) fn work_mut(&mut self, client: usize) -> Option<&mut Work> {
-        self.all[client].work.as_mut()
+    /// Returns the operation that a client is working on.
+    pub(crate) fn operation(&mut self, client: usize) -> Option<&mut O> {
+        self.all[client].work.as_mut().map(|work| &mut work.operation)
     }
 
     pub(super) fn acked(&self) -> u64 {
@@ -122,7 +117,7 @@ impl Clients {
     }
 }
 
-impl World {
+impl<S: Subject> World<S> {
     /// A client does something: begins an operation, or tries again.
     pub(super) fn act(&mut self, client: usize, turn: u64) -> Verdict {
         let c = &self.clients.all[client];
@@ -136,7 +131,8 @@ impl World {
                 return Ok(());
             }
             self.choices.enter_at(Stream::Op, Actor::Client(client), c.operation);
-            self.clients.all[client].work = self.new_work(client);
+            let work = |operation| Work { operation, deadline: 0, refused: true, floor: Index(0) };
+            self.clients.all[client].work = S::new_operation(self, client).map(work);
         }
         let verdict = match self.clients.all[client].work {
             Some(_) => self.attempt(client),
@@ -199,7 +195,6 @@ impl World {
         let ticket = Ticket(self.next_ticket);
         let patience = self.choices.between("patience", 300_000, 2_500_000);
         let call = self.new_call(client)?;
-        self.record_attempt(client);
         self.clients.all[client].ticket = Some((ticket, node));
         let give_up = self.now + patience + 4_000_000;
         self.queue.push(give_up, Event::GiveUp { client, ticket });
@@ -248,18 +243,11 @@ impl World {
     fn new_call(&mut self, client: usize) -> Result<Call, Violation> {
         let unique = self.choices.chance("unique", 500);
         let request = u128::from(self.choices.bits("request")) << 64 | u128::from(self.next_ticket);
-        let floor = self.clients.floor;
-        let Some(work) = &mut self.clients.all[client].work else { return Ok(Call::Barrier) };
-        let Some(command) = &work.write else {
-            work.floor = floor;
-            return Ok(Call::Barrier);
-        };
-        let encoded = match unique {
-            true => command.encode_unique(work.by, request),
-            false => command.encode(work.by),
-        };
-        let command = encoded.map_err(|e| Violation::new("codec", format!("{command:?}: {e}")))?;
-        Ok(if unique { Call::ProposeUnique { command } } else { Call::Propose { command } })
+        let call = S::new_call(self, client, request, unique)?;
+        if let (Call::Barrier, Some(work)) = (&call, &mut self.clients.all[client].work) {
+            work.floor = self.clients.floor;
+        }
+        Ok(call)
     }
 
     fn later(&mut self, client: usize, mean: Micros) {
@@ -270,90 +258,16 @@ impl World {
         self.queue.push(at, Event::Act { client, turn: c.turn });
     }
 
-    /// Draws an operation; `None` for one that a tape has taken out.
-    fn new_work(&mut self, client: usize) -> Option<Work> {
-        let work = |write, by, key| Work {
-            write,
-            by,
-            key,
-            deadline: 0,
-            refused: true,
-            floor: Index(0),
-            recorded: false,
-        };
-        let Some(session) = self.clients.all[client].session else {
-            return Some(work(Some(Command::RegisterSession), None, None));
-        };
-        let workload = self.setup.workload;
-        let mut kinds: Vec<(&str, u64)> = OPERATIONS.into_iter().zip(workload.weights()).collect();
-        let (barriers, _) = workload.reads();
-        // So many thousandths of all are barriers, whatever the weights of the others add up to.
-        kinds.iter_mut().for_each(|(_, weight)| *weight *= 1000 - barriers);
-        kinds.push(("barrier", 100 * barriers));
-        let kind = kinds[self.choices.among("kind", &kinds)].0;
-        let key = Bytes::from(format!("k{}", self.choices.between("key", 0, self.setup.keys)));
-        if kind == "barrier" {
-            return Some(work(None, None, Some(key)));
-        }
-        let command = self.new_command(client, kind, &key)?;
-        let c = &mut self.clients.all[client];
-        c.sequence += 1;
-        let by = Some(SessionRef { client: session, sequence: c.sequence });
-        let kv = matches!(
-            command,
-            Command::KvPut { .. } | Command::KvCas { .. } | Command::KvDelete { .. }
-        );
-        Some(work(Some(command), by, kv.then_some(key)))
-    }
-
-    fn new_command(&mut self, client: usize, kind: &str, key: &Bytes) -> Option<Command> {
-        let topic = format!("t{}", self.choices.between("topic", 0, self.setup.keys));
-        let padding = self.choices.between("padding", 0, self.setup.value_bytes);
-        let c = &mut self.clients.all[client];
-        c.unique += 1;
-        let mut value = format!("c{client}-{}-", c.unique).into_bytes();
-        value.resize(value.len() + usize::try_from(padding).unwrap_or(0), b'.');
-        let (key, value) = (key.clone(), Bytes::from(value));
-        let command = match kind {
-            "put" => Command::KvPut { key, value },
-            "cas" => {
-                let expected = self.suite.model.value_at(&key, self.suite.model.applied()).cloned();
-                Command::KvCas { key, expected, value }
-            }
-            "delete" => Command::KvDelete { key },
-            "create-topic" => Command::CreateTopic(CreateTopic {
-                name: topic,
-                partitions: 1,
-                retention_ms: None,
-                created_at_ms: self.now / 1000,
-            }),
-            "delete-topic" => {
-                let incarnation = self.suite.model.topics().get(&topic).copied();
-                Command::DeleteTopic(DeleteTopic { name: topic, incarnation })
-            }
-            _ => return None,
-        };
-        Some(command)
-    }
-
     /// An answer of a replica.
     pub(super) fn answered(&mut self, node: usize, ticket: Ticket, outcome: Outcome) -> Verdict {
         self.hash.fold(ticket.0);
-        self.note(Some(node), || {
-            let (kind, text) = trace::outcome(&outcome);
-            What::Answered { ticket: ticket.0, kind, text }
-        });
+        self.note_outcome(node, ticket, &outcome);
         if let Some((began, to)) = self.changes.remove(&ticket) {
             return self.suite.on_change_answered(began, &to, &outcome);
         }
-        self.suite.calls.on_outcome(&self.nodes[node].name, ticket, &outcome, &self.suite.model)?;
-        if self.command_answered(node, ticket, &outcome)?
-            || self.broker_answered(ticket, &outcome)?
-        {
-            return Ok(());
-        }
+        S::on_outcome(self, node, ticket, &outcome)?;
         let holder = self.clients.all.iter().position(|c| c.ticket.is_some_and(|t| t.0 == ticket));
-        let Some(client) = holder else { return self.script_answered(node, ticket, outcome) };
+        let Some(client) = holder else { return Ok(()) };
         self.choices.enter(Stream::Reply, Actor::Client(client), "");
         let verdict = self.heard(client, node, outcome);
         self.choices.leave();
@@ -373,12 +287,10 @@ impl World {
                          already acknowledged",
                         work.floor
                     );
-                    return Err(Violation::new(reads::PROPERTY, what));
+                    return Err(Violation::new(READS, what));
                 }
-                if let Some(key) = work.key {
-                    let seen = self.read(node, &key, work.floor)?;
-                    self.record_read(client, seen);
-                }
+                let Work { operation, floor, .. } = work;
+                S::on_completed(self, Completed { client, node, operation, write: None, floor })?;
                 self.progress_moved();
                 self.ended(client);
                 Ok(())
@@ -386,15 +298,9 @@ impl World {
             Outcome::NotCommitted(_) => {
                 // Now and then the command is given up: then it must never take effect.
                 let give_up = self.choices.chance("gives-up", 300);
-                let name = self.nodes[node].name.clone();
-                let c = &mut self.clients.all[client];
-                if give_up
-                    && let Some(work) = &c.work
-                    && let (Some(by), true) = (work.by, work.refused)
-                {
-                    self.suite.on_refused(&name, by);
-                    self.suite.recorder.fail(process_of(client));
-                    c.work = None;
+                let refused = self.clients.all[client].work.as_ref().is_some_and(|it| it.refused);
+                if give_up && refused && S::abandon(self, client, node) {
+                    self.clients.all[client].work = None;
                     self.ended(client);
                     return Ok(());
                 }
@@ -407,7 +313,7 @@ impl World {
             }
             Outcome::Confirmed(_) => {
                 let what = "a client received a confirmation without sending a query";
-                Err(Violation::new(reads::PROPERTY, what))
+                Err(Violation::new(READS, what))
             }
         }
     }
@@ -416,18 +322,11 @@ impl World {
         &mut self,
         client: usize,
         node: usize,
-        at: holdfast_consensus::LogId,
+        at: LogId,
         result: Bytes,
     ) -> Verdict {
         self.hash.bytes(&result);
         let Some(work) = self.clients.all[client].work.take() else { return Ok(()) };
-        let who = self.nodes[node].name.clone();
-        self.suite.on_acked(Acked { who, at, result: result.clone(), by: work.by })?;
-        let answer = Answer::decode(&result).ok();
-        if let (Some(Answer::SessionRegistered { client: session }), None) = (&answer, work.by) {
-            self.clients.all[client].session = Some(*session);
-        }
-        self.record_answer(client, &work, answer.as_ref());
         self.clients.all[client].acked += 1;
         self.clients.floor = self.clients.floor.max(at.index);
         self.progress_moved();
@@ -436,9 +335,9 @@ impl World {
         if !late {
             self.nodes[node].answered.on_answer(at);
         }
-        if let Some(key) = work.key {
-            self.read(node, &key, if late { Index(0) } else { at.index })?;
-        }
+        let floor = if late { Index(0) } else { at.index };
+        let (operation, write) = (work.operation, Some((at, result)));
+        S::on_completed(self, Completed { client, node, operation, write, floor })?;
         self.ended(client);
         Ok(())
     }
@@ -470,24 +369,7 @@ impl World {
             self.later(client, 50_000);
             return Ok(false);
         }
-        let key = format!("k{}", self.choices.between("read-key", 0, self.setup.keys));
-        self.read(node, key.as_bytes(), Index(0))?;
+        S::read_locally(self, node)?;
         Ok(true)
-    }
-
-    /// Reads a key on a node and compares it with the committed log.
-    fn read(&mut self, node: usize, key: &[u8], floor: Index) -> Result<Seen, Violation> {
-        let n = &self.nodes[node];
-        let Some(process) = n.process() else { return Ok(Seen::Refused) };
-        // A store that is closed or catching up says so; that is an answer, not a lie.
-        let Ok(at) = process.view.kv_get(key) else { return Ok(Seen::Refused) };
-        self.summary.reads += 1;
-        let value = at.value.map(|row| row.value);
-        let applied = at.applied;
-        self.note(Some(node), || trace::read(key, value.as_deref(), applied));
-        let n = &self.nodes[node];
-        n.answered.on_read(&n.name, applied)?;
-        reads::check(&n.name, key, value.as_ref(), applied, floor, &self.suite.model)?;
-        Ok(Seen::Value(value))
     }
 }

@@ -17,15 +17,18 @@
 //! election that comes early costs a term, and log time, by which sessions expire, advances by no
 //! more than the leader's own clock does.
 
+use super::Subject;
 use super::World;
+#[cfg(feature = "metastore")]
 use super::script::Script;
 use crate::check::{Verdict, Violation};
+#[cfg(feature = "metastore")]
 use crate::choices::Actor;
 use crate::faults::Fault;
 use crate::trace::What;
 use holdfast_consensus::Entry;
 
-impl World {
+impl<S: Subject> World<S> {
     /// A clock runs at another rate from now on.
     pub(super) fn clock_rate(&mut self, node: usize) {
         let widest = self.setup.drift;
@@ -71,6 +74,7 @@ impl World {
 /// The rate of an accurate clock.
 pub const TRUE_RATE: u64 = 1_000_000;
 
+#[cfg(feature = "metastore")]
 impl Script {
     /// Sets how many microseconds a node's clock advances per second.
     pub fn clock_at(&mut self, node: usize, rate: u64) {

@@ -1,15 +1,17 @@
 //! Connections: hellos, admission, and the forming of the cluster, as the real transport does it.
 
+use super::Subject;
 use super::{Event, World};
 use crate::check::{Verdict, Violation, durable_promises};
 use crate::choices::{Actor, Stream};
+use crate::node::directory::DataDirectory;
 use crate::node::{self, State};
 use crate::trace::What;
 use holdfast_consensus::ClusterId;
 use holdfast_consensus::bootstrap::{Step, first_epoch};
 use holdfast_consensus::handshake::{Hello, admit};
 
-impl World {
+impl<S: Subject> World<S> {
     /// Plans the first attempts of a fresh process to reach its peers.
     pub(super) fn dial_all(&mut self, node: usize) {
         for peer in 0..self.nodes.len() {
@@ -49,8 +51,7 @@ impl World {
         if admit(&of_a, &of_b).is_ok() && admit(&of_b, &of_a).is_ok() {
             self.hears_memories(a, b, &of_b)?;
             self.hears_memories(b, a, &of_a)?;
-            self.hears_build(a, b);
-            self.hears_build(b, a);
+            S::on_connect(self, a, b);
             self.network.set_connected(a, b, true);
             self.note(Some(a), || What::life("connects", format!("connected to {}", of_b.name)));
             return Ok(());
@@ -100,7 +101,7 @@ impl World {
                 let low = u128::from(self.choices.bits("cluster"));
                 let cluster = ClusterId((high << 64) | low | 1);
                 self.note(Some(node), || What::life("founds", format!("bootstraps {cluster}")));
-                directory.found(cluster, first_epoch(cluster, &membership), membership)
+                directory.create(cluster, first_epoch(cluster, &membership), membership)
             }
             Step::Adopt { cluster, epoch } => {
                 self.note(Some(node), || What::life("adopts", format!("joins {cluster}")));
@@ -109,7 +110,7 @@ impl World {
         };
         let seed = self.choices.bits("seed");
         let started = formed
-            .and_then(|()| node::run(&self.nodes[node], directory, &self.setup, seed, self.now));
+            .and_then(|()| node::start(&self.nodes[node], directory, &self.setup, seed, self.now));
         match started {
             Ok(process) => self.up(node, process),
             Err(why) => self.start_failed(node, &why.to_string()),

@@ -7,17 +7,19 @@
 //! Never injected: an older copy whose witnesses are all away. That counts as the loss of the member and of all of
 //! them. A real node waits for their hellos; here a copy hears those who can be reached at once.
 
+use super::Subject;
+#[cfg(feature = "metastore")]
 use super::script::Script;
 use super::{Event, World};
 use crate::check::{Verdict, Violation};
+#[cfg(feature = "metastore")]
 use crate::choices::Actor;
 use crate::faults::Fault;
-use crate::node;
+use crate::node::{self, directory::DataDirectory};
 use crate::trace::What;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::Message;
 use holdfast_consensus::testimony::{Past, PeerRecord, PeerRecords, acknowledged};
-use holdfast_consensus::traits::LogStore;
 use holdfast_consensus::{LogId, MemberId, Recovered, Term};
 use holdfast_log::MemDisk;
 use std::collections::BTreeMap;
@@ -60,7 +62,7 @@ impl Memory {
     }
 }
 
-impl World {
+impl<S: Subject> World<S> {
     /// A message arrives.
     pub(super) fn witness(&mut self, node: usize, from: MemberId, message: &Message) {
         let Some(&sender) = self.members.get(&from) else { return };
@@ -136,7 +138,7 @@ impl World {
     }
 
     /// The backup of a member is started: in its place, or beside it. True if it is held; else it is thrown away.
-    fn use_backup(&mut self, node: usize, in_place: bool) -> Result<bool, Violation> {
+    pub(super) fn use_backup(&mut self, node: usize, in_place: bool) -> Result<bool, Violation> {
         let Some(files) = self.memories[node].backup.clone() else { return Ok(false) };
         let copy = MemDisk::from_files(files);
         let Some(why) = self.probation(node, &copy)? else { return Ok(false) };
@@ -168,8 +170,9 @@ impl World {
     fn probation(&self, node: usize, copy: &MemDisk) -> Result<Option<String>, Violation> {
         let n = &self.nodes[node];
         let refused = |why| Violation::new("restart", format!("the copy of {}: {why}", n.name));
-        let mut directory = node::directory(n, copy, &self.setup, n.member).map_err(refused)?;
-        let recovered = directory.log().recovered();
+        let options = node::home_options(&n.name, &self.setup, n.member);
+        let mut directory = self.subject.open_directory(n, copy, &options).map_err(refused)?;
+        let recovered = directory.recovered();
         let answers = |peer: &usize| {
             let cut = self.network.is_cut(node, *peer) || self.network.is_cut(*peer, node);
             let p = &self.nodes[*peer];
@@ -178,7 +181,7 @@ impl World {
         let heard = || (0..self.nodes.len()).filter(answers).map(|peer| &self.memories[peer]);
         let told: Vec<PeerRecord> = heard().flat_map(|memory| memory.of(n.member)).collect();
         if let Some(why) = Past::of(&recovered).forgotten(&told, (recovered.hard, recovered.last)) {
-            directory.hold(&why).map_err(refused)?;
+            directory.fence(&why).map_err(refused)?;
             return Ok(Some(why));
         }
         let knows = (recovered.hard.term, recovered.last);
@@ -195,6 +198,7 @@ impl World {
     }
 }
 
+#[cfg(feature = "metastore")]
 impl Script {
     /// Takes a backup of a node's directory.
     pub fn back_up(&mut self, node: usize) {

@@ -3,6 +3,7 @@
 //! As with any replay, no message crosses a restart of either side, and no forwarded call arrives
 //! twice.
 
+use super::Subject;
 use super::World;
 use super::network::kind;
 use crate::faults::Fault;
@@ -18,7 +19,7 @@ type Slot = (usize, usize, &'static str, bool);
 #[derive(Default)]
 pub(super) struct Echoes(BTreeMap<Slot, ([u64; 2], Message)>);
 
-impl World {
+impl<S: Subject> World<S> {
     /// Keeps a message that was sent, if this run may need it.
     pub(super) fn keep_echo(&mut self, from: usize, to: usize, message: &Message) {
         if !self.setup.aims.replays() && !self.choices.is_tape() {

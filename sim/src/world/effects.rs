@@ -1,26 +1,28 @@
 //! One step of a replica, and what it wants done.
 
+use super::Subject;
 use super::{Event, World};
 use crate::check::step::{Effect, RaftState};
 use crate::check::{Verdict, Violation, durable_promises};
 use crate::choices::{Actor, Stream};
 use crate::faults::Fault;
-use crate::node::{Configured, TheLog, TheMachine, TheReplica};
+use crate::node::{Configured, TheLog};
 use crate::trace::What;
 use holdfast_consensus::event::{Cut, Event as Seen, RoleKind};
 use holdfast_consensus::invariant::{self, Before};
 use holdfast_consensus::io::Persist;
 use holdfast_consensus::job::{Done, Job, LogJob, LogResult, ReplicaInput};
 use holdfast_consensus::message::Message;
+use holdfast_consensus::replica::Replica;
 use holdfast_consensus::traits::LogStore;
 use holdfast_consensus::{Index, LogId, MemberId, Micros};
 
 /// Longest time that a process is busy.
 const BUSY_MAX: Micros = 400;
 
-impl World {
+impl<S: Subject> World<S> {
     /// Hands an input to a replica: at once, or with all that comes while its process is busy.
-    pub(super) fn step(&mut self, node: usize, input: ReplicaInput<TheLog, TheMachine>) -> Verdict {
+    pub(super) fn step(&mut self, node: usize, input: ReplicaInput<TheLog, S::Machine>) -> Verdict {
         if let ReplicaInput::Call { ticket, call, .. } = &input {
             self.begin_call(*ticket, call);
         }
@@ -66,7 +68,7 @@ impl World {
     }
 
     /// Gives a replica inputs as one step.
-    fn take(&mut self, node: usize, mut inputs: Vec<ReplicaInput<TheLog, TheMachine>>) -> Verdict {
+    fn take(&mut self, node: usize, mut inputs: Vec<ReplicaInput<TheLog, S::Machine>>) -> Verdict {
         let answered: Vec<MemberId> = inputs.iter().filter_map(Self::answers).collect();
         inputs.iter().for_each(|input| self.audit_input(node, input));
         self.step_with(node, &answered, |replica, shown, out| {
@@ -80,7 +82,7 @@ impl World {
         &mut self,
         node: usize,
         answered: &[MemberId],
-        act: impl FnOnce(&mut TheReplica, Micros, &mut Vec<Effect>),
+        act: impl FnOnce(&mut Replica<TheLog, S::Machine>, Micros, &mut Vec<Effect<S::Machine>>),
     ) -> Verdict {
         let mut out = std::mem::take(&mut self.effects);
         let shown = self.nodes[node].clock.show(self.now);
@@ -155,7 +157,7 @@ impl World {
         }
     }
 
-    fn carry_out(&mut self, node: usize, effect: Effect) -> Verdict {
+    fn carry_out(&mut self, node: usize, effect: Effect<S::Machine>) -> Verdict {
         match effect {
             Effect::Observe(_) => Ok(()),
             Effect::Send { to, message, lane } => {
@@ -200,7 +202,7 @@ impl World {
         }
     }
 
-    fn run_job(&mut self, node: usize, job: Job<TheLog, TheMachine>) -> Verdict {
+    fn run_job(&mut self, node: usize, job: Job<TheLog, S::Machine>) -> Verdict {
         if let Job::Log(LogJob::Persist(batches)) = &job {
             self.written(node, batches)?;
         }
@@ -247,7 +249,7 @@ impl World {
     }
 
     /// What a finished job changed behind the effects.
-    pub(super) fn before_done(&mut self, node: usize, done: &Done<TheLog, TheMachine>) {
+    pub(super) fn before_done(&mut self, node: usize, done: &Done<TheLog, S::Machine>) {
         let n = &mut self.nodes[node];
         match done {
             Done::Log(Ok(done)) => match &done.result {
@@ -280,8 +282,7 @@ impl World {
                 let text = fault.to_string();
                 self.note(Some(node), || What::fault("store-fault", text));
             }
-            Done::Apply(Ok(done)) => self.check_responses(node, done),
-            Done::Side(..) => {}
+            Done::Apply(Ok(_)) | Done::Side(..) => {}
         }
     }
 
@@ -302,8 +303,8 @@ impl World {
             }
             Seen::Committed { through } => {
                 self.claims(node, *through)?;
-                self.learn_origin(node);
-                self.suite.on_commit(&self.nodes[node].name, *through)?;
+                let entries = self.suite.on_commit(&self.nodes[node].name, *through)?;
+                S::on_commit(self, node, &entries)?;
                 self.respects_leases(*through)
             }
             Seen::Membership { at } => {

@@ -1,15 +1,13 @@
 //! The end of a run: heal, finish, converge, restart from the disks, converge again, compare.
 
+use super::Subject;
 use super::{Event, LOOK_EVERY, Phase, World};
-use crate::check::durability::{self, Held};
 use crate::check::progress::{CONVERGE_TIMEOUTS, SILENT_TIMEOUTS};
-use crate::check::{Verdict, Violation, conformance};
+use crate::check::{Verdict, Violation};
 use crate::choices::{Actor, Stream};
-use crate::model::is_internal;
 use holdfast_consensus::Micros;
-use holdfast_fsm::view::LIST_MAX;
 
-impl World {
+impl<S: Subject> World<S> {
     /// Looks whether the run can go to its next phase.
     pub(super) fn look(&mut self) -> Verdict {
         self.queue.push(self.now + LOOK_EVERY, Event::Look);
@@ -55,9 +53,7 @@ impl World {
                 self.progress.moved(self.now);
                 self.summary.slowest[1] = self.in_timeouts(self.progress.longest());
                 self.read_disks()?;
-                self.compare_all()?;
-                self.compare_with_reference()?;
-                self.suite.finish()?;
+                S::finish(self)?;
                 self.phase = Phase::Done;
                 Ok(())
             }
@@ -139,36 +135,12 @@ impl World {
             if core.commit() != committed || core.last().index != committed {
                 return Ok(false);
             }
-            let Ok((last, digest)) = process.view.applied() else { return Ok(false) };
+            let Some((last, digest)) = S::applied(process) else { return Ok(false) };
             if last.index != committed {
                 return Ok(false);
             }
             self.suite.digests.on_applied(&node.name, last, digest)?;
         }
         Ok(true)
-    }
-
-    fn compare_all(&self) -> Verdict {
-        for (at, node) in self.nodes.iter().enumerate() {
-            if node.is_held() || !self.belongs(at) {
-                continue;
-            }
-            let Some(process) = node.process() else { continue };
-            let failed =
-                |e: String| Violation::new(durability::PROPERTY, format!("{}: {e}", node.name));
-            let mut held = Held::default();
-            let rows =
-                process.view.kv_scan(b"", None, LIST_MAX).map_err(|e| failed(e.to_string()))?;
-            held.kv.extend(rows.value.into_iter().map(|(key, row)| (key, row.value)));
-            let topics = process.view.topics(None, LIST_MAX).map_err(|e| failed(e.to_string()))?;
-            let named = topics.value.into_iter().map(|t| (t.stamp.name, t.stamp.incarnation));
-            held.topics.extend(named);
-            held.kv.retain(|key, _| !is_internal(key));
-            durability::check(&node.name, &held, &self.suite.model)?;
-            process.view.verify_digest().map_err(|e| failed(e.to_string()))?;
-            let compared = self.suite.model.state().compare(&process.view);
-            compared.map_err(|why| conformance::violation(&node.name, why))?;
-        }
-        Ok(())
     }
 }

@@ -19,6 +19,7 @@
 //! was acknowledged before is already durable, votes and deletes are written from a reserve, and a
 //! log whose write failed is opened again.
 
+use super::Subject;
 use super::trace_events::lasting;
 use super::{Event, World};
 use crate::faults::Fault;
@@ -27,7 +28,7 @@ use crate::trace::What;
 use holdfast_consensus::Micros;
 use holdfast_consensus::job::Lane;
 
-impl World {
+impl<S: Subject> World<S> {
     /// Injects a fault of this file or of `links` and `clocks`; `false` if it is none of them.
     pub(super) fn aimed(&mut self, kind: FaultKind, node: usize, power: bool) -> bool {
         match kind {

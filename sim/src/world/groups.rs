@@ -17,7 +17,8 @@
 //! Groups are independent. One group's load on the disk or processor affects the others like any
 //! other process on the machine.
 
-use super::{Phase, World, no_event};
+use super::company::Company;
+use super::{Phase, Standard, World, no_event};
 use crate::check::{Verdict, Violation};
 use crate::choices::{Actor, Choices, EVERYTHING, Stream};
 use crate::node::{Clock, Node, State};
@@ -34,33 +35,7 @@ use std::io;
 /// Maximum number of groups in a run.
 pub const GROUPS_MAX: usize = 8;
 
-/// What a world knows of those beside it.
-#[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
-pub(super) enum Company {
-    /// There are none.
-    #[default]
-    None,
-    /// This is group 0, which draws the faults; or another one, which feels them.
-    Some { guest: bool, agrees: bool, all_agree: bool },
-}
-
 impl World {
-    pub(super) fn has_company(&self) -> bool {
-        self.company != Company::None
-    }
-
-    /// True if faults are drawn by another world.
-    pub(super) const fn is_guest(&self) -> bool {
-        matches!(self.company, Company::Some { guest: true, .. })
-    }
-
-    /// The replicas of this world agree at the end of its run; `true` while those of another one do not yet.
-    pub(super) const fn waits_for_others(&mut self) -> bool {
-        let Company::Some { agrees, all_agree, .. } = &mut self.company else { return false };
-        *agrees = true;
-        !*all_agree
-    }
-
     const fn agrees(&self) -> bool {
         matches!(self.company, Company::Some { agrees: true, .. })
     }
@@ -131,7 +106,13 @@ impl Groups {
         (setup.spares, setup.wishes, setup.boot_fuse) = (0, 0, 0);
         setup.faults.retain(|fault| *fault != FaultKind::Rot);
         let names: Vec<String> = (1..=setup.nodes).map(|n| format!("n{n}")).collect();
-        let mut worlds = vec![World::build(choices, names.clone(), setup, Trace::default())];
+        let mut worlds = vec![World::build(
+            Standard::default(),
+            choices,
+            names.clone(),
+            setup,
+            Trace::default(),
+        )];
         for group in 1..groups.min(GROUPS_MAX) {
             let own = crate::hash::of_bytes(format!("group {group} of seed {seed}").as_bytes());
             let mut choices = Choices::new(own & !EVERYTHING);
@@ -153,7 +134,13 @@ impl Groups {
                 nemesis: 0,
                 ..host
             };
-            worlds.push(World::build(choices, names.clone(), setup, Trace::default()));
+            worlds.push(World::build(
+                Standard::default(),
+                choices,
+                names.clone(),
+                setup,
+                Trace::default(),
+            ));
         }
         let lives = worlds.iter().map(|world| vec![0; world.nodes.len()]).collect();
         Self { worlds, lives, mixed: None }
@@ -184,7 +171,7 @@ impl Groups {
     }
 
     fn named(&self, group: usize, violation: Violation) -> Violation {
-        let mut violation = self.worlds[group].suite.with_history(violation);
+        let mut violation = self.worlds[group].subject.checks.with_history(violation);
         violation.evidence = format!("group {group}: {}", violation.evidence);
         violation
     }

@@ -3,13 +3,26 @@
 //! Judged at every commit, whether somebody reads at that moment or not. A leader whose clock is further off than
 //! leases allow is not judged: what it reads may be stale, and it is for a scenario to show that.
 
+use super::Subject;
 use super::World;
 use crate::check::leases::PROPERTY;
 use crate::check::{Verdict, Violation};
 use crate::profile::LEASE_DRIFT;
-use holdfast_consensus::LogId;
+use holdfast_consensus::job::Call;
+use holdfast_consensus::{LogId, Ticket};
 
-impl World {
+impl<S: Subject> World<S> {
+    /// Reports a call to the subject. Lease reads may be stale while a clock drifts more than
+    /// leases allow, so a barrier is not checked then.
+    pub(super) fn begin_call(&mut self, ticket: Ticket, call: &Call) {
+        let may_be_stale = matches!(call, Call::Barrier)
+            && self.setup.lease > 0
+            && self.nodes.iter().any(|node| node.clock.is_off_by() > LEASE_DRIFT);
+        if !may_be_stale {
+            self.subject.on_call(ticket, call);
+        }
+    }
+
     /// Entries up to here are committed.
     pub(super) fn respects_leases(&self, through: LogId) -> Verdict {
         if self.setup.lease == 0 {

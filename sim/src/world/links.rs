@@ -22,6 +22,7 @@
 //! Raft assumes of a network only that messages arrive sometimes: every message carries its term
 //! and what it answers (round, `prev`, asked term), so an old one is recognised as old.
 
+use super::Subject;
 use super::World;
 use crate::faults::Fault;
 use crate::trace::{Fate, What};
@@ -108,7 +109,7 @@ impl Way {
     }
 }
 
-impl World {
+impl<S: Subject> World<S> {
     /// Keeps a message that may come again, in runs that replay.
     pub(super) fn remember(&mut self, from: usize, to: usize, message: &Message) {
         if !self.network.remembers {

@@ -6,6 +6,7 @@
 //! Broken for good: without power, standing still, cut off in one direction or both, or with a
 //! full disk. A majority must do without them because Raft promises no less (5.1, 9.1).
 
+use super::Subject;
 use super::trace_events::relief;
 use super::{Phase, World};
 use crate::check::ground::Ground;
@@ -76,7 +77,7 @@ fn keeps(ground: &Ground, committed: Index) -> Option<RangeInclusive<u64>> {
     (last > ground.base()).then(|| ground.base().next().0..=last.0)
 }
 
-impl World {
+impl<S: Subject> World<S> {
     /// Faults end, for all or for a majority first.
     pub(super) fn begin_liveness(&mut self) -> Verdict {
         let all = self.nodes.len();
@@ -185,7 +186,7 @@ impl World {
             }
             let Some(process) = node.process() else { return false };
             let core = process.replica.core();
-            let applied = process.view.applied().map_or(Index(0), |(last, _)| last.index);
+            let applied = S::applied(process).map_or(Index(0), |(last, _)| last.index);
             let Some(leader) = core.leader() else { return false };
             if core.commit() < goal || applied < goal {
                 return false;
@@ -270,7 +271,7 @@ impl World {
     fn facts(&self) -> Vec<Fact> {
         let committed = self.suite.committed.last();
         let both = |a: usize, b: usize| !self.network.is_cut(a, b) && !self.network.is_cut(b, a);
-        let fact = |(at, node): (usize, &crate::node::Node)| Fact {
+        let fact = |(at, node): (usize, &crate::node::Node<S>)| Fact {
             name: node.name.clone(),
             // A process that is down without being kept down is about to start.
             runs: !node.kept_down && !node.paused,
@@ -304,9 +305,7 @@ impl World {
             self.crash(node, false);
             return Ok(());
         }
-        if n.altered {
-            return self.contradicted(node, why);
-        }
-        Err(Violation::new("stopped", format!("{} stops: {why}", n.name)))
+        let violation = Violation::new("stopped", format!("{} stops: {why}", n.name));
+        S::on_stop(self, node, why).unwrap_or(Err(violation))
     }
 }

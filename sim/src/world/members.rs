@@ -5,6 +5,7 @@
 //! (its process would refuse to start), or a second loss while the first is not made good. A cluster must
 //! survive it: the others hold what was committed, and a member under a new id takes the place.
 
+use super::Subject;
 use super::{Event, World};
 use crate::check::configurations::{self, decides};
 use crate::check::ground::Ground;
@@ -17,7 +18,7 @@ use holdfast_consensus::message::Message;
 use holdfast_consensus::{Index, MemberId};
 use std::collections::BTreeMap;
 
-impl World {
+impl<S: Subject> World<S> {
     /// What is known of a member, here or gone.
     pub(super) fn ground_of(&self, member: MemberId) -> Option<&Ground> {
         let at = self.members.get(&member)?;

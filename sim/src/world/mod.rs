@@ -5,44 +5,45 @@
 //! clock or draws randomness outside [`Choices`], so the seed determines the run.
 
 mod aim;
-mod altered;
 mod audit;
-mod broker;
-mod clients;
+pub(crate) mod clients;
 pub mod clocks;
-mod commands;
-mod conformance;
+mod company;
 mod connect;
 mod copies;
 mod echoes;
 mod effects;
 mod finish;
 mod focus;
+#[cfg(feature = "metastore")]
 mod groups;
+mod inspect;
 mod leases;
 mod links;
 mod liveness;
 mod members;
-mod mounts;
+#[cfg(feature = "metastore")]
+mod metastore;
 mod nemesis;
 mod network;
 mod partitions;
 mod processes;
-mod record;
+#[cfg(feature = "metastore")]
 pub mod refused_start;
 mod restarts;
+#[cfg(feature = "metastore")]
 pub mod restored_cluster;
 pub(crate) mod rot;
+#[cfg(feature = "metastore")]
 pub mod script;
 mod scrub;
+mod subject;
 mod suite;
 mod trace_events;
 mod triggers;
 mod watch;
 mod wishes;
-mod writeback;
 
-use crate::broker::io::{Note, Task};
 use crate::check::budget::Budget;
 use crate::check::ground::Ground;
 use crate::check::progress::Progress;
@@ -55,17 +56,23 @@ use crate::profile::{FaultKind, Profile, Setup};
 use crate::queue::Queue;
 use crate::trace::{self, Recording, Trace};
 use clients::Clients;
-pub use commands::{EFFECTS, HELD_BACK, UPGRADED};
+#[cfg(feature = "metastore")]
 pub use groups::{GROUPS_MAX, Groups};
 use holdfast_consensus::job::{Call, Lane};
 use holdfast_consensus::message::Message;
 use holdfast_consensus::{Index, LogId, MemberId, Membership, Micros, Ticket};
 use holdfast_log::mem_disk::DiskCounts;
+#[cfg(feature = "metastore")]
+pub use metastore::commands::{EFFECTS, HELD_BACK, UPGRADED};
+#[cfg(feature = "metastore")]
+pub(crate) use metastore::frames::Frame;
 use network::Network;
 use std::collections::{BTreeMap, BTreeSet};
+pub(crate) use subject::{Standard, Subject};
 use suite::Suite;
 
 /// The former name of [`restored_cluster`].
+#[cfg(feature = "metastore")]
 #[deprecated(note = "renamed to `restored_cluster`")]
 pub mod anew {
     pub use super::restored_cluster::ClusterBackup as Past;
@@ -75,7 +82,7 @@ pub mod anew {
 const LOOK_EVERY: Micros = 50_000;
 
 /// Something that happens at a point in virtual time.
-enum Event {
+enum Event<S: Subject> {
     Start { node: usize, life: u64 },
     Wake { node: usize, life: u64, at: Micros },
     Scrub { node: usize, life: u64 },
@@ -83,14 +90,12 @@ enum Event {
     Reset { node: usize, life: u64, peer: MemberId },
     JobEnd { node: usize, life: u64, lane: Lane },
     Burst { node: usize, life: u64 },
-    Writeback { node: usize, life: u64, due: holdfast_fsm::Writeback },
     Connect { nodes: [usize; 2], lives: [u64; 2] },
     Act { client: usize, turn: u64 },
     GiveUp { client: usize, ticket: Ticket },
     Resume { node: usize, life: u64, pause: u64 },
     Nemesis { slot: u64 },
     Wish { slot: u64 },
-    Commands { slot: u64 },
     Strike { slot: u64, kind: FaultKind },
     Aim(aim::Strike),
     Crash { node: usize, life: u64, power: bool },
@@ -99,8 +104,7 @@ enum Event {
     Uncut { cut: u64 },
     Space { node: usize },
     Look,
-    Broker { node: usize, life: u64, task: Task },
-    BrokerNote { nodes: [usize; 2], life: u64, note: Note },
+    Subject(S::Event),
 }
 
 /// What a run is up to.
@@ -169,15 +173,16 @@ pub struct Io {
 }
 
 /// A simulated cluster with its network, clients and checkers.
-pub struct World {
+pub struct World<S: Subject = Standard> {
+    pub(crate) subject: S,
     now: Micros,
-    queue: Queue<Event>,
+    queue: Queue<Event<S>>,
     /// Room for the effects of a replica; empty between its steps.
-    effects: Vec<crate::check::step::Effect>,
-    choices: Choices,
-    setup: Setup,
+    effects: Vec<crate::check::step::Effect<S::Machine>>,
+    pub(crate) choices: Choices,
+    pub(crate) setup: Setup,
     names: Vec<String>,
-    nodes: Vec<Node>,
+    pub(crate) nodes: Vec<Node<S>>,
     /// The machine of each member that ever was.
     members: BTreeMap<MemberId, usize>,
     /// What is known of members whose disk was wiped.
@@ -189,9 +194,7 @@ pub struct World {
     changes: BTreeMap<Ticket, (LogId, Membership)>,
     network: Network,
     echoes: echoes::Echoes,
-    clients: Clients,
-    commands: commands::Commands,
-    writebacks: writeback::Writebacks,
+    pub(crate) clients: Clients<S::Operation>,
     suite: Suite,
     /// By node.
     audits: Vec<audit::Audit>,
@@ -204,24 +207,25 @@ pub struct World {
     phase: Phase,
     faults: Faults,
     hash: TraceHash,
-    trace: Trace,
-    summary: Summary,
+    pub(crate) trace: Trace,
+    pub(crate) summary: Summary,
     next_ticket: u64,
     next_cut: u64,
     /// The sum of all forward jumps of clocks.
     jumped: Micros,
     cuts: BTreeMap<u64, Vec<(usize, usize)>>,
     /// By node: what happened to a process that stands still, in order.
-    held: Vec<Vec<Event>>,
-    scripted: script::Calls,
-    brokers: Option<broker::Brokers>,
+    held: Vec<Vec<Event<S>>>,
+    /// A script has modified a store, so replicas may differ.
+    is_altered: bool,
     liveness: liveness::Liveness,
     /// What a checker found at a place that cannot report it.
     failed: Option<Violation>,
     /// How far the other groups on these machines are, if there are any.
-    company: groups::Company,
+    company: company::Company,
 }
 
+#[cfg(feature = "metastore")]
 impl World {
     /// Creates a world from a seed.
     #[must_use]
@@ -231,17 +235,29 @@ impl World {
 
     /// Creates a world from these choices. The profile supplies the remaining settings.
     #[must_use]
-    pub fn of(mut choices: Choices, profile: Profile, trace: Trace) -> Self {
+    pub fn of(choices: Choices, profile: Profile, trace: Trace) -> Self {
+        Self::with(Standard::default(), choices, profile, trace)
+    }
+}
+
+impl<S: Subject> World<S> {
+    pub(crate) fn with(subject: S, mut choices: Choices, profile: Profile, trace: Trace) -> Self {
         let setup = Setup::draw(profile, &mut choices);
         let names = (1..=setup.nodes).map(|n| format!("n{n}")).collect();
-        Self::build(choices, names, setup, trace)
+        Self::build(subject, choices, names, setup, trace)
     }
 
-    fn build(mut choices: Choices, names: Vec<String>, setup: Setup, mut trace: Trace) -> Self {
+    fn build(
+        subject: S,
+        mut choices: Choices,
+        names: Vec<String>,
+        setup: Setup,
+        mut trace: Trace,
+    ) -> Self {
         trace.begin(&names);
         let nodes = names.iter().enumerate();
-        let mut nodes: Vec<Node> = nodes
-            .map(|(n, name)| Node::new(name.clone(), draw_clock(&mut choices, &setup, n)))
+        let mut nodes: Vec<Node<S>> = nodes
+            .map(|(n, name)| Node::unstarted(name.clone(), draw_clock(&mut choices, &setup, n)))
             .collect();
         nodes.iter_mut().rev().take(setup.spares).for_each(|spare| spare.founds = false);
         let clients = Clients::new(&setup);
@@ -262,8 +278,6 @@ impl World {
             network,
             echoes: echoes::Echoes::default(),
             clients,
-            commands: commands::Commands::default(),
-            writebacks: None,
             suite: Suite::default(),
             audits: std::iter::repeat_with(Default::default).take(setup.nodes).collect(),
             budget: Budget::default(),
@@ -279,12 +293,12 @@ impl World {
             next_cut: 0,
             cuts: BTreeMap::new(),
             held: std::iter::repeat_with(Vec::new).take(setup.nodes).collect(),
-            scripted: script::Calls::default(),
+            is_altered: false,
+            subject,
             jumped: 0,
-            brokers: None,
             liveness: liveness::Liveness::default(),
             failed: None,
-            company: groups::Company::default(),
+            company: company::Company::default(),
             setup,
         }
     }
@@ -304,7 +318,7 @@ impl World {
     /// A property was violated.
     pub fn run_within(&mut self, limit: Micros, check: Option<fn(&Self) -> Verdict>) -> Verdict {
         self.begin();
-        self.run_on(limit, check).map_err(|violation| self.suite.with_history(violation))
+        self.run_on(limit, check).map_err(|violation| S::explain(self, violation))
     }
 
     fn run_on(&mut self, limit: Micros, check: Option<fn(&Self) -> Verdict>) -> Verdict {
@@ -329,6 +343,7 @@ impl World {
 
     /// Handles the next event; `false` if there is none.
     fn advance(&mut self) -> Result<bool, Violation> {
+        S::on_rest(self);
         let Some((at, event)) = self.queue.pop() else { return Ok(false) };
         self.now = self.now.max(at);
         self.summary.events += 1;
@@ -402,10 +417,10 @@ impl World {
         if self.setup.wishes > 0 {
             self.queue.push(0, Event::Wish { slot: 1 });
         }
-        self.begin_commands();
+        S::begin(self);
     }
 
-    fn handle(&mut self, event: Event) -> Verdict {
+    fn handle(&mut self, event: Event<S>) -> Verdict {
         match event {
             Event::Start { node, life } => self.start(node, life),
             Event::Wake { node, life, at } => self.wake(node, life, at),
@@ -416,7 +431,6 @@ impl World {
             Event::Reset { node, life, peer } => self.peer_reset(node, life, peer),
             Event::JobEnd { node, life, lane } => self.job_end(node, life, lane),
             Event::Burst { node, life } => self.burst(node, life),
-            Event::Writeback { node, life, due } => self.write_back(node, life, due),
             Event::Connect { nodes, lives } => self.connect(nodes, lives),
             Event::Act { client, turn } => self.act(client, turn),
             Event::GiveUp { client, ticket } => {
@@ -436,7 +450,6 @@ impl World {
             Event::Strike { slot, kind } => self.strike(slot, kind),
             Event::Aim(strike) => self.strike_aimed(strike),
             Event::Wish { slot } => self.wish(slot),
-            Event::Commands { slot } => self.give_commands(slot),
             Event::Crash { node, life, power } => {
                 if self.lives(node, life) {
                     self.crash(node, power);
@@ -461,8 +474,7 @@ impl World {
                 Ok(())
             }
             Event::Look => self.look(),
-            Event::Broker { node, life, task } => self.broker_pass(node, life, task),
-            Event::BrokerNote { nodes, life, note } => self.broker_told(nodes, life, note),
+            Event::Subject(event) => S::handle(self, event),
         }
     }
 
@@ -471,7 +483,7 @@ impl World {
         self.nodes[node].life == life && self.nodes[node].is_running()
     }
 
-    fn committed(&self) -> Index {
+    pub(crate) fn committed(&self) -> Index {
         self.suite.committed.last().index
     }
 }

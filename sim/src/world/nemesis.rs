@@ -3,6 +3,7 @@
 //! Virtual time is divided into slots, and in each at most one fault strikes. Its place among the
 //! choices is the slot, so that a tape may lose a fault without moving those behind it.
 
+use super::Subject;
 use super::trace_events::{lasting, relief};
 use super::{Event, Phase, World};
 use crate::check::Verdict;
@@ -22,7 +23,7 @@ const SLOT: Micros = 50_000;
 /// With the aimed disk errors, this stays below the ten failures at which a replica gives its log up.
 const SYNC_FAILURES_PER_PROCESS: usize = 6;
 
-impl World {
+impl<S: Subject> World<S> {
     /// True if a tape has something for a later slot.
     pub(super) fn foresees_faults(&self) -> bool {
         self.choices.foresees(Stream::Nemesis, Actor::World, self.now / SLOT)

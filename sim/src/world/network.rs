@@ -7,6 +7,7 @@
 //! its session). A cluster must survive it because Raft assumes no more of a network than that
 //! messages arrive sometimes.
 
+use super::Subject;
 use super::links::Way;
 use super::{Event, World};
 use crate::check::{Verdict, Violation};
@@ -91,7 +92,7 @@ impl Network {
     }
 }
 
-impl World {
+impl<S: Subject> World<S> {
     /// A replica sends a message.
     pub(super) fn send(
         &mut self,

@@ -7,6 +7,7 @@
 //! rolled back (see `members` and `copies`), or damaged below its syncs (see `rot`). A
 //! cluster must survive it: Raft assumes that what was synced stays and nothing else.
 
+use super::Subject;
 use super::trace_events::relief;
 use super::{Event, Phase, World, draw_clock};
 use crate::check::read_your_writes::Answered;
@@ -81,7 +82,7 @@ pub(super) enum End {
     PowerLosingAll,
 }
 
-impl World {
+impl<S: Subject> World<S> {
     pub(super) fn start(&mut self, node: usize, life: u64) -> Verdict {
         let n = &self.nodes[node];
         if n.life != life || n.is_running() || n.kept_down {
@@ -105,7 +106,12 @@ impl World {
         let seed = self.choices.bits("seed");
         let founders = self.names.len() - self.setup.spares;
         let initial = if self.nodes[node].founds { &self.names[..founders] } else { &[] };
-        let opened = node::open(&self.nodes[node], &self.setup, initial, fresh, seed, self.now);
+        let n = &self.nodes[node];
+        let options = node::home_options(&n.name, &self.setup, fresh);
+        let opened = self
+            .subject
+            .open_directory(n, &n.disk, &options)
+            .and_then(|directory| node::boot(n, directory, &self.setup, initial, seed, self.now));
         let (member, boot) = match opened {
             Ok(opened) => opened,
             Err(why) => return self.start_failed(node, &why.to_string()),
@@ -175,9 +181,8 @@ impl World {
     }
 
     /// A replica runs from now on.
-    pub(super) fn up(&mut self, node: usize, mut process: Process) -> Verdict {
-        process.machine.act_as(self.commands.builds.of(node, &self.nodes[node]));
-        self.write_behind(node, &mut process.machine);
+    pub(super) fn up(&mut self, node: usize, mut process: Process<S>) -> Verdict {
+        S::on_open(self, node, &mut process)?;
         let recovered = process.log.recovered();
         let applied = process.machine.applied();
         self.expects_damage(node, &recovered)?;
@@ -235,7 +240,7 @@ impl World {
         }
         self.dial_all(node);
         self.plan_scrub(node);
-        self.open_broker(node)?;
+        S::on_start(self, node)?;
         self.aim(node, Trigger::Startup, Lane::Log);
         self.step(node, ReplicaInput::Wake)
     }
@@ -246,7 +251,7 @@ impl World {
     fn compare(
         &mut self,
         node: usize,
-        process: &Process,
+        process: &Process<S>,
         recovered: &Recovered,
     ) -> Result<Result<(), String>, Violation> {
         let name = &self.nodes[node].name;
@@ -291,7 +296,7 @@ impl World {
     fn end(&mut self, node: usize, how: End) {
         let power = how != End::Kill;
         let before = self.damage();
-        self.close_broker(node);
+        S::on_exit(self, node);
         self.nodes[node].disk.set_fuse(Some(0));
         let state = std::mem::replace(&mut self.nodes[node].state, State::Down);
         drop(state);
@@ -447,7 +452,7 @@ impl World {
         if self.blown(node)? {
             return Ok(());
         }
-        self.plan_writebacks(node);
+        S::on_job_end(self, node, kind, &done)?;
         self.note_job(node, lane, kind, false);
         let n = &self.nodes[node];
         let failed = n.disk.counts().failed > failures;

@@ -3,17 +3,18 @@
 //! - `checkpoints-survive`: the store has every entry that it reported as durable.
 //! - `recovered-configurations`: each recovered configuration is the content of its entry.
 
+use super::Subject;
 use super::World;
 use crate::check::{Verdict, Violation};
 use crate::node::Process;
 use holdfast_consensus::traits::{LogReader, LogStore, StateMachine};
 use holdfast_consensus::{Body, Recovered};
 
-impl World {
+impl<S: Subject> World<S> {
     pub(super) fn check_restart(
         &self,
         node: usize,
-        process: &Process,
+        process: &Process<S>,
         recovered: &Recovered,
     ) -> Verdict {
         let (n, counts) = (&self.nodes[node], self.nodes[node].disk.counts());

@@ -10,6 +10,7 @@
 //! survive this without losing or making up anything; only progress may have to wait for whoever
 //! has the one whole copy.
 
+use super::Subject;
 use super::World;
 use crate::check::{Verdict, Violation};
 use crate::choices::Stream;
@@ -36,7 +37,7 @@ const BLOCK: u64 = 4096;
 /// for up to a second, and rot of the newest batch within that second is the loss of the member.
 /// Nothing if the log cannot be read, by an earlier flip. A file that the process gave up just
 /// before it was killed is still named by what is synced, and has no bytes that could rot.
-fn proved(disk: &MemDisk) -> Vec<(String, u64)> {
+pub(super) fn proved(disk: &MemDisk) -> Vec<(String, u64)> {
     let Ok(report) = inspect::verify(&disk.synced(&["log/", "snap/"])) else { return Vec::new() };
     let (segment, offset) = report.durable;
     let proved = |s: &inspect::SegmentInfo| match s.segment.cmp(&segment) {
@@ -73,7 +74,7 @@ pub(crate) fn identities(disk: &MemDisk) -> Result<Vec<(u64, [Place; 2])>, LogFa
     Ok(found)
 }
 
-impl World {
+impl<S: Subject> World<S> {
     /// The process of a node ends, and some bits of its log are others when it comes back.
     pub(super) fn rot(&mut self, node: usize, power: bool) -> Verdict {
         // Before there is a cluster nothing is anybody's promise.

@@ -9,7 +9,7 @@
 //! violation ends the script.
 
 use super::trace_events::relief;
-use super::{Event, LOOK_EVERY, World};
+use super::{Event, LOOK_EVERY, Standard, World};
 use crate::check::ground::Ground;
 use crate::check::promises::Promises;
 use crate::check::results::Acked;
@@ -20,14 +20,11 @@ use crate::profile::{Profile, Setup};
 use crate::tape::Decision;
 use crate::trace::{Recording, Trace, What};
 use bytes::Bytes;
-use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::job::{Call, Lane, ReplicaInput};
 use holdfast_consensus::message::Outcome;
-use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::traits::{LogReader, LogStore};
 use holdfast_consensus::{Entry, Index, LogId, MemberId, Micros, Ticket};
 use holdfast_fsm::{Command, SessionRef, View, command};
-use holdfast_log::MemDisk;
 use std::collections::BTreeMap;
 use std::ops::Deref;
 
@@ -37,8 +34,6 @@ pub(super) struct Calls {
     /// Session and sequence of the calls that wait.
     open: BTreeMap<Ticket, Option<SessionRef>>,
     outcomes: BTreeMap<Ticket, Outcome>,
-    /// A store was altered: replicas may differ.
-    pub(super) altered: bool,
 }
 
 /// A subset of a disk's files.
@@ -111,48 +106,11 @@ impl World {
     pub fn scripted_by(choices: Choices, names: &[&str], setup: Setup, trace: Trace) -> Script {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let setup = Setup { nodes: names.len(), clients: 0, ..setup };
-        let mut world = Self::build(choices, names, setup, trace);
+        let mut world = Self::build(Standard::default(), choices, names, setup, trace);
         for node in &mut world.nodes {
             node.kept_down = true;
         }
         Script { world }
-    }
-
-    /// Virtual time.
-    #[must_use]
-    pub const fn now(&self) -> Micros {
-        self.now
-    }
-
-    /// The names of the nodes.
-    #[must_use]
-    pub fn names(&self) -> &[String] {
-        &self.names
-    }
-
-    /// True while a process runs on the node.
-    #[must_use]
-    pub fn is_running(&self, node: usize) -> bool {
-        self.nodes[node].is_running()
-    }
-
-    /// Returns true if only the script can restart the node.
-    #[must_use]
-    pub fn is_kept_down(&self, node: usize) -> bool {
-        self.nodes[node].kept_down && !self.is_running(node)
-    }
-
-    /// Returns true while the node's process is paused.
-    #[must_use]
-    pub fn is_paused(&self, node: usize) -> bool {
-        self.nodes[node].paused
-    }
-
-    /// Returns the status of a node's replica, or `None` if none is running.
-    #[must_use]
-    pub fn status(&self, node: usize) -> Option<ReplicaStatus> {
-        let n = &self.nodes[node];
-        n.process().map(|process| process.replica.status(n.clock.show(self.now)))
     }
 
     /// Returns a handle for local reads, or `None` if no replica is running. A view can outlive its
@@ -162,61 +120,10 @@ impl World {
         self.nodes[node].process().map(|process| process.view.clone())
     }
 
-    /// The member id of a node; zero before its first start.
-    #[must_use]
-    pub fn member(&self, node: usize) -> MemberId {
-        self.nodes[node].member
-    }
-
-    /// Returns a handle to a node's disk. The handle becomes invalid when the node crashes.
-    #[must_use]
-    pub fn disk(&self, node: usize) -> MemDisk {
-        self.nodes[node].disk.clone()
-    }
-
-    /// Returns the reading of a node's clock.
-    #[must_use]
-    pub fn clock(&self, node: usize) -> Micros {
-        self.nodes[node].clock.show(self.now)
-    }
-
-    /// Returns a node's process generation, which increases with every crash.
-    #[must_use]
-    pub fn life(&self, node: usize) -> u64 {
-        self.nodes[node].life
-    }
-
-    /// Returns the node that reports being the leader in the highest term.
-    #[must_use]
-    pub fn leader(&self) -> Option<usize> {
-        let leads = |node: &usize| {
-            let core = self.nodes[*node].process()?.replica.core();
-            (core.role() == RoleKind::Leader).then(|| core.hard().term)
-        };
-        let leaders = (0..self.nodes.len()).filter_map(|node| Some((leads(&node)?, node)));
-        leaders.max().map(|(_, node)| node)
-    }
-
-    /// Returns true if every running replica is ready or fenced, one of them is the leader, and no
-    /// paused node is.
-    #[must_use]
-    pub fn is_serving(&self) -> bool {
-        let serves = |s: ReplicaStatus| s.not_ready.is_none() || s.held.is_some();
-        let ready = |node| self.status(node).is_none_or(serves);
-        self.leader().is_some_and(|leader| !self.nodes[leader].paused)
-            && (0..self.nodes.len()).all(|node| !self.belongs(node) || ready(node))
-    }
-
     /// Returns the outcome of a call, or `None` if it is pending or its process has exited.
     #[must_use]
     pub fn outcome(&self, ticket: Ticket) -> Option<&Outcome> {
-        self.scripted.outcomes.get(&ticket)
-    }
-
-    /// Returns the reason if the node refused to start because of corruption.
-    #[must_use]
-    pub fn refused(&self, node: usize) -> Option<&str> {
-        self.nodes[node].refused.as_deref()
+        self.subject.scripted.outcomes.get(&ticket)
     }
 
     /// An answer to nobody in the crowd: to the script, or to somebody who gave up.
@@ -224,14 +131,17 @@ impl World {
         &mut self,
         node: usize,
         ticket: Ticket,
-        outcome: Outcome,
+        outcome: &Outcome,
     ) -> Verdict {
-        let Some(by) = self.scripted.open.remove(&ticket) else { return Ok(()) };
-        if let Outcome::Committed { at, result } = &outcome {
+        let Some(by) = self.subject.scripted.open.remove(&ticket) else { return Ok(()) };
+        if let Outcome::Committed { at, result } = outcome {
             let who = self.nodes[node].name.clone();
-            self.suite.on_acked(Acked { who, at: *at, result: result.clone(), by })?;
+            self.subject.checks.on_acked(
+                Acked { who, at: *at, result: result.clone(), by },
+                &self.suite.committed,
+            )?;
         }
-        self.scripted.outcomes.insert(ticket, outcome);
+        self.subject.scripted.outcomes.insert(ticket, outcome.clone());
         Ok(())
     }
 }
@@ -291,6 +201,7 @@ impl Script {
             match self.world.queue.next_at() {
                 Some(at) if at <= limit => self.world.advance()?,
                 _ => {
+                    self.world.capture_frames();
                     self.world.now = self.world.now.max(limit);
                     return Ok(done(&self.world));
                 }
@@ -321,6 +232,7 @@ impl Script {
     /// Adds a transition to the trace, if tracing is on. A string becomes a line of narration. Use
     /// [`What::Guard`] for deletion decisions.
     pub fn note<W: Into<What>>(&mut self, node: Option<usize>, what: impl FnOnce() -> W) {
+        self.world.capture_frames();
         self.world.note(node, what);
     }
 
@@ -561,7 +473,8 @@ impl Script {
             self.world.suite.history.on_entry("the past", last, entry)?;
             last = entry.id;
         }
-        self.world.suite.on_commit("the past", last)
+        let entries = self.world.suite.on_commit("the past", last)?;
+        self.world.subject.checks.on_commit(&entries)
     }
 
     /// Calls a replica with the timeout `patience`, measured on the node's clock. Returns `None` if
@@ -587,7 +500,7 @@ impl Script {
             }
             _ => None,
         };
-        world.scripted.open.insert(ticket, by);
+        world.subject.scripted.open.insert(ticket, by);
         let deadline = world.clock(node) + patience;
         world.note_call(node, None, ticket, &call);
         world.step(node, ReplicaInput::Call { ticket, call, deadline })?;

@@ -4,6 +4,7 @@
 //! Checked: it finds nothing on a disk that nobody damaged, whatever is written, cut, compacted and
 //! used again beside it.
 
+use super::Subject;
 use super::{Event, World};
 use crate::check::{Verdict, Violation};
 use crate::trace::What;
@@ -12,7 +13,7 @@ use holdfast_consensus::job::ReplicaInput;
 /// Bytes of a log that one step verifies.
 const STEP: u64 = 32 << 10;
 
-impl World {
+impl<S: Subject> World<S> {
     /// The next step of a node's scrub, if there is to be one.
     pub(super) fn plan_scrub(&mut self, node: usize) {
         if self.setup.scrub > 0 {

@@ -1,20 +1,21 @@
 //! What the world tells its trace. Nothing in here draws, folds into the hash or changes the run,
 //! and nothing is built while the trace is off.
 
+use super::Subject;
 use super::World;
 use crate::faults::Fault;
 use crate::trace::{self, Fate, What};
 use holdfast_consensus::event::Event as Seen;
 use holdfast_consensus::job::{Call, Lane};
-use holdfast_consensus::message::Message;
+use holdfast_consensus::message::{Message, Outcome};
 use holdfast_consensus::{MemberId, Micros, Ticket};
 
-impl World {
+impl<S: Subject> World<S> {
     /// Adds a transition of a node, or of the world. A string is a sentence of the story.
     pub(super) fn note<W: Into<What>>(&mut self, node: Option<usize>, what: impl FnOnce() -> W) {
         if self.trace.is_on() {
             let node = node.map(|n| (n, &self.nodes[n]));
-            self.trace.add(self.now, node, what);
+            self.trace.add_at(self.now, node, what);
         }
     }
 
@@ -81,10 +82,16 @@ impl World {
         ticket: Ticket,
         call: &Call,
     ) {
-        self.note(Some(node), || {
-            let (kind, text) = trace::call(call);
-            What::Called { client, ticket: ticket.0, kind, text }
-        });
+        if let Some((kind, text)) = self.trace.labels().map(|labels| labels.call(call)) {
+            self.note(Some(node), || What::Called { client, ticket: ticket.0, kind, text });
+        }
+    }
+
+    /// Adds the response to a call.
+    pub(super) fn note_outcome(&mut self, node: usize, ticket: Ticket, outcome: &Outcome) {
+        if let Some((kind, text)) = self.trace.labels().map(|labels| labels.outcome(outcome)) {
+            self.note(Some(node), || What::Answered { ticket: ticket.0, kind, text });
+        }
     }
 
     /// What disks have lost in crashes so far.

@@ -1,17 +1,24 @@
 //! Recognises the protocol events that trigger aimed faults.
 
+use super::Subject;
 use super::World;
 use crate::check::step::{Effect, RaftState};
-use crate::node::{TheLog, TheMachine};
+use crate::node::TheLog;
 use crate::profile::Trigger;
 use holdfast_consensus::event::{Event, RoleKind};
 use holdfast_consensus::io::Persist;
 use holdfast_consensus::job::{ApplyJob, Job, Lane, LogJob, SideJob};
 use holdfast_consensus::message::Message;
+use holdfast_consensus::traits::StateMachine;
 
-impl World {
+impl<S: Subject> World<S> {
     /// Triggers faults on the effects of a step, before any of them is carried out.
-    pub(super) fn aim_at_step(&mut self, node: usize, before: RaftState, effects: &[Effect]) {
+    pub(super) fn aim_at_step(
+        &mut self,
+        node: usize,
+        before: RaftState,
+        effects: &[Effect<S::Machine>],
+    ) {
         for effect in effects {
             let (trigger, lane) = match effect {
                 Effect::Run(job) => (of_job(job), job.lane()),
@@ -53,7 +60,7 @@ const fn of_message(message: &Message) -> Option<Trigger> {
     }
 }
 
-fn of_job(job: &Job<TheLog, TheMachine>) -> Option<Trigger> {
+fn of_job(job: &Job<TheLog, impl StateMachine>) -> Option<Trigger> {
     Some(match job {
         Job::Log(LogJob::Persist(batches)) => of_write(batches),
         Job::Log(LogJob::Compact { .. }) => Trigger::Compaction,

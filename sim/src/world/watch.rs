@@ -1,17 +1,20 @@
 //! What the checkers look at that need more than one step of one replica: the ground truth of all
 //! members, and the disks themselves.
 
+use super::Subject;
 use super::World;
 use crate::check::commit_rule::{self, Claim};
 use crate::check::disk_images::{self, Image};
-use crate::check::{Verdict, memory};
-use crate::node::{TheLog, TheMachine};
+use crate::check::{Verdict, Violation, memory};
+use crate::node::TheLog;
 use holdfast_consensus::core::Core;
-use holdfast_consensus::event::RoleKind;
+use holdfast_consensus::event::{Event, RoleKind};
 use holdfast_consensus::job::ReplicaInput;
 use holdfast_consensus::message::Message;
 use holdfast_consensus::{LogId, MemberId};
 
+/// What a replica says when states differ.
+const ALARMS: [&str; 3] = ["unexpected-dispute", "unexpected-state", "unexpected-state-elsewhere"];
 /// Weights are taken at every so many events.
 const WEIGH_EVERY: u64 = 16;
 /// What a replica charges for a pending membership change.
@@ -19,7 +22,7 @@ const CHANGE_BYTES: usize = 256;
 /// The disks of all members are read at every so many starts of one of them.
 const READ_ALL_EVERY: u64 = 4;
 
-impl World {
+impl<S: Subject> World<S> {
     /// A member says that everything up to an entry is committed.
     pub(super) fn claims(&self, node: usize, through: LogId) -> Verdict {
         let n = &self.nodes[node];
@@ -35,8 +38,22 @@ impl World {
         })
     }
 
+    /// Nobody may be alarmed while all states are equal.
+    pub(super) fn may_alarm(&self, node: usize, event: &Event) -> Verdict {
+        match event {
+            Event::Mark(mark) if ALARMS.contains(mark) && !self.is_altered => {
+                let name = &self.nodes[node].name;
+                Err(Violation::new(
+                    "false-alarm",
+                    format!("{name}: {mark}, although no store was modified"),
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Who answered an append, if the input is such an answer.
-    pub(super) const fn answers(input: &ReplicaInput<TheLog, TheMachine>) -> Option<MemberId> {
+    pub(super) const fn answers(input: &ReplicaInput<TheLog, S::Machine>) -> Option<MemberId> {
         match input {
             ReplicaInput::Message { from, message: Message::AppendReply { .. } } => Some(*from),
             _ => None,
@@ -86,7 +103,7 @@ impl World {
         }
     }
 
-    fn read_disk(&self, node: usize) -> Result<Image, crate::check::Violation> {
+    fn read_disk(&self, node: usize) -> Result<Image, Violation> {
         let n = &self.nodes[node];
         if n.damaged {
             let image = Image::of_damaged(&n.name, &n.disk)?;

@@ -8,6 +8,8 @@
 //! Never injected: a member that was removed and comes back
 //! under its old id; its machine gets an empty disk first.
 
+use super::Subject;
+#[cfg(feature = "metastore")]
 use super::script::Script;
 use super::{Event, Phase, World};
 use crate::check::{Verdict, Violation};
@@ -44,7 +46,7 @@ pub(super) struct Goal {
     learners: BTreeSet<usize>,
 }
 
-impl World {
+impl<S: Subject> World<S> {
     /// True if a tape has something for a later slot.
     pub(super) fn foresees_wishes(&self) -> bool {
         self.choices.foresees(Stream::Change, Actor::World, self.now / SLOT + 2)
@@ -245,6 +247,7 @@ impl World {
     }
 }
 
+#[cfg(feature = "metastore")]
 impl Script {
     /// Excludes the last machines from bootstrapping. They wait to be added to the cluster.
     pub fn keep_spare(&mut self, machines: usize) {
@@ -261,6 +264,7 @@ impl Script {
         let goal = Goal { voters: voters.iter().copied().collect(), learners: BTreeSet::new() };
         let committed = self.world.suite.membership();
         let reached = self.world.machines(&committed.voters) == goal.voters
+            && voters.iter().all(|node| committed.voters.contains(&self.world.member(*node)))
             && committed.outgoing.is_empty()
             && committed.learners.is_empty();
         if reached || !self.acts(Actor::World, "ask-for-voters") {

@@ -1,10 +1,14 @@
 //! Hand-written steps of member 1, in a cluster of the voters 1, 2 and 3 and the learner 4.
 
 use super::*;
+use crate::node::TheMachine;
 use holdfast_consensus::event::Event;
 use holdfast_consensus::job::{Call, Done, Job, LogDone, LogJob, LogResult};
 use holdfast_consensus::message::{Outcome, SendLane};
 use holdfast_consensus::{Entries, Seq, Ticket};
+
+type Input = super::Input<TheMachine>;
+type Effect = super::Effect<TheMachine>;
 
 const TERM: Term = Term(2);
 
@@ -130,7 +134,8 @@ fn a_failed_disk_operation_forbids_a_report_of_durability() {
     let persisted = |failed| {
         let result = LogResult::Persisted { through: Seq(1) };
         let done = LogDone { result, again: None, spare: None, low: false, room: true };
-        let verdict = Storage::default().on_done("n1", &Done::Log(Ok(done)), failed);
+        let verdict =
+            Storage::default().on_done("n1", &Done::<_, TheMachine>::Log(Ok(done)), failed);
         verdict.err().map(|violation| violation.property)
     };
     assert_eq!((persisted(false), persisted(true)), (None, Some("write-errors")));

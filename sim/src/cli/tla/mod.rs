@@ -66,18 +66,7 @@ impl Tla {
         if let Err(code) = super::may_change(self.changes, self.profile, 1) {
             return code;
         }
-        let Some(jar) = self.jar.as_deref().and_then(archive) else {
-            eprintln!("{NO_JAR}");
-            return ExitCode::from(ENVIRONMENT);
-        };
-        let scratch = std::env::temp_dir().join(format!("holdfast-tla-{}", std::process::id()));
-        let tlc = Tlc { jar, folder: self.keep.clone().unwrap_or(scratch) };
-        let verdict = self.check(&tlc);
-        if self.keep.is_none()
-            && let Err(e) = fs::remove_dir_all(&tlc.folder)
-        {
-            eprintln!("{}: {e}", tlc.folder.display());
-        }
+        let verdict = with_tlc(self.jar.as_deref(), self.keep.as_deref(), |tlc| self.check(tlc));
         match verdict {
             Ok(true) => ExitCode::SUCCESS,
             Ok(false) => ExitCode::from(FAILED),
@@ -90,7 +79,6 @@ impl Tla {
 
     /// True if everything is as it must be.
     fn check(&self, tlc: &Tlc) -> Unclear<bool> {
-        tlc.prepare()?;
         let chosen = if self.model.is_empty() { &MODELS[..] } else { &self.model };
         let models = self.runs_only || search(tlc, chosen)?;
         let runs = self.runs(tlc)?;
@@ -128,6 +116,42 @@ impl Tla {
         say(&format!("{runs} runs in {seconds:.0} s: {counts}; {cut} end at a corrupt disk"))?;
         Ok(sees_lie(tlc, lie)? && refused == 0)
     }
+}
+
+/// Returns the absolute path of the jar.
+pub(super) fn find_jar(jar: Option<&Path>) -> Unclear<PathBuf> {
+    jar.and_then(archive).ok_or_else(|| NO_JAR.to_owned())
+}
+
+/// Uses TLC in a folder with the specification. Unless the folder is given, it is removed afterwards.
+fn with_tlc<T>(
+    jar: Option<&Path>,
+    keep: Option<&Path>,
+    work: impl FnOnce(&Tlc) -> Unclear<T>,
+) -> Unclear<T> {
+    let scratch = std::env::temp_dir().join(format!("holdfast-tla-{}", std::process::id()));
+    let tlc = Tlc { jar: find_jar(jar)?, folder: keep.map_or(scratch, Path::to_path_buf) };
+    let result = tlc.prepare().and_then(|()| work(&tlc));
+    if keep.is_none()
+        && let Err(e) = fs::remove_dir_all(&tlc.folder)
+    {
+        eprintln!("{}: {e}", tlc.folder.display());
+    }
+    result
+}
+
+/// Searches one model. Returns its states and the length of its counterexample, or what TLC found
+/// if that is not what it must.
+pub(super) fn count_states(
+    jar: Option<&Path>,
+    name: &str,
+) -> Unclear<Result<(u64, Option<usize>), String>> {
+    let model = Model::named(name)?;
+    let found = with_tlc(jar, None, |tlc| tlc.run(model.module, model.name))?;
+    let (expected, verdict) = model.judge(&found);
+    Ok(expected
+        .then(|| (found.states, found.violated.map(|_| found.counterexample)))
+        .ok_or(verdict))
 }
 
 /// At how many places of the log some member had a joint configuration in force.

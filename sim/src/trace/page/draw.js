@@ -431,7 +431,7 @@ function head(x1, y1, x2, y2, size) {
 // Glyphs on the lane: what happened inside, to a process, to a disk, by the guard.
 function glyphOf(item) {
   switch (item.cls) {
-    case "guard": return "shield";
+    case "guard": return item.kind === "destroys" ? "deleted" : "shield";
     case "fault": return item.after === -2 ? "bolt" : "warn";
     case "relief": return "";
     case "read": return "eye";
@@ -441,7 +441,7 @@ function glyphOf(item) {
     default: return "";
   }
 }
-const RANK = { shield: 5, bolt: 4, warn: 3, role: 3, cutlog: 3, snap: 2, flag: 2, vote: 2, eye: 1, dot: 0 };
+const RANK = { deleted: 5, shield: 5, bolt: 4, warn: 3, role: 3, cutlog: 3, snap: 2, flag: 2, vote: 2, eye: 1, dot: 0 };
 function drawPoints() {
   const from = lower(points, view.from, atOf), to = lower(points, view.to + 1, atOf);
   const best = new Map();
@@ -473,6 +473,7 @@ function drawGlyph(p, glyph, x, y) {
   if (glyph === "cutlog") { p.arc(x, y, 5, 0, 7); p.fill(); p.strokeStyle = colour.bad; p.stroke(); p.beginPath(); p.moveTo(x - 3, y + 3); p.lineTo(x + 3, y - 3); p.stroke(); return; }
   if (glyph === "bolt") { p.arc(x, y, 7, 0, 7); p.fillStyle = colour.bad; p.fill(); p.fillStyle = colour.paper; p.beginPath(); p.moveTo(x + 1.8, y - 5); p.lineTo(x - 3, y + 0.8); p.lineTo(x - 0.3, y + 0.8); p.lineTo(x - 1.6, y + 5); p.lineTo(x + 3, y - 1.2); p.lineTo(x + 0.4, y - 1.2); p.closePath(); p.fill(); return; }
   if (glyph === "warn") { p.moveTo(x, y - 6); p.lineTo(x + 6, y + 5); p.lineTo(x - 6, y + 5); p.closePath(); p.fill(); p.strokeStyle = colour.stall; p.stroke(); p.beginPath(); p.moveTo(x, y - 2); p.lineTo(x, y + 1.4); p.moveTo(x, y + 2.8); p.lineTo(x, y + 3.8); p.stroke(); return; }
+  if (glyph === "deleted") { p.rect(x - 6, y - 6, 12, 12); p.fillStyle = colour.bad; p.fill(); p.strokeStyle = colour.paper; p.beginPath(); p.moveTo(x - 3, y - 3); p.lineTo(x + 3, y + 3); p.moveTo(x + 3, y - 3); p.lineTo(x - 3, y + 3); p.stroke(); return; }
   if (glyph.startsWith("shield")) {
     p.moveTo(x, y - 7); p.lineTo(x + 6, y - 4.5); p.lineTo(x + 5.2, y + 2); p.lineTo(x, y + 7); p.lineTo(x - 5.2, y + 2); p.lineTo(x - 6, y - 4.5); p.closePath();
     p.fillStyle = colour.focus; p.fill(); p.strokeStyle = colour.paper; p.stroke();
@@ -516,7 +517,7 @@ function drawStory() {
     if (!shown(item)) continue;
     const next = stories.slice(n + 1, to).find(shown), room = (next ? xOf(next.at) : layout.width) - x - 20;
     pen.globalAlpha = dim(item) ? 0.3 : 1;
-    if (item.cls === "guard") drawGlyph(pen, "shield", x, y);
+    if (item.cls === "guard") drawGlyph(pen, glyphOf(item), x, y);
     else { pen.fillStyle = colour.quiet; pen.beginPath(); pen.moveTo(x, y - 6); pen.lineTo(x + 5, y); pen.lineTo(x, y + 6); pen.closePath(); pen.fill(); }
     if (x > free) {
       const text = fitting(sentence(item), room, 11, 500);

@@ -6,7 +6,7 @@ const CLASSES = ["story", "guard", "sent", "arrived", "missed", "inside", "timer
 const FATES = ["", "held back", "duplicate", "lost", "lost: cut", "lost: no connection"];
 const ROLES = ["follower", "pre-candidate", "candidate", "leader"];
 // Which messages are drawn alike; everything unknown is drawn as a forward.
-const FAMILY = { Append: "append", Heartbeat: "reply", AppendReply: "reply", ForwardReply: "forward", Vote: "vote",
+const FAMILY = { Append: "append", Heartbeat: "reply", HeartbeatReply: "reply", AppendReply: "reply", ForwardReply: "forward", Vote: "vote",
   VoteReply: "vote", PreVote: "vote", PreVoteReply: "vote", TimeoutNow: "vote", SnapshotOffer: "snapshot",
   SnapshotChunk: "snapshot", SnapshotAck: "snapshot" };
 
@@ -49,6 +49,7 @@ function index() {
     guard: item => { stories.push(item); if (item.node >= 0) points.push(item); },
     sent: item => {
       const [copy, to, fate] = item.x;
+      if (item.kind === "AppendReply" && item.cause >= 0 && items[item.cause].kind === "Heartbeat") item.kind = "HeartbeatReply";
       messages.set(copy, { copy, from: item.node, to, kind: item.kind, text: item.text, fate: FATES[fate],
         family: FAMILY[item.kind] || "forward", at: item.at, end: null, item: item.i, arrived: -1, missed: false });
     },
@@ -105,7 +106,7 @@ function index() {
     const message = messages.get(item.x[0]);
     if (!message) return;
     message.end = item.at; message.arrived = item.i; message.missed = missed;
-    item.text = message.text;
+    item.text = message.text; item.kind = message.kind;
   }
   function endOp(item, ticket, result) {
     const op = openOps.get(ticket);
@@ -158,7 +159,8 @@ const clientRow = new Map(clientList.map((client, row) => [client, row]));
 const clientName = client => client === null ? "scenario" : "client " + client;
 
 // What is hidden, and what is searched for.
-const filter = { nodes: new Set(), kinds: new Set(), clients: new Set(), words: "" };
+const HEARTBEATS = ["Messages/Heartbeat", "Messages/HeartbeatReply"];
+const filter = { nodes: new Set(), kinds: new Set(HEARTBEATS), clients: new Set(), words: "" };
 const GROUPS = { story: "Narration", guard: "Deletion decisions", sent: "Messages", arrived: "Messages", missed: "Messages", inside: "Replica", timer: "Replica",
   began: "Jobs", ended: "Jobs", life: "Processes", fault: "Faults", relief: "Faults", cut: "Faults", uncut: "Faults", called: "Clients",
   answered: "Clients", gaveup: "Clients", read: "Clients", violated: "Narration" };

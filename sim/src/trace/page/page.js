@@ -44,6 +44,15 @@ function toViolation() {
   setView(violation.at - size * 1.05, violation.at + size * 0.12);
   select(violation.i, false);
 }
+// The deletion that lost the data, between the fault before it and the node's recovery.
+function toCause() {
+  const cause = items[raw.cause];
+  if (!cause) return;
+  const fault = items.slice(0, cause.i).findLast(item => item.cls === "fault" && item.node === cause.node);
+  const before = Math.max(200000, Math.min(3e6, fault ? cause.at - fault.at : 0));
+  setView(cause.at - before * 1.25, cause.at + before);
+  select(cause.i, false);
+}
 function reveal(item) {
   if (item.at >= view.from && item.at <= view.to) return redraw();
   const size = view.to - view.from;
@@ -182,7 +191,17 @@ function buildFilters() {
     ...ORDER.filter(group => groups.has(group)).map(group => field(group, filter.kinds, groups.get(group).sort((a, b) => b[2] - a[2]))),
     field("Clients", filter.clients, clientList.map(client => [clientName(client), client])));
 }
-function refilter() { search(filter.words); showMatches(); place(); chartOf = ""; showPanel(); redraw(); $("open-filters").textContent = filter.nodes.size + filter.kinds.size + filter.clients.size ? "Filter *" : "Filter"; }
+function refilter() {
+  search(filter.words); showMatches(); place(); chartOf = ""; showPanel(); redraw();
+  const hidden = filter.nodes.size + filter.clients.size + [...filter.kinds].filter(key => !HEARTBEATS.includes(key)).length;
+  $("open-filters").textContent = hidden ? "Filter *" : "Filter";
+  $("heartbeats").setAttribute("aria-pressed", String(!filter.kinds.has(HEARTBEATS[0])));
+}
+function toggleHeartbeats() {
+  const hidden = filter.kinds.has(HEARTBEATS[0]);
+  for (const key of HEARTBEATS) if (hidden) filter.kinds.delete(key); else filter.kinds.add(key);
+  refilter(); buildFilters();
+}
 function showMatches() { $("matches").textContent = found ? foundCount.toLocaleString("en") + (foundCount === 1 ? " match" : " matches") : ""; }
 let typing = 0;
 $("search").addEventListener("input", () => {
@@ -216,12 +235,12 @@ function showLegend() {
   const mark = (tone, dash) => p => { p.strokeStyle = colour[tone]; p.lineWidth = 1.8; p.setLineDash(dash); p.beginPath(); p.moveTo(2, 15); p.lineTo(18, 15); p.lineTo(18, 6); p.lineTo(42, 6); p.stroke(); };
   const glyph = name => p => drawGlyph(p, name, 22, 10), bar = fill => p => { p.fillStyle = fill(); p.fillRect(4, 7, 36, 6); };
   const tone = name => () => colour[name], close = make("button", { class: "close", onclick: () => $("legend").close() }, "Close");
-  const keys = [["Left, Right", "previous, next transition"], ["Shift + Left, Right", "previous, next on the same node"], ["+, -", "zoom"], ["A, D", "pan"], ["0", "show the entire run"], ["V", "jump to the violation"], ["/", "find"], ["Enter", "next match"], ["F", "filter"], ["Home, End", "first, last"], ["Esc", "clear the selection"], ["?", "this legend"]];
+  const keys = [["Left, Right", "previous, next transition"], ["Shift + Left, Right", "previous, next on the same node"], ["+, -", "zoom"], ["A, D", "pan"], ["0", "show the entire run"], ["V", "jump to the violation"], ["C", "jump to the cause of a data loss"], ["H", "show or hide heartbeats"], ["/", "find"], ["Enter", "next match"], ["F", "filter"], ["Home, End", "first, last"], ["Esc", "clear the selection"], ["?", "this legend"]];
   $("legend").replaceChildren(close, make("h2", {}, "Legend"),
     make("h3", {}, "Roles (a bar across the band of a node marks a new term)"), make("ul", {}, entry(band("leader"), "leader"), entry(band("candidate"), "candidate"), entry(band("pre-candidate"), "pre-candidate"), entry(band("follower"), "follower"), entry(band("down"), "down"), entry(band("forming"), "waits for a cluster")),
     make("h3", {}, "Messages"), make("ul", {}, entry(arrow("append", []), "entries"), entry(arrow("reply", []), "heartbeat, acknowledgement"), entry(arrow("vote", []), "vote"), entry(arrow("snapshot", []), "snapshot"), entry(arrow("forward", []), "forwarded call, read"), entry(arrow("lost", [4, 3], true), "lost"), entry(arrow("append", [9, 3, 2, 3]), "delayed, reordered"), entry(arrow("append", [2, 3]), "duplicate")),
     make("h3", {}, "Log positions (same scale on all nodes)"), make("ul", {}, entry(mark("committed", []), "commit"), entry(mark("applied", [1, 2]), "applied"), entry(mark("durable", []), "durable"), entry(mark("last", [2, 2]), "last")),
-    make("h3", {}, "On a lane"), make("ul", {}, entry(glyph("role"), "role changes"), entry(glyph("vote"), "vote granted"), entry(glyph("bolt"), "crash"), entry(glyph("warn"), "fault, reopened store"), entry(glyph("flag"), "process start, bootstrap"), entry(glyph("snap"), "snapshot"), entry(glyph("cutlog"), "log truncated"), entry(glyph("eye"), "local read"), entry(glyph("shield"), "deletion decision"), entry(glyph("dot"), "coverage point, rejection"),
+    make("h3", {}, "On a lane"), make("ul", {}, entry(glyph("role"), "role changes"), entry(glyph("vote"), "vote granted"), entry(glyph("bolt"), "crash"), entry(glyph("warn"), "fault, reopened store"), entry(glyph("flag"), "process start, bootstrap"), entry(glyph("snap"), "snapshot"), entry(glyph("cutlog"), "log truncated"), entry(glyph("eye"), "local read"), entry(glyph("shield"), "decision of the guard"), entry(glyph("deleted"), "unguarded deletion"), entry(glyph("dot"), "coverage point, rejection"),
       entry(bar(tone("pause")), "paused"), entry(bar(tone("stall")), "slow or stuck disk"), entry(bar(tone("full")), "disk full"), entry(p => { p.strokeStyle = colour.cut; p.setLineDash([5, 3]); p.lineWidth = 1.5; p.beginPath(); p.moveTo(3, 10); p.lineTo(41, 10); p.stroke(); }, "cut off"), entry(bar(tone("job-log")), "job on the log"), entry(bar(tone("job-apply")), "job on the store"), entry(bar(tone("job-other")), "other job")),
     make("h3", {}, "Clients"), make("ul", {}, entry(bar(tone("ok")), "completed"), entry(bar(tone("refused")), "rejected, no effect"), entry(bar(() => stripes(colour.ground, colour.unknown, 5, false)), "outcome unknown"), entry(bar(tone("open")), "pending")),
     make("h3", {}, "Keys"), make("ul", { class: "keys" }, ...keys.map(([key, what]) => make("li", {}, make("kbd", {}, key), what))));
@@ -295,13 +314,13 @@ mapCanvas.addEventListener("wheel", event => { event.preventDefault(); zoom(Math
 document.addEventListener("keydown", event => {
   if (event.target.matches("input") || event.ctrlKey || event.metaKey || event.altKey || $("legend").open) return;
   const act = { ArrowLeft: () => stepBy(-1, event.shiftKey), ArrowRight: () => stepBy(1, event.shiftKey), "+": () => zoom(0.6), "=": () => zoom(0.6), "-": () => zoom(1 / 0.6),
-    a: () => pan(-0.2), d: () => pan(0.2), 0: fitAll, v: toViolation, f: toggleFilters, "/": () => $("search").focus(), "?": showLegend, Escape: () => select(-1),
+    a: () => pan(-0.2), d: () => pan(0.2), 0: fitAll, v: toViolation, c: toCause, h: toggleHeartbeats, f: toggleFilters, "/": () => $("search").focus(), "?": showLegend, Escape: () => select(-1),
     Home: () => { const i = step(-1, 1); if (i >= 0) select(i); }, End: () => { const i = step(items.length, -1); if (i >= 0) select(i); } }[event.key.length === 1 ? event.key.toLowerCase() : event.key];
   if (act) { event.preventDefault(); act(); }
 });
 const on = (id, act) => $(id).addEventListener("click", act);
 on("prev", () => stepBy(-1)); on("next", () => stepBy(1)); on("zoom-in", () => zoom(0.6)); on("zoom-out", () => zoom(1 / 0.6));
-on("fit", fitAll); on("to-violation", toViolation); on("open-filters", toggleFilters); on("open-legend", showLegend);
+on("fit", fitAll); on("to-cause", toCause); on("heartbeats", toggleHeartbeats); on("to-violation", toViolation); on("open-filters", toggleFilters); on("open-legend", showLegend);
 on("theme", () => setTheme(document.documentElement.dataset.theme === "dark" ? "light" : "dark"));
 function setTheme(name) { document.documentElement.dataset.theme = name; readColours(); mapImage = null; redraw(); }
 const dark = matchMedia("(prefers-color-scheme: dark)");
@@ -314,7 +333,7 @@ function begin() {
   $("verdict").className = violation ? "bad" : "good";
   $("facts").append(...raw.facts.map(([name, value]) => make("div", {}, make("dt", {}, name), make("dd", {}, value))));
   if (violation) {
-    $("banner").hidden = false; $("to-violation").hidden = false;
+    $("banner").hidden = false; $("to-violation").hidden = false; $("to-cause").hidden = !items[raw.cause];
     $("banner-property").textContent = violation.kind; $("banner-evidence").textContent = violation.text; $("banner-full").textContent = violation.text;
   }
   document.documentElement.dataset.theme = dark.matches ? "dark" : "light";
@@ -322,8 +341,7 @@ function begin() {
   new ResizeObserver(() => { place(); redraw(); }).observe($("scroll"));
   const asked = Number.parseInt(location.hash.slice(1), 10);
   if (items[asked]) { const size = whole / 20; setView(items[asked].at - size, items[asked].at + size); select(asked); }
-  // A story is seen whole; a failure of a campaign where it failed.
-  else if (violation && stories.some(item => item.cls === "guard")) select(violation.i, false);
+  else if (items[raw.cause]) toCause();
   else if (violation) toViolation();
   $("banner").addEventListener("toggle", () => { place(); redraw(); });
 }

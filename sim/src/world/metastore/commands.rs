@@ -11,11 +11,12 @@ mod queries;
 mod streams;
 mod topics;
 
-use super::{Event, Phase, World};
 use crate::check::reference::Reference;
 use crate::check::{Verdict, Violation, reads};
 use crate::choices::{Actor, Stream};
 use crate::model::Query;
+use crate::world::metastore::Timer;
+use crate::world::{Event, Phase, World};
 use draw::{Draw, Family, Workload};
 use holdfast_consensus::job::{Call, ReplicaInput};
 use holdfast_consensus::message::Outcome;
@@ -65,44 +66,47 @@ pub const UPGRADED: &str = "upgraded-all";
 
 /// What it remembers.
 #[derive(Default)]
-pub(super) struct Commands {
+pub(in crate::world) struct Commands {
     /// Its calls that wait. A barrier has the query that follows it. The number of a proposal is its
     /// request id.
     open: BTreeMap<Ticket, Option<(Query, usize)>>,
     workload: Workload,
     /// Most commands of a slot in this run.
     at_once: u64,
-    pub(super) builds: builds::Builds,
+    pub(in crate::world) builds: builds::Builds,
 }
 
 impl World {
     /// Decides whether the run has such commands.
-    pub(super) fn begin_commands(&mut self) {
+    pub(in crate::world) fn begin_commands(&mut self) {
         let often = if self.choices.plays_commands() { 1000 } else { 0 };
         self.choices.enter_at(Stream::Op, Actor::World, 0);
         if self.choices.chance("plays", often) {
-            self.suite.reference = Some(Reference::default());
-            self.commands.at_once = self.choices.choose("at-once", (1, AT_ONCE), &[1, 1, 2, 2, 4]);
-            self.commands.workload.focus = Family::ALL.get(self.choices.pick("focus", 12)).copied();
-            self.commands.workload.longest = self.setup.value_bytes;
+            self.subject.checks.reference = Some(Reference::default());
+            self.subject.commands.at_once =
+                self.choices.choose("at-once", (1, AT_ONCE), &[1, 1, 2, 2, 4]);
+            self.subject.commands.workload.focus =
+                Family::ALL.get(self.choices.pick("focus", 12)).copied();
+            self.subject.commands.workload.longest = self.setup.value_bytes;
             let founders = self.nodes.len() - self.setup.spares;
-            self.commands.builds = builds::Builds::draw(&mut self.choices, founders);
-            self.writebacks = self.choices.chance("writes-behind", 850).then(Default::default);
-            self.queue.push(SLOT, Event::Commands { slot: 1 });
+            self.subject.commands.builds = builds::Builds::draw(&mut self.choices, founders);
+            self.subject.writebacks =
+                self.choices.chance("writes-behind", 850).then(Default::default);
+            self.queue.push(SLOT, Event::Subject(Timer::Commands { slot: 1 }));
         }
         self.choices.leave();
     }
 
-    pub(super) fn give_commands(&mut self, slot: u64) -> Verdict {
+    pub(in crate::world) fn give_commands(&mut self, slot: u64) -> Verdict {
         if self.phase != Phase::Active {
             return Ok(());
         }
-        self.queue.push((slot + 1) * SLOT, Event::Commands { slot: slot + 1 });
+        self.queue.push((slot + 1) * SLOT, Event::Subject(Timer::Commands { slot: slot + 1 }));
         self.choices.enter_at(Stream::Op, Actor::World, slot);
         self.upgrade();
         let picked = self.choices.pick("at", self.nodes.len());
         let node = self.served_by(picked);
-        let count = self.choices.between("commands", 0, self.commands.at_once + 1);
+        let count = self.choices.between("commands", 0, self.subject.commands.at_once + 1);
         let verdict = (0..count).try_for_each(|_| self.give_command(node));
         let verdict = verdict.and_then(|()| self.give_query(node));
         self.choices.leave();
@@ -113,11 +117,11 @@ impl World {
     fn draw_at(&mut self, node: usize) -> Option<Draw<'_>> {
         let at = &self.nodes[node];
         let (last, _) = at.process().filter(|_| !at.paused)?.view.applied().ok()?;
-        self.commands.workload.origin = at.origin()?;
-        let now = self.suite.model.state().time();
-        let model = self.suite.model.state_at(last.index)?;
+        self.subject.commands.workload.origin = at.origin()?;
+        let now = self.subject.checks.model.state().time();
+        let model = self.subject.checks.model.state_at(last.index)?;
         self.next_ticket += 1;
-        let (choices, workload) = (&mut self.choices, &self.commands.workload);
+        let (choices, workload) = (&mut self.choices, &self.subject.commands.workload);
         Some(Draw {
             choices,
             workload,
@@ -151,7 +155,7 @@ impl World {
     fn give_call(&mut self, node: usize, call: Call, then: Option<(Query, usize)>) -> Verdict {
         let ticket = Ticket(self.next_ticket);
         let deadline = self.nodes[node].clock.show(self.now) + PATIENCE;
-        self.commands.open.insert(ticket, then);
+        self.subject.commands.open.insert(ticket, then);
         self.note_call(node, None, ticket, &call);
         self.step(node, ReplicaInput::Call { ticket, call, deadline })
     }
@@ -159,21 +163,26 @@ impl World {
     fn run_query(&mut self, node: usize, query: &(Query, usize), floor: Index) -> Verdict {
         let at = &self.nodes[node];
         let Some(process) = at.process() else { return Ok(()) };
-        let was_read =
-            reads::check_query(&at.name, &process.view, query, floor, &mut self.suite.model)?;
+        let was_read = reads::check_query(
+            &at.name,
+            &process.view,
+            query,
+            floor,
+            &mut self.subject.checks.model,
+        )?;
         self.summary.reads += u64::from(was_read);
         Ok(())
     }
 
     /// Takes the answer to one of its calls; false if it is somebody else's.
-    pub(super) fn command_answered(
+    pub(in crate::world) fn command_answered(
         &mut self,
         node: usize,
         ticket: Ticket,
         outcome: &Outcome,
     ) -> Result<bool, Violation> {
         let (Some(query), Some(reference)) =
-            (self.commands.open.remove(&ticket), &mut self.suite.reference)
+            (self.subject.commands.open.remove(&ticket), &mut self.subject.checks.reference)
         else {
             return Ok(false);
         };
@@ -185,7 +194,7 @@ impl World {
                 self.hash.bytes(result);
                 reference.on_answered(ticket.0.into(), &self.nodes[node].name, *at, result.clone());
                 if *result == (Answer::SessionRegistered { client: at.index.0 }).encode() {
-                    self.commands.workload.on_session(at.index.0);
+                    self.subject.commands.workload.on_session(at.index.0);
                 }
             }
             (Outcome::NotCommitted(_), None) => reference.on_refused(ticket.0.into()),
@@ -196,14 +205,15 @@ impl World {
 
     /// At the end of a run, replays the log on the reference replica. That replica then continues in
     /// [lockstep] with the model.
-    pub(super) fn compare_with_reference(&mut self) -> Verdict {
+    pub(in crate::world) fn compare_with_reference(&mut self) -> Verdict {
         let member =
             (0..self.nodes.len()).filter(|node| self.belongs(*node)).map(|node| &self.nodes[node]);
         let options = member.into_iter().find_map(|node| {
             let (cluster, epoch) = node.process()?.cluster;
             Some(StoreOptions { group: node.group, ..StoreOptions::small(cluster, epoch) })
         });
-        let (Some(reference), Some(options)) = (self.suite.reference.take(), options) else {
+        let (Some(reference), Some(options)) = (self.subject.checks.reference.take(), options)
+        else {
             return Ok(());
         };
         let (effective, store) = reference.replay(options, &mut self.suite.digests)?;
@@ -212,7 +222,7 @@ impl World {
         self.choices.enter_at(Stream::Op, Actor::World, 0);
         let seed = self.choices.bits("lockstep");
         self.choices.leave();
-        let model = self.suite.model.state().clone();
+        let model = self.subject.checks.model.state().clone();
         Lockstep::new(store, model, seed).run(LOCKSTEP_ROUNDS, &mut |_, _| {})
     }
 }

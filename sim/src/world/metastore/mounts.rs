@@ -2,9 +2,9 @@
 //! node on another, a rescued copy, an empty disk. By the metadata each looks like a copy that its
 //! node may let go.
 
-use super::script::Script;
 use crate::broker::layout;
 use crate::choices::Actor;
+use crate::world::script::Script;
 use std::collections::BTreeMap;
 
 impl Script {

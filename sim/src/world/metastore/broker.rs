@@ -7,9 +7,6 @@
 
 mod control;
 
-use super::processes::End;
-use super::script::Script;
-use super::{Event, World};
 use crate::broker::engine::{Broker, BrokerView};
 use crate::broker::io::{BrokerEffect, Note, TASKS, Task};
 use crate::broker::ledger::{Committed, Ledger, Lost, PROPERTY, Place};
@@ -20,6 +17,10 @@ use crate::check::{Verdict, Violation};
 use crate::choices::Actor;
 use crate::choices::Stream;
 use crate::trace::{What, figure};
+use crate::world::metastore::Timer;
+use crate::world::processes::End;
+use crate::world::script::Script;
+use crate::world::{Event, World};
 use holdfast_consensus::job::ReplicaInput;
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::{Index, Micros, Ticket};
@@ -31,7 +32,7 @@ use std::io;
 const PATIENCE: Micros = 1_000_000;
 
 /// The brokers of a world.
-pub(super) struct Brokers {
+pub(in crate::world) struct Brokers {
     mode: Mode,
     all: Vec<Option<Broker>>,
     ledger: Ledger,
@@ -77,9 +78,9 @@ impl Committed for Facts<'_> {
 
 impl World {
     /// From now on every process runs a broker.
-    pub(super) fn add_brokers(&mut self, mode: Mode) {
+    pub(in crate::world) fn add_brokers(&mut self, mode: Mode) {
         self.nodes.iter_mut().for_each(|node| node.partitions = Partitions::Elsewhere);
-        self.brokers = Some(Brokers {
+        self.subject.brokers = Some(Brokers {
             mode,
             all: self.nodes.iter().map(|_| None).collect(),
             ledger: Ledger::default(),
@@ -92,8 +93,8 @@ impl World {
     }
 
     /// A replica runs: its broker starts with it.
-    pub(super) fn open_broker(&mut self, node: usize) -> Verdict {
-        let Some(brokers) = &mut self.brokers else { return Ok(()) };
+    pub(in crate::world) fn open_broker(&mut self, node: usize) -> Verdict {
+        let Some(brokers) = &mut self.subject.brokers else { return Ok(()) };
         let n = &self.nodes[node];
         let Some(process) = n.process() else { return Ok(()) };
         let opened = Broker::open(brokers.mode, n.disk.clone(), &n.name, &process.view);
@@ -104,14 +105,14 @@ impl World {
         }
         for (task, _) in TASKS {
             let at = self.now + self.choices.between(Stream::Workload, 1_000, 30_000);
-            self.queue.push(at, Event::Broker { node, life, task });
+            self.queue.push(at, Event::Subject(Timer::Broker { node, life, task }));
         }
         Ok(())
     }
 
     /// The process of a broker is gone.
-    pub(super) fn close_broker(&mut self, node: usize) {
-        if let Some(brokers) = &mut self.brokers {
+    pub(in crate::world) fn close_broker(&mut self, node: usize) {
+        if let Some(brokers) = &mut self.subject.brokers {
             brokers.all[node] = None;
         }
     }
@@ -130,20 +131,20 @@ impl World {
         Err(Violation::new("broker", format!("{name}: its broker fails without a fault: {e}")))
     }
 
-    pub(super) fn broker_pass(&mut self, node: usize, life: u64, task: Task) -> Verdict {
+    pub(in crate::world) fn broker_pass(&mut self, node: usize, life: u64, task: Task) -> Verdict {
         if !self.lives(node, life) {
             return Ok(());
         }
         if self.nodes[node].paused {
-            self.held[node].push(Event::Broker { node, life, task });
+            self.held[node].push(Event::Subject(Timer::Broker { node, life, task }));
             return Ok(());
         }
         let pause = TASKS.iter().find(|(t, _)| *t == task).map_or(1_000_000, |(_, pause)| *pause);
-        self.queue.push(self.now + pause, Event::Broker { node, life, task });
+        self.queue.push(self.now + pause, Event::Subject(Timer::Broker { node, life, task }));
         self.with_broker(node, |broker, local| broker.pass(task, local)).map(|_| ())
     }
 
-    pub(super) fn broker_told(
+    pub(in crate::world) fn broker_told(
         &mut self,
         [from, node]: [usize; 2],
         life: u64,
@@ -153,7 +154,11 @@ impl World {
             return Ok(());
         }
         if self.nodes[node].paused {
-            self.held[node].push(Event::BrokerNote { nodes: [from, node], life, note });
+            self.held[node].push(Event::Subject(Timer::BrokerNote {
+                nodes: [from, node],
+                life,
+                note,
+            }));
             return Ok(());
         }
         let name = self.names[from].clone();
@@ -161,12 +166,12 @@ impl World {
     }
 
     /// An answer to a broker; `false` if it is somebody else's.
-    pub(super) fn broker_answered(
+    pub(in crate::world) fn broker_answered(
         &mut self,
         ticket: Ticket,
         outcome: &Outcome,
     ) -> Result<bool, Violation> {
-        let Some(brokers) = &mut self.brokers else { return Ok(false) };
+        let Some(brokers) = &mut self.subject.brokers else { return Ok(false) };
         let Some((node, life, ask)) = brokers.calls.remove(&ticket) else { return Ok(false) };
         if self.lives(node, life) {
             self.with_broker(node, |broker, local| broker.outcome(ask, outcome, local))?;
@@ -175,13 +180,13 @@ impl World {
     }
 
     /// A producer hands a record to the broker of a node; the record's id if it was acknowledged.
-    pub(super) fn produce_through(
+    pub(in crate::world) fn produce_through(
         &mut self,
         node: usize,
         topic: &str,
         partition: u32,
     ) -> Result<Option<u64>, Violation> {
-        let Some(brokers) = &mut self.brokers else { return Ok(None) };
+        let Some(brokers) = &mut self.subject.brokers else { return Ok(None) };
         brokers.next_record += 1;
         let record = Record { id: brokers.next_record, time: self.now };
         let taken = self
@@ -195,7 +200,8 @@ impl World {
         node: usize,
         act: impl FnOnce(&mut Broker, &BrokerView<'_>) -> io::Result<T>,
     ) -> Result<Option<T>, Violation> {
-        let Some(mut broker) = self.brokers.as_mut().and_then(|b| b.all[node].take()) else {
+        let Some(mut broker) = self.subject.brokers.as_mut().and_then(|b| b.all[node].take())
+        else {
             return Ok(None);
         };
         let n = &self.nodes[node];
@@ -215,7 +221,7 @@ impl World {
         let done = act(&mut broker, &local);
         let effects = broker.take();
         let life = n.life;
-        if let Some(brokers) = &mut self.brokers {
+        if let Some(brokers) = &mut self.subject.brokers {
             brokers.all[node] = Some(broker);
         }
         // What was done before the disk failed was done.
@@ -239,7 +245,7 @@ impl World {
             }
             BrokerEffect::Acknowledged { place, record, how } => {
                 let how = format!("{how} on {}", self.names[node]);
-                if let Some(brokers) = &mut self.brokers {
+                if let Some(brokers) = &mut self.subject.brokers {
                     brokers.ledger.acknowledged(place, record, &how);
                 }
             }
@@ -253,9 +259,13 @@ impl World {
                     return Ok(());
                 }
                 let jitter = self.choices.between(Stream::Network, 0, self.setup.jitter);
-                let slow = self.brokers.as_ref().and_then(|b| b.slow.get(&(node, target)).copied());
+                let slow = self
+                    .subject
+                    .brokers
+                    .as_ref()
+                    .and_then(|b| b.slow.get(&(node, target)).copied());
                 let life = self.nodes[target].life;
-                let event = Event::BrokerNote { nodes: [node, target], life, note };
+                let event = Event::Subject(Timer::BrokerNote { nodes: [node, target], life, note });
                 let delay = self.setup.delay + jitter + slow.unwrap_or(0);
                 self.queue.push(now + delay, event);
             }
@@ -263,7 +273,7 @@ impl World {
                 self.next_ticket += 1;
                 let ticket = Ticket(self.next_ticket);
                 let life = self.nodes[node].life;
-                if let Some(brokers) = &mut self.brokers {
+                if let Some(brokers) = &mut self.subject.brokers {
                     brokers.calls.insert(ticket, (node, life, ask));
                 }
                 let deadline = self.nodes[node].clock.show(now) + PATIENCE;
@@ -276,8 +286,8 @@ impl World {
     /// A record was appended to a parent: every child that is attached by a committed entry is
     /// owed it.
     fn appended(&mut self, place: &Place, record: Record) {
-        let Some(brokers) = &mut self.brokers else { return };
-        let model = &self.suite.model;
+        let Some(brokers) = &mut self.subject.brokers else { return };
+        let model = &self.subject.checks.model;
         if model.topics().get(&place.topic) != Some(&place.incarnation) {
             return;
         }
@@ -295,23 +305,24 @@ impl World {
     }
 
     /// A line of the story.
-    pub(super) fn tell(&mut self, node: Option<usize>, what: What) {
+    pub(in crate::world) fn tell(&mut self, node: Option<usize>, what: What) {
         let (What::Story(text) | What::Guard(_, text) | What::Life { text, .. }) = &what else {
             return;
         };
         let who = node.map_or_else(String::new, |node| format!("{} ", self.names[node]));
         let text = format!("{who}{text}");
         let at = self.now;
+        self.capture_frames();
         self.note(node, || what);
-        let Some(brokers) = &mut self.brokers else { return };
+        let Some(brokers) = &mut self.subject.brokers else { return };
         match brokers.story.last_mut() {
             Some(last) if last.text == text => last.times += 1,
             _ => brokers.story.push(Line { at, text, times: 1 }),
         }
     }
 
-    pub(super) fn take_story(&mut self) -> Vec<String> {
-        let lines = self.brokers.as_mut().map(|b| std::mem::take(&mut b.story));
+    pub(in crate::world) fn take_story(&mut self) -> Vec<String> {
+        let lines = self.subject.brokers.as_mut().map(|b| std::mem::take(&mut b.story));
         lines.unwrap_or_default().iter().map(Line::to_string).collect()
     }
 }
@@ -332,7 +343,7 @@ impl World {
     /// True if the broker of a node runs a cursor for a child under this attachment.
     #[must_use]
     pub fn has_cursor(&self, node: usize, child: &str, attachment: u64) -> bool {
-        let broker = self.brokers.as_ref().and_then(|brokers| brokers.all[node].as_ref());
+        let broker = self.subject.brokers.as_ref().and_then(|brokers| brokers.all[node].as_ref());
         broker.is_some_and(|broker| broker.has_cursor(child, attachment))
     }
 
@@ -345,21 +356,27 @@ impl World {
     /// Returns true if a node's broker is waiting for a response before it destroys data.
     #[must_use]
     pub fn asks(&self, node: usize) -> bool {
-        let broker = self.brokers.as_ref().and_then(|brokers| brokers.all[node].as_ref());
+        let broker = self.subject.brokers.as_ref().and_then(|brokers| brokers.all[node].as_ref());
         broker.is_some_and(Broker::asks)
     }
 
     /// Returns true if a node's broker has decided to destroy data but has not done so yet.
     #[must_use]
     pub fn hesitates(&self, node: usize) -> bool {
-        let broker = self.brokers.as_ref().and_then(|brokers| brokers.all[node].as_ref());
+        let broker = self.subject.brokers.as_ref().and_then(|brokers| brokers.all[node].as_ref());
         broker.is_some_and(Broker::hesitates)
     }
 
+    /// Describes the cursors that a node's broker is running.
+    pub(super) fn cursors(&self, node: usize) -> Vec<String> {
+        let broker = self.subject.brokers.as_ref().and_then(|brokers| brokers.all[node].as_ref());
+        broker.map(Broker::describe_cursors).unwrap_or_default()
+    }
+
     /// What is due now counts for ever, whatever becomes of the metadata.
-    pub(super) fn stand_firm(&mut self) {
-        let facts = Facts(&self.suite.model);
-        if let Some(brokers) = &mut self.brokers {
+    pub(in crate::world) fn stand_firm(&mut self) {
+        let facts = Facts(&self.subject.checks.model);
+        if let Some(brokers) = &mut self.subject.brokers {
             brokers.ledger.stand_firm(&facts);
         }
     }
@@ -369,9 +386,9 @@ impl World {
     /// # Errors
     /// A disk cannot be read.
     pub fn lost_records(&self) -> Result<Vec<Lost>, Violation> {
-        let Some(brokers) = &self.brokers else { return Ok(Vec::new()) };
+        let Some(brokers) = &self.subject.brokers else { return Ok(Vec::new()) };
         let images: Vec<_> = self.nodes.iter().map(|node| node.disk.clone()).collect();
-        let facts = Facts(&self.suite.model);
+        let facts = Facts(&self.subject.checks.model);
         brokers
             .ledger
             .lost(&images, &facts)
@@ -381,7 +398,7 @@ impl World {
     /// Returns the number of records in the ledger.
     #[must_use]
     pub fn records_due(&self) -> usize {
-        self.brokers.as_ref().map_or(0, |brokers| brokers.ledger.len())
+        self.subject.brokers.as_ref().map_or(0, |brokers| brokers.ledger.len())
     }
 }
 

@@ -43,27 +43,27 @@ impl Builds {
 impl World {
     /// A node hears the hello of a peer.
     pub(in crate::world) fn hears_build(&mut self, node: usize, peer: usize) {
-        let (builds, from) = (&mut self.commands.builds, &self.nodes[peer]);
+        let (builds, from) = (&mut self.subject.commands.builds, &self.nodes[peer]);
         builds.heard.insert((node, self.nodes[node].life, from.member), builds.of(peer, from));
     }
 
     /// Now and then a machine is stopped, and comes back with the newest build.
     pub(super) fn upgrade(&mut self) {
-        if self.commands.builds.older.is_empty() || !self.choices.chance("upgrades", 120) {
+        if self.subject.commands.builds.older.is_empty() || !self.choices.chance("upgrades", 120) {
             return;
         }
-        let Some((node, _)) = self.commands.builds.older.pop_last() else { return };
+        let Some((node, _)) = self.subject.commands.builds.older.pop_last() else { return };
         if self.nodes[node].is_running() {
             self.crash(node, false);
         }
-        if self.commands.builds.older.is_empty() {
+        if self.subject.commands.builds.older.is_empty() {
             self.summary.marks.insert(super::UPGRADED);
         }
     }
 
     /// Whether this node may give a command.
     pub(super) fn may_give(&mut self, node: usize, command: &[u8]) -> bool {
-        let (builds, at) = (&self.commands.builds, &self.nodes[node]);
+        let (builds, at) = (&self.subject.commands.builds, &self.nodes[node]);
         let Some(process) = at.process() else { return false };
         let used = || process.view.newest_type().unwrap_or(0);
         let Some(kind) = to_be_known(command, used) else { return true };

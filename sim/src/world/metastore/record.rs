@@ -1,8 +1,8 @@
 //! What clients saw, taken down as a history of registers: keys only, since topics are no registers.
 
-use super::World;
-use super::clients::{Seen, Work};
+use super::clients::{Operation, Seen};
 use crate::history::{Action, NOTHING};
+use crate::world::World;
 use bytes::Bytes;
 use holdfast_fsm::{Answer, Command, Current};
 
@@ -15,13 +15,13 @@ impl World {
     /// A client sends its work: a write begins with its first attempt, since all go under one
     /// session and sequence; a read begins anew with each.
     pub(super) fn record_attempt(&mut self, client: usize) {
-        let Some(work) = self.clients.work_mut(client) else { return };
+        let Some(work) = self.clients.operation(client) else { return };
         let Some(key) = work.key.clone() else { return };
         if std::mem::replace(&mut work.recorded, true) && work.write.is_some() {
             return;
         }
         let write = work.write.clone();
-        let recorder = &mut self.suite.recorder;
+        let recorder = &mut self.subject.checks.recorder;
         let action = match write {
             None => Action::Read(NOTHING),
             Some(Command::KvPut { value, .. }) => Action::Write(recorder.value(Some(&value))),
@@ -37,7 +37,7 @@ impl World {
 
     /// A read behind a barrier was answered.
     pub(super) fn record_read(&mut self, client: usize, seen: Seen) {
-        let recorder = &mut self.suite.recorder;
+        let recorder = &mut self.subject.checks.recorder;
         match seen {
             Seen::Refused => recorder.fail(process_of(client)),
             Seen::Value(value) => {
@@ -48,11 +48,16 @@ impl World {
     }
 
     /// A write was answered: a compare-and-set that missed, and a deletion of nothing, are reads.
-    pub(super) fn record_answer(&mut self, client: usize, work: &Work, answer: Option<&Answer>) {
+    pub(super) fn record_answer(
+        &mut self,
+        client: usize,
+        work: &Operation,
+        answer: Option<&Answer>,
+    ) {
         if !work.recorded {
             return;
         }
-        let recorder = &mut self.suite.recorder;
+        let recorder = &mut self.subject.checks.recorder;
         let process = process_of(client);
         let mut saw = |value: Option<&Bytes>| {
             Some(Action::Read(recorder.value(value.map(|bytes| bytes.as_ref()))))

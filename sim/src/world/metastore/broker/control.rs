@@ -7,13 +7,14 @@ use crate::broker::records::Record;
 use crate::check::Verdict;
 use crate::choices::Actor;
 use crate::world::Event;
+use crate::world::metastore::Timer;
 use crate::world::script::Script;
 use holdfast_consensus::Micros;
 
 impl Script {
     /// Makes processes that start later remove unneeded tombstones of this age in milliseconds.
     pub fn reap_tombstones(&mut self, keep_ms: u64) {
-        if let Some(brokers) = &mut self.world.brokers {
+        if let Some(brokers) = &mut self.world.subject.brokers {
             brokers.keep_tombstones = Some(keep_ms);
         }
     }
@@ -21,7 +22,7 @@ impl Script {
     /// Adds a delay to broker messages from one node to another.
     pub fn slow_notes(&mut self, from: usize, to: usize, by: Micros) {
         let by = self.amount(Actor::Link(from, to), "slow-notes", "by", by);
-        if let Some(brokers) = &mut self.world.brokers {
+        if let Some(brokers) = &mut self.world.subject.brokers {
             brokers.slow.insert((from, to), by);
         }
     }
@@ -34,7 +35,7 @@ impl Script {
         }
         let life = self.world.nodes[to].life;
         let note = Note::Purge(topic.to_owned());
-        let event = Event::BrokerNote { nodes: [from, to], life, note };
+        let event = Event::Subject(Timer::BrokerNote { nodes: [from, to], life, note });
         self.world.queue.push(self.world.now + after, event);
     }
 
@@ -56,7 +57,7 @@ impl Script {
     pub fn end_write(&mut self, node: usize, records: u64) -> Verdict {
         let records = self.amount(Actor::Node(node), "end-write", "records", records);
         let time = self.world.now;
-        let Some(brokers) = &mut self.world.brokers else { return Ok(()) };
+        let Some(brokers) = &mut self.world.subject.brokers else { return Ok(()) };
         let first = brokers.next_record + 1;
         brokers.next_record += records;
         let all: Vec<Record> = (first..first + records).map(|id| Record { id, time }).collect();
@@ -68,7 +69,8 @@ impl Script {
     pub fn delay_acts(&mut self, node: usize, by: Micros) {
         // Tapes name the move so.
         let by = self.amount(Actor::Node(node), "slow-hands", "by", by);
-        if let Some(broker) = self.world.brokers.as_mut().and_then(|b| b.all[node].as_mut()) {
+        if let Some(broker) = self.world.subject.brokers.as_mut().and_then(|b| b.all[node].as_mut())
+        {
             broker.delay_acts(by);
         }
     }

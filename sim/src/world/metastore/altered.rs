@@ -1,17 +1,14 @@
 //! A stranger changes a store: a row is another one, and the store is sound in itself. Only the other replicas can
 //! tell. Reachable from scripts alone; in every other run replicas that differ are a violation.
 
-use super::World;
-use super::script::Script;
 use crate::check::{Verdict, Violation};
 use crate::trace::What;
-use holdfast_consensus::event::Event;
+use crate::world::World;
+use crate::world::script::Script;
 use holdfast_consensus::fault::StopReason;
 use holdfast_fsm::{Command, StoreOptions, altered_store, contradicted};
 use std::collections::BTreeMap;
 
-/// What a replica says when states differ.
-const ALARMS: [&str; 3] = ["unexpected-dispute", "unexpected-state", "unexpected-state-elsewhere"];
 const STORE: &str = "store/meta.redb";
 
 fn off_plot(why: impl std::fmt::Display) -> Violation {
@@ -19,22 +16,8 @@ fn off_plot(why: impl std::fmt::Display) -> Violation {
 }
 
 impl World {
-    /// Nobody may be alarmed while all states are equal.
-    pub(super) fn may_alarm(&self, node: usize, event: &Event) -> Verdict {
-        match event {
-            Event::Mark(mark) if ALARMS.contains(mark) && !self.scripted.altered => {
-                let name = &self.nodes[node].name;
-                Err(Violation::new(
-                    "false-alarm",
-                    format!("{name}: {mark}, although no store was modified"),
-                ))
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// A replica has stopped whose store was altered: its next start builds the store anew.
-    pub(super) fn contradicted(&mut self, node: usize, why: &StopReason) -> Verdict {
+    pub(in crate::world) fn contradicted(&mut self, node: usize, why: &StopReason) -> Verdict {
         let n = &mut self.nodes[node];
         let why = why.to_string();
         let then = contradicted(&n.disk, &why).map_err(off_plot)?;
@@ -70,7 +53,7 @@ impl Script {
         let n = &mut world.nodes[node];
         n.disk = n.disk.with_files(files);
         n.altered = true;
-        world.scripted.altered = true;
+        world.is_altered = true;
         world.note(Some(node), || What::fault("altered", "a row of its store is modified"));
         Ok(())
     }

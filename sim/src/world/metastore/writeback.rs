@@ -1,21 +1,22 @@
 //! Stores whose syncs go on while entries are applied, as those of real nodes do. Each write and sync is an event of
 //! its own, so that a crash, a full disk or a failure may come between any two.
 
-use super::{Event, World};
 use crate::check::Verdict;
 use crate::choices::{Actor, Stream};
 use crate::node::TheMachine;
+use crate::world::metastore::Timer;
+use crate::world::{Event, World};
 use holdfast_fsm::Writeback;
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, channel};
 
 /// By machine, what the store of its process hands out; `None` in a run in which stores wait for their syncs.
-pub(super) type Writebacks = Option<BTreeMap<usize, Receiver<Writeback>>>;
+pub(in crate::world) type Writebacks = Option<BTreeMap<usize, Receiver<Writeback>>>;
 
 impl World {
     /// A process has opened its store.
-    pub(super) fn write_behind(&mut self, node: usize, machine: &mut TheMachine) {
-        let Some(writebacks) = &mut self.writebacks else { return };
+    pub(in crate::world) fn write_behind(&mut self, node: usize, machine: &mut TheMachine) {
+        let Some(writebacks) = &mut self.subject.writebacks else { return };
         let (hand, handed) = channel();
         // Nobody listens once the process has ended.
         machine.write_behind(move |due| drop(hand.send(due)));
@@ -23,8 +24,9 @@ impl World {
     }
 
     /// Plans what a job has left to be done.
-    pub(super) fn plan_writebacks(&mut self, node: usize) {
-        while let Some(due) = self.writebacks.as_ref().and_then(|of| of.get(&node)?.try_recv().ok())
+    pub(in crate::world) fn plan_writebacks(&mut self, node: usize) {
+        while let Some(due) =
+            self.subject.writebacks.as_ref().and_then(|of| of.get(&node)?.try_recv().ok())
         {
             self.plan_writeback(node, due);
         }
@@ -38,15 +40,20 @@ impl World {
         }
         self.choices.leave();
         let life = self.nodes[node].life;
-        self.queue.push(self.now + takes, Event::Writeback { node, life, due });
+        self.queue.push(self.now + takes, Event::Subject(Timer::Writeback { node, life, due }));
     }
 
-    pub(super) fn write_back(&mut self, node: usize, life: u64, due: Writeback) -> Verdict {
+    pub(in crate::world) fn write_back(
+        &mut self,
+        node: usize,
+        life: u64,
+        due: Writeback,
+    ) -> Verdict {
         if !self.lives(node, life) {
             return Ok(());
         }
         if self.nodes[node].paused {
-            self.held[node].push(Event::Writeback { node, life, due });
+            self.held[node].push(Event::Subject(Timer::Writeback { node, life, due }));
             return Ok(());
         }
         let more = due.step();

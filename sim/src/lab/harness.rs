@@ -1,0 +1,67 @@
+//! What a user tells the simulator about a state machine.
+
+use bytes::Bytes;
+use holdfast_consensus::fault::StoreFault;
+use holdfast_consensus::rng::SplitMix64;
+use holdfast_consensus::traits::StateMachine;
+use holdfast_log::MemDisk;
+use std::fmt::Debug;
+
+/// Connects a [`StateMachine`] to the simulator.
+pub trait Harness: 'static {
+    /// The machine under test.
+    type Machine: StateMachine;
+    /// A command, as the workload generates it.
+    type Command: Debug;
+    /// A decoded reply.
+    type Reply: Debug + PartialEq;
+    /// A copy of the whole state. The simulator cannot see a difference in anything that it omits.
+    type State: Debug + PartialEq;
+
+    /// Opens the machine on a disk that is empty, or that an earlier process has left behind.
+    ///
+    /// # Errors
+    /// The disk failed or its content cannot be used.
+    fn open(&self, disk: MemDisk) -> Result<Self::Machine, StoreFault>;
+
+    /// Reads the state through a view.
+    ///
+    /// # Errors
+    /// The disk failed.
+    fn state(
+        &self,
+        view: &<Self::Machine as StateMachine>::View,
+    ) -> Result<Self::State, StoreFault>;
+
+    /// Encodes a command as a log entry. If the bytes depend on `request_id`, which is unique, half
+    /// of the commands are proposed as [`ProposeUnique`](holdfast_consensus::job::Call::ProposeUnique).
+    fn encode(&self, command: &Self::Command, request_id: u128) -> Bytes;
+
+    /// Decodes the reply of the machine.
+    fn decode(&self, reply: &[u8]) -> Self::Reply;
+}
+
+/// The source of randomness for one command. A workload that uses no other can be replayed.
+#[derive(Debug)]
+pub struct Random(pub(super) SplitMix64);
+
+impl Random {
+    /// Returns a number that is less than `bound`.
+    ///
+    /// # Panics
+    /// If `bound` is zero.
+    pub fn below(&mut self, bound: u64) -> u64 {
+        assert!(bound > 0, "Random::below needs a bound of at least 1");
+        self.0.next_u64() % bound
+    }
+
+    /// Returns one of the options.
+    ///
+    /// # Panics
+    /// If there is none.
+    pub fn pick<T: Clone>(&mut self, options: &[T]) -> T {
+        assert!(!options.is_empty(), "Random::pick needs at least one option");
+        let chosen = self.below(options.len() as u64);
+        options[usize::try_from(chosen).unwrap_or(0)].clone()
+    }
+}

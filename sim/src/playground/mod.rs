@@ -1,0 +1,134 @@
+//! The playground behind `holdfast-sim play`: a page that drives a simulated cluster.
+//!
+//! The page holds a [plan](plan::Plan), which is a seed and a list of moves, and asks for the
+//! [events](events) of a span of virtual time. It rewinds by showing earlier events. A move in the
+//! past changes the plan, and the [session](session::Session) is then run again from its start.
+
+mod events;
+mod figure8;
+mod plan;
+mod session;
+mod tours;
+
+use crate::run::Run;
+use crate::tape::Tape;
+use holdfast_consensus::Micros;
+use plan::Plan;
+pub(crate) use plan::is_session;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use session::Session;
+
+const ASSETS: [(&str, &str, &str); 6] = [
+    ("/", "text/html", include_str!("page/index.html")),
+    ("/style.css", "text/css", include_str!("page/style.css")),
+    ("/timeline.js", "text/javascript", include_str!("page/timeline.js")),
+    ("/view.js", "text/javascript", include_str!("page/view.js")),
+    ("/controls.js", "text/javascript", include_str!("page/controls.js")),
+    ("/main.js", "text/javascript", include_str!("page/main.js")),
+];
+
+/// The response to a request of the page.
+pub struct Response {
+    /// The HTTP status.
+    pub status: u16,
+    /// The media type of the body.
+    pub media_type: &'static str,
+    /// The body. For an error it is a sentence with the cause.
+    pub body: String,
+}
+
+impl Response {
+    /// Creates a response in plain text.
+    pub fn text(status: u16, body: impl Into<String>) -> Self {
+        Self { status, media_type: "text/plain", body: body.into() }
+    }
+
+    fn json(value: &Value) -> Self {
+        Self { status: 200, media_type: "application/json", body: value.to_string() }
+    }
+}
+
+#[derive(Deserialize)]
+struct Span {
+    plan: Plan,
+    from: Micros,
+}
+
+/// Responds to the requests of the page. A response depends only on its request.
+#[derive(Default)]
+pub struct Playground {
+    /// The last session, which a request for a later span continues.
+    session: Option<Session>,
+}
+
+impl Playground {
+    /// Responds to one request.
+    pub fn respond(&mut self, method: &str, path: &str, body: &[u8]) -> Response {
+        let not_found = || Response::text(404, "not found; the playground is at /");
+        let response = match (method, path) {
+            ("GET", "/tours") => Ok(Response::json(&tours::list())),
+            ("GET", _) if let Some(name) = path.strip_prefix("/tours/") => {
+                tours::run(name).map_or_else(|| Ok(not_found()), |tour| Ok(Response::json(&tour?)))
+            }
+            ("GET", _) => Ok(ASSETS.iter().find(|asset| asset.0 == path).map_or_else(
+                not_found,
+                |(_, media_type, body)| Response {
+                    status: 200,
+                    media_type,
+                    body: (*body).to_owned(),
+                },
+            )),
+            ("POST", "/events") => parse(body).and_then(|span| self.events(&span)),
+            ("POST", "/save") => parse(body).and_then(|plan| save(&plan)),
+            ("POST", "/open") => open(body),
+            _ => Ok(not_found()),
+        };
+        response.unwrap_or_else(|why| Response::text(400, why))
+    }
+
+    fn events(&mut self, Span { plan, from }: &Span) -> Result<Response, String> {
+        plan.validate()?;
+        self.session.take_if(|session| !session.leads_to(plan));
+        let session = self.session.get_or_insert_with(|| Session::new(plan, true));
+        session.advance(plan);
+        Ok(Response::json(&session.events_since(*from)))
+    }
+}
+
+fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, String> {
+    serde_json::from_slice(body).map_err(|e| format!("the request is invalid: {e}"))
+}
+
+fn save(plan: &Plan) -> Result<Response, String> {
+    plan.validate()?;
+    let mut session = Session::new(plan, true);
+    session.advance(plan);
+    let hash = format!("{:016x}", session.into_run().summary.hash);
+    let header =
+        vec![format!("a session of `holdfast-sim play`; `holdfast-sim replay` gives hash {hash}")];
+    Ok(Response::json(&json!({ "hash": hash, "tape": Tape { header, ..plan.to_tape() }.render() })))
+}
+
+fn open(body: &[u8]) -> Result<Response, String> {
+    let tape = Tape::parse(&String::from_utf8_lossy(body)).map_err(|e| e.to_string())?;
+    if !is_session(&tape) {
+        return Err("this tape was not saved by the playground; see it with `holdfast-sim replay FILE --trace run.html`".to_owned());
+    }
+    Ok(Response::json(&json!(Plan::from_tape(&tape)?)))
+}
+
+/// Runs the tape of a session.
+pub(crate) fn replay(tape: &Tape, traced: bool) -> Run {
+    match Plan::from_tape(tape) {
+        Ok(plan) => {
+            let mut session = Session::new(&plan, traced);
+            session.advance(&plan);
+            Run { tape: plan.to_tape(), ..session.into_run() }
+        }
+        Err(why) => Run::unstarted(Some(crate::check::Violation::new("tape", why)), tape.clone()),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,290 @@
+//! Runs a plan on a scripted world.
+//!
+//! Invariant: the run depends only on the plan, not on the spans in which it was advanced.
+
+use super::events;
+use super::plan::{Action, Move, NODES, Plan, SPARES};
+use crate::broker::volume_of;
+use crate::check::{Verdict, Violation};
+use crate::profile::{Profile, Setup};
+use crate::run::{Run, judge};
+use crate::scenario::data_loss;
+use crate::tape::Tape;
+use crate::trace::Trace;
+use crate::world::World;
+use crate::world::script::Script;
+use holdfast_consensus::job::Call;
+use holdfast_consensus::message::Outcome;
+use holdfast_consensus::{Micros, Ticket};
+use holdfast_fsm::command::{AssignPartition, PartitionRef};
+use holdfast_fsm::records::Owner;
+use holdfast_fsm::{Answer, Command, CreateTopic, DeleteTopic};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+/// The interval at which the leader is asked for the next step of a membership change.
+const TICK: Micros = 100_000;
+const PATIENCE: Micros = 3_000_000;
+/// The records of one `produce`.
+const RECORDS: usize = 10;
+
+pub(super) struct Session {
+    world: Script,
+    /// The part of a plan that has run.
+    done: Plan,
+    cuts: BTreeSet<(usize, usize)>,
+    /// The voters that were asked for, and whether the cluster has them.
+    voters: BTreeSet<usize>,
+    has_voters: bool,
+    next_tick: Micros,
+    /// Topics that are being created, with the node that is to own their partition.
+    creating: Vec<(Ticket, usize, String)>,
+    violation: Option<Violation>,
+}
+
+impl Session {
+    pub(super) fn new(plan: &Plan, traced: bool) -> Self {
+        // A slow network and disk, so that a person can watch them.
+        let setup = Setup {
+            delay: 8_000,
+            jitter: 4_000,
+            disk_latency: 800,
+            checkpoint_bytes: 1 << 20,
+            checkpoint_after: 5_000_000,
+            segment_bytes: 32 << 10,
+            ..Setup::quiet(NODES.len())
+        };
+        let trace = if traced { Trace::on() } else { Trace::default() };
+        let mut world = World::scripted(plan.seed.into(), &NODES, setup, trace);
+        if traced {
+            world.record_frames();
+        }
+        world.add_brokers(plan.mode());
+        world.keep_spare(SPARES);
+        world.start_all();
+        Self {
+            world,
+            done: Plan { moves: Vec::new(), until: 0, ..plan.clone() },
+            cuts: BTreeSet::new(),
+            voters: (0..NODES.len() - SPARES).collect(),
+            has_voters: true,
+            next_tick: TICK,
+            creating: Vec::new(),
+            violation: None,
+        }
+    }
+
+    /// True if this session is the beginning of the plan.
+    pub(super) fn leads_to(&self, plan: &Plan) -> bool {
+        let done = &self.done;
+        let next = plan.moves.get(done.moves.len()).map_or(plan.until, |step| step.at);
+        (done.seed, &done.guard) == (plan.seed, &plan.guard)
+            && plan.moves.starts_with(&done.moves)
+            && done.until <= next
+    }
+
+    /// Runs the rest of the plan, or up to a violation.
+    pub(super) fn advance(&mut self, plan: &Plan) {
+        if self.violation.is_none() {
+            self.violation = judge(|| {
+                for step in &plan.moves[self.done.moves.len()..] {
+                    self.run_until(step.at)?;
+                    self.perform(step)?;
+                }
+                self.run_until(plan.until)
+            });
+        }
+        self.done = plan.clone();
+    }
+
+    pub(super) fn events_since(&mut self, from: Micros) -> Value {
+        let (until, violation) =
+            (self.world.now(), self.violation.as_ref().map(Violation::to_string));
+        let (frames, items) = self.world.frames();
+        json!({ "nodes": NODES, "events": events::since(frames, items, from), "until": until, "violation": violation })
+    }
+
+    pub(super) fn into_run(mut self) -> Run {
+        let lost = self.world.lost_records();
+        let loss = lost.map_or_else(Some, |lost| data_loss(&lost, self.world.records_due()));
+        let mut run = Run::unstarted(self.violation.or(loss), Tape::calm(Profile::Default));
+        (run.summary, run.story, run.trace) =
+            (self.world.summary(), self.world.take_story(), self.world.take_trace());
+        run.trace.conclude(run.violation.as_ref());
+        run
+    }
+
+    fn run_until(&mut self, time: Micros) -> Verdict {
+        loop {
+            let creating = &self.creating;
+            let created =
+                |world: &World| creating.iter().position(|it| world.outcome(it.0).is_some());
+            self.world
+                .run_until_true(|world| created(world).is_some(), time.min(self.next_tick))?;
+            if let Some(position) = created(&self.world) {
+                let (ticket, node, topic) = self.creating.remove(position);
+                self.assign(ticket, node, topic)?;
+            } else if self.next_tick <= time {
+                self.next_tick += TICK;
+                self.change_members()?;
+            } else {
+                return Ok(());
+            }
+        }
+    }
+
+    fn change_members(&mut self) -> Verdict {
+        if !self.has_voters {
+            self.has_voters =
+                self.world.ask_for_voters(&Vec::from_iter(self.voters.iter().copied()))?;
+        }
+        Ok(())
+    }
+
+    fn perform(&mut self, step: &Move) -> Verdict {
+        let Move { node, name, value, .. } = step;
+        let (node, others) = (*node, (0..NODES.len()).filter(move |other| other != node));
+        match step.action {
+            Action::Put => {
+                self.propose(
+                    node,
+                    &Command::KvPut { key: name.clone().into(), value: value.clone().into() },
+                )?;
+            }
+            Action::CreateTopic => {
+                let topic = CreateTopic {
+                    name: name.clone(),
+                    partitions: 1,
+                    retention_ms: None,
+                    created_at_ms: 0,
+                };
+                let ticket = self.propose(node, &Command::CreateTopic(topic))?;
+                self.creating.extend(ticket.map(|ticket| (ticket, node, name.clone())));
+            }
+            Action::DeleteTopic => {
+                self.propose(
+                    node,
+                    &Command::DeleteTopic(DeleteTopic { name: name.clone(), incarnation: None }),
+                )?;
+            }
+            Action::Produce => self.produce(node, name)?,
+            Action::Lead => match self.world.leader() {
+                Some(leader) => {
+                    self.call(leader, Call::Transfer { to: self.world.member(node) })?;
+                }
+                None => self.say(node, "cannot take over: there is no leader to hand over"),
+            },
+            Action::PowerLoss => self.world.crash_losing_all(node),
+            Action::Kill => self.world.crash(node, false),
+            Action::Start => self.world.start(node)?,
+            Action::Pause if self.world.is_running(node) => self.world.pause(node),
+            Action::Pause => self.say(node, "is not running"),
+            Action::Resume => self.world.resume(node),
+            Action::Isolate => self.cut(others.flat_map(|other| [(node, other), (other, node)])),
+            Action::Cut => self.cut(
+                others.filter(|it| NODES[*it] == name).flat_map(|it| [(node, it), (it, node)]),
+            ),
+            Action::Mute => self.cut(others.map(|other| (node, other))),
+            Action::Heal => {
+                for (from, to) in
+                    self.cuts.extract_if(.., |(from, to)| *from == node || *to == node)
+                {
+                    self.world.mend(from, to);
+                }
+            }
+            Action::FillDisk => self.world.set_disk_full(node, true),
+            Action::FreeDisk => self.world.set_disk_full(node, false),
+            Action::Corrupt => self.corrupt(node)?,
+            Action::BackUp => self.world.back_up(node),
+            Action::Restore => self.restore(node)?,
+            Action::Wipe => self.world.wipe(node),
+            Action::Add | Action::Remove => self.want(node, step.action == Action::Add),
+        }
+        Ok(())
+    }
+
+    fn say(&mut self, node: usize, text: &str) {
+        self.world.tell(Some(node), text);
+    }
+
+    fn call(&mut self, node: usize, call: Call) -> Result<Option<Ticket>, Violation> {
+        let ticket = self.world.call(node, call, PATIENCE)?;
+        if ticket.is_none() {
+            self.say(node, "does not respond: it is down, paused or not a member");
+        }
+        Ok(ticket)
+    }
+
+    fn propose(&mut self, node: usize, command: &Command) -> Result<Option<Ticket>, Violation> {
+        let command = command.encode(None).map_err(|e| Violation::new("codec", e.to_string()))?;
+        self.call(node, Call::Propose { command })
+    }
+
+    fn assign(&mut self, created: Ticket, node: usize, topic: String) -> Verdict {
+        let Some(Outcome::Committed { result, .. }) = self.world.outcome(created) else {
+            return Ok(());
+        };
+        let Ok(Answer::TopicCreated { incarnation }) = Answer::decode(result) else {
+            return Ok(());
+        };
+        let owner = Owner { node: NODES[node].to_owned(), volume: volume_of(NODES[node]) };
+        let to = PartitionRef { topic, incarnation, partition: 0 };
+        self.propose(node, &Command::AssignPartition(AssignPartition { to, owner })).map(drop)
+    }
+
+    fn produce(&mut self, node: usize, topic: &str) -> Verdict {
+        let mut acknowledged = 0;
+        while acknowledged < RECORDS
+            && !self.world.is_paused(node)
+            && self.world.produce_through(node, topic, 0)?.is_some()
+        {
+            acknowledged += 1;
+        }
+        self.say(node, &match acknowledged {
+            0 => format!("accepts no records for {topic}: it must be running, know the topic and have disk space"),
+            _ => format!("acknowledges {acknowledged} records for {topic}"),
+        });
+        Ok(())
+    }
+
+    fn cut(&mut self, links: impl Iterator<Item = (usize, usize)>) {
+        for (from, to) in links {
+            if self.cuts.insert((from, to)) {
+                self.world.cut(from, to);
+            }
+        }
+    }
+
+    fn corrupt(&mut self, node: usize) -> Verdict {
+        self.world.crash(node, false);
+        let text = match self.world.corrupt_entry(node)? {
+            Some(index) => {
+                format!("has a flipped bit in entry {index}; start it to see the repair")
+            }
+            None => {
+                "has no intact entry that is known to be durable; nothing was corrupted".to_owned()
+            }
+        };
+        self.say(node, &text);
+        Ok(())
+    }
+
+    fn restore(&mut self, node: usize) -> Verdict {
+        if !self.world.restore_backup(node)? {
+            self.say(node, "was not restored. That needs a backup, a later write or election, and a reachable peer that saw it");
+        }
+        Ok(())
+    }
+
+    fn want(&mut self, node: usize, is_voter: bool) {
+        if is_voter {
+            self.voters.insert(node);
+        } else if self.voters == BTreeSet::from([node]) {
+            return self.say(node, "is the last voter and cannot be removed");
+        } else {
+            self.voters.remove(&node);
+        }
+        self.has_voters = false;
+        self.say(node, if is_voter { "is to become a voter" } else { "is to be removed" });
+    }
+}

@@ -1,0 +1,197 @@
+//! The captions of the four data losses. The cues quote the numbers that the captions rely on, so a
+//! tour whose run has changed fails instead of telling a wrong story.
+
+use crate::broker::Mode;
+
+/// A cue, which is part of the note that ends the step, and the step's caption.
+pub(super) type Step = (&'static str, &'static str);
+
+pub(super) struct Loss {
+    pub(super) scenario: &'static str,
+    pub(super) title: &'static str,
+    pub(super) opening: &'static [Step],
+    pub(super) endings: &'static [(Mode, &'static [Step])],
+}
+
+const AT_FIVE: Step = (
+    "has applied index 5",
+    "Each node runs a broker, which keeps records on its own disk. Raft replicates only the metadata, such as the list of topics, and each broker reads its local copy of it.",
+);
+const CHECKPOINT: Step = (
+    "has applied index 5",
+    "A node applies committed entries in memory, and saves its progress only now and then. After a crash, n1 could restore its metadata only up to index 5.",
+);
+const STALE_AT_FIVE: Step = (
+    "restarts with metadata from index 5",
+    "n1 restarts at index 5, so its metadata lacks orders. Entry 6 is still in its log, but n1 may not apply it until a leader confirms that it is committed.",
+);
+const UNHEARD: Step = (
+    "restarts with metadata from index 5",
+    "The new leader n3 cannot tell it yet: it first has to learn where their logs match, and the replies of n1 are being lost. So far Raft has done nothing wrong.",
+);
+const NO_LEADER: &str = "The broker comes to the same suspicion, but must ask the guard. The guard never takes a missing row as proof: it needs a tombstone, or the confirmation of a current leader.";
+const ATTACHED: Step = (
+    "has applied index 8",
+    "The topic retry is attached to orders: n1 copies each record of orders to it after 20 s, and a cursor file records how far it has come. n1 has saved its metadata up to index 8, which has attachment 7.",
+);
+const REATTACHED: Step = (
+    "acknowledges 60 records",
+    "retry is detached and attached again, as attachment 10, with a new cursor at offset 0. Then n1 acknowledges 60 records, which it owes to retry.",
+);
+const RESET: &str = "To the stale metadata, the cursor of attachment 10 looks like a leftover. n1 replaces it with one at the end of orders, offset 60.";
+const SKIPPED: Step = (
+    "",
+    "n1 catches up and returns to attachment 10, but the old offset is gone. The 60 records never reach retry.",
+);
+const CURSOR_KEPT: Step = (
+    "this node is behind",
+    "The guard compares the stamps: the cursor belongs to attachment 10, which is newer than attachment 7. So the metadata is what is outdated, and the cursor stays.",
+);
+const COPIED: Step = (
+    "",
+    "n1 catches up and resumes the cursor at offset 0. After 20 s, all 60 records are copied to retry.",
+);
+const WINS: Step = (
+    "wins term 4 with metadata from index 8",
+    "n1 wins the election, because its log is complete. But a new leader applies nothing until an entry of its own term commits, and the disk of n3 has stalled.",
+);
+
+pub(super) const LOSSES: [Loss; 4] = [
+    Loss {
+        scenario: "orphan-sweep",
+        title: "Data loss 1: the orphan sweep",
+        opening: &[
+            AT_FIVE,
+            CHECKPOINT,
+            (
+                "created at index 6",
+                "The topic orders is created at index 6, and entry 7 assigns its partition to n1. All of this is committed, but it is newer than what n1 has saved.",
+            ),
+            (
+                "acknowledges 20 records",
+                "A producer sends 20 records to orders, and n1 acknowledges them. They are not in the Raft log: the disk of n1 has the only copy.",
+            ),
+            (
+                "takes over as the leader",
+                "n1 loses power, and with it the metadata in its memory. Its log and its 20 records are safe on disk, and the others go on under n3.",
+            ),
+            STALE_AT_FIVE,
+            UNHEARD,
+        ],
+        endings: &[
+            (
+                Mode::Off,
+                &[
+                    (
+                        "decides to remove the copy of orders",
+                        "The broker sweeps for directories of deleted topics. orders is on disk but not in its metadata, so it takes the topic for deleted and removes the 20 records.",
+                    ),
+                    (
+                        "",
+                        "n1 catches up and sees orders again, too late. The broker mistook \"I have not heard of it yet\" for \"it was deleted\".",
+                    ),
+                ],
+            ),
+            (
+                Mode::On,
+                &[
+                    ("does not remove the copy of orders", NO_LEADER),
+                    (
+                        "the leader has committed i12",
+                        "The heartbeats show that the leader is at index 12, and n1 is at index 5. The guard keeps the directory.",
+                    ),
+                    ("", "n1 catches up and sees orders again. The 20 records are still there."),
+                ],
+            ),
+        ],
+    },
+    Loss {
+        scenario: "stale-cursor",
+        title: "Data loss 2: the stale cursor",
+        opening: &[
+            ATTACHED,
+            REATTACHED,
+            ("takes over as the leader", "n1 loses power, and the others go on under n3."),
+            (
+                "restarts with metadata from index 8",
+                "n1 restarts at index 8, so it believes in attachment 7 again. Its replies are lost, so it cannot catch up yet.",
+            ),
+        ],
+        endings: &[
+            (Mode::Off, &[("offset 60 (attachment 7)", RESET), SKIPPED]),
+            (Mode::On, &[CURSOR_KEPT, COPIED]),
+        ],
+    },
+    Loss {
+        scenario: "discarded-records",
+        title: "Data loss 3: the discarded records",
+        opening: &[
+            AT_FIVE,
+            CHECKPOINT,
+            (
+                "created at index 6",
+                "The topic orders is created at index 6, and n2 owns its partition. n1 cannot reach n2.",
+            ),
+            (
+                "acknowledges 20 records",
+                "n1 acknowledges 20 records for orders, and queues them on its disk until it can deliver them to n2.",
+            ),
+            ("takes over as the leader", "n1 loses power, and the others go on under n3."),
+            STALE_AT_FIVE,
+            UNHEARD,
+        ],
+        endings: &[
+            (
+                Mode::Off,
+                &[
+                    (
+                        "decides to discard",
+                        "The broker finds queued records for a topic that its metadata lacks. It takes the topic for deleted and discards them.",
+                    ),
+                    (
+                        "",
+                        "n1 catches up and sees orders again, but its queue is empty. The 20 acknowledged records never reach n2.",
+                    ),
+                ],
+            ),
+            (
+                Mode::On,
+                &[
+                    ("does not discard", NO_LEADER),
+                    ("", "n1 catches up, sees orders again and delivers all 20 records to n2."),
+                ],
+            ),
+        ],
+    },
+    Loss {
+        scenario: "fresh-leader",
+        title: "Data loss 4: the fresh leader",
+        opening: &[
+            ATTACHED,
+            REATTACHED,
+            (
+                "restarts with stale metadata",
+                "n1 and n2 lose power, and n3 has missed the last entries. n1 restarts with a complete log, but with the metadata of index 8.",
+            ),
+        ],
+        endings: &[
+            (Mode::Off, &[("offset 60 (attachment 7)", RESET), WINS, SKIPPED]),
+            (
+                Mode::Local,
+                &[
+                    (
+                        "no leader is known",
+                        "This broker has the obvious fix: it acts only if it knows a leader and has applied everything that it knows to be committed. So it waits.",
+                    ),
+                    WINS,
+                    (
+                        "offset 60 (attachment 7)",
+                        "Now n1 knows a leader, itself, and has applied all that it knows to be committed. The check passes, and n1 replaces the good cursor with one at offset 60.",
+                    ),
+                    SKIPPED,
+                ],
+            ),
+            (Mode::On, &[CURSOR_KEPT, WINS, COPIED]),
+        ],
+    },
+];

@@ -1,0 +1,29 @@
+//! Finds the transition that explains a data loss, which the final check reports much later.
+
+use super::figure::{FINAL_CHECK, FROM_TRASH, SETUP_DONE, is_marker};
+use super::{Decision, Item, Recording, What};
+
+/// The property that a scenario loses no record.
+pub(crate) const DATA_LOSS: &str = "no-live-data-destroyed";
+
+/// Returns the position of the first deletion after the setup. In a run without a setup, it is the
+/// last deletion in the topic that lost records.
+pub(super) fn of_data_loss(recording: &Recording) -> Option<usize> {
+    let (_, evidence) = recording.violation().filter(|(property, _)| *property == DATA_LOSS)?;
+    let items = &recording.items;
+    let end = items.iter().position(|item| is_marker(item, FINAL_CHECK)).unwrap_or(items.len());
+    let deletion = |at: usize| match &items[at] {
+        Item { what: What::Guard(Decision::Destroys | Decision::Permits, text), .. }
+            if !text.contains(FROM_TRASH) =>
+        {
+            Some((at, text))
+        }
+        _ => None,
+    };
+    if let Some(setup) = items.iter().position(|item| is_marker(item, SETUP_DONE)) {
+        return (setup..end).find_map(deletion).map(|(at, _)| at);
+    }
+    let names_topic =
+        |text: &str| text.split(' ').any(|word| evidence.contains(&format!(" of {word},")));
+    (0..end).rev().filter_map(deletion).find(|(_, text)| names_topic(text)).map(|(at, _)| at)
+}

@@ -1,0 +1,139 @@
+//! Drives a headless Chromium through the DevTools protocol on a pipe.
+
+use serde_json::{Value, json};
+use std::io::{BufRead, BufReader, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::{Duration, Instant};
+
+/// Generous, because other tests load the machine.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Kills its process when it is dropped.
+pub(super) struct Running(pub(super) Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.kill().and_then(|()| self.0.wait()).expect("the process ends");
+    }
+}
+
+pub(super) struct Chromium {
+    process: Running,
+    output: BufReader<ChildStdout>,
+    session: Value,
+    calls: u64,
+    /// Holds the profile and the downloads.
+    directory: tempfile::TempDir,
+}
+
+impl Chromium {
+    /// Opens a page. Returns `None` if Chromium is not installed, which is an error in CI.
+    pub(super) fn open(url: &str) -> Option<Self> {
+        if Command::new("chromium").arg("--version").output().is_err() {
+            assert!(
+                std::env::var_os("CI").is_none_or(|it| it.is_empty()),
+                "this test needs chromium"
+            );
+            writeln!(std::io::stderr(), "SKIPPED a test of a page: install chromium")
+                .expect("it is open");
+            return None;
+        }
+        let directory = tempfile::tempdir().expect("a directory");
+        // The protocol uses the descriptors 3 and 4. The sandbox does not work as root.
+        let script = "exec chromium --headless --remote-debugging-pipe --no-sandbox --disable-gpu --no-first-run \
+            --disable-background-networking --disable-component-update --disable-sync --disable-quic \
+            --host-resolver-rules='MAP * ~NOTFOUND, EXCLUDE 127.0.0.1' \
+            --user-data-dir=\"$0/profile\" about:blank 3<&0 4>&1 </dev/null >/dev/null 2>&1";
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-c", script])
+            .arg(directory.path())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
+        let mut process = Running(shell.spawn().expect("it starts"));
+        let output = BufReader::new(process.0.stdout.take().expect("a pipe"));
+        let mut browser = Self { process, output, session: Value::Null, calls: 0, directory };
+        let downloads = json!({ "behavior": "allow", "downloadPath": browser.directory.path() });
+        browser.call("Browser.setDownloadBehavior", &downloads);
+        let target = browser.call("Target.createTarget", &json!({ "url": "about:blank" }));
+        let attach = json!({ "targetId": target["targetId"], "flatten": true });
+        browser.session = browser.call("Target.attachToTarget", &attach)["sessionId"].take();
+        browser.call("Runtime.enable", &json!({}));
+        let size = json!({ "width": 1280, "height": 760, "deviceScaleFactor": 1, "mobile": false });
+        browser.call("Emulation.setDeviceMetricsOverride", &size);
+        browser.call("Page.navigate", &json!({ "url": url }));
+        Some(browser)
+    }
+
+    /// Calls a method. An uncaught exception in the page fails the test.
+    fn call(&mut self, method: &str, params: &Value) -> Value {
+        self.calls += 1;
+        let mut request = json!({ "id": self.calls, "method": method, "params": params });
+        if !self.session.is_null() {
+            request["sessionId"] = self.session.clone();
+        }
+        let input = self.process.0.stdin.as_mut().expect("a pipe");
+        input.write_all(format!("{request}\0").as_bytes()).expect("the browser listens");
+        loop {
+            let mut bytes = Vec::new();
+            self.output.read_until(0, &mut bytes).expect("the browser responds");
+            bytes.pop();
+            let mut message: Value =
+                serde_json::from_slice(&bytes).expect("the browser is running");
+            assert!(
+                message["method"] != "Runtime.exceptionThrown" && message["error"].is_null(),
+                "{message}"
+            );
+            if message["id"] == self.calls {
+                return message["result"].take();
+            }
+        }
+    }
+
+    /// Evaluates JavaScript, in which `q` is `querySelector`.
+    pub(super) fn evaluate(&mut self, script: &str) -> Value {
+        let expression = format!("{{ const q = it => document.querySelector(it); {script} }}");
+        let mut result = self
+            .call("Runtime.evaluate", &json!({ "expression": expression, "returnByValue": true }));
+        assert!(result["exceptionDetails"].is_null(), "{script}: {result}");
+        result["result"]["value"].take()
+    }
+
+    /// Waits until a script gives something other than `undefined`, `null` or `false`.
+    pub(super) fn wait_for(&mut self, script: &str) -> Value {
+        eventually(script, || {
+            Some(self.evaluate(script)).filter(|it| !it.is_null() && *it != false)
+        })
+    }
+
+    pub(super) fn click(&mut self, selector: &str) {
+        self.wait_for(&format!(
+            "q({selector:?})?.disabled === false && (q({selector:?}).click(), true)"
+        ));
+    }
+
+    pub(super) fn download(&self, name: &str) -> PathBuf {
+        eventually(name, || Some(self.directory.path().join(name)).filter(|path| path.exists()))
+    }
+
+    /// Leaves a picture of the page in `target/tmp`.
+    pub(super) fn screenshot(&mut self, name: &str) {
+        let picture = self.call("Page.captureScreenshot", &json!({}));
+        let bytes =
+            data_encoding::BASE64.decode(picture["data"].as_str().expect("text").as_bytes());
+        std::fs::write(Path::new(env!("CARGO_TARGET_TMPDIR")).join(name), bytes.expect("Base64"))
+            .expect("it is written");
+    }
+}
+
+fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        if let Some(found) = check() {
+            return found;
+        }
+        assert!(began.elapsed() < PATIENCE, "never happened: {what}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}

@@ -1,0 +1,137 @@
+//! Five broken state machines. The book shows them, so each is as short as its mistake allows.
+#![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "these are the mistakes")]
+
+use super::counter::{self, CORRECT, State, Storage, read, replace, write_and_rename};
+use holdfast_sim::lab::{App, Harness, Simulation};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, HashMap};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+#[track_caller]
+fn assert_reported<H: Harness>(simulation: Simulation<H>, property: &str, mistake: &str) {
+    let failure = simulation.try_run().expect_err("the machine is broken");
+    println!("{failure}");
+    assert_eq!(failure.violation.property, property, "{failure}");
+    assert!(failure.violation.evidence.contains(mistake), "{failure}");
+}
+
+#[test]
+fn a_machine_that_iterates_a_hash_map() {
+    // ANCHOR: hash-map
+    /// Assigns each task to the worker that has the fewest.
+    #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Scheduler(HashMap<u64, u64>);
+
+    impl App for Scheduler {
+        type Command = u64;
+        type Reply = Option<u64>;
+
+        fn apply(&mut self, new_worker: u64) -> Option<u64> {
+            self.0.entry(new_worker).or_default();
+            // Among workers with equal loads, the order of iteration decides.
+            let (worker, load) = self.0.iter_mut().min_by_key(|(_, load)| **load)?;
+            *load += 1;
+            Some(*worker)
+        }
+    }
+    // ANCHOR_END: hash-map
+    let simulation = Simulation::of_app::<Scheduler>(|random| random.below(4));
+    assert_reported(simulation, "deterministic-apply", "iteration order of a `HashMap`");
+}
+
+#[test]
+fn a_machine_that_reads_the_clock() {
+    // ANCHOR: clock
+    /// The second at which each lease expires.
+    #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Leases(BTreeMap<u64, u64>);
+
+    impl App for Leases {
+        type Command = u64;
+        type Reply = ();
+
+        fn apply(&mut self, lease: u64) {
+            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            self.0.insert(lease, now.as_secs() + 30);
+        }
+    }
+    // ANCHOR_END: clock
+    let simulation = Simulation::of_app::<Leases>(|random| random.below(3));
+    assert_reported(simulation, "deterministic-apply", "reads the clock");
+}
+
+#[test]
+fn a_machine_that_reads_a_fine_clock_is_not_blamed_for_its_hash_map() {
+    #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Seen(HashMap<u64, u128>);
+
+    impl App for Seen {
+        type Command = u64;
+        type Reply = ();
+
+        fn apply(&mut self, key: u64) {
+            self.0.insert(key, UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos());
+        }
+    }
+    let simulation = Simulation::of_app::<Seen>(|random| random.below(3));
+    assert_reported(simulation, "deterministic-apply", "reads the clock");
+}
+
+#[test]
+fn a_machine_whose_snapshot_omits_a_field() {
+    // ANCHOR: snapshot
+    #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Orders {
+        open: Vec<u64>,
+        #[serde(skip)]
+        last_id: u64,
+    }
+
+    impl App for Orders {
+        type Command = ();
+        type Reply = u64;
+
+        fn apply(&mut self, (): ()) -> u64 {
+            self.last_id += 1;
+            self.open.push(self.last_id);
+            self.last_id
+        }
+    }
+    // ANCHOR_END: snapshot
+    assert_reported(Simulation::of_app::<Orders>(|_| ()), "snapshot-round-trip", "snapshot omits");
+}
+
+#[test]
+fn a_machine_that_stores_its_applied_index_apart_from_its_data() {
+    // ANCHOR: index
+    let two_files = Storage {
+        // Each file is replaced atomically, but a crash can come between the two.
+        save: |disk, state| {
+            replace(disk, "store/sum", &state.sum)?;
+            replace(disk, "store/applied", &state.applied)
+        },
+        load: |disk| {
+            Ok(State { sum: read(disk, "store/sum")?, applied: read(disk, "store/applied")? })
+        },
+    };
+    // ANCHOR_END: index
+    assert_reported(
+        counter::simulation(two_files),
+        "crash-recovery",
+        "applied index apart from its data",
+    );
+}
+
+#[test]
+fn a_machine_that_acknowledges_a_checkpoint_before_the_sync() {
+    // ANCHOR: sync
+    // The file is synced, but the directory that holds its new name is not.
+    let unsynced =
+        Storage { save: |disk, state| write_and_rename(disk, "store/state", state), ..CORRECT };
+    // ANCHOR_END: sync
+    assert_reported(
+        counter::simulation(unsynced),
+        "durable-checkpoint",
+        "checkpoint before the sync",
+    );
+}

@@ -1,0 +1,6 @@
+//! The simulation of an embedder's state machine.
+
+mod counter;
+mod gallery;
+mod reports;
+mod tutorial;
