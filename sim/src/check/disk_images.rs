@@ -113,7 +113,7 @@ pub fn check_member(who: &str, image: &Image, ground: &Ground, committed: &Commi
 }
 
 fn proved_end(who: &str, image: &Image, ground: &Ground) -> Verdict {
-    if image.hard.term < ground.hard().term || image.log.last() < ground.last() {
+    if image.hard.term < ground.hard().term || image.log.last() < ground.last_kept() {
         return lost(format!(
             "{who} had synced {:?} and a log up to {}, but its disk recovers {:?} and {}",
             ground.hard(),

@@ -142,6 +142,13 @@ impl Ground {
         self.log.last()
     }
 
+    /// The last entry that survives a crash now. A write that is not confirmed yet may already have
+    /// truncated the log, and replaced its end with entries of a lower term.
+    pub(crate) fn last_kept(&self) -> LogId {
+        let first_cut = self.writing.iter().filter_map(|batch| batch.truncate_from).min();
+        first_cut.and_then(|from| self.log.at(from.prev())).unwrap_or_else(|| self.last())
+    }
+
     /// Returns the last index covered by a snapshot.
     #[must_use]
     pub const fn base(&self) -> Index {

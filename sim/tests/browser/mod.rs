@@ -32,10 +32,10 @@ fn a_partitioned_leader_is_replaced_and_the_saved_tape_replays_to_the_same_hash(
     let Some(mut page) = Chromium::open(&address) else { return };
     let old = page.wait_for("q('.row[data-role=leader]')?.dataset.node");
     let old = old.as_str().expect("a name");
-    page.evaluate("q('#speed').value = '0.2'; q('#value').value = '<i>blue</i>'");
+    page.evaluate("q('#speed').value = '0.2'; q('#value').value = 'blue'");
     page.click(&format!("#select-{old}"));
     page.click("#put");
-    page.wait_for("[...document.querySelectorAll('.facts')].filter(it => it.textContent.includes('color=<i>blue</i>')).length === 3");
+    page.wait_for("[...document.querySelectorAll('.facts')].filter(it => it.textContent.includes('color=blue')).length === 3");
     page.click("#isolate");
     let new =
         page.wait_for(&format!("q('.row[data-role=leader]:not([data-node={old}])')?.dataset.node"));
@@ -56,6 +56,9 @@ fn a_partitioned_leader_is_replaced_and_the_saved_tape_replays_to_the_same_hash(
     page.click("#back");
     page.wait_for("q('#notice').hidden");
     page.screenshot("playground.png");
+    page.evaluate("q('#key').value = '<i>k</i>'");
+    page.click("#put");
+    page.wait_for("q('#notes').textContent.includes('<i>k</i>')");
     page.evaluate("q('#scrub').value = 1; q('#scrub').dispatchEvent(new Event('input'))");
     page.wait_for("!q('.row[data-role=leader]') && !q('#ring .cut')");
 }

@@ -86,7 +86,7 @@ function drawLog(look, first, columns) {
   const cells = look.log.filter(([index]) => index >= first && index < first + columns).map(([index, term, text]) => {
     const corrupt = look.corrupt.includes(index);
     const cell = make("div", { class: `entry term${term % 6} ${index > look.durable ? "volatile" : ""} ${corrupt ? "corrupt" : ""}`, title: `Entry ${index} of term ${term}: ${text}` },
-      make("small", {}, make("b", {}, String(index)), ` term ${term}`), corrupt ? "corrupt" : text.replace(/^(create|delete) topic /, "$1 "));
+      make("small", {}, make("b", {}, String(index)), ` term ${term}`), corrupt ? "corrupt" : text.replace(/^put /, "").replace(/^(create|delete) topic /, "$1 "));
     cell.style.gridColumn = index - first + 1;
     return cell;
   });
