@@ -195,6 +195,21 @@ mod tests {
     }
 
     #[test]
+    fn a_truncation_may_be_durable_before_it_is_confirmed() {
+        let (disk, mut ground) = (MemDisk::new(), Ground::default());
+        let mut log = log(&disk);
+        let own = [Persist { seq: Seq(1), ..batch(None, &[(1, 1), (3, 2)], 3) }];
+        let replaced = [Persist { seq: Seq(2), ..batch(Some(2), &[(2, 2)], 4) }];
+        ground.writes(&own);
+        log.persist(&own).and_then(|_| log.persist(&replaced)).expect("writes");
+        ground.written();
+        let (image, nothing) = (Image::of("n1", &disk).expect("recovers"), Committed::default());
+        assert!(check_member("n1", &image, &ground, &nothing).is_err(), "nobody asked for it");
+        ground.writes(&replaced);
+        assert_eq!(check_member("n1", &image, &ground, &nothing), Ok(()));
+    }
+
+    #[test]
     fn a_synced_entry_that_is_not_on_the_disk_is_seen() {
         let disk = MemDisk::new();
         let mut log = log(&disk);
