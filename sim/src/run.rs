@@ -6,8 +6,9 @@ use crate::tape::Tape;
 use crate::trace::Recording;
 use crate::world::{Subject, Summary, World};
 use holdfast_consensus::Micros;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::panic::{self, AssertUnwindSafe};
+use std::sync::Once;
 
 /// The result of one run.
 #[derive(Clone, Debug)]
@@ -52,6 +53,7 @@ impl Run {
 
 thread_local! {
     static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
+    static IS_QUIET: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Captures panic messages for the report instead of printing them. Call it once in each process
@@ -60,6 +62,30 @@ pub fn catch_panics() {
     panic::set_hook(Box::new(|info| {
         PANIC.with(|slot| *slot.borrow_mut() = Some(info.to_string()));
     }));
+}
+
+/// Captures panic messages with their location, in a process whose panic hook is not ours. That
+/// hook still runs, except within [`quietly`].
+pub(crate) fn locate_panics() {
+    static INSTALL: Once = Once::new();
+    INSTALL.call_once(|| {
+        let previous = panic::take_hook();
+        panic::set_hook(Box::new(move |info| {
+            // The slot is gone if the thread is exiting.
+            let is_stored = PANIC.try_with(|slot| slot.replace(Some(info.to_string()))).is_ok();
+            if !is_stored || !IS_QUIET.get() {
+                previous(info);
+            }
+        }));
+    });
+}
+
+/// Does not print the panics of this thread during `work`.
+pub(crate) fn quietly<T>(work: impl FnOnce() -> T) -> T {
+    IS_QUIET.set(true);
+    let result = panic::catch_unwind(AssertUnwindSafe(work));
+    IS_QUIET.set(false);
+    result.unwrap_or_else(|payload| panic::resume_unwind(payload))
 }
 
 /// What a run violated. A panic is a violation of the property `panic`, with its text.

@@ -8,7 +8,7 @@ use std::fmt::Debug;
 use std::rc::Rc;
 
 pub(super) const DETERMINISM: &str = "deterministic-apply";
-/// Two equally likely outcomes occur in ascending order once in about 40,000 such series.
+/// Two equally likely outcomes occur in ascending order once in about 55,000 such series.
 const REPLAYS: usize = 20;
 /// Characters of a value that a message shows.
 const SHOWN: usize = 400;

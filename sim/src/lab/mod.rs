@@ -52,6 +52,7 @@
 //! - The machine must do all of its I/O through the [`MemDisk`] that it is given, below `store/`.
 //! - A run has one thread. Replicas therefore call `checkpoint` in place of `begin_checkpoint`,
 //!   which is tested only against a power loss right after it returns.
+//! - An encoded command has at most 16 KiB.
 //! - `frees` and `confirm` are not called.
 
 mod app;

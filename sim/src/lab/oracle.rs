@@ -1,16 +1,15 @@
 //! Knows the correct state and reply at every index, and compares instances of the machine with them.
 
 use super::diagnosis::{self, contrast};
-use super::erased::{AnyHarness, Machine, Value, View};
+use super::erased::{AnyHarness, Value};
 use super::reference::{Instance, Observation, RECOVERY, SNAPSHOT};
 use crate::check::{Verdict, Violation};
 use bytes::Bytes;
-use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{Entry, Index};
 use std::rc::Rc;
 
 const EQUAL: &str = "equal-states";
-/// The twin goes through a snapshot and a power loss after so many entries.
+/// The twin goes through a snapshot and a power loss at this interval of entries.
 const ROUND_TRIP_EVERY: u64 = 16;
 
 /// What an instance went through before it was compared.
@@ -80,7 +79,7 @@ impl Oracle {
     fn round_trip(&mut self, index: Index) -> Verdict {
         let after =
             if index.0.is_multiple_of(ROUND_TRIP_EVERY) { After::Reopen } else { After::Snapshot };
-        let mut points = Vec::new();
+        let (mut points, durable) = (Vec::new(), self.twin.durable());
         if after == After::Reopen {
             let old = std::mem::replace(&mut self.twin, Instance::new(&self.harness)?);
             (self.twin, points) = old.through_power_loss()?;
@@ -98,39 +97,11 @@ impl Oracle {
         // The first checkpoint creates the files, and the second replaces them.
         for point in points.iter().filter(|_| index.0 <= 2 * ROUND_TRIP_EVERY) {
             let who = format!("an instance that crashed before `{}`", point.next());
-            for crashed in Instance::after_crash(&self.harness, point)? {
+            for crashed in Instance::after_crash(&self.harness, point, durable)? {
                 self.compare(&who, crashed.applied(), &crashed.observe()?, After::Reopen)?;
             }
         }
         Ok(())
-    }
-
-    /// Compares a replica with the reference. `view` is the one that its readers got at startup.
-    pub(super) fn check_replica(
-        &self,
-        who: &str,
-        machine: &Machine,
-        view: &View,
-        after: After,
-    ) -> Verdict {
-        // A read can meet an injected fault.
-        let (Ok(state), Ok(read)) = (self.harness.state(&machine.view()), self.harness.state(view))
-        else {
-            return Ok(());
-        };
-        let applied = machine.applied();
-        let seen = Observation { state, reply: None, digest: applied.digest };
-        self.compare(who, applied.last.index, &seen, after)?;
-        if read.equals(&*seen.state) {
-            return Ok(());
-        }
-        let values = contrast(("old view", &read), ("new view", &seen.state));
-        let what = format!(
-            "a view does not follow its machine. Readers keep the view from startup, so `apply`, \
-             `adopt` and `reopen` must change the state behind it. At {} on {who}:{values}",
-            applied.last.index
-        );
-        Err(Violation::new(EQUAL, what))
     }
 
     pub(super) fn check_reply(&self, who: &str, index: Index, reply: &Bytes) -> Verdict {
@@ -158,7 +129,13 @@ impl Oracle {
     }
 
     /// An instance beyond the committed log is left to the checkers of Raft.
-    fn compare(&self, who: &str, index: Index, seen: &Observation, after: After) -> Verdict {
+    pub(super) fn compare(
+        &self,
+        who: &str,
+        index: Index,
+        seen: &Observation,
+        after: After,
+    ) -> Verdict {
         let Some(expected) = self.at(index).filter(|expected| !expected.equals(seen)) else {
             return Ok(());
         };
@@ -192,8 +169,7 @@ impl Oracle {
             (After::Snapshot, _) => "the snapshot omits part of the state. `pin` must write every \
                 field and `adopt` must restore it; look for `#[serde(skip)]`".to_owned(),
             (After::Apply, _) => "the result depends on more than the entries. Either it depends on \
-                how entries are batched, or a snapshot or checkpoint omits a field that states are not \
-                compared by".to_owned(),
+                how entries are batched, or a snapshot or checkpoint omits a field that `==` ignores".to_owned(),
         }
     }
 }

@@ -16,7 +16,7 @@ pub(super) const RECOVERY: &str = "crash-recovery";
 pub(super) const NOT_ATOMIC: &str = "the machine cannot open what a crash has left behind. A crash can tear \
     or lose any write that was not synced, so write a new file, sync it, rename it and sync the directory";
 /// The property that a machine keeps the contract of [`StateMachine`] on a healthy disk.
-const CONTRACT: &str = "state-machine-contract";
+pub(super) const CONTRACT: &str = "state-machine-contract";
 
 /// What an instance shows after an entry.
 pub(super) struct Observation {
@@ -63,6 +63,10 @@ impl Instance {
 
     pub(super) fn applied(&self) -> Index {
         self.machine.applied().last.index
+    }
+
+    pub(super) fn durable(&self) -> Index {
+        self.machine.applied().durable.index
     }
 
     pub(super) fn observe(&self) -> Result<Observation, Violation> {
@@ -115,7 +119,7 @@ impl Instance {
             .machine
             .begin_background_checkpoint()
             .map_err(failed(CONTRACT, "begin_checkpoint"))?;
-        let early = self.disk.synced(&[""]);
+        let early = self.disk.point().whole(&mut LoseAll);
         let done = self.machine.checkpoint().map_err(failed(CONTRACT, "checkpoint"))?;
         let points = self.disk.take_points();
         let left = self.disk.crash(&mut LoseAll);
@@ -125,16 +129,28 @@ impl Instance {
     }
 
     /// Opens what a crash at this moment leaves, if it keeps all unsynced writes and if it loses all.
+    /// `durable` is the index of the previous checkpoint.
     pub(super) fn after_crash(
         harness: &Rc<dyn AnyHarness>,
         point: &CrashPoint,
+        durable: Index,
     ) -> Result<[Self; 2], Violation> {
-        let open = |disk| {
-            Self::open(harness, disk).map_err(|fault| {
-                let what =
-                    format!("{NOT_ATOMIC}. The crash came before `{}`: {fault}", point.next());
-                Violation::new(RECOVERY, what)
-            })
+        let next = point.next();
+        let open = |disk| match Self::open(harness, disk) {
+            Ok(crashed) if crashed.applied() >= durable => Ok(crashed),
+            Ok(crashed) => {
+                let what = format!(
+                    "the machine gives up its last checkpoint before the next one is durable. After a crash \
+                     before `{next}` it reopens at {}, although {durable} was durable. Rename the new file \
+                     over the old one",
+                    crashed.applied()
+                );
+                Err(Violation::new(CHECKPOINT, what))
+            }
+            Err(fault) => Err(Violation::new(
+                RECOVERY,
+                format!("{NOT_ATOMIC}. The crash came before `{next}`: {fault}"),
+            )),
         };
         Ok([open(point.whole(&mut KeepAll))?, open(point.whole(&mut LoseAll))?])
     }

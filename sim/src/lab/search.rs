@@ -7,14 +7,14 @@
 
 use super::failure::write_files;
 use super::oracle::Transcript;
-use super::subject::{Embedded, Specification};
+use super::subject::{Embedded, LARGEST_COMMAND, Specification};
 use super::{Failure, Report};
 use crate::check::Violation;
 use crate::choices::{Choices, EVERYTHING, EVERYTHING_SEEDS};
 use crate::faults::Fault;
 use crate::hash::TraceHash;
 use crate::profile::Profile;
-use crate::run::{Run, judge};
+use crate::run::{Run, judge, locate_panics, quietly};
 use crate::shrink::{Size, Trial, reduce};
 use crate::tape::Tape;
 use crate::trace::{Recording, Trace};
@@ -74,7 +74,9 @@ impl Runner<'_> {
         });
         match subject {
             Some(subject) => {
-                Run::of(World::with(subject, choices, PROFILE, trace), PROFILE, until, None)
+                let mut world = World::with(subject, choices, PROFILE, trace);
+                world.setup.limits.admit(LARGEST_COMMAND);
+                Run::of(world, PROFILE, until, None)
             }
             None => Run::unstarted(violation, Tape::calm(PROFILE)),
         }
@@ -92,6 +94,7 @@ impl Runner<'_> {
 
 impl Search {
     pub(super) fn run(&self, specification: &Rc<Specification>) -> Result<Report, Box<Failure>> {
+        locate_panics();
         let chosen = env::var(VARIABLE).ok().filter(|text| !text.trim().is_empty());
         let sources = chosen.map_or_else(|| of_seeds(self.seeds.clone()), |text| parse(&text));
         let runner = Runner { specification, transcript: Rc::default() };
@@ -151,11 +154,8 @@ impl Search {
                 accepts: &|_, found| cause(found) == cause(&violation),
                 go_on: &mut |_, _| began.elapsed() < self.shrink_for,
             };
-            let shrunk = reduce(
-                Run { trace: Recording::default(), ..run.clone() },
-                violation.clone(),
-                trial,
-            );
+            let first = Run { trace: Recording::default(), ..run.clone() };
+            let shrunk = quietly(|| reduce(first, violation.clone(), trial));
             run = Some(runner.record(&Source::Tape(shrunk.tape)))
                 .filter(|it| is_same(it, &violation))
                 .unwrap_or(run);
@@ -170,6 +170,7 @@ impl Search {
         };
         run.trace.title = seed.map_or_else(|| "tape".to_owned(), |seed| format!("seed {seed}"));
         run.tape.header = violation.to_string().lines().map(str::to_owned).collect();
+        run.tape.header.push(format!("replay it with {VARIABLE}=FILE cargo test"));
         let files = write_files(self.output.as_deref(), &run.tape, &run.trace);
         Box::new(Failure { seed, violation, events: (before, Size::of(&run).events), files })
     }
@@ -213,6 +214,9 @@ fn parse(text: &str) -> Sources {
     };
     let tape = fs::read_to_string(text.trim()).map_err(|e| invalid(e.to_string()))?;
     let tape = Tape::parse(&tape).map_err(|e| invalid(e.to_string()))?;
+    if tape.play.is_some() || tape.profile != PROFILE {
+        return Err(invalid("this tape belongs to `holdfast-sim replay`".to_owned()));
+    }
     Ok(Box::new(std::iter::once(Source::Tape(tape))))
 }
 

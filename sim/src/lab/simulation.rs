@@ -34,7 +34,7 @@ pub struct Report {
     pub crashes: u64,
     /// Snapshots that replicas have installed.
     pub snapshots: u64,
-    /// A hash of all runs. It depends only on the seeds and the code.
+    /// A hash of all runs. It repeats if the machine always encodes equal values as equal bytes.
     pub hash: u64,
 }
 

@@ -4,9 +4,9 @@ use super::Random;
 use super::command_log::CommandLog;
 use super::diagnosis::{contrast, excerpt};
 use super::directory::Directory;
-use super::erased::{AnyHarness, Command, Machine, Value};
+use super::erased::{AnyHarness, Command, Machine, Value, View};
 use super::oracle::{After, Oracle, Transcript};
-use super::reference::Observation;
+use super::reference::{CONTRACT, Observation};
 use crate::check::{Verdict, Violation};
 use crate::node::{Node, Process, TheLog};
 use crate::world::clients::Completed;
@@ -23,6 +23,9 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::error::Error;
 use std::rc::Rc;
+
+/// The largest encoded command. It fits into the smallest log segment of a run.
+pub(super) const LARGEST_COMMAND: usize = 16 << 10;
 
 pub(super) type Workload = dyn Fn(&mut Random) -> Rc<dyn Command>;
 pub(super) type Invariant = dyn Fn(&dyn Value) -> bool;
@@ -99,18 +102,45 @@ impl Embedded {
     }
 }
 
-/// Compares a running replica with the reference, unless its process is about to lose its disk.
+/// True if a disk operation has failed in this process. Its store may then be closed, or have gone
+/// back to its checkpoint.
+fn has_met_fault(node: &Node<Embedded>) -> bool {
+    let counts = node.disk.counts();
+    node.disk.is_blown() || (counts.full, counts.failed) != node.failures
+}
+
+/// Compares a running replica with the reference.
 fn check_replica(
     world: &World<Embedded>,
     node: usize,
     process: &Process<Embedded>,
     after: After,
 ) -> Verdict {
-    let node = &world.nodes[node];
-    if node.disk.is_blown() {
+    let (node, harness) = (&world.nodes[node], &world.subject.specification.harness);
+    let (who, applied) = (&node.name, process.machine.applied());
+    let read = |view: &View, which: &str| match harness.state(view) {
+        Ok(state) => Ok(Some(state)),
+        Err(_) if has_met_fault(node) => Ok(None),
+        Err(fault) => Err(Violation::new(
+            CONTRACT,
+            format!("{which} of {who} fails on a healthy disk: {fault}"),
+        )),
+    };
+    let Some(state) = read(&process.machine.view(), "a new view")? else { return Ok(()) };
+    let seen = Observation { state, reply: None, digest: applied.digest };
+    world.subject.oracle.compare(who, applied.last.index, &seen, after)?;
+    let Some(old) =
+        read(&process.view, "the view from startup")?.filter(|old| !old.equals(&*seen.state))
+    else {
         return Ok(());
-    }
-    world.subject.oracle.check_replica(&node.name, &process.machine, &process.view, after)
+    };
+    let values = contrast(("old view", &old), ("new view", &seen.state));
+    let what = format!(
+        "a view does not follow its machine. Readers keep the view from startup, so `apply`, \
+         `adopt` and `reopen` must change the state behind it. At {} on {who}:{values}",
+        applied.last.index
+    );
+    Err(Violation::new(CONTRACT, what))
 }
 
 impl Subject for Embedded {
@@ -153,7 +183,8 @@ impl Subject for Embedded {
         let after = match kind {
             "adopt" => After::Snapshot,
             "reopen-store" => After::Reopen,
-            _ => After::Apply,
+            "apply" | "checkpoint" => After::Apply,
+            _ => return Ok(()),
         };
         check_replica(world, node, process, after)?;
         for (index, reply) in &done.replies {
@@ -214,6 +245,13 @@ impl Subject for Embedded {
         };
         let harness = &world.subject.specification.harness;
         let command = harness.encode(&**typed, request);
+        if command.len() > LARGEST_COMMAND {
+            let what = format!(
+                "a command has {} bytes, but the simulator supports {LARGEST_COMMAND}; generate smaller ones",
+                command.len()
+            );
+            return Err(Violation::new("workload", what));
+        }
         let unique = unique && command != harness.encode(&**typed, !request);
         world.trace.label(&command, || format!("{typed:?}"));
         world.subject.commands.insert(command.clone(), Rc::clone(typed));
@@ -231,7 +269,7 @@ impl Subject for Embedded {
             return Ok(());
         };
         world.summary.reads += u64::from(completed.write.is_none());
-        if applied >= completed.floor || node.disk.counts().failed > 0 {
+        if applied >= completed.floor || has_met_fault(node) {
             return Ok(());
         }
         let what = format!(

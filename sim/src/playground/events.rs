@@ -45,7 +45,17 @@ fn of_item(items: &[Item]) -> Option<Value> {
         What::Guard(Decision::Keeps, text) => note("good", text),
         What::Story(text) | What::Guard(_, text) => note("plain", text),
         What::Life { kind: figure::BROKER | "refuses" | "removed", text } => note("plain", text),
-        What::Life { kind: "runs", .. } => note("plain", "starts"),
+        What::Life { kind: "runs", text } => match text.split_once("; ") {
+            Some((_, trouble)) => note(
+                "fault",
+                &format!("starts: {}", trouble.replace("held:", "it is fenced, because")),
+            ),
+            None => note("plain", "starts"),
+        },
+        What::Inside { text, .. } if text.contains("repair") => note("good", text),
+        What::Fault { kind: "back-up", .. } => note("plain", "is backed up"),
+        What::Fault { kind: "stuck", .. } => note("fault", "has a stalled disk"),
+        What::Relief { kind: "stuck", .. } => note("plain", "has a working disk again"),
         What::Inside { kind: "role" | "truncate" | "install" | "step-down", text } => {
             note("quiet", text)
         }

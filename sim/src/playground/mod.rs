@@ -10,7 +10,7 @@ mod plan;
 mod session;
 mod tours;
 
-use crate::run::Run;
+use crate::run::{Run, judge};
 use crate::tape::Tape;
 use holdfast_consensus::Micros;
 use plan::Plan;
@@ -65,6 +65,19 @@ pub struct Playground {
 impl Playground {
     /// Responds to one request.
     pub fn respond(&mut self, method: &str, path: &str, body: &[u8]) -> Response {
+        let mut response = Response::text(500, "");
+        let panicked = judge(|| {
+            response = self.route(method, path, body);
+            Ok(())
+        });
+        if let Some(violation) = panicked {
+            self.session = None;
+            response.body = format!("the simulator failed; rewind, or start over: {violation}");
+        }
+        response
+    }
+
+    fn route(&mut self, method: &str, path: &str, body: &[u8]) -> Response {
         let not_found = || Response::text(404, "not found; the playground is at /");
         let response = match (method, path) {
             ("GET", "/tours") => Ok(Response::json(&tours::list())),

@@ -56,6 +56,19 @@ pub(super) enum Action {
     Remove,
 }
 
+impl Action {
+    /// Describes an action that leaves no note of its own in the trace.
+    pub(super) const fn narration(self) -> Option<&'static str> {
+        match self {
+            Self::Isolate => Some("is cut off from all other nodes"),
+            Self::Cut => Some("loses its link to one peer"),
+            Self::Mute => Some("can receive messages, but not send any"),
+            Self::Heal => Some("has all of its links again"),
+            _ => None,
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Move {
     pub(super) at: Micros,

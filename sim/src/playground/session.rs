@@ -144,7 +144,13 @@ impl Session {
     fn perform(&mut self, step: &Move) -> Verdict {
         let Move { node, name, value, .. } = step;
         let (node, others) = (*node, (0..NODES.len()).filter(move |other| other != node));
+        if let Some(text) = step.action.narration() {
+            self.say(node, text);
+        }
         match step.action {
+            Action::Put | Action::CreateTopic if name.is_empty() => {
+                self.say(node, "needs a name that is not empty")
+            }
             Action::Put => {
                 self.propose(
                     node,
@@ -241,7 +247,7 @@ impl Session {
             acknowledged += 1;
         }
         self.say(node, &match acknowledged {
-            0 => format!("accepts no records for {topic}: it must be running, know the topic and have disk space"),
+            0 => format!("accepts no records for {topic}: it must be running, have disk space, and know the topic and the owner of its partition"),
             _ => format!("acknowledges {acknowledged} records for {topic}"),
         });
         Ok(())

@@ -69,6 +69,7 @@ fn random_sessions_keep_every_property_and_replay_from_their_tapes() {
         Corrupt,
         BackUp,
         Restore,
+        Wipe,
         Add,
         Remove,
     ];

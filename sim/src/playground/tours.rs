@@ -51,8 +51,8 @@ pub(super) fn run(name: &str) -> Option<Result<Value, String>> {
             let items = &report.trace.items;
             let end = items.iter().position(|item| is_marker(item, FINAL_CHECK))?;
             let verdict = match report.lost.len() {
-                0 => format!("All {} records are kept.", report.due),
-                lost => format!("{lost} of {} records are lost.", report.due),
+                0 => "No record is lost.".to_owned(),
+                lost => format!("{lost} records are lost."),
             };
             let tour = captioned(&frames, &items[..=end], loss.opening.iter().chain(*ending));
             Some(tour.map(|(events, steps)| json!({ "nodes": report.trace.nodes, "events": events, "steps": steps, "verdict": verdict, "lost": report.lost.len() })))

@@ -37,6 +37,13 @@ impl Limits {
         write_stall: 2_000_000,
     };
 
+    /// Raises the limits that would reject a command of this size even on an idle cluster.
+    pub(crate) fn admit(&mut self, command_bytes: usize) {
+        let one = command_bytes + 1024;
+        self.uncommitted_bytes = self.uncommitted_bytes.max(one);
+        self.waiting_bytes = self.waiting_bytes.max(4 * one);
+    }
+
     /// Draws the limits. They always admit a compare-and-set with two values of `value_bytes`.
     pub(super) fn draw(choices: &mut Choices, value_bytes: u64) -> Self {
         let vary = choices.plays_everything();

@@ -5,6 +5,10 @@ use holdfast_fsm::command::decode;
 use holdfast_fsm::{Answer, Command, SessionRef};
 
 pub(super) fn response(bytes: &[u8]) -> String {
+    // A change of members has no response of the state machine.
+    if bytes.is_empty() {
+        return "done".to_owned();
+    }
     Answer::decode(bytes).map_or_else(|e| e.to_string(), |answer| short(&answer))
 }
 

@@ -268,8 +268,12 @@ fn list(entries: &Entries, labels: &Labels) -> String {
 
 /// Bytes as text, without the padding of values.
 pub(super) fn plain(bytes: &[u8]) -> String {
-    let text: String =
-        bytes.iter().take(48).map(|b| char::from(*b).escape_default().to_string()).collect();
+    let text: String = match str::from_utf8(bytes) {
+        Ok(text) => text.chars().take(64).flat_map(char::escape_debug).collect(),
+        Err(_) => {
+            bytes.iter().take(48).flat_map(|byte| char::from(*byte).escape_default()).collect()
+        }
+    };
     text.trim_end_matches('.').to_owned()
 }
 

@@ -2,10 +2,11 @@
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "these are the mistakes")]
 
 use super::counter::{self, CORRECT, State, Storage, read, replace, write_and_rename};
-use holdfast_sim::lab::{App, Harness, Simulation};
+use holdfast_log::disk::Disk;
+use holdfast_sim::lab::{App, Harness, MemDisk, Simulation};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 #[track_caller]
 fn assert_reported<H: Harness>(simulation: Simulation<H>, property: &str, mistake: &str) {
@@ -134,4 +135,16 @@ fn a_machine_that_acknowledges_a_checkpoint_before_the_sync() {
         "durable-checkpoint",
         "checkpoint before the sync",
     );
+}
+
+#[test]
+fn a_machine_that_removes_its_last_checkpoint_too_early() {
+    let save = |disk: &MemDisk, state: &State| {
+        if read::<State>(disk, "store/state")?.sum > 0 {
+            disk.unlink("store/state")?;
+        }
+        replace(disk, "store/state", state)
+    };
+    let simulation = counter::simulation(Storage { save, ..CORRECT }).shrink_for(Duration::ZERO);
+    assert_reported(simulation, "durable-checkpoint", "gives up its last checkpoint");
 }

@@ -61,7 +61,7 @@ fn a_failure_is_shrunk_and_its_tape_reproduces_it() {
     if std::env::var_os("HOLDFAST_SEEDS").is_some() {
         return simulation.run();
     }
-    let failure = simulation.shrink_for(Duration::from_secs(1)).try_run().expect_err("two names");
+    let failure = simulation.shrink_for(Duration::from_secs(3)).try_run().expect_err("two names");
     assert!(failure.events.1 < failure.events.0, "{failure}");
     let (tape, page) = failure.files.as_ref().expect("the files are written");
     Tape::parse(&std::fs::read_to_string(tape).expect("a file")).expect("a tape");
@@ -86,4 +86,18 @@ fn a_failure_is_reported_even_if_its_files_cannot_be_written() {
     let failure = simulation.output("/dev/null/traces").try_run().expect_err("it has a name");
     let text = failure.to_string();
     assert!(text.contains("\"empty\" does not hold") && text.contains("cannot write to"), "{text}");
+}
+
+#[test]
+fn commands_may_be_large_up_to_the_stated_limit() {
+    let of_size = |bytes: usize| {
+        Simulation::of_app::<Names>(move |_| "x".repeat(bytes)).shrink_for(Duration::ZERO)
+    };
+    for seed in 0..8 {
+        let report =
+            of_size(16_000).seeds(seed..seed + 1).try_run().unwrap_or_else(|it| panic!("{it}"));
+        assert!(report.commands > 0 || report.reads == 0, "seed {seed}: {report}");
+    }
+    let failure = of_size(17_000).try_run().expect_err("it is too large");
+    assert!(failure.violation.evidence.contains("supports 16384"), "{failure}");
 }

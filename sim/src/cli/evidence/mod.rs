@@ -85,13 +85,16 @@ impl Evidence {
             (self.tables.is_empty() || self.tables.contains(kind))
                 && (!self.quick || measure::is_quick(*kind, known))
         });
+        if rows.is_empty() {
+            return Err("--quick leaves out every row of these tables; remove it".to_owned());
+        }
         if rows.iter().any(|(kind, _)| *kind == Kind::Tla) {
             super::tla::find_jar(self.jar.as_deref()).map_err(|why| {
                 format!("{why}, or name the other tables, as in `evidence scenarios explore`")
             })?;
         }
         let (mut changed, mut failed) = (0, 0);
-        for rows in rows.chunk_by(|a, b| a.0 == b.0) {
+        let measured = rows.chunk_by(|a, b| a.0 == b.0).try_for_each(|rows| {
             let (kind, names) =
                 (rows[0].0, rows.iter().map(|(_, name)| name.as_str()).collect::<Vec<_>>());
             measure::rows(kind, &names, self.jar.as_deref(), &mut |name, row| match row {
@@ -112,9 +115,11 @@ impl Evidence {
                     failed += 1;
                     println!("FAILED   {name}  {why}");
                 }
-            })?;
-        }
-        let outdated = self.write(&book, &pages, &results)?;
+            })
+        });
+        // The results so far are kept after an error. The pages may have been edited meanwhile.
+        let outdated = self.write(&book, &pages::read(&book)?, &results)?;
+        measured?;
         println!("{} of {all} rows measured: {changed} changed, {failed} failed", rows.len());
         Ok(failed == 0 && !(self.check && (changed > 0 || outdated)))
     }

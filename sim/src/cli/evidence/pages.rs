@@ -37,6 +37,15 @@ pub(super) fn read(book: &Path) -> Result<Vec<Page>, String> {
             );
         }
     }
+    for page in &pages {
+        let is_ragged = |row: &Line<'_>| row.cells.len() != row.titles.len();
+        if let Some((line, _)) = page.lines().find(|(_, row)| row.as_ref().is_some_and(is_ragged)) {
+            return Err(format!(
+                "{}: a row needs one cell for each column, and no `|` in a cell: {line}",
+                page.path.display()
+            ));
+        }
+    }
     pages.sort_by(|a, b| a.path.cmp(&b.path));
     Ok(pages)
 }
@@ -60,7 +69,9 @@ impl Page {
                 inside.map(|inside| inside.split('|').map(str::trim).collect());
             match (table, cells, &titles) {
                 (Some(_), Some(cells), None) => titles = Some(cells),
-                (Some(kind), Some(cells), Some(titles)) if !cells[0].starts_with("---") => {
+                (Some(kind), Some(cells), Some(titles))
+                    if !cells[0].trim_start_matches(':').starts_with('-') =>
+                {
                     return (line, Some(Line { kind, titles: titles.clone(), cells }));
                 }
                 (_, None, _) if titles.is_some() || !line.trim().is_empty() => {

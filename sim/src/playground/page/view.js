@@ -53,7 +53,7 @@ function drawNodes(state, nodes, selected, select) {
   $("nodes").replaceChildren(...nodes.map((name, node) => {
     const look = state.looks[node], role = roleOf(look), [x, y] = centre(node, nodes.length);
     return shape("g", { class: `node ${role} ${node === selected ? "selected" : ""}`, transform: `translate(${x} ${y})`, "data-node": name, onpointerdown: () => select(node) },
-      shape("circle", { r: NODE }), shape("text", { y: -7, class: "name" }, name), shape("text", { y: 9 }, look?.paused ? "paused" : role.replace("pre-candidate", "pre-vote")));
+      shape("circle", { r: NODE }), shape("text", { y: -7, class: "name" }, name), shape("text", { y: 9, class: role.length > 9 ? "long" : "" }, look?.paused ? "paused" : role));
   }));
 }
 
@@ -82,11 +82,14 @@ function bar(name, label, index, first, columns) {
   return make("div", { class: "bar" }, line, index === null ? "" : `${label} ${index}`);
 }
 
+// What fits into a box. Its tooltip has the whole text.
+const brief = text => text.replace(/^put /, "").replace(/^(create|delete) topic /, "$1 ").replace(/^(\d+ voters( \(joint\))?).*/, "$1").replace(/^((assign|attach) \S+).*/, "$1");
+
 function drawLog(look, first, columns) {
   const cells = look.log.filter(([index]) => index >= first && index < first + columns).map(([index, term, text]) => {
     const corrupt = look.corrupt.includes(index);
     const cell = make("div", { class: `entry term${term % 6} ${index > look.durable ? "volatile" : ""} ${corrupt ? "corrupt" : ""}`, title: `Entry ${index} of term ${term}: ${text}` },
-      make("small", {}, make("b", {}, String(index)), ` term ${term}`), corrupt ? "corrupt" : text.replace(/^put /, "").replace(/^(create|delete) topic /, "$1 "));
+      make("small", {}, make("b", {}, String(index)), ` term ${term}`), make("span", {}, corrupt ? "corrupt" : brief(text)));
     cell.style.gridColumn = index - first + 1;
     return cell;
   });
@@ -107,7 +110,8 @@ function drawLogs(state, nodes, { selected, select, hasBroker }) {
   $("logs").replaceChildren(...nodes.map((name, node) => {
     const look = state.looks[node], role = roleOf(look), isEmpty = !look || role === "spare";
     const details = isEmpty ? [] : [`term ${look.term}`, look.vote && `voted for ${look.vote}`, look.paused && "paused", state.full.has(node) && "disk full"];
-    return make("div", { class: `row ${role} ${node === selected ? "selected" : ""}`, "data-node": name, "data-role": role, "data-term": look?.term, onpointerdown: () => select(node) },
+    const hasDeleted = state.notes.slice(-2).some(note => note.tone === "bad" && note.node === node);
+    return make("div", { class: `row ${role} ${hasDeleted ? "deleted" : ""} ${node === selected ? "selected" : ""}`, "data-node": name, "data-role": role, "data-term": look?.term, onpointerdown: () => select(node) },
       make("div", { class: "who" }, make("b", {}, name), " ", make("span", { class: "role" }, role), ...details.filter(Boolean).map(text => make("small", {}, text))),
       isEmpty ? make("p", { class: "legend" }, look && role === "spare" ? "An empty machine that is not a member." : "") : make("div", {}, drawLog(look, first, columns), drawFacts(look, hasBroker)));
   }));

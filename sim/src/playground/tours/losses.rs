@@ -15,21 +15,21 @@ pub(super) struct Loss {
 
 const AT_FIVE: Step = (
     "has applied index 5",
-    "Each node runs a broker, which keeps records on its own disk. Raft replicates only the metadata, such as the list of topics, and each broker reads its local copy of it.",
+    "Each node runs a message broker, which stores records in named topics on its own disk. Raft replicates only the metadata, such as the list of topics, and each broker reads its local copy of it.",
 );
 const CHECKPOINT: Step = (
     "has applied index 5",
-    "A node applies committed entries in memory, and saves its progress only now and then. After a crash, n1 could restore its metadata only up to index 5.",
+    "The log is synced at once, but a node saves its metadata and its commit index only now and then. n1 has last saved them at index 5, and returns to that point after a crash.",
 );
 const STALE_AT_FIVE: Step = (
     "restarts with metadata from index 5",
-    "n1 restarts at index 5, so its metadata lacks orders. Entry 6 is still in its log, but n1 may not apply it until a leader confirms that it is committed.",
+    "n1 restarts at index 5, so its metadata no longer lists \"orders\". Entry 6 is still in its log, but n1 may not apply it until a leader confirms that it is committed.",
 );
 const UNHEARD: Step = (
     "restarts with metadata from index 5",
-    "The new leader n3 cannot tell it yet: it first has to learn where their logs match, and the replies of n1 are being lost. So far Raft has done nothing wrong.",
+    "That can take long: here the messages of n1 are being lost, so n3 cannot find out where their logs match. Raft allows a follower to lag for any length of time.",
 );
-const NO_LEADER: &str = "The broker comes to the same suspicion, but must ask the guard. The guard never takes a missing row as proof: it needs a tombstone, or the confirmation of a current leader.";
+const NO_LEADER: &str = "The broker suspects that \"orders\" was deleted, but must ask the deletion guard first. For the guard, a missing topic is no proof: it needs a record of the deletion, or the confirmation of a current leader.";
 const ATTACHED: Step = (
     "has applied index 8",
     "The topic retry is attached to orders: n1 copies each record of orders to it after 20 s, and a cursor file records how far it has come. n1 has saved its metadata up to index 8, which has attachment 7.",
@@ -45,7 +45,7 @@ const SKIPPED: Step = (
 );
 const CURSOR_KEPT: Step = (
     "this node is behind",
-    "The guard compares the stamps: the cursor belongs to attachment 10, which is newer than attachment 7. So the metadata is what is outdated, and the cursor stays.",
+    "The deletion guard compares the numbers: the cursor belongs to attachment 10, which is newer than attachment 7. So the metadata is what is outdated, and the cursor stays.",
 );
 const COPIED: Step = (
     "",
@@ -65,15 +65,15 @@ pub(super) const LOSSES: [Loss; 4] = [
             CHECKPOINT,
             (
                 "created at index 6",
-                "The topic orders is created at index 6, and entry 7 assigns its partition to n1. All of this is committed, but it is newer than what n1 has saved.",
+                "Entry 6 creates the topic \"orders\", and entry 7 assigns it to n1. n1 has both in its log and has applied them, but what it has saved is still index 5.",
             ),
             (
                 "acknowledges 20 records",
-                "A producer sends 20 records to orders, and n1 acknowledges them. They are not in the Raft log: the disk of n1 has the only copy.",
+                "A client sends 20 records to orders, and n1 acknowledges them. They are not in the Raft log: the disk of n1 has the only copy.",
             ),
             (
                 "takes over as the leader",
-                "n1 loses power, and with it the metadata in its memory. Its log and its 20 records are safe on disk, and the others go on under n3.",
+                "n1 loses power, and with it the metadata in its memory. Its log and its 20 records are safe on disk, and meanwhile the others hand over to n3 and commit more entries.",
             ),
             STALE_AT_FIVE,
             UNHEARD,
@@ -84,11 +84,11 @@ pub(super) const LOSSES: [Loss; 4] = [
                 &[
                     (
                         "decides to remove the copy of orders",
-                        "The broker sweeps for directories of deleted topics. orders is on disk but not in its metadata, so it takes the topic for deleted and removes the 20 records.",
+                        "The broker sweeps for orphans, the directories of deleted topics. \"orders\" is on disk but not in its metadata, so it takes the topic for deleted and removes the 20 records.",
                     ),
                     (
                         "",
-                        "n1 catches up and sees orders again, too late. The broker mistook \"I have not heard of it yet\" for \"it was deleted\".",
+                        "n1 catches up and sees orders again, too late. The broker mistook \"I have not heard of it yet\" for \"it was deleted\"; choose \"guard on\" above to see the check that prevents this.",
                     ),
                 ],
             ),
@@ -98,7 +98,7 @@ pub(super) const LOSSES: [Loss; 4] = [
                     ("does not remove the copy of orders", NO_LEADER),
                     (
                         "the leader has committed i12",
-                        "The heartbeats show that the leader is at index 12, and n1 is at index 5. The guard keeps the directory.",
+                        "Heartbeats say that index 12 is committed, but n1 does not know yet that its own entries 6 and 7 are the committed ones. It knows only that it lags, so the guard keeps the directory.",
                     ),
                     ("", "n1 catches up and sees orders again. The 20 records are still there."),
                 ],
@@ -171,7 +171,7 @@ pub(super) const LOSSES: [Loss; 4] = [
             REATTACHED,
             (
                 "restarts with stale metadata",
-                "n1 and n2 lose power, and n3 has missed the last entries. n1 restarts with a complete log, but with the metadata of index 8.",
+                "n1 and n2 lose power, and n3 has missed the last entries. n1 restarts with a complete log, but with metadata that still has attachment 7.",
             ),
         ],
         endings: &[
