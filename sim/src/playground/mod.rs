@@ -1,8 +1,8 @@
 //! The playground behind `holdfast-sim play`: a page that drives a simulated cluster.
 //!
-//! The page holds a [plan](plan::Plan), which is a seed and a list of moves, and asks for the
-//! [events](events) of a span of virtual time. It rewinds by showing earlier events. A move in the
-//! past changes the plan, and the [session](session::Session) is then run again from its start.
+//! The page holds a plan, which is a seed and a list of moves, and asks for the
+//! events of a span of virtual time. It rewinds by showing earlier events. A move in the
+//! past changes the plan, and the session is then run again from its start.
 
 mod events;
 mod figure8;
