@@ -75,7 +75,7 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
             "server",
         ],
     ),
-    ("sim", &["consensus", "log", "fsm", "controller"]),
+    ("sim", &["consensus", "log", "fsm", "controller", "durable"]),
     (
         "sim/node",
         &[
@@ -250,12 +250,16 @@ fn no_blankets(source: &Source) -> Vec<Breach> {
     breaches
 }
 
+/// The files of the simulators that select runs and report them.
+const SIM_EDGES: [&str; 4] =
+    ["src/main.rs", "src/lab/search.rs", "src/lab/failure.rs", "node/src/cli.rs"];
+
 /// The modules that touch the real world, and tests, may say so; nothing else may.
 fn exceptions_stand_at_the_edge(source: &Source) -> Vec<Breach> {
     let (krate, rest) = source.path.split_once('/').unwrap_or_default();
     let edge = match krate {
         "log" => rest.starts_with("disk/src/real"),
-        "sim" => rest == "src/main.rs" || rest.starts_with("src/cli") || rest == "node/src/cli.rs",
+        "sim" => rest.starts_with("src/cli") || SIM_EDGES.contains(&rest),
         _ => false,
     };
     if edge || source.in_test(0) || !DETERMINISTIC.contains(&krate) {

@@ -56,8 +56,6 @@
 //! | [`explore`] | exhaustive search of a small cluster, on the Raft core alone |
 //! | [`mutants`] | injected bugs that test the checkers |
 #![forbid(unsafe_code)]
-// Parts of the shared code serve only the metadata store, and only its worlds can be named.
-#![cfg_attr(not(feature = "metastore"), allow(dead_code, private_interfaces, unreachable_pub))]
 
 #[cfg(feature = "metastore")]
 pub mod broker;
@@ -81,17 +79,30 @@ pub mod marks;
 pub mod model;
 #[cfg(feature = "metastore")]
 pub mod mutants;
+#[cfg_attr(not(feature = "metastore"), expect(private_interfaces, reason = "the lab is private"))]
 pub mod node;
 #[cfg(feature = "metastore")]
 #[doc(hidden)]
 pub mod playground;
 pub mod profile;
 pub mod queue;
+#[cfg_attr(
+    not(feature = "metastore"),
+    expect(dead_code, unreachable_pub, reason = "for campaigns")
+)]
 mod run;
 #[cfg(feature = "metastore")]
 pub mod scenario;
 pub mod shadow;
 pub mod shrink;
 pub mod tape;
+#[cfg_attr(
+    not(feature = "metastore"),
+    expect(dead_code, private_interfaces, reason = "for scripts")
+)]
 pub mod trace;
+#[cfg_attr(
+    not(feature = "metastore"),
+    expect(dead_code, private_interfaces, reason = "for scripts")
+)]
 pub mod world;

@@ -77,7 +77,7 @@ fn a_tour_shows_the_records_before_and_after_their_deletion() {
     page.click("#next");
     page.wait_for("q('#verdict').textContent === '20 records are lost.'");
     page.evaluate("location.hash = 'figure-8/d/5'");
-    page.wait_for("q('#caption').textContent.startsWith('(c)') && q('.row[data-node=S3]')?.textContent.includes('x=1')");
+    page.wait_for("q('#caption').textContent.startsWith('(c)') && q('.row[data-node=S3] [title$=\"x=1\"]') !== null");
     page.screenshot("figure-8.png");
 }
 

@@ -83,7 +83,7 @@ function bar(name, label, index, first, columns) {
 }
 
 // What fits into a box. Its tooltip has the whole text.
-const brief = text => text.replace(/^put /, "").replace(/^(create|delete) topic /, "$1 ").replace(/^(\d+ voters( \(joint\))?).*/, "$1").replace(/^((assign|attach) \S+).*/, "$1");
+const brief = text => text.replace(/^put /, "").replace("=", "=\u200b").replace(/^(create|delete) topic /, "$1 ").replace(/^(\d+ voters( \(joint\))?).*/, "$1").replace(/^((assign|attach) \S+).*/, "$1");
 
 function drawLog(look, first, columns) {
   const cells = look.log.filter(([index]) => index >= first && index < first + columns).map(([index, term, text]) => {
