@@ -58,6 +58,7 @@ impl Script {
         let world = &mut self.world;
         world.stand_firm();
         world.suite = Default::default();
+        world.subject.checks = Default::default();
         world.progress = Default::default();
         world.liveness = Default::default();
         world.members.clear();
