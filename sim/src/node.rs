@@ -152,7 +152,10 @@ impl Configured {
 }
 
 /// One machine.
-pub struct Node<S: Subject = Standard> {
+pub type Node = NodeOf<Standard>;
+
+/// A [`Node`] with any state machine.
+pub struct NodeOf<S: Subject> {
     /// Configured name.
     pub name: String,
     /// The disk, or this group's directory on it.
@@ -240,7 +243,7 @@ impl Node {
     }
 }
 
-impl<S: Subject> Node<S> {
+impl<S: Subject> NodeOf<S> {
     pub(crate) fn unstarted(name: String, clock: Clock) -> Self {
         Self {
             name,
@@ -360,7 +363,7 @@ pub(crate) fn home_options(name: &str, setup: &Setup, fresh_member: MemberId) ->
 
 /// Starts the replica in an open directory, or waits for a cluster if the member has none.
 pub(crate) fn boot<S: Subject>(
-    node: &Node<S>,
+    node: &NodeOf<S>,
     directory: S::Directory,
     setup: &Setup,
     initial: &[String],
@@ -377,7 +380,7 @@ pub(crate) fn boot<S: Subject>(
 
 /// Starts the replica of a member that belongs to a cluster.
 pub(crate) fn start<S: Subject>(
-    node: &Node<S>,
+    node: &NodeOf<S>,
     directory: S::Directory,
     setup: &Setup,
     seed: u64,

@@ -4,7 +4,7 @@ use crate::check::{Verdict, Violation};
 use crate::profile::Profile;
 use crate::tape::Tape;
 use crate::trace::Recording;
-use crate::world::{Subject, Summary, World};
+use crate::world::{Subject, Summary, WorldOf};
 use holdfast_consensus::Micros;
 use std::cell::{Cell, RefCell};
 use std::panic::{self, AssertUnwindSafe};
@@ -36,10 +36,10 @@ impl Run {
 
     /// Runs a world until this virtual time at most. The seed is left at zero.
     pub(crate) fn of<S: Subject>(
-        mut world: World<S>,
+        mut world: WorldOf<S>,
         profile: Profile,
         limit: Micros,
-        check: Option<fn(&World<S>) -> Verdict>,
+        check: Option<fn(&WorldOf<S>) -> Verdict>,
     ) -> Self {
         let violation = judge(|| world.run_within(limit, check));
         let mut trace = world.take_trace();

@@ -18,7 +18,7 @@ use crate::run::{Run, judge, locate_panics, quietly};
 use crate::shrink::{Size, Trial, reduce};
 use crate::tape::Tape;
 use crate::trace::{Recording, Trace};
-use crate::world::World;
+use crate::world::WorldOf;
 use holdfast_consensus::Micros;
 use std::cell::RefCell;
 use std::ops::Range;
@@ -74,7 +74,7 @@ impl Runner<'_> {
         });
         match subject {
             Some(subject) => {
-                let mut world = World::with(subject, choices, PROFILE, trace);
+                let mut world = WorldOf::with(subject, choices, PROFILE, trace);
                 world.setup.limits.admit(LARGEST_COMMAND);
                 Run::of(world, PROFILE, until, None)
             }

@@ -8,9 +8,9 @@ use super::erased::{AnyHarness, Command, Machine, Value, View};
 use super::oracle::{After, Oracle, Transcript};
 use super::reference::{CONTRACT, Observation};
 use crate::check::{Verdict, Violation};
-use crate::node::{Node, Process, TheLog};
+use crate::node::{NodeOf, Process, TheLog};
 use crate::world::clients::Completed;
-use crate::world::{Subject, World};
+use crate::world::{Subject, WorldOf};
 use bytes::Bytes;
 use holdfast_consensus::job::{Call, Done};
 use holdfast_consensus::message::Outcome;
@@ -104,14 +104,14 @@ impl Embedded {
 
 /// True if a disk operation has failed in this process. Its store may then be closed, or have gone
 /// back to its checkpoint.
-fn has_met_fault(node: &Node<Embedded>) -> bool {
+fn has_met_fault(node: &NodeOf<Embedded>) -> bool {
     let counts = node.disk.counts();
     node.disk.is_blown() || (counts.full, counts.failed) != node.failures
 }
 
 /// Compares a running replica with the reference.
 fn check_replica(
-    world: &World<Embedded>,
+    world: &WorldOf<Embedded>,
     node: usize,
     process: &Process<Embedded>,
     after: After,
@@ -151,7 +151,7 @@ impl Subject for Embedded {
 
     fn open_directory(
         &self,
-        _: &Node<Self>,
+        _: &NodeOf<Self>,
         disk: &MemDisk,
         options: &HomeOptions,
     ) -> Result<Directory, Box<dyn Error>> {
@@ -163,16 +163,16 @@ impl Subject for Embedded {
         Some((applied.last, applied.digest))
     }
 
-    fn handle(_: &mut World<Self>, event: Infallible) -> Verdict {
+    fn handle(_: &mut WorldOf<Self>, event: Infallible) -> Verdict {
         match event {}
     }
 
-    fn on_open(world: &mut World<Self>, node: usize, process: &mut Process<Self>) -> Verdict {
+    fn on_open(world: &mut WorldOf<Self>, node: usize, process: &mut Process<Self>) -> Verdict {
         check_replica(world, node, process, After::Reopen)
     }
 
     fn on_job_end(
-        world: &mut World<Self>,
+        world: &mut WorldOf<Self>,
         node: usize,
         kind: &str,
         done: &Done<TheLog, Machine>,
@@ -196,7 +196,7 @@ impl Subject for Embedded {
         Ok(())
     }
 
-    fn on_commit(world: &mut World<Self>, _: usize, entries: &[Entry]) -> Verdict {
+    fn on_commit(world: &mut WorldOf<Self>, _: usize, entries: &[Entry]) -> Verdict {
         entries.iter().try_for_each(|entry| world.subject.commit(entry))
     }
 
@@ -205,7 +205,7 @@ impl Subject for Embedded {
     }
 
     fn on_outcome(
-        world: &mut World<Self>,
+        world: &mut WorldOf<Self>,
         node: usize,
         ticket: Ticket,
         outcome: &Outcome,
@@ -219,7 +219,7 @@ impl Subject for Embedded {
         world.subject.log.on_outcome(who, ticket, outcome)
     }
 
-    fn new_operation(world: &mut World<Self>, _: usize) -> Option<Operation> {
+    fn new_operation(world: &mut WorldOf<Self>, _: usize) -> Option<Operation> {
         let (reads, _) = world.setup.workload.reads();
         let kinds = [("nothing", 0), ("command", 1000 - reads), ("read", reads)];
         match kinds[world.choices.among("kind", &kinds)].0 {
@@ -235,7 +235,7 @@ impl Subject for Embedded {
 
     /// A retry has a new request id, so it is another command that may commit as well.
     fn new_call(
-        world: &mut World<Self>,
+        world: &mut WorldOf<Self>,
         client: usize,
         request: u128,
         unique: bool,
@@ -258,12 +258,12 @@ impl Subject for Embedded {
         Ok(if unique { Call::ProposeUnique { command } } else { Call::Propose { command } })
     }
 
-    fn abandon(_: &mut World<Self>, _: usize, _: usize) -> bool {
+    fn abandon(_: &mut WorldOf<Self>, _: usize, _: usize) -> bool {
         true
     }
 
     /// The state was compared when it was applied, so only its index remains to be checked.
-    fn on_completed(world: &mut World<Self>, completed: Completed<Operation>) -> Verdict {
+    fn on_completed(world: &mut WorldOf<Self>, completed: Completed<Operation>) -> Verdict {
         let node = &world.nodes[completed.node];
         let Some(applied) = node.process().map(|it| it.machine.applied().last.index) else {
             return Ok(());
@@ -280,11 +280,11 @@ impl Subject for Embedded {
     }
 
     /// A local read may be arbitrarily stale, and every state is compared anyway.
-    fn read_locally(_: &mut World<Self>, _: usize) -> Verdict {
+    fn read_locally(_: &mut WorldOf<Self>, _: usize) -> Verdict {
         Ok(())
     }
 
-    fn finish(world: &mut World<Self>) -> Verdict {
+    fn finish(world: &mut WorldOf<Self>) -> Verdict {
         let subject = &mut world.subject;
         subject.transcript.replace(std::mem::take(&mut subject.oracle.transcript));
         subject.log.finish()

@@ -17,7 +17,7 @@ pub mod tla;
 mod words;
 
 use crate::check::Violation;
-use crate::node::{Node, State};
+use crate::node::{Node, NodeOf, State};
 use crate::world::Subject;
 use holdfast_consensus::event::{Event, RoleKind};
 use holdfast_consensus::job::Lane;
@@ -305,7 +305,7 @@ pub enum Standing {
 }
 
 impl Standing {
-    fn of(node: &Node<impl Subject>) -> Self {
+    fn of(node: &NodeOf<impl Subject>) -> Self {
         match &node.state {
             State::Down => Self::Down,
             State::Forming(_) => Self::Forming,
@@ -388,7 +388,7 @@ impl Recording {
         }
     }
 
-    fn push(&mut self, at: Micros, node: Option<(usize, &Node<impl Subject>)>, what: What) {
+    fn push(&mut self, at: Micros, node: Option<(usize, &NodeOf<impl Subject>)>, what: What) {
         let opens = matches!(
             what,
             What::Arrived { .. } | What::Timer | What::JobEnded { .. } | What::Called { .. }
@@ -474,7 +474,7 @@ impl Trace {
     pub(crate) fn add_at<W: Into<What>>(
         &mut self,
         now: Micros,
-        node: Option<(usize, &Node<impl Subject>)>,
+        node: Option<(usize, &NodeOf<impl Subject>)>,
         what: impl FnOnce() -> W,
     ) {
         if let Some(recording) = &mut self.0 {
@@ -483,7 +483,7 @@ impl Trace {
     }
 
     /// Adds an event of a replica, if it is on.
-    pub fn inside(&mut self, now: Micros, node: (usize, &Node<impl Subject>), event: &Event) {
+    pub fn inside(&mut self, now: Micros, node: (usize, &NodeOf<impl Subject>), event: &Event) {
         if let Some(recording) = &mut self.0 {
             let (kind, text) = words::event(event, &|member| recording.who(member));
             recording.push_within(now, node, What::Inside { kind, text });
@@ -494,7 +494,7 @@ impl Trace {
     pub fn job(
         &mut self,
         now: Micros,
-        node: (usize, &Node<impl Subject>),
+        node: (usize, &NodeOf<impl Subject>),
         lane: Lane,
         kind: &'static str,
         begins: bool,
@@ -516,7 +516,7 @@ impl Trace {
     pub fn sent(
         &mut self,
         now: Micros,
-        node: (usize, &Node<impl Subject>),
+        node: (usize, &NodeOf<impl Subject>),
         to: usize,
         message: &Message,
         fate: Fate,
@@ -533,7 +533,7 @@ impl Trace {
     pub fn arrived(
         &mut self,
         now: Micros,
-        node: (usize, &Node<impl Subject>),
+        node: (usize, &NodeOf<impl Subject>),
         from: MemberId,
         copy: Copy,
         message: &Message,
@@ -549,7 +549,7 @@ impl Trace {
     pub fn missed(
         &mut self,
         now: Micros,
-        node: (usize, &Node<impl Subject>),
+        node: (usize, &NodeOf<impl Subject>),
         from: MemberId,
         copy: Copy,
         message: &Message,
@@ -562,7 +562,7 @@ impl Trace {
     }
 
     /// Ends a replica's step, and attaches the resulting state to the input that caused it.
-    pub fn settle(&mut self, node: (usize, &Node<impl Subject>)) {
+    pub fn settle(&mut self, node: (usize, &NodeOf<impl Subject>)) {
         let Some(recording) = &mut self.0 else { return };
         // The input that caused the step was recorded just before it.
         let at = recording.items.last().map_or(0, |item| item.at);
@@ -578,7 +578,7 @@ impl Trace {
 
 impl Recording {
     /// As [`Recording::push`], for what a step brings about: the input stays open.
-    fn push_within(&mut self, at: Micros, node: (usize, &Node<impl Subject>), what: What) {
+    fn push_within(&mut self, at: Micros, node: (usize, &NodeOf<impl Subject>), what: What) {
         let open = self.open;
         self.push(at, Some(node), what);
         self.open = open;

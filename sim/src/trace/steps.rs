@@ -4,7 +4,7 @@
 //! Each write is therefore attributed to the step whose state it contains. The specification writes
 //! at that moment and does not need to model writes in flight.
 
-use crate::node::Node;
+use crate::node::NodeOf;
 use crate::world::Subject;
 use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::{HardState, Index, LogId, MemberId, Membership, Micros, Term};
@@ -61,7 +61,7 @@ impl Steps {
     }
 
     /// A replica has made a step, or begins.
-    pub(super) fn add(&mut self, at: Micros, node: &Node<impl Subject>, starts: bool) {
+    pub(super) fn add(&mut self, at: Micros, node: &NodeOf<impl Subject>, starts: bool) {
         let ground = &node.ground;
         self.damaged |= node.damaged || node.is_held() || !ground.holes().is_empty();
         if self.damaged {

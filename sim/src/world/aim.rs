@@ -5,7 +5,7 @@
 //! changes.
 
 use super::Subject;
-use super::{Event, Phase, World};
+use super::{Event, Phase, WorldOf};
 use crate::check::Verdict;
 use crate::choices::{Actor, Stream};
 use crate::faults::Fault;
@@ -49,7 +49,7 @@ pub(super) struct Strike {
     power: bool,
 }
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// A trigger occurs at a node, possibly in the middle of its step.
     pub(super) fn aim(&mut self, node: usize, trigger: Trigger, lane: Lane) {
         let armed = self.setup.aims.is_armed(trigger) || self.choices.is_tape();

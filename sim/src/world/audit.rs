@@ -1,7 +1,7 @@
 //! Connects the [step checkers](crate::check::step) and the budget to the world.
 
 use super::Subject;
-use super::World;
+use super::WorldOf;
 use crate::check::Verdict;
 use crate::check::budget::{CHECK_EVERY, Usage};
 use crate::check::step::{Effect, Input, RaftState, Step, StepCheckers};
@@ -26,7 +26,7 @@ impl Audit {
     }
 }
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// A process starts. Only the leases that its member has granted outlive the previous one.
     pub(super) fn begin_audit(&mut self, node: usize, recovered: &Recovered, applied: &Applied) {
         let n = &self.nodes[node];

@@ -1,7 +1,7 @@
 //! The life cycle of clients: they draw an operation, call a node, and retry until it has an outcome.
 //! The [`Subject`] supplies the operations and checks their results.
 
-use super::{Event, Subject, World};
+use super::{Event, Subject, WorldOf};
 use crate::check::{READS, Verdict, Violation};
 use crate::choices::{Actor, Stream};
 use crate::profile::Setup;
@@ -117,7 +117,7 @@ impl<O: Debug> Clients<O> {
     }
 }
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// A client does something: begins an operation, or tries again.
     pub(super) fn act(&mut self, client: usize, turn: u64) -> Verdict {
         let c = &self.clients.all[client];

@@ -18,7 +18,7 @@
 //! more than the leader's own clock does.
 
 use super::Subject;
-use super::World;
+use super::WorldOf;
 #[cfg(feature = "metastore")]
 use super::script::Script;
 use crate::check::{Verdict, Violation};
@@ -28,7 +28,7 @@ use crate::faults::Fault;
 use crate::trace::What;
 use holdfast_consensus::Entry;
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// A clock runs at another rate from now on.
     pub(super) fn clock_rate(&mut self, node: usize) {
         let widest = self.setup.drift;

@@ -1,6 +1,6 @@
 //! What a world knows about the other Raft groups on its machines.
 
-use super::{Subject, World};
+use super::{Subject, WorldOf};
 
 /// What a world knows of those beside it.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub(super) enum Company {
     Some { guest: bool, agrees: bool, all_agree: bool },
 }
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     pub(super) fn has_company(&self) -> bool {
         self.company != Company::None
     }

@@ -1,7 +1,7 @@
 //! Connections: hellos, admission, and the forming of the cluster, as the real transport does it.
 
 use super::Subject;
-use super::{Event, World};
+use super::{Event, WorldOf};
 use crate::check::{Verdict, Violation, durable_promises};
 use crate::choices::{Actor, Stream};
 use crate::node::directory::DataDirectory;
@@ -11,7 +11,7 @@ use holdfast_consensus::ClusterId;
 use holdfast_consensus::bootstrap::{Step, first_epoch};
 use holdfast_consensus::handshake::{Hello, admit};
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// Plans the first attempts of a fresh process to reach its peers.
     pub(super) fn dial_all(&mut self, node: usize) {
         for peer in 0..self.nodes.len() {

@@ -10,7 +10,7 @@
 use super::Subject;
 #[cfg(feature = "metastore")]
 use super::script::Script;
-use super::{Event, World};
+use super::{Event, WorldOf};
 use crate::check::{Verdict, Violation};
 #[cfg(feature = "metastore")]
 use crate::choices::Actor;
@@ -62,7 +62,7 @@ impl Memory {
     }
 }
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// A message arrives.
     pub(super) fn witness(&mut self, node: usize, from: MemberId, message: &Message) {
         let Some(&sender) = self.members.get(&from) else { return };

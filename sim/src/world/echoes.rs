@@ -4,7 +4,7 @@
 //! twice.
 
 use super::Subject;
-use super::World;
+use super::WorldOf;
 use super::network::kind;
 use crate::faults::Fault;
 use crate::trace::Fate;
@@ -19,7 +19,7 @@ type Slot = (usize, usize, &'static str, bool);
 #[derive(Default)]
 pub(super) struct Echoes(BTreeMap<Slot, ([u64; 2], Message)>);
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// Keeps a message that was sent, if this run may need it.
     pub(super) fn keep_echo(&mut self, from: usize, to: usize, message: &Message) {
         if !self.setup.aims.replays() && !self.choices.is_tape() {

@@ -1,7 +1,7 @@
 //! One step of a replica, and what it wants done.
 
 use super::Subject;
-use super::{Event, World};
+use super::{Event, WorldOf};
 use crate::check::step::{Effect, RaftState};
 use crate::check::{Verdict, Violation, durable_promises};
 use crate::choices::{Actor, Stream};
@@ -20,7 +20,7 @@ use holdfast_consensus::{Index, LogId, MemberId, Micros};
 /// Longest time that a process is busy.
 const BUSY_MAX: Micros = 400;
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// Hands an input to a replica: at once, or with all that comes while its process is busy.
     pub(super) fn step(&mut self, node: usize, input: ReplicaInput<TheLog, S::Machine>) -> Verdict {
         if let ReplicaInput::Call { ticket, call, .. } = &input {

@@ -1,13 +1,13 @@
 //! The end of a run: heal, finish, converge, restart from the disks, converge again, compare.
 
 use super::Subject;
-use super::{Event, LOOK_EVERY, Phase, World};
+use super::{Event, LOOK_EVERY, Phase, WorldOf};
 use crate::check::progress::{CONVERGE_TIMEOUTS, SILENT_TIMEOUTS};
 use crate::check::{Verdict, Violation};
 use crate::choices::{Actor, Stream};
 use holdfast_consensus::Micros;
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// Looks whether the run can go to its next phase.
     pub(super) fn look(&mut self) -> Verdict {
         self.queue.push(self.now + LOOK_EVERY, Event::Look);

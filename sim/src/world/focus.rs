@@ -21,14 +21,14 @@
 
 use super::Subject;
 use super::trace_events::lasting;
-use super::{Event, World};
+use super::{Event, WorldOf};
 use crate::faults::Fault;
 use crate::profile::FaultKind;
 use crate::trace::What;
 use holdfast_consensus::Micros;
 use holdfast_consensus::job::Lane;
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// Injects a fault of this file or of `links` and `clocks`; `false` if it is none of them.
     pub(super) fn aimed(&mut self, kind: FaultKind, node: usize, power: bool) -> bool {
         match kind {

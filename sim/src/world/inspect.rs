@@ -1,12 +1,12 @@
 //! Read-only questions about a world.
 
-use super::{Subject, World};
+use super::{Subject, WorldOf};
 use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::{MemberId, Micros};
 use holdfast_log::MemDisk;
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// Virtual time.
     #[must_use]
     pub const fn now(&self) -> Micros {

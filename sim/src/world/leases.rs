@@ -4,14 +4,14 @@
 //! leases allow is not judged: what it reads may be stale, and it is for a scenario to show that.
 
 use super::Subject;
-use super::World;
+use super::WorldOf;
 use crate::check::leases::PROPERTY;
 use crate::check::{Verdict, Violation};
 use crate::profile::LEASE_DRIFT;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::{LogId, Ticket};
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// Reports a call to the subject. Lease reads may be stale while a clock drifts more than
     /// leases allow, so a barrier is not checked then.
     pub(super) fn begin_call(&mut self, ticket: Ticket, call: &Call) {

@@ -23,7 +23,7 @@
 //! and what it answers (round, `prev`, asked term), so an old one is recognised as old.
 
 use super::Subject;
-use super::World;
+use super::WorldOf;
 use crate::faults::Fault;
 use crate::trace::{Fate, What};
 use holdfast_consensus::Micros;
@@ -109,7 +109,7 @@ impl Way {
     }
 }
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// Keeps a message that may come again, in runs that replay.
     pub(super) fn remember(&mut self, from: usize, to: usize, message: &Message) {
         if !self.network.remembers {

@@ -8,7 +8,7 @@
 
 use super::Subject;
 use super::trace_events::relief;
-use super::{Phase, World};
+use super::{Phase, WorldOf};
 use crate::check::ground::Ground;
 use crate::check::progress::SILENT_TIMEOUTS;
 use crate::check::stuck::{self, Blame, Fact};
@@ -77,7 +77,7 @@ fn keeps(ground: &Ground, committed: Index) -> Option<RangeInclusive<u64>> {
     (last > ground.base()).then(|| ground.base().next().0..=last.0)
 }
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// Faults end, for all or for a majority first.
     pub(super) fn begin_liveness(&mut self) -> Verdict {
         let all = self.nodes.len();
@@ -271,7 +271,7 @@ impl<S: Subject> World<S> {
     fn facts(&self) -> Vec<Fact> {
         let committed = self.suite.committed.last();
         let both = |a: usize, b: usize| !self.network.is_cut(a, b) && !self.network.is_cut(b, a);
-        let fact = |(at, node): (usize, &crate::node::Node<S>)| Fact {
+        let fact = |(at, node): (usize, &crate::node::NodeOf<S>)| Fact {
             name: node.name.clone(),
             // A process that is down without being kept down is about to start.
             runs: !node.kept_down && !node.paused,

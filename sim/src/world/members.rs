@@ -6,7 +6,7 @@
 //! survive it: the others hold what was committed, and a member under a new id takes the place.
 
 use super::Subject;
-use super::{Event, World};
+use super::{Event, WorldOf};
 use crate::check::configurations::{self, decides};
 use crate::check::ground::Ground;
 use crate::check::promises::Promises;
@@ -18,7 +18,7 @@ use holdfast_consensus::message::Message;
 use holdfast_consensus::{Index, MemberId};
 use std::collections::BTreeMap;
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// What is known of a member, here or gone.
     pub(super) fn ground_of(&self, member: MemberId) -> Option<&Ground> {
         let at = self.members.get(&member)?;

@@ -51,7 +51,7 @@ use crate::check::{Verdict, Violation};
 use crate::choices::{Actor, Choices, Stream};
 use crate::faults::Faults;
 use crate::hash::TraceHash;
-use crate::node::{Clock, Node};
+use crate::node::{Clock, NodeOf};
 use crate::profile::{FaultKind, Profile, Setup};
 use crate::queue::Queue;
 use crate::trace::{self, Recording, Trace};
@@ -173,7 +173,10 @@ pub struct Io {
 }
 
 /// A simulated cluster with its network, clients and checkers.
-pub struct World<S: Subject = Standard> {
+pub type World = WorldOf<Standard>;
+
+/// A [`World`] with any state machine.
+pub struct WorldOf<S: Subject> {
     pub(crate) subject: S,
     now: Micros,
     queue: Queue<Event<S>>,
@@ -182,7 +185,7 @@ pub struct World<S: Subject = Standard> {
     pub(crate) choices: Choices,
     pub(crate) setup: Setup,
     names: Vec<String>,
-    pub(crate) nodes: Vec<Node<S>>,
+    pub(crate) nodes: Vec<NodeOf<S>>,
     /// The machine of each member that ever was.
     members: BTreeMap<MemberId, usize>,
     /// What is known of members whose disk was wiped.
@@ -240,7 +243,7 @@ impl World {
     }
 }
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     pub(crate) fn with(subject: S, mut choices: Choices, profile: Profile, trace: Trace) -> Self {
         let setup = Setup::draw(profile, &mut choices);
         let names = (1..=setup.nodes).map(|n| format!("n{n}")).collect();
@@ -256,8 +259,8 @@ impl<S: Subject> World<S> {
     ) -> Self {
         trace.begin(&names);
         let nodes = names.iter().enumerate();
-        let mut nodes: Vec<Node<S>> = nodes
-            .map(|(n, name)| Node::unstarted(name.clone(), draw_clock(&mut choices, &setup, n)))
+        let mut nodes: Vec<NodeOf<S>> = nodes
+            .map(|(n, name)| NodeOf::unstarted(name.clone(), draw_clock(&mut choices, &setup, n)))
             .collect();
         nodes.iter_mut().rev().take(setup.spares).for_each(|spare| spare.founds = false);
         let clients = Clients::new(&setup);

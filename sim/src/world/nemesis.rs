@@ -5,7 +5,7 @@
 
 use super::Subject;
 use super::trace_events::{lasting, relief};
-use super::{Event, Phase, World};
+use super::{Event, Phase, WorldOf};
 use crate::check::Verdict;
 use crate::choices::{Actor, Stream};
 use crate::faults::Fault;
@@ -23,7 +23,7 @@ const SLOT: Micros = 50_000;
 /// With the aimed disk errors, this stays below the ten failures at which a replica gives its log up.
 const SYNC_FAILURES_PER_PROCESS: usize = 6;
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// True if a tape has something for a later slot.
     pub(super) fn foresees_faults(&self) -> bool {
         self.choices.foresees(Stream::Nemesis, Actor::World, self.now / SLOT)

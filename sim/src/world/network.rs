@@ -9,7 +9,7 @@
 
 use super::Subject;
 use super::links::Way;
-use super::{Event, World};
+use super::{Event, WorldOf};
 use crate::check::{Verdict, Violation};
 use crate::choices::{Actor, Stream};
 use crate::faults::Fault;
@@ -92,7 +92,7 @@ impl Network {
     }
 }
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// A replica sends a message.
     pub(super) fn send(
         &mut self,

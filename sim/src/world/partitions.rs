@@ -1,11 +1,11 @@
 //! Partitions that are built around roles instead of node numbers.
 
 use super::Subject;
-use super::World;
+use super::WorldOf;
 use crate::profile::Shape;
 use holdfast_consensus::{MemberId, Membership, Micros};
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// Partitions the network for a while, and sends reads to the node that is cut off.
     pub(super) fn partition_by_role(
         &mut self,

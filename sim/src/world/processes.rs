@@ -9,7 +9,7 @@
 
 use super::Subject;
 use super::trace_events::relief;
-use super::{Event, Phase, World, draw_clock};
+use super::{Event, Phase, WorldOf, draw_clock};
 use crate::check::read_your_writes::Answered;
 use crate::check::watermarks::Watermarks;
 use crate::check::{Verdict, Violation};
@@ -82,7 +82,7 @@ pub(super) enum End {
     PowerLosingAll,
 }
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     pub(super) fn start(&mut self, node: usize, life: u64) -> Verdict {
         let n = &self.nodes[node];
         if n.life != life || n.is_running() || n.kept_down {

@@ -4,13 +4,13 @@
 //! - `recovered-configurations`: each recovered configuration is the content of its entry.
 
 use super::Subject;
-use super::World;
+use super::WorldOf;
 use crate::check::{Verdict, Violation};
 use crate::node::Process;
 use holdfast_consensus::traits::{LogReader, LogStore, StateMachine};
 use holdfast_consensus::{Body, Recovered};
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     pub(super) fn check_restart(
         &self,
         node: usize,

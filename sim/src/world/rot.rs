@@ -11,7 +11,7 @@
 //! has the one whole copy.
 
 use super::Subject;
-use super::World;
+use super::WorldOf;
 use crate::check::{Verdict, Violation};
 use crate::choices::Stream;
 use crate::faults::Fault;
@@ -74,7 +74,7 @@ pub(crate) fn identities(disk: &MemDisk) -> Result<Vec<(u64, [Place; 2])>, LogFa
     Ok(found)
 }
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// The process of a node ends, and some bits of its log are others when it comes back.
     pub(super) fn rot(&mut self, node: usize, power: bool) -> Verdict {
         // Before there is a cluster nothing is anybody's promise.
@@ -206,6 +206,7 @@ mod tests {
     use super::*;
     use crate::profile::Setup;
     use crate::trace::Trace;
+    use crate::world::World;
     use holdfast_fsm::Command;
     use holdfast_log::disk::Disk;
 

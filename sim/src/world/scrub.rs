@@ -5,7 +5,7 @@
 //! used again beside it.
 
 use super::Subject;
-use super::{Event, World};
+use super::{Event, WorldOf};
 use crate::check::{Verdict, Violation};
 use crate::trace::What;
 use holdfast_consensus::job::ReplicaInput;
@@ -13,7 +13,7 @@ use holdfast_consensus::job::ReplicaInput;
 /// Bytes of a log that one step verifies.
 const STEP: u64 = 32 << 10;
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// The next step of a node's scrub, if there is to be one.
     pub(super) fn plan_scrub(&mut self, node: usize) {
         if self.setup.scrub > 0 {
@@ -57,9 +57,9 @@ impl<S: Subject> World<S> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::profile::Setup;
     use crate::trace::Trace;
+    use crate::world::World;
     use crate::world::script::Script;
     use holdfast_fsm::Command;
     use holdfast_log::inspect;

@@ -1,10 +1,10 @@
 //! The boundary between the world and the state machine that runs in it.
 
-use super::World;
+use super::WorldOf;
 use super::clients::Completed;
 use crate::check::{Verdict, Violation};
 use crate::node::directory::{DataDirectory, StartError};
-use crate::node::{Node, Process, TheLog};
+use crate::node::{NodeOf, Process, TheLog};
 use bytes::Bytes;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::job::{Call, Done};
@@ -37,7 +37,7 @@ pub trait Subject: Sized + 'static {
     /// Locks and checks the data directory on `disk`, which is the node's own or a copy of it.
     fn open_directory(
         &self,
-        node: &Node<Self>,
+        node: &NodeOf<Self>,
         disk: &MemDisk,
         options: &HomeOptions,
     ) -> Result<Self::Directory, StartError<Self>>;
@@ -45,69 +45,69 @@ pub trait Subject: Sized + 'static {
     fn applied(process: &Process<Self>) -> Option<(LogId, u128)>;
 
     /// A run with random clients and faults begins.
-    fn begin(_world: &mut World<Self>) {}
+    fn begin(_world: &mut WorldOf<Self>) {}
     /// Nothing more happens before the next event, or before the next action of a script.
-    fn on_rest(_world: &mut World<Self>) {}
+    fn on_rest(_world: &mut WorldOf<Self>) {}
     /// One of the subject's events is due.
-    fn handle(world: &mut World<Self>, event: Self::Event) -> Verdict;
+    fn handle(world: &mut WorldOf<Self>, event: Self::Event) -> Verdict;
     /// A process has opened its state machine. The world has not looked at it yet.
-    fn on_open(world: &mut World<Self>, node: usize, process: &mut Process<Self>) -> Verdict;
+    fn on_open(world: &mut WorldOf<Self>, node: usize, process: &mut Process<Self>) -> Verdict;
     /// A replica is about to get its first input.
-    fn on_start(_world: &mut World<Self>, _node: usize) -> Verdict {
+    fn on_start(_world: &mut WorldOf<Self>, _node: usize) -> Verdict {
         Ok(())
     }
     /// A process is about to crash.
-    fn on_exit(_world: &mut World<Self>, _node: usize) {}
+    fn on_exit(_world: &mut WorldOf<Self>, _node: usize) {}
     /// A replica has stopped by itself. Returns `None` unless the subject expected that.
-    fn on_stop(_world: &mut World<Self>, _node: usize, _why: &StopReason) -> Option<Verdict> {
+    fn on_stop(_world: &mut WorldOf<Self>, _node: usize, _why: &StopReason) -> Option<Verdict> {
         None
     }
     /// Two nodes have exchanged handshakes.
-    fn on_connect(_world: &mut World<Self>, _a: usize, _b: usize) {}
+    fn on_connect(_world: &mut WorldOf<Self>, _a: usize, _b: usize) {}
     /// A job of this kind has run. The replica has not seen its result yet.
     fn on_job_end(
-        world: &mut World<Self>,
+        world: &mut WorldOf<Self>,
         node: usize,
         kind: &str,
         done: &Done<TheLog, Self::Machine>,
     ) -> Verdict;
     /// A node is the first to commit these entries.
-    fn on_commit(world: &mut World<Self>, node: usize, entries: &[Entry]) -> Verdict;
+    fn on_commit(world: &mut WorldOf<Self>, node: usize, entries: &[Entry]) -> Verdict;
     /// A call reaches a replica.
     fn on_call(&mut self, ticket: Ticket, call: &Call);
     /// A replica responds to a call.
     fn on_outcome(
-        world: &mut World<Self>,
+        world: &mut WorldOf<Self>,
         node: usize,
         ticket: Ticket,
         outcome: &Outcome,
     ) -> Verdict;
     /// Returns a query for [`Call::Confirm`], if the machine has any.
-    fn question(_world: &World<Self>, _node: usize) -> Result<Option<Bytes>, Violation> {
+    fn question(_world: &WorldOf<Self>, _node: usize) -> Result<Option<Bytes>, Violation> {
         Ok(None)
     }
 
     /// Draws a client's next operation. Returns `None` for one that a tape has removed.
-    fn new_operation(world: &mut World<Self>, client: usize) -> Option<Self::Operation>;
+    fn new_operation(world: &mut WorldOf<Self>, client: usize) -> Option<Self::Operation>;
     /// Encodes one attempt of a client's operation. If `unique` is true, a write should carry the
     /// request id.
     fn new_call(
-        world: &mut World<Self>,
+        world: &mut WorldOf<Self>,
         client: usize,
         request: u128,
         unique: bool,
     ) -> Result<Call, Violation>;
     /// Every attempt of a client's operation was rejected. Returns true if the client gives it up.
-    fn abandon(world: &mut World<Self>, client: usize, node: usize) -> bool;
+    fn abandon(world: &mut WorldOf<Self>, client: usize, node: usize) -> bool;
     /// A client's operation has succeeded.
-    fn on_completed(world: &mut World<Self>, completed: Completed<Self::Operation>) -> Verdict;
+    fn on_completed(world: &mut WorldOf<Self>, completed: Completed<Self::Operation>) -> Verdict;
     /// A client reads a node's state without a barrier.
-    fn read_locally(world: &mut World<Self>, node: usize) -> Verdict;
+    fn read_locally(world: &mut WorldOf<Self>, node: usize) -> Verdict;
 
     /// The replicas have converged after the last restart.
-    fn finish(world: &mut World<Self>) -> Verdict;
+    fn finish(world: &mut WorldOf<Self>) -> Verdict;
     /// Adds what the subject knows to the evidence of a violation.
-    fn explain(_world: &World<Self>, violation: Violation) -> Violation {
+    fn explain(_world: &WorldOf<Self>, violation: Violation) -> Violation {
         violation
     }
 }

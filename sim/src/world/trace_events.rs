@@ -2,7 +2,7 @@
 //! and nothing is built while the trace is off.
 
 use super::Subject;
-use super::World;
+use super::WorldOf;
 use crate::faults::Fault;
 use crate::trace::{self, Fate, What};
 use holdfast_consensus::event::Event as Seen;
@@ -10,7 +10,7 @@ use holdfast_consensus::job::{Call, Lane};
 use holdfast_consensus::message::{Message, Outcome};
 use holdfast_consensus::{MemberId, Micros, Ticket};
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// Adds a transition of a node, or of the world. A string is a sentence of the story.
     pub(super) fn note<W: Into<What>>(&mut self, node: Option<usize>, what: impl FnOnce() -> W) {
         if self.trace.is_on() {

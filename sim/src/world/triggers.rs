@@ -1,7 +1,7 @@
 //! Recognises the protocol events that trigger aimed faults.
 
 use super::Subject;
-use super::World;
+use super::WorldOf;
 use crate::check::step::{Effect, RaftState};
 use crate::node::TheLog;
 use crate::profile::Trigger;
@@ -11,7 +11,7 @@ use holdfast_consensus::job::{ApplyJob, Job, Lane, LogJob, SideJob};
 use holdfast_consensus::message::Message;
 use holdfast_consensus::traits::StateMachine;
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// Triggers faults on the effects of a step, before any of them is carried out.
     pub(super) fn aim_at_step(
         &mut self,

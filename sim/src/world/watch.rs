@@ -2,7 +2,7 @@
 //! members, and the disks themselves.
 
 use super::Subject;
-use super::World;
+use super::WorldOf;
 use crate::check::commit_rule::{self, Claim};
 use crate::check::disk_images::{self, Image};
 use crate::check::{Verdict, Violation, memory};
@@ -22,7 +22,7 @@ const CHANGE_BYTES: usize = 256;
 /// The disks of all members are read at every so many starts of one of them.
 const READ_ALL_EVERY: u64 = 4;
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// A member says that everything up to an entry is committed.
     pub(super) fn claims(&self, node: usize, through: LogId) -> Verdict {
         let n = &self.nodes[node];

@@ -11,7 +11,7 @@
 use super::Subject;
 #[cfg(feature = "metastore")]
 use super::script::Script;
-use super::{Event, Phase, World};
+use super::{Event, Phase, WorldOf};
 use crate::check::{Verdict, Violation};
 use crate::choices::{Actor, Stream};
 use crate::faults::Fault;
@@ -46,7 +46,7 @@ pub(super) struct Goal {
     learners: BTreeSet<usize>,
 }
 
-impl<S: Subject> World<S> {
+impl<S: Subject> WorldOf<S> {
     /// True if a tape has something for a later slot.
     pub(super) fn foresees_wishes(&self) -> bool {
         self.choices.foresees(Stream::Change, Actor::World, self.now / SLOT + 2)
