@@ -10,6 +10,7 @@ pub(crate) mod figure;
 pub mod html;
 #[cfg(feature = "metastore")]
 mod metastore;
+mod of_node;
 pub mod steps;
 pub mod svg;
 pub mod text;
@@ -17,7 +18,7 @@ pub mod tla;
 mod words;
 
 use crate::check::Violation;
-use crate::node::{Node, NodeOf, State};
+use crate::node::{NodeOf, State};
 use crate::world::Subject;
 use holdfast_consensus::event::{Event, RoleKind};
 use holdfast_consensus::job::Lane;
@@ -444,16 +445,6 @@ impl Trace {
         }
     }
 
-    /// Adds a transition, if it is on.
-    pub fn add<W: Into<What>>(
-        &mut self,
-        now: Micros,
-        node: Option<(usize, &Node)>,
-        what: impl FnOnce() -> W,
-    ) {
-        self.add_at(now, node, what);
-    }
-
     /// Gives a command or a response the text by which later transitions show it.
     pub(crate) fn label(&mut self, bytes: &[u8], text: impl FnOnce() -> String) {
         if let Some(recording) = &mut self.0 {
@@ -471,6 +462,7 @@ impl Trace {
         self.0.as_ref().map(|recording| &recording.labels)
     }
 
+    /// Adds a transition, if it is on.
     pub(crate) fn add_at<W: Into<What>>(
         &mut self,
         now: Micros,
@@ -483,7 +475,12 @@ impl Trace {
     }
 
     /// Adds an event of a replica, if it is on.
-    pub fn inside(&mut self, now: Micros, node: (usize, &NodeOf<impl Subject>), event: &Event) {
+    pub(crate) fn record_inside(
+        &mut self,
+        now: Micros,
+        node: (usize, &NodeOf<impl Subject>),
+        event: &Event,
+    ) {
         if let Some(recording) = &mut self.0 {
             let (kind, text) = words::event(event, &|member| recording.who(member));
             recording.push_within(now, node, What::Inside { kind, text });
@@ -491,7 +488,7 @@ impl Trace {
     }
 
     /// Records the start or completion of a job, if tracing is on.
-    pub fn job(
+    pub(crate) fn record_job(
         &mut self,
         now: Micros,
         node: (usize, &NodeOf<impl Subject>),
@@ -513,7 +510,7 @@ impl Trace {
     }
 
     /// Records a sent message, if tracing is on. The returned id links it to its arrival.
-    pub fn sent(
+    pub(crate) fn record_sent(
         &mut self,
         now: Micros,
         node: (usize, &NodeOf<impl Subject>),
@@ -530,7 +527,7 @@ impl Trace {
     }
 
     /// Adds a message that arrives, if it is on.
-    pub fn arrived(
+    pub(crate) fn record_arrived(
         &mut self,
         now: Micros,
         node: (usize, &NodeOf<impl Subject>),
@@ -546,7 +543,7 @@ impl Trace {
     }
 
     /// Records a message that cannot be delivered, if tracing is on.
-    pub fn missed(
+    pub(crate) fn record_missed(
         &mut self,
         now: Micros,
         node: (usize, &NodeOf<impl Subject>),
@@ -562,7 +559,7 @@ impl Trace {
     }
 
     /// Ends a replica's step, and attaches the resulting state to the input that caused it.
-    pub fn settle(&mut self, node: (usize, &NodeOf<impl Subject>)) {
+    pub(crate) fn record_settle(&mut self, node: (usize, &NodeOf<impl Subject>)) {
         let Some(recording) = &mut self.0 else { return };
         // The input that caused the step was recorded just before it.
         let at = recording.items.last().map_or(0, |item| item.at);

@@ -22,7 +22,7 @@ impl<S: Subject> WorldOf<S> {
     /// Adds an event of a replica.
     pub(super) fn note_inside(&mut self, node: usize, event: &Seen) {
         if self.trace.is_on() {
-            self.trace.inside(self.now, (node, &self.nodes[node]), event);
+            self.trace.record_inside(self.now, (node, &self.nodes[node]), event);
         }
     }
 
@@ -35,7 +35,7 @@ impl<S: Subject> WorldOf<S> {
         fate: Fate,
     ) -> trace::Copy {
         if self.trace.is_on() {
-            self.trace.sent(self.now, (from, &self.nodes[from]), to, message, fate)
+            self.trace.record_sent(self.now, (from, &self.nodes[from]), to, message, fate)
         } else {
             0
         }
@@ -50,7 +50,7 @@ impl<S: Subject> WorldOf<S> {
         message: &Message,
     ) {
         if self.trace.is_on() {
-            self.trace.arrived(self.now, (to, &self.nodes[to]), from, copy, message);
+            self.trace.record_arrived(self.now, (to, &self.nodes[to]), from, copy, message);
         }
     }
 
@@ -63,14 +63,14 @@ impl<S: Subject> WorldOf<S> {
         message: &Message,
     ) {
         if self.trace.is_on() {
-            self.trace.missed(self.now, (to, &self.nodes[to]), from, copy, message);
+            self.trace.record_missed(self.now, (to, &self.nodes[to]), from, copy, message);
         }
     }
 
     /// Adds a job that goes out or comes back.
     pub(super) fn note_job(&mut self, node: usize, lane: Lane, kind: &'static str, begins: bool) {
         if self.trace.is_on() {
-            self.trace.job(self.now, (node, &self.nodes[node]), lane, kind, begins);
+            self.trace.record_job(self.now, (node, &self.nodes[node]), lane, kind, begins);
         }
     }
 
@@ -122,7 +122,7 @@ impl<S: Subject> WorldOf<S> {
     /// The core of a node has taken its input: the transition that brought it shows how it stands.
     pub(super) fn note_settled(&mut self, node: usize) {
         if self.trace.is_on() {
-            self.trace.settle((node, &self.nodes[node]));
+            self.trace.record_settle((node, &self.nodes[node]));
         }
     }
 }
