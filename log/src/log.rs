@@ -27,6 +27,9 @@ use std::sync::{Arc, PoisonError};
 /// segment that it needs.
 pub(crate) const KEPT_SPARES: usize = 1;
 
+/// Compacted segments that are kept for reuse. Under heavy load one compaction frees about this many.
+const RETIRED_MAX: usize = 2;
+
 /// What a small command takes of a segment, in bytes, with others beside it.
 const SMALL: u64 = 4 * BLOCK;
 
@@ -59,8 +62,8 @@ pub struct Log<D: Disk> {
     pub(crate) spares: Vec<SpareFile>,
     /// Files that the segment of the last start replaced and that could not be removed yet.
     pub(crate) superseded: Vec<String>,
-    /// Number of a segment that was given up and is to become a spare again.
-    pub(crate) retired: Option<u64>,
+    /// The numbers of compacted segments that will become spares again.
+    pub(crate) retired: Vec<u64>,
     pub(crate) making: Arc<Making>,
     pub(crate) table: Arc<RwLock<Table<D::File>>>,
     /// Changes that become visible with the next sync.
@@ -154,7 +157,7 @@ impl<D: Disk> Log<D> {
             highest: opened.highest,
             spares: opened.spares,
             superseded: opened.superseded,
-            retired: None,
+            retired: Vec::new(),
             making: Arc::default(),
             table: Arc::new(RwLock::new(table)),
             changes: Changes::default(),
@@ -293,13 +296,13 @@ impl<D: Disk> Log<D> {
         Ok(self.state.first())
     }
 
-    /// Gives up a file in which nobody finds an entry any more. One waits to become the next spare
-    /// that is wanted: filling another with zeros would write as many bytes again as are ever
+    /// Gives up a file in which nobody finds an entry any more. It may be kept to become a spare
+    /// again: filling another with zeros would write as many bytes again as are ever
     /// logged. Never while a reader may hold bytes of it.
     fn give_up(&mut self, segment: Arc<Segment<D::File>>) -> Result<(), LogFault> {
         let path = segment.path.clone();
         let usual = segment.header.bytes == self.options.segment_bytes;
-        let wanted = usual && self.retired.is_none();
+        let wanted = usual && self.retired.len() < RETIRED_MAX;
         let owned = wanted.then(|| Arc::into_inner(segment)).flatten();
         let again = owned.is_some_and(|segment| !segment.file.is_shared());
         let given_up = if again {
@@ -311,7 +314,7 @@ impl<D: Disk> Log<D> {
         given_up
             .and_then(|()| self.disk.sync_dir(LOG_DIR))
             .map_err(|e| poison("give up a segment", e))?;
-        self.retired = again.then_some(self.highest).or(self.retired);
+        self.retired.extend(again.then_some(self.highest));
         Ok(())
     }
 
@@ -326,6 +329,8 @@ impl<D: Disk> Log<D> {
         self.durable = opened.durable;
         self.highest = self.highest.max(opened.highest);
         self.spares = opened.spares;
+        // Opening has removed them.
+        self.retired.clear();
         self.superseded = opened.superseded;
         self.pending = opened.pending;
         self.held = opened.held;
@@ -383,7 +388,7 @@ impl<D: Disk> LogStore for Log<D> {
             return None;
         }
         let making = Arc::clone(&self.making);
-        if let Some(number) = self.retired.take() {
+        if let Some(number) = self.retired.pop() {
             let bytes = self.options.segment_bytes;
             return Some(Spare::again(self.disk.clone(), number, bytes, making));
         }

@@ -241,7 +241,7 @@ fn a_segment_given_up_in_the_middle_of_a_pass_is_left_and_used_again() {
     drop(first);
     assert_eq!(log.compact(next.prev()), Ok(next));
     assert!(!disk.files().contains_key(&path));
-    assert!(log.retired.is_some(), "the scrub holds no segment between its steps");
+    assert!(!log.retired.is_empty(), "the scrub holds no segment between its steps");
     let mut spare = log.spare().unwrap();
     while !spare.step().unwrap() {}
     log.add_spare(spare).unwrap();
