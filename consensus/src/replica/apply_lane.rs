@@ -285,6 +285,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 // The log goes on without a snapshot.
                 self.starved = None;
                 self.apply.unsaved += weight;
+                self.build.applied_weight += weight;
                 // A store gives up no page before it is durable again.
                 self.apply.checkpoint_wanted |= done.low;
                 let since = *self.apply.unsaved_since.get_or_insert(self.now);

@@ -20,7 +20,8 @@ const REST: Micros = 9;
 const REST_PER_ENTRY: Micros = 500;
 /// The longest rest, whatever kept the last one.
 const REST_MAX: Micros = 60_000_000;
-/// It ends once so many times the usual entries have come: a log must not grow without bound.
+/// The rest ends once this many times the usual number of entries were applied, and they weigh as much as the last
+/// snapshot. The log stays bounded, and snapshots write no more bytes than the entries themselves.
 const LATE: u64 = 8;
 
 /// Where the own snapshot stands.
@@ -34,6 +35,8 @@ pub(super) struct Build {
     not_before: Micros,
     /// When the rest ends that follows the last one.
     rested: Micros,
+    /// The weight of the entries that were applied since the last pin.
+    pub(super) applied_weight: u64,
     /// Last bound that a compaction was asked for.
     compacted: Index,
     /// The newest snapshot could not be read for somebody who needs it.
@@ -44,6 +47,7 @@ impl Build {
     pub(super) fn pinning(&mut self, now: Micros) {
         self.busy = true;
         self.began = now;
+        self.applied_weight = 0;
     }
 }
 
@@ -77,6 +81,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
 
     fn snapshot_late(&self) -> bool {
         self.entries_since_snapshot() >= self.config.snapshot_entries.max(1).saturating_mul(LATE)
+            && self.newest.as_ref().is_none_or(|meta| self.build.applied_weight >= meta.bytes)
     }
 
     pub(super) fn snapshot_deadline(&self) -> Option<Micros> {

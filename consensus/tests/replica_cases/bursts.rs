@@ -140,3 +140,28 @@ fn a_call_for_which_its_burst_leaves_no_room_takes_no_place_from_the_others() {
     let busy = Err(Some(Outcome::NotCommitted(Refusal::Busy)));
     assert_eq!(tickets.iter().map(place).collect::<Vec<_>>(), [Ok(1), busy, Ok(2)]);
 }
+
+#[test]
+fn a_flood_of_small_writes_does_not_make_a_large_state_take_snapshots_all_the_time() {
+    let config = ReplicaConfig { snapshot_entries: 100, ..ReplicaConfig::new(MemberId(1)) };
+    let mut world = World::new(11, 1, config);
+    world.run_until(2 * SECOND);
+    let flood = |world: &mut World, name: &dyn Fn(u32) -> String| {
+        world.together(0, |world| {
+            for n in 0..50 {
+                let command = MemoryCommand::Add { name: name(n), amount: 1 }.encode();
+                world.call(0, Call::Propose { command });
+            }
+        });
+        pass(world, 40 * MS);
+        world.status(0).snapshot.0
+    };
+    (0..2).for_each(|_| _ = flood(&mut world, &|n| format!("{n:>2000}")));
+    pass(&mut world, 20 * SECOND);
+    // A snapshot takes 0.2 s, so the rest after it is longer than these 800 entries.
+    let mut taken: Vec<_> = (0..200).map(|_| flood(&mut world, &|_| "a".to_owned())).collect();
+    taken.dedup();
+    // The state has 100 kB, and each entry weighs less than 100 bytes.
+    let between: Vec<_> = taken.windows(2).skip(1).map(|pair| pair[1] - pair[0]).collect();
+    assert!(!between.is_empty() && between.iter().all(|entries| *entries > 1000), "{taken:?}");
+}
