@@ -6,20 +6,15 @@
 //! that ends this way is in the state of its last checkpoint, exactly as after kill -9; since
 //! checkpoints use quick-repair, opening it again is cheap.
 
-mod behind;
-
-pub(crate) use behind::Deferring;
-
 use crate::panic_guard::contained;
 use crate::reserve::{GiveUp, Growing};
 use crate::store::disk_fault;
-use behind::Deferred;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_log::disk::{DiskFile, is_full};
 use redb::StorageBackend;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// Bytes written at a time when blocks are reserved.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
@@ -37,12 +32,30 @@ pub(crate) struct Gate {
     missed: AtomicU64,
     /// The first error that the disk gave.
     first: Mutex<Option<io::Error>>,
+    /// The fault that ended a checkpoint. Whoever uses the store next reports it, on any thread.
+    failure: OnceLock<StoreFault>,
+    /// A durable commit is writing the pages that redb has buffered.
+    is_committing: AtomicBool,
 }
 
 impl Gate {
     /// Lets nothing through from now on.
     pub(crate) fn seal(&self) {
         self.sealed.store(true, Ordering::Release);
+    }
+
+    /// Seals the gate because of a fault that no caller has seen yet.
+    pub(crate) fn fail(&self, fault: StoreFault) {
+        self.failure.get_or_init(|| fault);
+        self.seal();
+    }
+
+    /// Runs a durable commit. redb may write half of its cache in one, so the file is synced along the way.
+    pub(crate) fn committing<T>(&self, commit: impl FnOnce() -> T) -> T {
+        self.is_committing.store(true, Ordering::Release);
+        let result = commit();
+        self.is_committing.store(false, Ordering::Release);
+        result
     }
 
     /// Length of the store's file as far as it is written, in bytes.
@@ -88,8 +101,11 @@ impl Gate {
         })
     }
 
-    /// The fault that the disk gave first, if it gave any.
+    /// The fault that ended a checkpoint, or else the one that the disk gave first.
     fn first_fault(&self, what: &str) -> Option<StoreFault> {
+        if let Some(fault) = self.failure.get() {
+            return Some(fault.clone());
+        }
         let first = self.first.lock().unwrap_or_else(PoisonError::into_inner);
         first.as_ref().map(|error| match is_damage(error.kind()) {
             true => StoreFault::Untrusted(format!("{what}: the file is corrupt: {error}")),
@@ -97,13 +113,14 @@ impl Gate {
         })
     }
 
-    /// The fault that has closed the gate, if the disk has closed it. redb may go on for long without noticing.
+    /// Returns the fault that has closed the gate, if any. redb may go on for long without noticing.
     pub(crate) fn check(&self) -> Result<(), StoreFault> {
         let closed = self.sealed.load(Ordering::Acquire);
         closed.then(|| self.first_fault("write the store back")).flatten().map_or(Ok(()), Err)
     }
 
-    fn pass(&self) -> io::Result<()> {
+    /// Fails if the gate is sealed.
+    pub(crate) fn pass(&self) -> io::Result<()> {
         if self.sealed.load(Ordering::Acquire) {
             return Err(io::Error::other("the store is closed"));
         }
@@ -141,8 +158,8 @@ fn is_damaged(error: &redb::Error) -> bool {
     }
 }
 
-/// Bytes that may be unsynced when a transaction begins. redb syncs the file when it grows, under the lock
-/// that every read takes, and would write back all of them there.
+/// A checkpoint syncs the file whenever this many bytes are unsynced. The log shares the disk, and would otherwise wait for the
+/// sync of a whole checkpoint.
 const UNSYNCED: u64 = 1 << 20;
 
 /// Something that redb asked of a file that is still held.
@@ -171,10 +188,10 @@ pub(crate) struct StoreFile<F> {
     keeps: Option<Arc<dyn GiveUp>>,
     is_held: AtomicBool,
     held: Mutex<Vec<HeldOp>>,
-    /// Set if somebody else waits for its syncs.
-    deferred: OnceLock<Deferred>,
-    /// Taken for each operation of the backlog.
-    turn: Mutex<()>,
+    /// Held while the length or the reserved blocks change. One thread may reserve while another writes a checkpoint.
+    sizing: Mutex<()>,
+    /// Held during a sync. The kernel reports a failure only once, so no sync may succeed beside or after a failed one.
+    syncing: Mutex<()>,
 }
 
 impl<F: DiskFile> StoreFile<F> {
@@ -188,8 +205,8 @@ impl<F: DiskFile> StoreFile<F> {
         let is_held = AtomicBool::new(held);
         gate.len.store(file.len().unwrap_or(0), Ordering::Release);
         let (ready, unsynced) = (AtomicU64::new(0), AtomicU64::new(0));
-        let (held, deferred, turn) = Default::default();
-        Self { file, gate, reserve, ready, unsynced, keeps, is_held, held, deferred, turn }
+        let (held, sizing, syncing) = Default::default();
+        Self { file, gate, reserve, ready, unsynced, keeps, is_held, held, sizing, syncing }
     }
 
     /// Carries out what was held back, in its order, and holds nothing from now on.
@@ -224,7 +241,18 @@ impl<F: DiskFile> StoreFile<F> {
         self.gate.note("write", result)
     }
 
+    fn sizing(&self) -> MutexGuard<'_, ()> {
+        self.sizing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Frees the blocks beyond the file's length. Invariant: the length cannot change meanwhile, or pages would be cut.
+    fn trim(&self, _sizing: &MutexGuard<'_, ()>) -> io::Result<()> {
+        self.ready.store(0, Ordering::Release);
+        self.file.set_len(self.gate.len())
+    }
+
     fn resize_through(&self, len: u64) -> io::Result<()> {
+        let _sizing = self.sizing();
         let result = self.file.len().and_then(|old| match len > old && self.reserve {
             true => match self.grow(old, len) {
                 Err(e) if is_full(&e) && self.gives_up() => self.grow(old, len),
@@ -241,6 +269,10 @@ impl<F: DiskFile> StoreFile<F> {
     }
 
     fn sync_through(&self) -> io::Result<()> {
+        let _syncing = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.gate.sync_failed() {
+            return Err(io::Error::other("an earlier sync has failed"));
+        }
         // What is written meanwhile may not be covered.
         let before = self.unsynced.load(Ordering::Acquire);
         let result = self.file.sync();
@@ -319,6 +351,7 @@ impl<F: DiskFile> Growing for StoreFile<F> {
     }
 
     fn reserve(&self, end: u64) -> io::Result<bool> {
+        let sizing = self.sizing();
         let before = self.ready();
         let result = self.file.reserve(end);
         match &result {
@@ -326,7 +359,7 @@ impl<F: DiskFile> Growing for StoreFile<F> {
             Ok(false) => {}
             Err(_) => {
                 // It may have taken the last free blocks, which belong to others.
-                self.give_back()?;
+                self.trim(&sizing)?;
                 if before > self.gate.len() && self.file.reserve(before)? {
                     self.ready.store(before, Ordering::Release);
                 }
@@ -336,14 +369,10 @@ impl<F: DiskFile> Growing for StoreFile<F> {
     }
 
     fn give_back(&self) -> io::Result<()> {
-        self.ready.store(0, Ordering::Release);
-        self.file.set_len(self.gate.len())
+        self.trim(&self.sizing())
     }
 
     fn settle(&self) -> io::Result<()> {
-        if let Some(deferred) = self.deferred.get() {
-            return self.keep_up(deferred);
-        }
         let much = self.unsynced.load(Ordering::Acquire) > UNSYNCED;
         if much { self.sync_through() } else { Ok(()) }
     }
@@ -377,21 +406,13 @@ impl<F: DiskFile> StorageBackend for Backend<F> {
         if self.0.is_held.load(Ordering::Acquire) {
             return self.0.read_held(offset, out);
         }
-        let read = match self.0.deferred.get() {
-            Some(deferred) => deferred.read(&self.0.file, offset, out),
-            None => self.0.file.read_at(offset, out),
-        };
-        self.0.gate.note("read", read)
+        self.0.gate.note("read", self.0.file.read_at(offset, out))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.0.gate.pass()?;
         if self.0.hold(|| HeldOp::SetLen(len)) {
             return Ok(());
-        }
-        // A file may be longer than its last checkpoint needs at any time, and shorter only behind the next one.
-        if len < self.0.gate.len() {
-            self.0.catch_up()?;
         }
         self.0.resize_through(len)
     }
@@ -401,16 +422,16 @@ impl<F: DiskFile> StorageBackend for Backend<F> {
         if self.0.hold(|| HeldOp::Sync) {
             return Ok(());
         }
-        self.0.deferred.get().map(Deferred::sync).map_or_else(|| self.0.sync_through(), Ok)
+        self.0.sync_through()
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         self.0.gate.pass()?;
-        let waits = || self.0.deferred.get().is_some_and(|deferred| deferred.write(offset, data));
-        if self.0.hold(|| HeldOp::Write(offset, data.to_vec())) || waits() {
+        if self.0.hold(|| HeldOp::Write(offset, data.to_vec())) {
             return Ok(());
         }
-        self.0.write_through(offset, data)
+        self.0.write_through(offset, data)?;
+        if self.0.gate.is_committing.load(Ordering::Acquire) { self.0.settle() } else { Ok(()) }
     }
 }
 
@@ -446,6 +467,27 @@ mod tests {
         assert_eq!(disk.trace_hash(), before, "nothing has reached the disk");
         backend.0.release().unwrap();
         assert_eq!(disk.files()["store/a"], want);
+    }
+
+    #[test]
+    fn a_reader_reports_the_corruption_that_a_checkpoint_has_found() {
+        let (gate, found) = (Gate::default(), StoreFault::Untrusted("a corrupt page".to_owned()));
+        gate.fail(found.clone());
+        assert_eq!(gate.run("read a record", || gate.pass()), Err(found.clone()));
+        assert_eq!(gate.check(), Err(found));
+    }
+
+    #[test]
+    fn a_commit_syncs_as_it_writes_and_no_sync_succeeds_after_a_failed_one() {
+        let disk = MemDisk::from_files([("store/a".to_owned(), vec![1u8; 10])].into());
+        let backend = held_file(&disk);
+        backend.0.release().unwrap();
+        let write = || (0..64).try_for_each(|n| backend.write(n << 16, &ZEROS));
+        backend.0.gate.committing(write).unwrap();
+        assert_eq!(disk.counts().store.syncs, 3);
+        disk.fail_next(holdfast_log::mem_disk::Op::Sync, "store/a");
+        assert!(backend.0.gate.committing(write).is_err());
+        assert!(backend.sync_data().is_err());
     }
 
     #[test]

@@ -9,9 +9,9 @@
 use crate::effects::EFFECTS;
 use crate::header::{HEADER_KEY, Header};
 use crate::idle::IDLE;
+use crate::reader::{Reader, Walk};
 use crate::records::TableId;
-use crate::rows::{Rows, Walk};
-use crate::store::{Reader, Store};
+use crate::store::{NoteRows, Store};
 use holdfast_consensus::fault::StoreFault;
 use std::collections::BTreeSet;
 
@@ -44,14 +44,13 @@ pub(crate) struct Slice {
 /// What the store holds beside its records.
 struct End {
     header: Header,
-    idle: Vec<(u64, Vec<u8>)>,
-    effects: Vec<(u64, Vec<u8>)>,
+    idle: NoteRows,
+    effects: NoteRows,
 }
 
 /// The copy under construction. Its header says that nothing was applied until it is complete.
 pub(crate) struct StoreCopy {
     target: Store,
-    written: Header,
     /// The last key that was copied.
     cursor: Vec<u8>,
     changed: BTreeSet<Vec<u8>>,
@@ -61,7 +60,7 @@ impl StoreCopy {
     /// Starts a copy into an empty store.
     pub(crate) fn new(target: Store) -> Self {
         let (cursor, changed) = (HEADER_KEY.to_vec(), BTreeSet::new());
-        Self { target, written: Header::default(), cursor, changed }
+        Self { target, cursor, changed }
     }
 
     /// Notes records that were written or removed in the live store.
@@ -71,18 +70,18 @@ impl StoreCopy {
 
     /// Reads the changed records, and about `bytes` of those after the cursor. A fault is one of the live store.
     pub(crate) fn read(&mut self, live: &Store, bytes: usize) -> Result<Slice, StoreFault> {
-        let reader = live.read()?;
+        let reader = live.read();
         let mut records = Vec::new();
         for key in std::mem::take(&mut self.changed) {
-            let value = reader.get_raw(&key)?;
+            let value = reader.with(&key, <[u8]>::to_vec)?;
             records.push((key, value));
         }
         let end = match self.read_on(&reader, bytes, &mut records)? {
             Walk::Stop => None,
             Walk::On => Some(End {
-                header: reader.header,
-                idle: live.read_notes(IDLE)?,
-                effects: live.read_notes(EFFECTS)?,
+                header: reader.header.clone(),
+                idle: live.notes(IDLE)?,
+                effects: live.notes(EFFECTS)?,
             }),
         };
         Ok(Slice { records, end })
@@ -111,31 +110,34 @@ impl StoreCopy {
 
     /// Writes a slice durably. Returns true once the copy is complete. A fault is one of the copy alone.
     pub(crate) fn write(&mut self, slice: Slice) -> Result<bool, StoreFault> {
-        let (txn, gate) = (self.target.begin(false)?, self.target.gate());
-        let mut rows = Rows::open(&txn, gate, &self.written)?;
-        for (key, value) in &slice.records {
-            let table = key.first().copied().and_then(TableId::from_number);
-            let unknown = || StoreFault::Untrusted(format!("a record has the unknown key {key:?}"));
-            let table = table.ok_or_else(unknown)?;
-            match value {
-                Some(value) => rows.put_raw(table, key, value)?,
-                None => drop(rows.remove_raw(table, key)?),
+        let ((), written) = self.target.change(|rows, header| {
+            for (key, value) in &slice.records {
+                let table = key.first().copied().and_then(TableId::from_number);
+                let unknown =
+                    || StoreFault::Untrusted(format!("a record has the unknown key {key:?}"));
+                let table = table.ok_or_else(unknown)?;
+                match value {
+                    Some(value) => rows.put_raw(table, key, value)?,
+                    None => drop(rows.remove_raw(table, key)?),
+                }
             }
-        }
-        if let Some(end) = &slice.end {
-            self.written.clone_from(&end.header);
-        }
-        // This puts the copy's own digest and counts into the header.
-        rows.finish(&mut self.written)?;
-        if let Some(end) = &slice.end {
-            if self.written != end.header {
-                let why = "the copied records do not match the store's digest";
-                return Err(StoreFault::Untrusted(why.to_owned()));
+            if let Some(end) = &slice.end {
+                header.clone_from(&end.header);
             }
-            self.target.write_notes(&txn, IDLE, &end.idle)?;
-            self.target.write_notes(&txn, EFFECTS, &end.effects)?;
+            Ok(())
+        })?;
+        let Some(end) = &slice.end else {
+            return self.target.save_with(|_| Ok(())).map(|()| false);
+        };
+        // The header now has the copy's own digest and counts.
+        if written != end.header {
+            let why = "the copied records do not match the store's digest";
+            return Err(StoreFault::Untrusted(why.to_owned()));
         }
-        self.target.commit(txn)?;
-        Ok(slice.end.is_some())
+        self.target.save_with(|txn| {
+            txn.write_notes(IDLE, &end.idle)?;
+            txn.write_notes(EFFECTS, &end.effects)
+        })?;
+        Ok(true)
     }
 }

@@ -12,9 +12,7 @@ use holdfast_command::command::Envelope;
 use holdfast_command::transaction::PARTS_MAX;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{Body, Entry, Index};
-use redb::{
-    Database, ReadableDatabase, ReadableTable, TableDefinition, TableError, WriteTransaction,
-};
+use redb::{ReadTransaction, ReadableTable, TableDefinition, TableError, WriteTransaction};
 
 pub(crate) const EFFECTS: TableDefinition<'static, u64, &'static [u8]> =
     TableDefinition::new("effects");
@@ -55,7 +53,7 @@ impl Effects {
         self.parts.get(position) == Some(&true)
     }
 
-    fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![u8::from(self.held)];
         bytes.extend(self.parts.chunks(8).map(|parts| {
             let bits = parts.iter().enumerate().map(|(place, changed)| u8::from(*changed) << place);
@@ -64,7 +62,7 @@ impl Effects {
         bytes
     }
 
-    fn decode(bytes: &[u8]) -> Self {
+    pub(crate) fn decode(bytes: &[u8]) -> Self {
         let (held, parts) = bytes.split_first().unwrap_or((&0, &[]));
         let bits = |byte: &u8| {
             let byte = *byte;
@@ -87,7 +85,7 @@ pub(crate) fn rows_written(entry: &Entry) -> usize {
     }
 }
 
-/// Notes the effects of entries in the transaction that applies them.
+/// Writes the effects of entries, and forgets old ones.
 pub(crate) fn note(
     txn: &WriteTransaction,
     gate: &Gate,
@@ -112,12 +110,11 @@ pub(crate) fn note(
 
 /// What is noted of the entries `from..=to`.
 pub(crate) fn among(
-    db: &Database,
+    txn: &ReadTransaction,
     gate: &Gate,
     from: Index,
     to: Index,
 ) -> Result<Vec<(Index, Effects)>, StoreFault> {
-    let txn = Contained::new(gate.run("begin a read", || db.begin_read())?);
     let table = gate.run("open the map of effects", || match txn.open_table(EFFECTS) {
         Ok(table) => Ok(Some(table)),
         Err(TableError::TableDoesNotExist(_)) => Ok(None),

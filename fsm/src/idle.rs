@@ -10,7 +10,7 @@ use crate::panic_guard::Contained;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{Body, Entry, Index};
 use redb::{
-    Database, ReadableDatabase, ReadableTable, TableDefinition, TableError, WriteTransaction,
+    ReadOnlyTable, ReadTransaction, ReadableTable, TableDefinition, TableError, WriteTransaction,
 };
 
 /// Indexes of such entries; under zero the index from which on none is missing.
@@ -51,7 +51,7 @@ pub(crate) fn begin(txn: &WriteTransaction, gate: &Gate, first: Index) -> Result
     gate.run("begin the map of idle entries", || table.insert(0, first.0).map(drop))
 }
 
-/// Notes idle entries in the transaction that applies them.
+/// Writes the notes of idle entries, and forgets old ones.
 pub(crate) fn note(txn: &WriteTransaction, gate: &Gate, idle: &[Index]) -> Result<(), StoreFault> {
     let table = gate.run("open the map of idle entries", || txn.open_table(IDLE))?;
     let mut table = Contained::new(table);
@@ -71,20 +71,30 @@ pub(crate) fn note(txn: &WriteTransaction, gate: &Gate, idle: &[Index]) -> Resul
     })
 }
 
+fn open(
+    txn: &ReadTransaction,
+    gate: &Gate,
+) -> Result<Option<Contained<ReadOnlyTable<u64, u64>>>, StoreFault> {
+    gate.run("open the map of idle entries", || match txn.open_table(IDLE) {
+        Ok(table) => Ok(Some(Contained::new(table))),
+        Err(TableError::TableDoesNotExist(_)) => Ok(None),
+        Err(e) => Err(e),
+    })
+}
+
+/// False for a file of an older release, until [`begin`] is called.
+pub(crate) fn is_begun(txn: &ReadTransaction, gate: &Gate) -> Result<bool, StoreFault> {
+    Ok(open(txn, gate)?.is_some())
+}
+
 /// The idle ones among the entries `from..=to`; `None` if that is not known of all of them.
 pub(crate) fn among(
-    db: &Database,
+    txn: &ReadTransaction,
     gate: &Gate,
     from: Index,
     to: Index,
 ) -> Result<Option<Vec<Index>>, StoreFault> {
-    let txn = Contained::new(gate.run("begin a read", || db.begin_read())?);
-    let table = gate.run("open the map of idle entries", || match txn.open_table(IDLE) {
-        Ok(table) => Ok(Some(table)),
-        Err(TableError::TableDoesNotExist(_)) => Ok(None),
-        Err(e) => Err(e),
-    })?;
-    let Some(table) = table.map(Contained::new) else { return Ok(None) };
+    let Some(table) = open(txn, gate)? else { return Ok(None) };
     gate.run("read idle entries", || {
         let since = table.get(0)?.map_or(1, |since| since.value());
         if from.0 < since {

@@ -2,31 +2,29 @@
 
 use crate::digest::record_hash;
 use crate::header::{HEADER_KEY, Header};
-use crate::long_reads::Lasting;
+use crate::reader::{Reader, Walk};
 use crate::records::details::read;
 use crate::records::streams::group_key;
 use crate::records::{self, KvValue, TableId};
-use crate::rows::Walk;
 use crate::snapshot::{RecordFrame, footer_frame, header_frame, split_chunk};
-use crate::store::{Reader, Store};
+use crate::store::Store;
 use bytes::Bytes;
 use holdfast_consensus::LogId;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::SnapshotSource;
 use std::sync::Arc;
 
-/// The state at one index, as a snapshot stream. Holds a read transaction: pages of that moment
-/// stay until it is dropped. Ends with a typed error if the store is closed or replaced meanwhile.
+/// The state at one index, as a snapshot stream. It keeps the pages and the overlay of that
+/// moment until it is dropped. Ends with a typed error if the store is closed or replaced meanwhile.
 pub struct Image {
-    reader: Reader,
-    _lasting: Lasting,
+    reader: Arc<Reader>,
     /// Keeps the store open; it is sealed, not dropped, when it is replaced.
     store: Arc<Store>,
     /// Bytes of records so far.
     bytes: u64,
     stage: Stage,
     /// The header of the state, less the omitted rows.
-    header: Header,
+    header: Box<Header>,
     /// Full keys of the rows that are left out.
     omitted: Vec<Vec<u8>>,
     /// What is left of the current frame.
@@ -42,20 +40,10 @@ enum Stage {
 }
 
 impl Image {
-    pub(crate) fn new(store: Arc<Store>) -> Result<Self, StoreFault> {
-        let (reader, lasting) = store.read_long()?;
-        let (header, omitted) = (Header::clone(&reader.header), Vec::new());
-        let stage = Stage::Header;
-        Ok(Self {
-            reader,
-            _lasting: lasting,
-            store,
-            bytes: 0,
-            stage,
-            header,
-            omitted,
-            rest: Bytes::new(),
-        })
+    pub(crate) fn new(store: Arc<Store>) -> Self {
+        let reader = store.read();
+        let (header, omitted) = (Box::new(reader.header.clone()), Vec::new());
+        Self { reader, store, bytes: 0, stage: Stage::Header, header, omitted, rest: Bytes::new() }
     }
 
     pub(crate) fn reader(&self) -> &Reader {

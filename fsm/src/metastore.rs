@@ -1,4 +1,4 @@
-//! The metadata state machine, which applies entries to one redb file.
+//! The metadata state machine, which applies entries to an overlay in memory and checkpoints it to one redb file.
 
 mod compacting;
 mod saving;
@@ -11,12 +11,14 @@ use crate::effects;
 use crate::header::Header;
 use crate::idle;
 use crate::image::Image;
+use crate::notes::Note;
 use crate::notice::{Notice, Observer};
 use crate::records::Counts;
-use crate::reserve::{GiveUp, Reserve};
+use crate::reserve::{GiveUp, PROBE, Reserve};
 use crate::restore::Restore;
 use crate::rows::Rows;
 use crate::store::{NEW_FILE, OpenError, STORE_DIR, STORE_FILE, Store, StoreOptions, disk_fault};
+use crate::versions::Touched;
 use crate::view::{Slot, View};
 use bytes::Bytes;
 use compacting::Compacting;
@@ -59,8 +61,6 @@ pub struct Metastore<D: Disk> {
     damaged: Option<String>,
     /// The last refusal came before the store was touched: it is open, and stays open.
     refused: bool,
-    /// The open store knows from which entry on it notes idle ones.
-    notes_idle: bool,
     /// The newest entry type that it applies.
     newest_type: u16,
     observer: Option<Observer>,
@@ -112,7 +112,6 @@ impl<D: Disk> Metastore<D> {
             condemned: !present,
             damaged: distrusted(&disk)?,
             disk,
-            notes_idle: false,
             newest_type: kind::NEWEST,
             observer: None,
         };
@@ -140,8 +139,10 @@ impl<D: Disk> Metastore<D> {
             None | Some(Err(OpenError::Untrusted(_))) => Store::in_memory(&options)?,
             Some(Err(error)) => return Err(error),
         };
-        let slot = Arc::new(Slot::default());
-        slot.install(Arc::new(store));
+        let (store, slot, mut saving) =
+            (Arc::new(store), Arc::new(Slot::default()), Saving::default());
+        saving.follow(&store);
+        slot.install(store);
         let durable = header.last;
         Ok(Self {
             disk,
@@ -149,7 +150,7 @@ impl<D: Disk> Metastore<D> {
             slot,
             header,
             durable,
-            saving: Saving::default(),
+            saving,
             compacting: Compacting::default(),
             skipped: 0,
             restores: 0,
@@ -158,7 +159,6 @@ impl<D: Disk> Metastore<D> {
             damaged: None,
             reserve: None,
             refused: false,
-            notes_idle: false,
             newest_type: kind::NEWEST,
             observer: None,
         })
@@ -231,23 +231,22 @@ impl<D: Disk> Metastore<D> {
         sync_dir(&self.disk)?;
         self.durable = header.last;
         self.header = header;
-        // Nothing applied is asked about: only whether anything is known matters.
-        self.notes_idle = store.idle(Index(u64::MAX), Index(u64::MAX))?.is_some();
+        let store = Arc::new(store);
         self.saving.follow(&store);
-        self.slot.install(Arc::new(store));
+        self.slot.install(store);
         Ok(())
     }
 
     /// Makes an empty store beside and renames it into place.
     fn replace_with_empty(&mut self) -> Result<(), StoreFault> {
         remove(&self.disk, NEW_FILE)?;
-        let mut header = Header {
+        let header = Header {
             cluster: self.options.cluster,
             epoch: self.options.epoch,
             group: self.options.group,
             ..Header::default()
         };
-        drop(Store::create(&self.disk, NEW_FILE, &self.options, &mut header, 0)?);
+        drop(Store::create(&self.disk, NEW_FILE, &self.options, &header, 0)?);
         self.disk
             .rename(NEW_FILE, STORE_FILE)
             .map_err(|e| disk_fault(&format!("rename {NEW_FILE}"), &e))?;
@@ -327,14 +326,13 @@ impl<D: Disk> Metastore<D> {
         Ok(fresh)
     }
 
-    /// Does what redb would else do under the lock of every read, and refuses entries for which there may be
-    /// no space, before the store is touched: an error inside it would close it, and its reads with it.
+    /// Rejects entries for which there may be no space before the store is touched, because an error inside it would
+    /// close it for reads too.
     fn admit(&mut self, entries: &Entries) -> Result<(), StoreFault> {
         let (Some(reserve), Ok(store)) = (self.reserve.clone(), self.slot.store()) else {
             return Ok(());
         };
         let Some(file) = store.growing() else { return Ok(()) };
-        self.on_store(|_, _| file.settle().map_err(|e| disk_fault("write the store back", &e)))?;
         let rows = entries.iter().map(effects::rows_written).sum();
         let weight = (rows, entries.weight() as u64);
         let free = || self.on_store(|_, store| store.free());
@@ -348,57 +346,70 @@ impl<D: Disk> Metastore<D> {
     }
 
     /// Applies entries in one transaction: all of them, or as many as have [`ANSWERS_MAX`] of answers.
-    fn run(&mut self, store: &Store, entries: &[Entry]) -> Result<Vec<(Index, Bytes)>, StoreFault> {
-        let mut header = self.header.clone();
-        let (mut replies, mut answered) = (Vec::with_capacity(entries.len()), 0);
-        let txn = store.begin(true)?;
-        let mut rows = Rows::open(&txn, store.gate(), &header)?;
-        rows.journal = self.compacting.is_copying().then(Vec::new);
-        let (mut idle, mut noted, mut changes) = (Vec::new(), Vec::new(), 0);
-        let mut notices = Vec::new();
-        for entry in entries {
-            if answered >= ANSWERS_MAX {
-                break;
-            }
-            if let Some(answer) = apply::entry(&mut rows, &mut header, entry)? {
-                answered += answer.len();
-                replies.push((entry.id.index, answer));
-            }
-            notices.extend(rows.notice.take().map(|notice| (entry.id.index, notice)));
-            let effects = rows.take_effects();
-            if changes == rows.changes() && idle::may_change(entry) {
-                idle.push(entry.id.index);
-            } else if let Some(effects) = effects {
-                noted.push((entry.id.index, effects));
-            }
-            changes = rows.changes();
-        }
-        let (reserved, touched) = (rows.changed_reserved(), std::mem::take(&mut rows.touched));
-        self.compacting.note(rows.growth, rows.journal.take().unwrap_or_default());
-        rows.finish(&mut header)?;
-        if !self.notes_idle {
-            idle::begin(&txn, store.gate(), self.header.last.index.next())?;
-        }
-        if !idle.is_empty() {
-            idle::note(&txn, store.gate(), &idle)?;
-        }
-        if !noted.is_empty() {
-            effects::note(&txn, store.gate(), &noted)?;
-        }
-        store.commit(txn)?;
+    fn run(&mut self, store: &Store, entries: &Entries) -> Result<Vec<(Index, Bytes)>, StoreFault> {
+        self.throttle(store, entries)?;
+        let is_copying = self.compacting.is_copying();
+        let (batch, header) = store.change(|rows, header| {
+            rows.journal = is_copying.then(Vec::new);
+            apply_batch(rows, header, entries.as_slice())
+        })?;
         // Before anybody is answered.
-        if reserved {
+        if batch.changed_reserved {
             self.slot.note_reserved();
         }
-        self.slot.versions.raise(touched);
-        self.note_written(store, entries, usize::try_from(changes).unwrap_or(0));
+        self.slot.versions.raise(batch.touched);
+        self.compacting.note(batch.growth, batch.journal);
         self.header = header;
-        self.notes_idle = true;
+        self.note_backlog(store);
         if let Some(observer) = &self.observer {
-            notices.into_iter().for_each(|(at, notice)| observer(at, notice));
+            batch.notices.into_iter().for_each(|(at, notice)| observer(at, notice));
         }
-        Ok(replies)
+        Ok(batch.replies)
     }
+}
+
+/// The results of one transaction.
+struct Batch {
+    replies: Vec<(Index, Bytes)>,
+    notices: Vec<(Index, Notice)>,
+    changed_reserved: bool,
+    touched: Touched,
+    growth: i64,
+    journal: Vec<Vec<u8>>,
+}
+
+fn apply_batch(
+    rows: &mut Rows<'_>,
+    header: &mut Header,
+    entries: &[Entry],
+) -> Result<Batch, StoreFault> {
+    let (mut replies, mut answered) = (Vec::with_capacity(entries.len()), 0);
+    let (mut notices, mut changes) = (Vec::new(), 0);
+    for entry in entries {
+        if answered >= ANSWERS_MAX {
+            break;
+        }
+        if let Some(answer) = apply::entry(rows, header, entry)? {
+            answered += answer.len();
+            replies.push((entry.id.index, answer));
+        }
+        notices.extend(rows.notice.take().map(|notice| (entry.id.index, notice)));
+        let effects = rows.take_effects();
+        if changes == rows.changes() && idle::may_change(entry) {
+            rows.annotate(entry.id.index, &Note::Idle);
+        } else if let Some(effects) = effects {
+            rows.annotate(entry.id.index, &Note::Effects(effects));
+        }
+        changes = rows.changes();
+    }
+    Ok(Batch {
+        replies,
+        notices,
+        changed_reserved: rows.changed_reserved(),
+        touched: std::mem::take(&mut rows.touched),
+        growth: rows.growth,
+        journal: rows.journal.take().unwrap_or_default(),
+    })
 }
 
 /// Bytes of answers behind which a transaction takes no further entry. A short entry may be answered with all that it
@@ -443,7 +454,7 @@ impl<D: Disk> StateMachine for Metastore<D> {
         refuse_unknown(&fresh, self.newest_type)?;
         if !fresh.is_empty() {
             self.admit(&fresh)?;
-            let answers = self.on_store(|me, store| me.run(store, fresh.as_slice()))?;
+            let answers = self.on_store(|me, store| me.run(store, &fresh))?;
             replies.extend(answers);
         }
         self.skipped += (entries.len() - fresh.len()) as u64;
@@ -491,7 +502,7 @@ impl<D: Disk> StateMachine for Metastore<D> {
 
     fn pin(&mut self) -> Result<(SnapshotMeta, Image), StoreFault> {
         self.on_store(|_, store| {
-            let image = Image::new(Arc::clone(store))?;
+            let image = Image::new(Arc::clone(store));
             Ok((image.reader().header.label(), image))
         })
     }
@@ -516,16 +527,16 @@ impl<D: Disk> StateMachine for Metastore<D> {
         let path = format!("{STORE_DIR}/{RESTORE_PREFIX}{}.redb", self.restores);
         // The label of the unfinished file says that nothing was applied: if it were ever opened,
         // it would be empty.
-        let mut header = Header::default();
+        let header = Header::default();
         // What the last attempt lacked is asked for first: one that cannot succeed writes nothing.
         let missed = self.restoring.as_ref().map_or(0, |gate| gate.missed());
         let bytes = meta.bytes.max(missed);
         let cache_bytes = self.options.cache_bytes.min(RESTORE_CACHE);
         let options = StoreOptions { cache_bytes, ..self.options.clone() };
-        let store = Store::create(&self.disk, &path, &options, &mut header, bytes);
+        let store = Store::create(&self.disk, &path, &options, &header, bytes);
         let store = store.inspect_err(|_| self.refused = true)?;
         self.restoring = Some(Arc::clone(store.gate()));
-        Ok(Restore::new(store, path, meta.clone(), header))
+        Ok(Restore::new(store, path, meta.clone()))
     }
 
     fn adopt(&mut self, restored: Restore) -> Result<Applied, StoreFault> {
@@ -577,8 +588,9 @@ impl<D: Disk> StateMachine for Metastore<D> {
     }
 
     fn give_room(&mut self) {
-        if let Some(reserve) = &self.reserve {
-            let store = self.slot.store().ok();
+        if let Some(reserve) = self.reserve.clone() {
+            // The overlay relies on the reserve. A fault closes the store, which reports it on its next use.
+            let store = self.on_store(|_, store| store.drain().map(|()| Arc::clone(store))).ok();
             reserve.yield_to_another(store.as_ref().and_then(|store| store.growing()));
         }
     }
@@ -617,7 +629,7 @@ fn store_exists<D: Disk>(disk: &D) -> Result<bool, StoreFault> {
 fn remove_leftovers<D: Disk>(disk: &D) -> Result<(), StoreFault> {
     for name in names(disk)? {
         let path = format!("{STORE_DIR}/{name}");
-        if name.starts_with(RESTORE_PREFIX) || path == NEW_FILE {
+        if name.starts_with(RESTORE_PREFIX) || path == NEW_FILE || path == PROBE {
             remove(disk, &path)?;
         }
     }

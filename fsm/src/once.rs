@@ -213,10 +213,8 @@ fn shortened(answer: Answer) -> Answer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::header::Header;
     use crate::store::{Store, StoreOptions};
     use holdfast_consensus::{Body, ClusterId, LogId};
-    use holdfast_log::MemDisk;
 
     fn ticket(key: u64, request: u64) -> Ticket {
         Ticket { key, request }
@@ -224,11 +222,8 @@ mod tests {
 
     fn on_rows(test: impl FnOnce(&mut Rows<'_>)) {
         let options = StoreOptions::small(ClusterId(1), 1);
-        let mut header = Header::default();
-        let store = Store::create(&MemDisk::new(), "store", &options, &mut header, 0);
-        let store = store.expect("a store");
-        let txn = store.begin(true).expect("a transaction");
-        test(&mut Rows::open(&txn, store.gate(), &header).expect("rows"));
+        let (store, _) = Store::in_memory(&options).expect("a store");
+        test(&mut Rows::new(&store.read(), Default::default()));
     }
 
     fn kept(rows: &mut Rows<'_>, key: u64, index: u64, now: Micros, most: u64) {

@@ -1,9 +1,11 @@
 //! Space that the store keeps for itself.
 //!
-//! redb doubles its file when it is out of pages. It does so under the lock that every read takes, and an
-//! error there closes the store: no reads until it has been opened and fed again. So the blocks of the next
-//! growth are had ahead of need, a piece before each transaction: behind the end of the store's own file, or
-//! where the file system promises none there, in a file beside it that is given up in the middle of a growth.
+//! redb doubles its file when it is out of pages. An error there closes the store, which then serves no reads until
+//! it has been reopened and has replayed the log. The blocks for the next growth are therefore allocated in
+//! advance. They lie beyond the end of the store's file or, if the file system cannot
+//! preallocate, in a separate file that is removed when the store grows.
+//!
+//! Invariant: the changes in the overlay fit into the reserve, or into the free pages that a low store has counted.
 //!
 //! Where the disk is full the store is *low*: it takes what its free pages hold, and then refuses before redb
 //! is called. It stays open and serves reads all the while, and has its reserve again as soon as there is
@@ -18,6 +20,8 @@ use std::sync::{Mutex, PoisonError};
 
 /// The file beside the store.
 pub(crate) const PATH: &str = "store/reserve";
+/// A file that exists for a moment, to find out whether there is space.
+pub(crate) const PROBE: &str = "store/probe";
 /// Smallest and largest reserve, in bytes. The smallest holds the growth for the largest entry in a store that
 /// has just been made; no growth of redb is larger than the largest: it is one region then.
 const SIZES: (u64, u64) = (1 << 20, 4 << 30);
@@ -33,6 +37,11 @@ const PIECE_PER_WEIGHT: u64 = 16;
 const TRANSACTION: u64 = 16 << 10;
 const ENTRY: u64 = 8 << 10;
 const TIMES: u64 = 4;
+/// What a row costs in a checkpoint, apart from its bytes: a copy of its leaf, and a share of the branch pages.
+const ROW: u64 = 4608;
+/// A large value can make a file below this length grow by more than its length. Its later lengths are then
+/// unpredictable, and up to half of the reserve may be unusable.
+const SMALL_FILE: u64 = 4 << 20;
 
 /// Zeros written at a time.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
@@ -78,6 +87,8 @@ struct State {
     saved: bool,
     /// The store is to be replaced.
     yields: bool,
+    /// An attempt to reserve space for a larger overlay has failed since the last checkpoint.
+    is_capped: bool,
 }
 
 impl<D: Disk> Reserve<D> {
@@ -145,7 +156,55 @@ impl<D: Disk> Reserve<D> {
 
     /// The store was made durable: pages that it gave up are used again.
     pub(crate) fn saved(&self) {
-        self.with(|state| state.saved = true);
+        self.with(|state| (state.saved, state.is_capped) = (true, false));
+    }
+
+    /// True if the reserve is large enough for an overlay with this many rows and bytes, after extending it if needed.
+    pub(crate) fn covers(
+        &self,
+        (rows, bytes): (usize, usize),
+        file: &dyn Growing,
+    ) -> Result<bool, StoreFault> {
+        // A checkpoint needs at most one copy of each page.
+        let len = file.len().max(1);
+        let cost = TRANSACTION + (ROW * rows as u64).min(len) + TIMES * bytes as u64;
+        let cost = if len < SMALL_FILE { 2 * cost + len } else { cost };
+        if self.growth(file) >= cost {
+            return Ok(true);
+        }
+        if self.with(|state| state.is_capped) {
+            return Ok(false);
+        }
+        let wanted = growths(len).find(|grown| *grown >= cost).unwrap_or(cost);
+        // More than one growth is optional, so it must leave as much again to the log and the snapshots.
+        let is_spare = if wanted > usual(file) { self.probe(2 * wanted) } else { Ok(true) };
+        let is_reserved =
+            match is_spare.and_then(|is_spare| Ok(is_spare && file.reserve(len + wanted)?)) {
+                Err(e) if is_full(&e) => false,
+                result => result.map_err(|e| disk_fault("reserve space for a checkpoint", &e))?,
+            };
+        self.with(|state| state.is_capped = !is_reserved);
+        Ok(is_reserved)
+    }
+
+    /// True if this many bytes can be preallocated. A failed attempt on the store's own file would release its reserve.
+    fn probe(&self, bytes: u64) -> io::Result<bool> {
+        let reserved = self.disk.open(PROBE, Mode::CreateNew)?.reserve(bytes);
+        self.disk.unlink(PROBE)?;
+        reserved
+    }
+
+    /// Returns what [`Self::covers`] has reserved beyond the next growth. The overlay must be empty.
+    pub(crate) fn shrink(&self, file: &dyn Growing) -> Result<(), StoreFault> {
+        if self.has(file) <= 2 * usual(file) {
+            return Ok(());
+        }
+        file.give_back().map_err(|e| disk_fault("release reserved space", &e))?;
+        match self.fill(file) {
+            // The store is low now, which it reports.
+            Err(StoreFault::Full { .. }) => Ok(()),
+            other => other,
+        }
     }
 
     /// The store is to be replaced by one that needs the space more.
@@ -182,20 +241,13 @@ impl<D: Disk> Reserve<D> {
 
     /// How much the store can grow in what is in reserve: it doubles its file each time.
     fn growth(&self, file: &dyn Growing) -> u64 {
-        let (len, has) = (file.len().max(1), self.has(file));
-        let mut grown = 0;
-        loop {
-            let next = grown + (len + grown).min(SIZES.1);
-            if next > has {
-                return grown;
-            }
-            grown = next;
-        }
+        let has = self.has(file);
+        growths(file.len().max(1)).take_while(|grown| *grown <= has).last().unwrap_or(0)
     }
 
     /// Has one more piece of the reserve; true if it is whole now.
     fn step(&self, file: &dyn Growing, piece: u64) -> Result<bool, StoreFault> {
-        let wanted = file.len().clamp(SIZES.0, SIZES.1);
+        let wanted = usual(file);
         let has = self.has(file);
         let next = wanted.min(has + piece.max(PIECE).max(wanted / PIECES));
         if has < wanted
@@ -257,6 +309,16 @@ impl<D: Disk> Reserve<D> {
         file.sync()?;
         self.disk.sync_dir(STORE_DIR)
     }
+}
+
+/// The reserve for the next growth of a file.
+fn usual(file: &dyn Growing) -> u64 {
+    file.len().clamp(SIZES.0, SIZES.1)
+}
+
+/// By how much a file of this length has grown after one, two and more growths.
+fn growths(len: u64) -> impl Iterator<Item = u64> {
+    std::iter::successors(Some(0), move |grown| Some(grown + (len + grown).min(SIZES.1))).skip(1)
 }
 
 impl<D: Disk> GiveUp for Reserve<D> {

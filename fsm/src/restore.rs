@@ -1,9 +1,7 @@
 //! A second store, filled from a snapshot stream beside the live one.
 
 use crate::header::Header;
-use crate::idle;
 use crate::records;
-use crate::rows::Rows;
 use crate::snapshot::{Parser, Part};
 use crate::store::Store;
 use holdfast_consensus::SnapshotMeta;
@@ -16,7 +14,10 @@ const UNSYNCED_MAX: u64 = 8 << 20;
 
 /// A state being restored from a snapshot. When the footer arrives, the state is verified against
 /// the footer and the snapshot metadata, synced and fully scanned. Only then can it be adopted.
-pub struct Restore {
+pub struct Restore(Box<Restoring>);
+
+/// Boxed, because every input and effect of a replica is as large as the jobs that carry it.
+struct Restoring {
     store: Store,
     path: String,
     label: SnapshotMeta,
@@ -34,8 +35,8 @@ pub struct Restore {
 }
 
 impl Restore {
-    pub(crate) fn new(store: Store, path: String, label: SnapshotMeta, written: Header) -> Self {
-        Self {
+    pub(crate) fn new(store: Store, path: String, label: SnapshotMeta) -> Self {
+        Self(Box::new(Restoring {
             store,
             path,
             label,
@@ -43,44 +44,45 @@ impl Restore {
             synced: 0,
             parser: Parser::default(),
             wanted: None,
-            written,
+            written: Header::default(),
             complete: false,
             broken: false,
-        }
+        }))
     }
 
     /// Path of the file and last entry of the state.
     pub(crate) fn path(&self) -> &str {
-        &self.path
+        &self.0.path
     }
 
     pub(crate) fn label(&self) -> &SnapshotMeta {
-        &self.label
+        &self.0.label
     }
 
     /// True once everything has been verified and is durable.
     pub(crate) fn is_complete(&self) -> bool {
-        self.complete && !self.broken
+        self.0.complete && !self.0.broken
     }
+}
 
+impl Restoring {
     fn take(&mut self, chunk: &[u8]) -> Result<(), StoreFault> {
         self.parser.feed(chunk);
         while let Some(part) = self.parser.next_part().map_err(StoreFault::Snapshot)? {
             match part {
                 Part::Header(header) => self.header(*header)?,
                 Part::Records(rows) => {
-                    let in_memory = self.offset - self.synced < UNSYNCED_MAX;
-                    if !in_memory {
+                    ((), self.written) = self.store.change(|map, _| {
+                        rows.iter().try_for_each(|(table, key, value)| {
+                            map.put_raw(*table, &records::key(*table, key), value)
+                        })
+                    })?;
+                    if self.offset - self.synced < UNSYNCED_MAX {
+                        self.store.drain()?;
+                    } else {
                         self.synced = self.offset;
+                        self.store.save_with(|_| Ok(()))?;
                     }
-                    let txn = self.store.begin(in_memory)?;
-                    let gate = self.store.gate();
-                    let mut map = Rows::open(&txn, gate, &self.written)?;
-                    for (table, key, value) in rows {
-                        map.put_raw(table, &records::key(table, &key), &value)?;
-                    }
-                    map.finish(&mut self.written)?;
-                    self.store.commit(txn)?;
                 }
                 Part::Footer { digest, counts } => {
                     if (digest, counts) != (self.written.digest, self.written.counts) {
@@ -109,12 +111,12 @@ impl Restore {
         if (wanted.digest, wanted.counts) != (self.written.digest, self.written.counts) {
             return Err(mismatch("the records do not match the header"));
         }
-        self.written = wanted;
-        let txn = self.store.begin(false)?;
-        Rows::open(&txn, self.store.gate(), &self.written)?.finish(&mut self.written)?;
-        idle::begin(&txn, self.store.gate(), self.written.last.index.next())?;
-        self.store.commit(txn)?;
-        self.store.read()?.verify()?;
+        ((), self.written) = self.store.change(|_, header| {
+            *header = wanted;
+            Ok(())
+        })?;
+        self.store.save_with(|txn| txn.begin_idle(self.written.last.index.next()))?;
+        self.store.read().verify()?;
         self.complete = true;
         Ok(())
     }
@@ -126,23 +128,23 @@ fn mismatch(what: &str) -> StoreFault {
 
 impl SnapshotSink for Restore {
     fn offset(&self) -> u64 {
-        self.offset
+        self.0.offset
     }
 
     fn put_chunk(&mut self, offset: u64, chunk: &[u8]) -> Result<(), StoreFault> {
-        if self.broken {
+        if self.0.broken {
             return Err(mismatch("an earlier chunk did not verify"));
         }
-        if offset != self.offset {
+        if offset != self.0.offset {
             return Err(StoreFault::Snapshot(format!(
                 "a chunk at offset {offset} where {} was expected",
-                self.offset
+                self.0.offset
             )));
         }
-        let result = self.take(chunk);
+        let result = self.0.take(chunk);
         match &result {
-            Ok(()) => self.offset += chunk.len() as u64,
-            Err(_) => self.broken = true,
+            Ok(()) => self.0.offset += chunk.len() as u64,
+            Err(_) => self.0.broken = true,
         }
         result
     }

@@ -1,25 +1,35 @@
-//! The one map of records inside a write transaction, with digest and counts kept as it changes.
+//! The records inside a transaction of the overlay, with the digest and counts kept up to date.
 
-use crate::backend::Gate;
 use crate::digest::record_hash;
 use crate::effects::Effects;
-use crate::header::{HEADER_KEY, Header};
+use crate::header::Header;
+use crate::notes::Note;
 use crate::notice::Notice;
-use crate::panic_guard::Contained;
+use crate::overlay::{Gaps, Layer, Order, Row};
+use crate::reader::{Reader, Walk, decode};
 use crate::records::{Counts, Record, TableId};
 use crate::rules::{KV_LIFETIMES, KV_RESERVED};
 use crate::versions::{Family, Touched};
+use holdfast_consensus::Index;
 use holdfast_consensus::fault::StoreFault;
-use redb::{AccessGuard, ReadableTable, StorageError, TableDefinition, WriteTransaction};
+use std::cell::RefCell;
 
-/// The one map: every record of every table, and the header.
-pub(crate) const ROWS: TableDefinition<'static, &'static [u8], &'static [u8]> =
-    TableDefinition::new("rows");
+/// A scan that steps over this many removals records the gap that they leave.
+const GAP_REMOVALS: usize = 4;
 
-/// The map, open for writing.
+/// What a transaction leaves for the store.
+pub(crate) struct Changes {
+    pub(crate) layer: Layer,
+    pub(crate) gaps: Gaps,
+}
+
+/// The records, open for writing.
 pub(crate) struct Rows<'txn> {
-    table: Contained<redb::Table<'txn, &'static [u8], &'static [u8]>>,
-    gate: &'txn Gate,
+    /// The state before the transaction.
+    before: &'txn Reader,
+    /// Its changes so far, which no reader sees.
+    written: Layer,
+    gaps: RefCell<Gaps>,
     /// Sum of the hashes of all records. Invariant: equals a full recomputation.
     digest: u128,
     /// Invariant: equals a full recount.
@@ -41,17 +51,13 @@ pub(crate) struct Rows<'txn> {
 }
 
 impl<'txn> Rows<'txn> {
-    pub(crate) fn open(
-        txn: &'txn WriteTransaction,
-        gate: &'txn Gate,
-        header: &Header,
-    ) -> Result<Self, StoreFault> {
-        let table = gate.run("open the store's map", || txn.open_table(ROWS))?;
-        Ok(Self {
-            table: Contained::new(table),
-            gate,
-            digest: header.digest,
-            counts: header.counts,
+    pub(crate) fn new(before: &'txn Reader, gaps: Gaps) -> Self {
+        Self {
+            before,
+            written: Layer::default(),
+            gaps: RefCell::new(gaps),
+            digest: before.header.digest,
+            counts: before.header.counts,
             changes: 0,
             reserved: false,
             effects: None,
@@ -59,7 +65,7 @@ impl<'txn> Rows<'txn> {
             growth: 0,
             journal: None,
             notice: None,
-        })
+        }
     }
 
     /// Notes that the current entry cannot be decoded, and passes its response through.
@@ -105,17 +111,28 @@ impl<'txn> Rows<'txn> {
         self.reserved
     }
 
+    /// Records a note about an entry.
+    pub(crate) fn annotate(&mut self, index: Index, note: &Note) {
+        self.written.insert(note.row(index));
+    }
+
+    /// Passes the encoded record under a full key to `take`.
+    fn with<T>(&self, key: &[u8], take: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreFault> {
+        match self.written.get(key) {
+            Some(row) => Ok(row.value().map(take)),
+            None => self.before.with(key, take),
+        }
+    }
+
     /// Reads a record.
     pub(crate) fn get<R: Record>(&self, key: &[u8]) -> Result<Option<R>, StoreFault> {
         debug_assert_eq!(key.first(), Some(&(R::TABLE as u8)));
-        let found = self.gate.run("read a record", || self.table.get(key))?;
-        found.map(|guard| seen(self.gate, &Contained::new(guard), decode)).transpose()
+        self.with(key, decode)?.transpose()
     }
 
     /// Which entry wrote the value of a key, and the length of that value, without copying it.
     pub(crate) fn peek(&self, key: &[u8]) -> Result<Option<(u64, usize)>, StoreFault> {
         debug_assert_eq!(key.first(), Some(&(TableId::Kv as u8)));
-        let found = self.gate.run("read a record", || self.table.get(key))?;
         // The index, the length of the value, and the value.
         let head = |row: &[u8]| {
             let modified = row.first_chunk().map(|index| u64::from_le_bytes(*index));
@@ -123,7 +140,7 @@ impl<'txn> Rows<'txn> {
             let broken = || StoreFault::Untrusted("a kv record is too short".to_owned());
             modified.zip(length).ok_or_else(broken)
         };
-        found.map(|guard| seen(self.gate, &Contained::new(guard), head)).transpose()
+        self.with(key, head)?.transpose()
     }
 
     /// Writes a record.
@@ -140,11 +157,9 @@ impl<'txn> Rows<'txn> {
         value: &[u8],
     ) -> Result<(), StoreFault> {
         self.note(key);
-        let gate = self.gate;
-        let old = gate.run("write a record", || {
-            let old = self.table.insert(key, value)?;
-            Ok::<_, StorageError>(old.map(|old| measure(table, key, old.value())))
-        })?;
+        let old = self.with(key, |old| measure(table, key, old))?;
+        self.written.insert(Row::new(key, Some(value)));
+        self.gaps.get_mut().written(key);
         self.note_change(table, key);
         match old {
             Some(old) => self.subtract(old),
@@ -165,12 +180,8 @@ impl<'txn> Rows<'txn> {
     /// Removes a record by its full key; true if there was one.
     pub(crate) fn remove_raw(&mut self, table: TableId, key: &[u8]) -> Result<bool, StoreFault> {
         self.note(key);
-        let gate = self.gate;
-        let old = gate.run("remove a record", || {
-            let old = self.table.remove(key)?;
-            Ok::<_, StorageError>(old.map(|old| measure(table, key, old.value())))
-        })?;
-        let Some(old) = old else { return Ok(false) };
+        let Some(old) = self.with(key, |old| measure(table, key, old))? else { return Ok(false) };
+        self.written.insert(Row::new(key, None));
         self.note_change(table, key);
         self.subtract(old);
         self.counts.0[table.position()] -= 1;
@@ -180,6 +191,25 @@ impl<'txn> Rows<'txn> {
     fn subtract(&mut self, (hash, bytes): (u128, i64)) {
         self.digest = self.digest.wrapping_sub(hash);
         self.growth -= bytes;
+    }
+
+    /// Visits the records in `from..end` in key order until `visit` stops.
+    fn scan(
+        &self,
+        (from, end): (&[u8], &[u8]),
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<Walk, StoreFault>,
+    ) -> Result<(), StoreFault> {
+        let start = self.gaps.borrow().skip(from).unwrap_or(from).min(end).to_vec();
+        let mut first = None;
+        let range = (start.as_slice(), Some(end));
+        let removals = self.before.scan(&self.written, range, Order::Ascending, |key, value| {
+            first.get_or_insert_with(|| key.to_vec());
+            visit(key, value)
+        })?;
+        if removals >= GAP_REMOVALS {
+            self.gaps.borrow_mut().found(from, first.as_deref().unwrap_or(end));
+        }
+        Ok(())
     }
 
     /// Calls `visit` with the key and value of every record of one table, in key order.
@@ -194,9 +224,7 @@ impl<'txn> Rows<'txn> {
         end: &[u8],
         mut visit: impl FnMut(&[u8], R),
     ) -> Result<(), StoreFault> {
-        let begin = [R::TABLE as u8];
-        let range = self.gate.run("scan a table", || self.table.range::<&[u8]>(&begin[..]..end))?;
-        scan(self.gate, range, |key, value| {
+        self.scan((&[R::TABLE as u8], end), |key, value| {
             visit(key, decode(value)?);
             Ok(Walk::On)
         })
@@ -205,27 +233,31 @@ impl<'txn> Rows<'txn> {
     /// The first and the last record of one table from the full key `begin` on.
     pub(crate) fn ends<R: Record>(&self, begin: &[u8]) -> Result<Option<Ends<R>>, StoreFault> {
         let end = [R::TABLE as u8 + 1];
-        let gate = self.gate;
-        let range = gate.run("scan a table", || self.table.range::<&[u8]>(begin..&end[..]))?;
-        let mut range = Contained::new(range);
-        let Some(first) = gate.run("scan the map", || range.next().transpose())? else {
-            return Ok(None);
-        };
-        let first = record_of(gate, first)?;
-        let last = gate.run("scan the map", || range.next_back().transpose())?;
-        let last = last.map(|row| record_of(gate, row)).transpose()?;
+        let (mut first, mut last) = (None, None);
+        self.scan((begin, &end), |key, value| {
+            first = Some((key.to_vec(), decode(value)?));
+            Ok(Walk::Stop)
+        })?;
+        let Some(first) = first else { return Ok(None) };
+        self.before.scan(
+            &self.written,
+            (&first.0, Some(&end)),
+            Order::Descending,
+            |key, value| {
+                if key != first.0 {
+                    last = Some((key.to_vec(), decode(value)?));
+                }
+                Ok(Walk::Stop)
+            },
+        )?;
         Ok(Some(Ends { first, last }))
     }
 
     /// Every record whose full key begins with `prefix`, in key order.
     pub(crate) fn under<R: Record>(&self, prefix: &[u8]) -> Result<Vec<(Vec<u8>, R)>, StoreFault> {
         debug_assert_eq!(prefix.first(), Some(&(R::TABLE as u8)));
-        let range = self.gate.run("scan a table", || self.table.range::<&[u8]>(prefix..))?;
         let mut found = Vec::new();
-        scan(self.gate, range, |key, value| {
-            if !key.starts_with(prefix) {
-                return Ok(Walk::Stop);
-            }
+        self.scan((prefix, &after_prefix(prefix)), |key, value| {
             found.push((key.to_vec(), decode(value)?));
             Ok(Walk::On)
         })?;
@@ -238,14 +270,12 @@ impl<'txn> Rows<'txn> {
         prefix: &[u8],
         most: usize,
     ) -> Result<Vec<Vec<u8>>, StoreFault> {
-        let range = self.gate.run("scan a table", || self.table.range::<&[u8]>(prefix..))?;
         let mut found = Vec::new();
-        scan(self.gate, range, |key, _| {
-            if found.len() >= most || !key.starts_with(prefix) {
-                return Ok(Walk::Stop);
+        self.scan((prefix, &after_prefix(prefix)), |key, _| {
+            if found.len() < most {
+                found.push(key.to_vec());
             }
-            found.push(key.to_vec());
-            Ok(Walk::On)
+            Ok(if found.len() < most { Walk::On } else { Walk::Stop })
         })?;
         Ok(found)
     }
@@ -255,15 +285,19 @@ impl<'txn> Rows<'txn> {
         self.counts.of(table)
     }
 
-    /// Brings the header up to date with what was written, and writes it.
-    pub(crate) fn finish(mut self, header: &mut Header) -> Result<(), StoreFault> {
+    /// Updates the digest and counts of the header, and returns the changes.
+    pub(crate) fn finish(self, header: &mut Header) -> Changes {
         header.digest = self.digest;
         header.counts = self.counts;
-        let bytes = header.encode();
-        self.gate.run("write the header", || {
-            self.table.insert(HEADER_KEY.as_slice(), bytes.as_slice()).map(drop)
-        })
+        Changes { layer: self.written, gaps: self.gaps.into_inner() }
     }
+}
+
+/// The smallest key that sorts after all keys with this prefix.
+fn after_prefix(prefix: &[u8]) -> Vec<u8> {
+    let last = prefix.iter().rposition(|byte| *byte < u8::MAX);
+    let last = last.expect("a full key starts with the number of its table");
+    [&prefix[..last], &[prefix[last] + 1]].concat()
 }
 
 /// The hash of a record, and its size in bytes.
@@ -283,54 +317,30 @@ pub(crate) struct Ends<R> {
     pub(crate) last: Option<(Vec<u8>, R)>,
 }
 
-fn record_of<R: Record>(
-    gate: &Gate,
-    row: (Slot<'_>, Slot<'_>),
-) -> Result<(Vec<u8>, R), StoreFault> {
-    let row = Contained::new(row);
-    let bytes = || Ok::<_, StorageError>((row.0.value(), row.1.value()));
-    let (key, value) = gate.run("scan the map", bytes)?;
-    Ok((key.to_vec(), decode(value)?))
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::{Store, StoreOptions};
+    use holdfast_consensus::ClusterId;
 
-/// What a scan does next.
-#[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Walk {
-    On,
-    Stop,
-}
-
-/// Bytes inside a page of the map.
-pub(crate) type Slot<'a> = AccessGuard<'a, &'static [u8]>;
-
-/// Visits the rows of a range until `visit` says stop.
-pub(crate) fn scan(
-    gate: &Gate,
-    range: redb::Range<'_, &'static [u8], &'static [u8]>,
-    mut visit: impl FnMut(&[u8], &[u8]) -> Result<Walk, StoreFault>,
-) -> Result<(), StoreFault> {
-    let mut range = Contained::new(range);
-    while let Some(row) = gate.run("scan the map", || range.next().transpose())? {
-        let row = Contained::new(row);
-        let bytes = || Ok::<_, StorageError>((row.0.value(), row.1.value()));
-        let (key, value) = gate.run("scan the map", bytes)?;
-        if visit(key, value)? == Walk::Stop {
-            break;
+    #[test]
+    fn the_front_of_a_queue_is_found_without_stepping_over_earlier_removals() {
+        let (store, _) = Store::in_memory(&StoreOptions::small(ClusterId(1), 1)).unwrap();
+        let (queue, key) = ([TableId::Kv as u8], |n: u8| [TableId::Kv as u8, n]);
+        let put = |n| store.change(|rows, _| rows.put_raw(TableId::Kv, &key(n), b"")).unwrap();
+        let pop = |rows: &mut Rows<'_>, _: &mut Header| {
+            let front = rows.first_keys(&queue, 1)?.pop();
+            front.iter().try_for_each(|key| rows.remove_raw(TableId::Kv, key).map(drop))?;
+            let start = rows.gaps.borrow().skip(&queue).map_or(0, |start| start[1]);
+            Ok((front.map(|key| key[1]), start))
+        };
+        (1..=100).for_each(|n| drop(put(n)));
+        for n in 1..=99 {
+            let (front, start) = store.change(pop).unwrap().0;
+            assert!(front == Some(n) && usize::from(n - start) <= GAP_REMOVALS, "{n}: {start}");
         }
+        put(7);
+        assert_eq!(store.change(pop).unwrap().0.0, Some(7), "a write ends the gap");
+        assert_eq!(store.change(pop).unwrap().0.0, Some(100));
     }
-    Ok(())
-}
-
-/// What `take` makes of the bytes of a slot: only reaching them is redb's part.
-pub(crate) fn seen<T>(
-    gate: &Gate,
-    slot: &Slot<'_>,
-    take: impl FnOnce(&[u8]) -> Result<T, StoreFault>,
-) -> Result<T, StoreFault> {
-    take(gate.run("read a record", || Ok::<_, StorageError>(slot.value()))?)
-}
-
-/// Decodes a stored record. One that does not decode was not written by us: the store is wrong.
-pub(crate) fn decode<R: Record>(bytes: &[u8]) -> Result<R, StoreFault> {
-    R::decode(bytes).map_err(|e| StoreFault::Untrusted(e.to_string()))
 }

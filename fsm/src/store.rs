@@ -1,26 +1,24 @@
-//! One open store file: create, open, read, commit.
+//! One open store: its file, and the [overlay](crate::overlay) of changes that are not in the file yet.
 
-use crate::backend::{Backend, Deferring, Gate, StoreFile};
-use crate::digest::record_hash;
-use crate::effects::{self, Effects};
+mod file;
+pub(crate) mod flush;
+
+pub(crate) use file::{NoteRows, Transaction};
+
+use crate::backend::{Gate, StoreFile};
 use crate::header::{HEADER_KEY, Header, HeaderFault};
-use crate::idle;
-use crate::long_reads::{Lasting, LongReads};
-use crate::panic_guard::Contained;
-use crate::records::{Counts, Record, TableId};
+use crate::overlay::{Gaps, Limits};
+use crate::reader::Reader;
 use crate::reserve::{GiveUp, Growing};
-use crate::rows::{ROWS, Rows, Walk, decode, scan, seen};
-use crate::shared_reader::SharedReader;
+use crate::rows::{Changes, Rows};
+use file::File;
+use flush::Flush;
 use holdfast_consensus::fault::StoreFault;
-use holdfast_consensus::{ClusterId, Index, LogId};
+use holdfast_consensus::{ClusterId, LogId};
 use holdfast_log::disk::{Disk, DiskFile, Mode, is_full};
-use redb::backends::InMemoryBackend;
-use redb::{
-    Builder, Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable,
-    ReadableTableMetadata, StorageError, TableDefinition, TableError, Value, WriteTransaction,
-};
+use redb::{TableDefinition, Value};
 use std::io;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use thiserror::Error;
 
 /// Directory of the store, below the root of the disk.
@@ -30,10 +28,6 @@ pub const STORE_DIR: &str = "store";
 pub const STORE_FILE: &str = "store/meta.redb";
 /// A store under construction.
 pub(crate) const NEW_FILE: &str = "store/new.redb";
-
-/// Stores with at most this many rows are walked whole when they are opened; larger ones get the
-/// cheap check (checksum of the header, number of rows).
-const WALK_AT_OPEN_ROWS: u64 = 4096;
 
 /// Stores of at most this length have the checksum of every page compared before they are used,
 /// those of redb's own books included: damage there can abort the process, where no fault can be
@@ -49,7 +43,7 @@ pub struct StoreOptions {
     pub epoch: u64,
     /// The Raft group.
     pub group: u64,
-    /// Memory for cached pages, in bytes.
+    /// Memory for cached pages, in bytes. Changes that wait for a checkpoint may take three quarters as much again.
     pub cache_bytes: usize,
     /// Preallocate blocks for the file's next growth. A full disk is then detected before pages are
     /// written, and reads do not wait while the file grows.
@@ -132,29 +126,35 @@ pub(crate) fn disk_fault(what: &str, error: &io::Error) -> StoreFault {
     if is_full(error) { StoreFault::Full { detail } } else { StoreFault::Poisoned { detail } }
 }
 
-/// One open store file. Sealed before it closes (see [`crate::backend`]).
+/// One open store.
 #[derive(Debug)]
 pub(crate) struct Store {
-    /// These two end before the database does.
-    newest: SharedReader<Reader>,
-    pub(crate) long_reads: LongReads<Reader>,
-    db: Contained<Database>,
-    gate: Arc<Gate>,
-    /// The file, where there is one.
-    file: Option<Arc<dyn File>>,
+    /// The newest state. The lock is never held during I/O.
+    state: RwLock<Arc<Reader>>,
+    gaps: Mutex<Gaps>,
+    flush: Flush,
+    pub(crate) limits: Limits,
+    file: File,
     /// Size of the first complete image that was read from it.
     image_bytes: OnceLock<u64>,
 }
 
-/// What is asked of a store's file beside redb.
-trait File: Growing + Deferring {}
+/// The size of the overlay.
+#[derive(Copy, Clone, Debug)]
+pub(crate) struct Backlog {
+    /// Bytes of changes since the newest checkpoint began.
+    pub(crate) active: usize,
+    /// The removals among those changes.
+    pub(crate) removals: usize,
+    /// Bytes that the checkpoint in progress has yet to write.
+    pub(crate) frozen: usize,
+    /// Rows in both layers.
+    pub(crate) rows: usize,
+}
 
-impl<F: DiskFile> File for StoreFile<F> {}
-
-impl Drop for Store {
-    fn drop(&mut self) {
-        // redb writes when it is dropped; only checkpoints may make effects durable.
-        self.gate.seal();
+impl Backlog {
+    pub(crate) const fn bytes(self) -> usize {
+        self.active + self.frozen
     }
 }
 
@@ -165,7 +165,7 @@ impl Store {
         disk: &D,
         path: &str,
         options: &StoreOptions,
-        header: &mut Header,
+        header: &Header,
         bytes: u64,
     ) -> Result<Self, StoreFault> {
         let file = disk
@@ -179,12 +179,15 @@ impl Store {
             disk.unlink(path).ok();
             return Err(disk_fault(&format!("have {bytes} bytes for {path}"), &e));
         }
-        let (store, _) = Self::with_file(file, options, None, false)?;
-        let txn = store.begin(false)?;
-        Rows::open(&txn, &store.gate, header)?.finish(header)?;
-        idle::begin(&txn, &store.gate, header.last.index.next())?;
-        store.commit(txn)?;
-        Ok(store)
+        Self::initialize(File::open(file, options, None, false)?.0, options, header)
+    }
+
+    fn initialize(file: File, options: &StoreOptions, header: &Header) -> Result<Self, StoreFault> {
+        file.write(true, |txn| {
+            txn.write_header(header)?;
+            txn.begin_idle(header.last.index.next())
+        })?;
+        Ok(Self::of(file, options)?)
     }
 
     /// Opens the store at `path` for writing, after it has been checked against itself and
@@ -197,10 +200,10 @@ impl Store {
         keeps: Option<Arc<dyn GiveUp>>,
         condemned: &mut bool,
     ) -> Result<(Self, Header), OpenError> {
-        let (store, file) = Self::look(disk, path, options, keeps, Mode::Write)?;
-        let header = store.checked(options)?;
-        if let Err(e) = file.release() {
-            *condemned |= store.gate.sync_failed();
+        let (file, held) = Self::look(disk, path, options, keeps, Mode::Write)?;
+        let (store, header) = Self::checked(file, options)?;
+        if let Err(e) = held.release() {
+            *condemned |= store.gate().sync_failed();
             return Err(disk_fault("open the store", &e).into());
         }
         Ok((store, header))
@@ -222,37 +225,22 @@ impl Store {
         path: &str,
         options: &StoreOptions,
     ) -> Result<(Self, Header), OpenError> {
-        let (mut store, _) = Self::look(disk, path, options, None, Mode::Read)?;
-        if store.gate.len() <= PAGES_AT_OPEN_BYTES {
-            let sound = store.gate.run("check the pages", || store.db.check_integrity())?;
-            if !sound {
-                let why = "its page checksums do not match".to_owned();
-                return Err(OpenError::Untrusted(why));
-            }
+        let (mut file, _) = Self::look(disk, path, options, None, Mode::Read)?;
+        if file.gate.len() <= PAGES_AT_OPEN_BYTES && !file.has_valid_pages()? {
+            return Err(OpenError::Untrusted("its page checksums do not match".to_owned()));
         }
-        let header = store.checked(options)?;
-        Ok((store, header))
+        Self::checked(file, options)
     }
 
     /// An empty store without a file.
     pub(crate) fn in_memory(options: &StoreOptions) -> Result<(Self, Header), StoreFault> {
-        let gate = Arc::new(Gate::default());
-        let db = gate.run("make a store in memory", || {
-            Builder::new()
-                .set_cache_size(options.cache_bytes)
-                .create_with_backend(InMemoryBackend::new())
-        })?;
-        let store = Self::of(db, gate, None);
-        let mut header = Header {
+        let header = Header {
             cluster: options.cluster,
             epoch: options.epoch,
             group: options.group,
             ..Header::default()
         };
-        let txn = store.begin(false)?;
-        Rows::open(&txn, &store.gate, &header)?.finish(&mut header)?;
-        store.commit(txn)?;
-        Ok((store, header))
+        Ok((Self::initialize(File::in_memory(options)?, options, &header)?, header))
     }
 
     /// Opens the store with every write held back.
@@ -263,147 +251,100 @@ impl Store {
         options: &StoreOptions,
         keeps: Option<Arc<dyn GiveUp>>,
         mode: Mode,
-    ) -> Result<(Self, Arc<StoreFile<D::File>>), OpenError> {
+    ) -> Result<(File, Arc<StoreFile<D::File>>), OpenError> {
         let file = disk.open(path, mode).map_err(|e| disk_fault(&format!("open {path}"), &e))?;
         let empty = file.is_empty().map_err(|e| disk_fault(&format!("length of {path}"), &e))?;
         if empty {
             // redb would take it for a store to be created.
             return Err(OpenError::Untrusted("it has no content".to_owned()));
         }
-        Ok(Self::with_file(file, options, keeps, true)?)
+        Ok(File::open(file, options, keeps, true)?)
     }
 
-    fn with_file<F: DiskFile>(
-        file: F,
-        options: &StoreOptions,
-        keeps: Option<Arc<dyn GiveUp>>,
-        held: bool,
-    ) -> Result<(Self, Arc<StoreFile<F>>), StoreFault> {
-        let gate = Arc::new(Gate::default());
-        let file = Arc::new(StoreFile::new(file, Arc::clone(&gate), options.reserve, keeps, held));
-        let db = gate.run("open the store", || {
-            Builder::new()
-                .set_cache_size(options.cache_bytes)
-                .create_with_backend(Backend(Arc::clone(&file)))
-        })?;
-        let growing = Arc::clone(&file) as Arc<dyn File>;
-        Ok((Self::of(db, gate, Some(growing)), file))
+    fn of(file: File, options: &StoreOptions) -> Result<Self, OpenError> {
+        let base = file.read()?;
+        let header = base.get(&HEADER_KEY, Header::decode)?;
+        let header =
+            header.ok_or_else(|| OpenError::Untrusted("it has no header".to_owned()))??;
+        let notes_from = (!base.has_idle_table()?).then(|| header.last.index.next());
+        let (active, frozen, gaps, flush, image_bytes) = Default::default();
+        let state = Reader { header, active, frozen, base: Arc::new(base), notes_from };
+        let (state, limits) = (RwLock::new(Arc::new(state)), Limits::of(options.cache_bytes));
+        Ok(Self { state, gaps, flush, limits, file, image_bytes })
     }
 
-    fn of(db: Database, gate: Arc<Gate>, file: Option<Arc<dyn File>>) -> Self {
-        let (newest, long_reads, image_bytes) = Default::default();
-        Self { newest, long_reads, db: Contained::new(db), gate, file, image_bytes }
-    }
-
-    fn checked(&self, options: &StoreOptions) -> Result<Header, OpenError> {
-        let reader = self.reader()?;
+    fn checked(file: File, options: &StoreOptions) -> Result<(Self, Header), OpenError> {
+        let store = Self::of(file, options)?;
+        let reader = store.read();
         reader.header.check(options)?;
         reader.check_cheaply()?;
-        Ok(reader.header)
+        Ok((store, reader.header.clone()))
     }
 
     pub(crate) fn gate(&self) -> &Arc<Gate> {
-        &self.gate
+        &self.file.gate
     }
 
     /// The file as far as its growth is concerned.
     pub(crate) fn growing(&self) -> Option<&dyn Growing> {
-        self.file.as_deref().map(|file| file as &dyn Growing)
+        self.file.growing.as_deref()
     }
 
-    /// The file as far as its backlog is concerned.
-    pub(crate) fn deferring(&self) -> Option<Arc<dyn Deferring>> {
-        self.file.clone().map(|file| file as Arc<dyn Deferring>)
-    }
-
-    /// Bytes of pages that hold nothing. Looks through the whole map.
+    /// Bytes of free pages once the overlay is in the file. It scans the whole map.
     pub(crate) fn free(&self) -> Result<u64, StoreFault> {
-        let txn = self.begin(true)?;
-        let stats = self.gate.run("count the pages", || txn.stats())?;
-        let taken = stats.allocated_pages() * stats.page_size() as u64;
-        Ok(self.gate.len().saturating_sub(taken))
+        self.drain()?;
+        self.file.free()
     }
 
-    /// Begins a write transaction; `durable` ones are checkpoints.
-    pub(crate) fn begin(&self, in_memory: bool) -> Result<Contained<WriteTransaction>, StoreFault> {
-        let txn = self.gate.run("begin a transaction", || self.db.begin_write())?;
-        let mut txn = Contained::new(txn);
-        if in_memory {
-            self.gate.run("begin a transaction", || txn.set_durability(Durability::None))?;
-        } else {
-            // Saves the allocator state: without it redb scans the whole file after an unclean end.
-            txn.set_quick_repair(true);
+    /// The newest state. It does not change while the caller holds it.
+    pub(crate) fn read(&self) -> Arc<Reader> {
+        Arc::clone(&self.state.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(crate) fn backlog(&self) -> Backlog {
+        let Reader { active, frozen, .. } =
+            &**self.state.read().unwrap_or_else(PoisonError::into_inner);
+        Backlog {
+            active: active.bytes(),
+            removals: active.removals(),
+            frozen: frozen.bytes(),
+            rows: active.rows() + frozen.rows(),
         }
-        Ok(txn)
     }
 
-    pub(crate) fn commit(&self, txn: Contained<WriteTransaction>) -> Result<(), StoreFault> {
-        self.newest.outdated_by(|| self.gate.run("commit", || txn.into_inner().commit()))
+    /// Changes the newest state atomically. Only the parts that a reader holds are copied.
+    fn update<T>(&self, change: impl FnOnce(&mut Reader) -> T) -> T {
+        change(Arc::make_mut(&mut self.state.write().unwrap_or_else(PoisonError::into_inner)))
     }
 
-    /// A consistent reader of the state as it is now.
-    pub(crate) fn read(&self) -> Result<Reader, StoreFault> {
-        Ok(self.reader()?)
-    }
-
-    /// The same for a read of the whole state.
-    pub(crate) fn read_long(&self) -> Result<(Reader, Lasting), StoreFault> {
-        Ok((self.read()?, self.long_reads.begin()))
-    }
-
-    /// The same for a short read: others use it too.
-    pub(crate) fn read_shared(&self) -> Result<Arc<Reader>, StoreFault> {
-        self.newest.get(|| self.read())
-    }
-
-    /// The idle ones among entries that were applied ([`idle::among`]).
-    pub(crate) fn idle(&self, from: Index, to: Index) -> Result<Option<Vec<Index>>, StoreFault> {
-        idle::among(&self.db, &self.gate, from, to)
-    }
-
-    /// What entries with several parts changed ([`effects::among`]).
-    pub(crate) fn effects(
+    /// Runs a transaction on the overlay. Readers see all of its changes together with the new header, or none if it
+    /// fails. There must be only one writer.
+    pub(crate) fn change<T>(
         &self,
-        from: Index,
-        to: Index,
-    ) -> Result<Vec<(Index, Effects)>, StoreFault> {
-        effects::among(&self.db, &self.gate, from, to)
+        change: impl FnOnce(&mut Rows<'_>, &mut Header) -> Result<T, StoreFault>,
+    ) -> Result<(T, Header), StoreFault> {
+        let mut kept_gaps = self.gaps.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.read();
+        let (mut rows, mut header) =
+            (Rows::new(&state, std::mem::take(&mut kept_gaps)), state.header.clone());
+        let result = change(&mut rows, &mut header)?;
+        let Changes { layer, gaps } = rows.finish(&mut header);
+        drop(state);
+        *kept_gaps = gaps;
+        self.update(|state| {
+            Arc::make_mut(&mut state.active).absorb(layer);
+            state.header.clone_from(&header);
+        });
+        Ok((result, header))
     }
 
-    /// All rows of a table of per-entry notes, encoded.
-    pub(crate) fn read_notes<V: Value + 'static>(
+    /// All rows of a table of per-entry notes, including those that were in the overlay.
+    pub(crate) fn notes<V: Value + 'static>(
         &self,
         table: TableDefinition<'static, u64, V>,
-    ) -> Result<Vec<(u64, Vec<u8>)>, StoreFault> {
-        self.gate.run("read the notes of entries", || {
-            let table = match self.db.begin_read()?.open_table(table) {
-                Err(TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
-                table => table?,
-            };
-            let mut notes = Vec::new();
-            for row in table.iter()? {
-                let (index, note) = row?;
-                notes.push((index.value(), V::as_bytes(&note.value()).as_ref().to_vec()));
-            }
-            Ok::<_, redb::Error>(notes)
-        })
-    }
-
-    /// Writes what [`Self::read_notes`] read from another store.
-    pub(crate) fn write_notes<V: Value + 'static>(
-        &self,
-        txn: &WriteTransaction,
-        table: TableDefinition<'static, u64, V>,
-        notes: &[(u64, Vec<u8>)],
-    ) -> Result<(), StoreFault> {
-        let table = self.gate.run("open the notes of entries", || txn.open_table(table))?;
-        let mut table = Contained::new(table);
-        self.gate.run("write the notes of entries", || {
-            for (index, note) in notes {
-                table.insert(*index, V::from_bytes(note))?;
-            }
-            Ok::<_, StorageError>(())
-        })
+    ) -> Result<NoteRows, StoreFault> {
+        self.drain()?;
+        self.file.notes(table)
     }
 
     /// Size of the first complete image that was read from this file since it was opened.
@@ -413,10 +354,6 @@ impl Store {
 
     pub(crate) fn note_image(&self, bytes: u64) {
         self.image_bytes.get_or_init(|| bytes);
-    }
-
-    fn reader(&self) -> Result<Reader, OpenError> {
-        Reader::new(&self.db, Arc::clone(&self.gate))
     }
 }
 
@@ -444,95 +381,6 @@ impl From<HeaderFault> for OpenError {
             HeaderFault::Damaged(why) => Self::Untrusted(why),
             newer => Self::Newer(newer),
         }
-    }
-}
-
-/// One read transaction: header and records from the same moment, so that a snapshot's label fits
-/// its content.
-pub(crate) struct Reader {
-    table: Contained<ReadOnlyTable<&'static [u8], &'static [u8]>>,
-    gate: Arc<Gate>,
-    pub(crate) header: Header,
-}
-
-impl Reader {
-    fn new(db: &Database, gate: Arc<Gate>) -> Result<Self, OpenError> {
-        let txn = Contained::new(gate.run("begin a read", || db.begin_read())?);
-        let table = Contained::new(gate.run("open the store's map", || txn.open_table(ROWS))?);
-        let row = gate.run("read the header", || table.get(HEADER_KEY.as_slice()))?;
-        let row = row.ok_or_else(|| OpenError::Untrusted("it has no header".to_owned()))?;
-        let header = seen(&gate, &Contained::new(row), |bytes| Ok(Header::decode(bytes)))??;
-        Ok(Self { table, gate, header })
-    }
-
-    pub(crate) fn get<R: Record>(&self, key: &[u8]) -> Result<Option<R>, StoreFault> {
-        debug_assert_eq!(key.first(), Some(&(R::TABLE as u8)));
-        let found = self.gate.run("read a record", || self.table.get(key))?;
-        found.map(|guard| seen(&self.gate, &Contained::new(guard), decode)).transpose()
-    }
-
-    /// The encoded record under a full key.
-    pub(crate) fn get_raw(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
-        let found = self.gate.run("read a record", || self.table.get(key))?;
-        found
-            .map(|row| seen(&self.gate, &Contained::new(row), |bytes| Ok(bytes.to_vec())))
-            .transpose()
-    }
-
-    /// Visits records from `from` on (inclusive) in key order, header and all tables, until
-    /// `visit` says stop.
-    pub(crate) fn walk(
-        &self,
-        from: &[u8],
-        visit: impl FnMut(&[u8], &[u8]) -> Result<Walk, StoreFault>,
-    ) -> Result<(), StoreFault> {
-        let range = self.gate.run("scan the map", || self.table.range::<&[u8]>(from..))?;
-        scan(&self.gate, range, visit)
-    }
-
-    /// Digest and counts, recomputed from every record.
-    pub(crate) fn recompute(&self) -> Result<(u128, Counts), StoreFault> {
-        let mut digest = 0u128;
-        let mut counts = Counts::default();
-        self.walk(&[], |key, value| {
-            if key == HEADER_KEY {
-                return Ok(Walk::On);
-            }
-            let table = key.first().copied().and_then(TableId::from_number);
-            let table = table.ok_or_else(|| {
-                StoreFault::Untrusted(format!("it has a record with the unknown key {key:?}"))
-            })?;
-            digest = digest.wrapping_add(record_hash(table as u8, &key[1..], value));
-            counts.0[table.position()] += 1;
-            Ok(Walk::On)
-        })?;
-        Ok((digest, counts))
-    }
-
-    /// Checks header against records, record by record.
-    pub(crate) fn verify(&self) -> Result<(), StoreFault> {
-        let (digest, counts) = self.recompute()?;
-        let header = &self.header;
-        if (digest, counts) != (header.digest, header.counts) {
-            return Err(StoreFault::Untrusted(format!(
-                "at entry {} its header has digest {:032x} and rows {:?}, but its records have {digest:032x} and {:?}",
-                header.last, header.digest, header.counts.0, counts.0,
-            )));
-        }
-        Ok(())
-    }
-
-    /// The part of [`Reader::verify`] that is affordable at every open.
-    pub(crate) fn check_cheaply(&self) -> Result<(), StoreFault> {
-        let rows = self.gate.run("count the rows", || self.table.len())?;
-        let expected = self.header.counts.total() + 1;
-        if rows != expected {
-            return Err(StoreFault::Untrusted(format!(
-                "at entry {} its header counts {expected} rows, and it holds {rows}",
-                self.header.last,
-            )));
-        }
-        if rows <= WALK_AT_OPEN_ROWS { self.verify() } else { Ok(()) }
     }
 }
 

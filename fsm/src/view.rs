@@ -1,6 +1,6 @@
 //! Local reads from any thread, concurrent with applying entries.
 //!
-//! Each read is consistent: the value, applied index and digest come from one read transaction. A
+//! Each read is consistent: the value, applied index and digest come from one state. A
 //! view stays usable when the store is reopened or replaced. After a fault it returns a typed error
 //! until the state has caught up with every earlier response, so reads never go back in time.
 
@@ -16,11 +16,11 @@ mod trust;
 use crate::header::Header;
 use crate::image::Image;
 use crate::once;
+use crate::reader::{Reader, Walk};
 use crate::records::{
     self, Counts, KvValue, Member, Record, Stamp, TableId, Tombstone, Topic, tombstone_key,
 };
-use crate::rows::Walk;
-use crate::store::{Reader, Store};
+use crate::store::Store;
 pub use crate::versions::Family;
 use crate::versions::Versions;
 use bytes::Bytes;
@@ -115,7 +115,7 @@ pub(crate) struct Slot {
     /// Rises when a reserved key was changed, or the whole store.
     reserved: AtomicU64,
     pub(crate) versions: Versions,
-    /// So many pages have changed that a checkpoint is due.
+    /// The overlay is so large that a checkpoint is due.
     crowded: AtomicBool,
 }
 
@@ -282,7 +282,7 @@ impl View {
         get: impl FnOnce(&Reader, u64, Trust) -> Result<T, StoreFault>,
     ) -> Result<At<T>, ReadError> {
         let (generation, floor, store, trust) = self.open_store()?;
-        let reader = store.read_shared().map_err(|fault| self.failed(generation, floor, fault))?;
+        let reader = store.read();
         let applied = reader.header.last.index;
         if applied < floor {
             return Err(ReadError::CatchingUp { applied, needed: floor });
@@ -313,8 +313,8 @@ impl View {
     /// # Errors
     /// [`ReadError`].
     pub fn image(&self) -> Result<Image, ReadError> {
-        let (generation, floor, store, _) = self.open_store()?;
-        let image = Image::new(store).map_err(|fault| self.failed(generation, floor, fault))?;
+        let (_, floor, store, _) = self.open_store()?;
+        let image = Image::new(store);
         let applied = image.reader().header.last.index;
         match applied < floor {
             true => Err(ReadError::CatchingUp { applied, needed: floor }),
@@ -420,11 +420,12 @@ impl View {
         let (generation, floor, store, _) = self.open_store()?;
         let failed = |fault| self.failed(generation, floor, fault);
         // A store that was opened again may have to apply them anew, and has forgotten what it noted.
-        let applied = store.read().map_err(failed)?.header.last.index;
+        let reader = store.read();
+        let applied = reader.header.last.index;
         if applied < floor.max(to) {
             return Err(ReadError::CatchingUp { applied, needed: floor.max(to) });
         }
-        store.idle(from, to).map_err(failed)
+        reader.idle(from, to).map_err(failed)
     }
 
     /// Returns the newest entry type ever applied. Every member either supports it or has stopped
@@ -505,7 +506,7 @@ fn list<R: Record>(
         }
         if after.as_deref() != Some(key) {
             bytes += key.len() + value.len();
-            rows.push((Bytes::copy_from_slice(&key[1..]), crate::rows::decode(value)?));
+            rows.push((Bytes::copy_from_slice(&key[1..]), crate::reader::decode(value)?));
         }
         Ok(Walk::On)
     })?;

@@ -17,6 +17,7 @@ mod guard;
 mod idle;
 mod keys_model;
 mod once;
+mod overlay;
 mod placement;
 mod plane;
 mod plane_crash;

@@ -1,4 +1,4 @@
-//! A store whose syncs somebody else waits for.
+//! A store whose checkpoints run on another thread.
 #![forbid(unsafe_code)]
 
 use crate::common::*;
@@ -10,8 +10,8 @@ use holdfast_log::MemDisk;
 use holdfast_log::mem_disk::{LoseAll, Op};
 use std::sync::mpsc::{Receiver, channel};
 
-/// So little that pages are written, and read back, between two checkpoints.
-const CACHE: usize = 32 << 10;
+/// The overlay holds the changes of two checkpoints, and each step writes one row.
+const CACHE: usize = 128 << 10;
 
 fn behind(disk: &MemDisk) -> (Metastore<MemDisk>, Receiver<Writeback>) {
     let options = StoreOptions { cache_bytes: CACHE, ..options() };
@@ -59,7 +59,7 @@ fn entries_are_applied_and_read_while_a_checkpoint_waits_and_it_counts_only_at_i
 }
 
 #[test]
-fn a_large_store_asks_for_a_checkpoint_before_many_pages_have_changed_and_writes_none_itself() {
+fn a_store_asks_for_a_checkpoint_before_its_overlay_is_full_and_writes_none_itself() {
     let disk = MemDisk::new();
     let options = StoreOptions { cache_bytes: 512 << 10, ..options() };
     let mut machine = Metastore::open(disk.clone(), options).expect("the store opens");
@@ -116,40 +116,25 @@ fn a_sync_that_fails_meanwhile_closes_the_store_and_its_file_is_not_used_again()
     }
 }
 
-/// The pages that checkpoints read while an image is pinned and after it, and the most that one reads later on. redb
-/// reads one for each transaction whose old pages it frees.
-fn reads_around_a_snapshot(machine: &mut Metastore<MemDisk>) -> (Vec<u64>, u64) {
-    let disk = machine.disk().clone();
-    let round = |machine: &mut Metastore<MemDisk>| {
-        for key in 0..130 {
-            apply_one(machine, None, &put(&format!("k{key}"), &"v".repeat(2500)));
-        }
-        let before = disk.counts().store.reads;
-        machine.checkpoint().expect("it waits");
-        disk.counts().store.reads - before
-    };
-    let rounds = |machine: &mut _, count| (0..count).map(|_| round(machine)).collect::<Vec<_>>();
-    round(machine);
-    let image = machine.pin().expect("pinned");
-    let mut around = rounds(machine, 8);
-    drop(image);
-    around.extend(rounds(machine, 8));
-    let used = disk.used();
-    let later = rounds(machine, 16).into_iter().max().expect("there are some");
-    assert!(disk.used() <= used, "what the image kept is used again");
-    (around, later)
-}
-
 #[test]
-fn no_checkpoint_has_to_free_all_the_pages_that_a_snapshot_has_kept() {
-    let (mut machine, _handed) = behind(&MemDisk::new());
-    let (around, usual) = reads_around_a_snapshot(&mut machine);
-    assert!(around.iter().all(|reads| *reads <= 3 * usual), "{around:?} beside {usual}");
-    // A store that waits for its own syncs does not spread them.
-    let options = StoreOptions { cache_bytes: CACHE, ..options() };
-    let mut machine = Metastore::open(MemDisk::new(), options).expect("the store opens");
-    let (around, usual) = reads_around_a_snapshot(&mut machine);
-    assert!(around.iter().any(|reads| *reads > 3 * usual), "{around:?} beside {usual}");
+fn the_pages_that_a_snapshot_has_kept_are_used_again() {
+    let disk = MemDisk::new();
+    let (mut machine, _handed) = behind(&disk);
+    let rounds = |machine: &mut Metastore<_>, count| {
+        for _ in 0..count {
+            write(machine, 40);
+            machine.checkpoint().expect("it waits");
+        }
+    };
+    rounds(&mut machine, 2);
+    let (before, image) = (disk.used(), machine.pin().expect("pinned"));
+    rounds(&mut machine, 8);
+    drop(image);
+    rounds(&mut machine, 1);
+    let used = disk.used();
+    assert!(used > before, "the image has kept pages");
+    rounds(&mut machine, 40);
+    assert!(disk.used() <= used);
 }
 
 #[test]

@@ -167,9 +167,15 @@ say "$first was killed and started without a free byte: it runs, and says that i
 others=$(echo n1 n2 n3 | tr ' ' '\n' | grep -v "$first")
 second=$(leader)
 fill "$second"
-for n in n1 n2 n3; do until_true 30 "a write through $n is refused" refused $n; done
+# A node frees space by itself: it compacts its log, and releases the reserve for its overlay when writes pause.
+refilled() { # refilled NAME COMMAND...: runs the command after filling that disk again
+  cat /dev/zero >>"$dir/$1/filler" 2>/dev/null
+  "${@:2}"
+}
+for n in n1 n2 n3; do until_true 30 "a write through $n is refused" refilled "$second" refused $n; done
 say "a majority is full: every node rejects writes: $(cat "$dir/answer")"
-told=$("$bin" kv put refused x "${endpoints[@]}" 2>&1 >/dev/null) && fail 'the command took the write'
+command_fails() { ! told=$("$bin" kv put refused x "${endpoints[@]}" 2>&1 >/dev/null); }
+until_true 30 'the command rejects the write' refilled "$second" command_fails
 say "the command says: $told"
 for n in $others; do until_true 20 'a linearizable read is answered' reads "$n" '?level=linearizable'; done
 until_true 20 'a delete is taken' deleted "$second" spare-1
@@ -182,7 +188,7 @@ for n in n1 n2 n3; do free $n; done
 for n in n1 n2 n3; do until_true 60 "$n catches up" ready $n; done
 say 'there is space again: all catch up by themselves'
 for n in n1 n2 n3; do fill $n; done
-for n in n1 n2 n3; do until_true 60 "a write through $n is refused" refused $n; done
+for n in n1 n2 n3; do until_true 60 "a write through $n is refused" refilled n1 refilled n2 refilled n3 refused $n; done
 for n in n1 n2 n3; do reads $n '' || fail "$n answers no local read"; done
 # Who was full first lags behind by what the others still took: only the leader surely has it all.
 read_of_leader() { reads "$(leader)" '?level=linearizable'; }

@@ -229,17 +229,14 @@ mod tests {
     use super::*;
     use crate::store::{Store, StoreOptions};
     use holdfast_consensus::{Body, ClusterId, LogId};
-    use holdfast_log::MemDisk;
 
     /// The sum alone decides, so that no test has to fill it.
     #[test]
     fn the_budget_of_all_schemas_holds_at_its_edge() {
         let options = StoreOptions::small(ClusterId(1), 1);
-        let mut header = Header::default();
-        let store = Store::create(&MemDisk::new(), "store", &options, &mut header, 0);
-        let store = store.expect("a store");
-        let txn = store.begin(true).expect("a transaction");
-        let mut rows = Rows::open(&txn, store.gate(), &header).expect("rows");
+        let (store, header) = Store::in_memory(&options).expect("a store");
+        let before = store.read();
+        let mut rows = Rows::new(&before, Default::default());
         let entry = Entry { id: LogId::new(1, 7), time: 5, body: Body::Blank };
         let context = &mut ApplyContext { rows: &mut rows, header: &header, entry: &entry };
         let topic = context.stamp(records::ResourceKind::Topic, "a".to_owned());

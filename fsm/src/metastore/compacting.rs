@@ -121,7 +121,7 @@ impl<D: Disk> Metastore<D> {
         remove(&self.disk, NEW_FILE)?;
         let cache_bytes = self.options.cache_bytes.min(RESTORE_CACHE);
         let options = StoreOptions { cache_bytes, ..self.options.clone() };
-        let target = Store::create(&self.disk, NEW_FILE, &options, &mut Header::default(), 0)?;
+        let target = Store::create(&self.disk, NEW_FILE, &options, &Header::default(), 0)?;
         self.compacting.vacated = 0;
         Ok(StoreCopy::new(target))
     }
@@ -148,8 +148,9 @@ impl<D: Disk> Metastore<D> {
             .map_err(|e| disk_fault(&format!("rename {NEW_FILE}"), &e))?;
         sync_dir(&self.disk)?;
         let (before, after) = (live.gate().len(), compact.gate().len());
+        let compact = Arc::new(compact);
         self.saving.follow(&compact);
-        self.slot.exchange(Arc::new(compact));
+        self.slot.exchange(compact);
         if let Some(reserve) = &self.reserve {
             // It was sized for the old file.
             reserve.give_up();

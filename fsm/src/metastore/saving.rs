@@ -1,69 +1,45 @@
-//! Checkpoints, whose syncs the apply lane need not wait for.
+//! Decides when the overlay is written to the file, and bounds its size.
 //!
-//! Keeps: `durable` rises only once the file has met the last sync of its checkpoint.
+//! Invariant: `durable` rises only after the last sync of its checkpoint has succeeded.
 
 use super::Metastore;
-use crate::backend::Deferring;
-use crate::backlog::{Worker, Writeback};
-use crate::store::{Store, disk_fault};
+use crate::effects;
+use crate::store::Store;
+use crate::store::flush::Writeback;
 use holdfast_consensus::fault::StoreFault;
-use holdfast_consensus::traits::StateMachine;
-use holdfast_consensus::{Entry, LogId};
+use holdfast_consensus::{Entries, LogId};
 use holdfast_log::disk::Disk;
 use std::sync::Arc;
 
-/// In a store that is larger than its cache each row changes a page of its own, or two. A checkpoint holds up applying
-/// for as long as it takes to hand them over, and keeps them in memory until they are written.
-const CROWDED: usize = 64;
-/// Bytes of a page.
-const PAGE: usize = 4096;
+/// While it is throttled, a transaction waits until this many times its own weight has been written.
+const PACE: usize = 2;
 
-/// The file in use, and its checkpoint.
+/// The store in use, and its checkpoint.
 #[derive(Default)]
 pub(super) struct Saving {
-    worker: Option<Worker>,
-    /// Kept until another one is opened: a reader may close the store at any time.
-    file: Option<Arc<dyn Deferring>>,
-    /// The last entry of the checkpoint that is under way, and how many operations the file has done at its end.
-    begun: Option<(LogId, u64)>,
-    /// Rows that were written since the last one began.
-    rows: usize,
+    worker: Option<Box<dyn Fn(Writeback) + Send + Sync>>,
+    /// Kept until another one is opened, because a reader may close the store at any time.
+    store: Option<Arc<Store>>,
+    /// The last entry of the checkpoint in progress.
+    begun: Option<LogId>,
 }
 
 impl Saving {
     /// This store is in use from now on.
-    pub(super) fn follow(&mut self, store: &Store) {
-        self.file = store.deferring();
-        self.defer();
-    }
-
-    fn defer(&self) {
-        if let (Some(file), Some(worker)) = (self.file.clone(), self.worker.clone()) {
-            file.defer(worker);
-        }
-    }
-
-    fn gathering<T>(&self, commit: impl FnOnce() -> T) -> T {
-        self.file.iter().for_each(|file| file.gather(true));
-        let done = commit();
-        self.file.iter().for_each(|file| file.gather(false));
-        done
-    }
-
-    fn counts(&self) -> (u64, u64) {
-        self.file.as_ref().map_or((0, 0), |file| file.counts())
+    pub(super) fn follow(&mut self, store: &Arc<Store>) {
+        self.store = Some(Arc::clone(store));
     }
 }
 
 impl<D: Disk> Metastore<D> {
-    /// Makes applying entries independent of the store's syncs. `worker` receives the pending
-    /// writes. It must arrange for them to run soon and must not block. Call this once.
+    /// Moves checkpoints off the thread that applies entries. `worker` receives each one. It must arrange for it to run
+    /// soon and must not block. Call this once.
     pub fn write_behind(&mut self, worker: impl Fn(Writeback) + Send + Sync + 'static) {
-        self.saving.worker = Some(Arc::new(worker));
-        self.saving.defer();
+        self.saving.worker = Some(Box::new(worker));
     }
 
-    /// Begins a checkpoint unless one is under way or none is needed, and sees how far it is, or `waits` for its end.
+    /// Starts a checkpoint unless one is in progress or none is needed. Runs it to its end if the caller `waits` or
+    /// there is no worker.
     pub(super) fn save(&mut self, waits: bool) -> Result<(), StoreFault> {
         if self.durable == self.header.last {
             return Ok(());
@@ -71,66 +47,95 @@ impl<D: Disk> Metastore<D> {
         self.on_store(|me, store| {
             if me.saving.begun.is_none() {
                 if !me.compact(store)? {
-                    me.brake(store)?;
-                    me.saving.gathering(|| store.commit(store.begin(false)?))?;
+                    store.freeze();
+                    if let Some(worker) = me.saving.worker.as_ref().filter(|_| !waits) {
+                        worker(Writeback::of(store));
+                    }
                 }
-                me.saving.rows = 0;
                 me.slot.set_crowded(false);
-                me.saving.begun = Some((me.header.last, me.saving.counts().1));
+                me.saving.begun = Some(me.header.last);
                 me.reserve.iter().for_each(|reserve| reserve.saved());
             }
-            let Some(file) = me.saving.file.as_ref().filter(|_| waits) else { return Ok(()) };
-            let done = file.catch_up();
-            store.gate().check()?;
-            done.map_err(|e| disk_fault("write the store back", &e))
+            if waits || me.saving.worker.is_none() {
+                while store.step()? {}
+            }
+            Ok(())
         })?;
         self.note_saved();
+        let Some(reserve) = self.reserve.clone().filter(|_| self.durable == self.header.last)
+        else {
+            return Ok(());
+        };
+        self.on_store(|_, store| store.growing().map_or(Ok(()), |file| reserve.shrink(file)))
+    }
+
+    /// Makes room in the overlay before `entries` are applied. A checkpoint that cannot keep up slows each transaction
+    /// down a little, instead of stopping all of them when the overlay is full.
+    pub(super) fn throttle(&self, store: &Store, entries: &Entries) -> Result<(), StoreFault> {
+        let limits = store.limits;
+        // Between two checkpoints a compaction copies what has changed, on this thread, so they must be short.
+        let allowed = if self.compacting.is_copying() { 0 } else { limits.throttle };
+        for _ in 0..(PACE * entries.weight()).div_ceil(limits.slice.max(1)) {
+            let backlog = store.backlog();
+            if backlog.frozen == 0 || backlog.bytes() <= allowed {
+                break;
+            }
+            store.step()?;
+        }
+        let added = (entries.iter().map(effects::rows_written).sum::<usize>(), entries.weight());
+        while !self.has_room(store, added)? {
+            store.shrink()?;
+        }
         Ok(())
     }
 
-    /// Keeps the next checkpoint from freeing much at once, unless it is space that lacks.
-    fn brake(&self, store: &Store) -> Result<(), StoreFault> {
-        if self.saving.worker.is_none() || self.low() {
-            store.long_reads.release();
-            return Ok(());
+    /// True if the overlay is within its limit, and the disk has space for it with this many more rows and bytes.
+    fn has_room(&self, store: &Store, (rows, bytes): (usize, usize)) -> Result<bool, StoreFault> {
+        let backlog = store.backlog();
+        if backlog.bytes() > store.limits.max {
+            return Ok(false);
         }
-        store.long_reads.brake(self.saving.rows, || store.read())
+        match (&self.reserve, store.growing()) {
+            // A store that is low on space has paid for each entry when it admitted it.
+            (Some(reserve), Some(file)) if backlog.rows > 0 && !reserve.low() => {
+                reserve.covers((backlog.rows + rows, backlog.bytes() + bytes), file)
+            }
+            _ => Ok(true),
+        }
     }
 
-    /// Entries were refused for want of space. What brakes keep is freed by a commit, and no checkpoint would come while
-    /// nothing is applied. This one makes nothing durable that was not.
+    /// Asks for a checkpoint if the overlay is large. A compaction needs checkpoints too, because it advances with them.
+    pub(super) fn note_backlog(&self, store: &Store) {
+        let (backlog, limits) = (store.backlog(), store.limits);
+        let is_large = backlog.active > limits.checkpoint || backlog.removals > limits.removals;
+        self.slot.set_crowded(is_large || self.compacting.is_copying());
+    }
+
+    /// Entries were rejected for lack of space. Only a commit frees the pages that a finished reader has kept, and no
+    /// checkpoint would come while nothing is applied. This commit makes nothing durable that was not.
     pub(super) fn free_what_is_kept(&mut self) -> Result<(), StoreFault> {
         self.on_store(|me, store| {
-            if me.durable == me.header.last && store.long_reads.release() {
-                me.saving.gathering(|| store.commit(store.begin(false)?))?;
+            if me.durable == me.header.last && store.can_free_pages() {
+                store.save_with(|_| Ok(()))?;
                 me.reserve.iter().for_each(|reserve| reserve.saved());
             }
             Ok(())
         })
     }
 
-    /// These entries have changed so many rows; a long value counts as one for each of its pages. Where checkpoints hold
-    /// up nothing else, many short ones are better than a long one.
-    pub(super) fn note_written(&mut self, store: &Store, entries: &[Entry], rows: usize) {
-        let pages = entries.iter().map(|entry| entry.weight() / PAGE).sum::<usize>();
-        self.saving.rows += rows.max(entries.len()) + pages;
-        let is_large = store.gate().len() > self.options.cache_bytes as u64;
-        let is_behind = self.saving.worker.is_some();
-        self.slot.set_crowded(is_behind && is_large && self.saving.rows >= CROWDED);
-    }
-
     pub(super) fn note_saved(&mut self) {
-        let Some((last, at_end)) = self.saving.begun else { return };
-        if self.saving.counts().0 >= at_end {
+        let (Some(last), Some(store)) = (self.saving.begun, &self.saving.store) else { return };
+        if !store.is_checkpointing() {
             (self.durable, self.saving.begun) = (last, None);
         }
     }
 
-    /// Lets the file go as a crash would. Its worker may have met a sync that failed.
+    /// Abandons the store as a crash would. Its worker may have seen a sync fail.
     pub(super) fn retire(&mut self) {
         self.saving.begun = None;
-        if let Some(file) = self.saving.file.take() {
-            self.condemned |= file.retire().sync_failed();
+        if let Some(store) = self.saving.store.take() {
+            store.retire();
+            self.condemned |= store.gate().sync_failed();
         }
     }
 }

@@ -1,11 +1,11 @@
 //! What the guard reads: the store as the metadata of a data plane.
 
 use super::{ReadError, View};
+use crate::reader::Reader;
 use crate::records::{
     self, Assignment, Link, ResourceKind, Stamp, TableId, Tombstone, Topic, assignment_key,
     link_key, moved_partition, tombstone_key,
 };
-use crate::store::Reader;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{ClusterId, Index};
 use holdfast_partitions::guard::Claim;
@@ -13,7 +13,7 @@ use holdfast_partitions::metadata::{
     Deletion, Evidence, Metadata, Placement, StateId, Trust, Unreadable,
 };
 
-/// The rows that one read transaction holds about a claim.
+/// The rows that one state holds about a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClaimRows {
     /// Generation of the store.
@@ -84,7 +84,7 @@ impl Metadata for View {
 }
 
 impl View {
-    /// Reads the rows relevant to a claim in one read transaction.
+    /// Reads the rows relevant to a claim from one state.
     ///
     /// # Errors
     /// [`ReadError`].

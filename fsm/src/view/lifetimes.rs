@@ -4,10 +4,9 @@ use super::{At, ReadError, View, list};
 use crate::command::kind;
 use crate::effects::Effects;
 use crate::lifetimes;
+use crate::reader::{Reader, Walk, decode};
 use crate::records::{self, KvValue, TableId};
-use crate::rows::{Walk, decode};
 use crate::rules::KV_LIFETIMES;
-use crate::store::Reader;
 use bytes::Bytes;
 use holdfast_command::Expired;
 use holdfast_consensus::fault::StoreFault;
@@ -114,6 +113,6 @@ impl View {
     /// [`ReadError`].
     pub fn effects(&self, from: Index, to: Index) -> Result<Vec<(Index, Effects)>, ReadError> {
         let (generation, floor, store, _) = self.open_store()?;
-        store.effects(from, to).map_err(|fault| self.failed(generation, floor, fault))
+        store.read().effects(from, to).map_err(|fault| self.failed(generation, floor, fault))
     }
 }

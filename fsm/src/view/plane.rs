@@ -1,10 +1,10 @@
 //! Reads for the data plane: who owns what, and which topic is fed from which.
 
 use super::{At, LIST_MAX, ReadError, View, list};
+use crate::reader::Walk;
 use crate::records::{
     self, Assignment, Link, Owner, Stamp, TableId, assignment_key, assignments_of, link_key,
 };
-use crate::rows::Walk;
 
 impl View {
     /// Returns the assignment of a partition.
@@ -79,7 +79,7 @@ impl View {
                 if behind && key == from {
                     return Ok(Walk::On);
                 }
-                let row: Assignment = crate::rows::decode(value)?;
+                let row: Assignment = crate::reader::decode(value)?;
                 let target = row.target.as_ref().is_some_and(|target| target.owner == *owner);
                 if row.owner == *owner || target {
                     found.push(row);
@@ -123,7 +123,7 @@ impl View {
                 if !mine || found.len() >= LIST_MAX {
                     return Ok(Walk::Stop);
                 }
-                let link: Link = crate::rows::decode(value)?;
+                let link: Link = crate::reader::decode(value)?;
                 if link.parent == *parent {
                     found.push(link);
                 }

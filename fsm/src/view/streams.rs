@@ -1,12 +1,12 @@
 //! Reading streams.
 
 use super::{At, LIST_MAX, ReadError, View, list};
+use crate::reader::Reader;
 use crate::records::KvValue;
 use crate::records::details::read;
 use crate::records::streams::{
     Due, Event, Stream, cursor_key, event_key, events_of, group_key, queue, stream_key,
 };
-use crate::store::Reader;
 use holdfast_consensus::Micros;
 use holdfast_consensus::fault::StoreFault;
 use serde::de::DeserializeOwned;

@@ -1,9 +1,9 @@
 //! Reads of what is said of a topic beside its row.
 
 use super::{At, ReadError, View, list};
+use crate::reader::Reader;
 use crate::records::details::{self, count_key, details_key, grown_key, schema_key, schemas_of};
 use crate::records::{self, KvValue, SchemaCount, TableId, Topic, TopicDetails};
-use crate::store::Reader;
 use bytes::Bytes;
 use holdfast_consensus::Index;
 use holdfast_consensus::fault::StoreFault;

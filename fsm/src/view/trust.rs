@@ -3,10 +3,9 @@
 use super::{ReadError, Slot, View};
 use crate::digest::record_hash;
 use crate::header::HEADER_KEY;
-use crate::long_reads::Lasting;
+use crate::reader::{Reader, Walk};
 use crate::records::{Counts, TableId};
-use crate::rows::Walk;
-use crate::store::{Reader, Store};
+use crate::store::Store;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_partitions::metadata::Trust;
 use std::sync::Arc;
@@ -26,8 +25,7 @@ pub enum WalkStep {
 /// pins its pages until the scan ends.
 pub struct DigestWalk {
     view: View,
-    reader: Reader,
-    _lasting: Lasting,
+    reader: Arc<Reader>,
     /// Keeps the store open; it is sealed, not dropped, when it is replaced.
     _store: Arc<Store>,
     generation: u64,
@@ -115,13 +113,9 @@ impl View {
     /// [`ReadError`].
     pub fn walk(&self) -> Result<DigestWalk, ReadError> {
         let (generation, _, store, _) = self.open_store()?;
-        let (reader, lasting) = store
-            .read_long()
-            .map_err(|fault| self.failed(generation, holdfast_consensus::Index(0), fault))?;
         Ok(DigestWalk {
             view: self.clone(),
-            reader,
-            _lasting: lasting,
+            reader: store.read(),
             _store: store,
             generation,
             behind: Vec::new(),

@@ -3,7 +3,7 @@
 use super::RealStore;
 use holdfast_consensus::Index;
 use holdfast_consensus::fault::{REPLACEMENT, StopReason};
-use holdfast_env::Lane;
+use holdfast_env::{self as env, Lane};
 use holdfast_fsm::start::Plan;
 use holdfast_fsm::{Compaction, Notice, Writeback, contradicted};
 use holdfast_host::clock;
@@ -13,8 +13,24 @@ use holdfast_log::RealDisk;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-/// Moves the syncs of a store to a thread, which ends with the store, and reports its events.
+/// A checkpoint that is not urgent pauses this many times as long as each step took, but at most for `PAUSE_MAX`.
+const PAUSE_FACTOR: u32 = 3;
+const PAUSE_MAX: Duration = Duration::from_millis(20);
+
+/// Spreads a checkpoint over time, so that it does not take the disk and the processor from the log in one burst.
+fn write_paced(due: &Writeback) {
+    let mut begun = clock::instant();
+    while due.step() {
+        if env::has_threads() && !due.is_urgent() {
+            std::thread::sleep((PAUSE_FACTOR * clock::since(begun)).min(PAUSE_MAX));
+        }
+        begun = clock::instant();
+    }
+}
+
+/// Moves the checkpoints of a store to a thread, which ends with the store, and reports its events.
 pub(crate) fn prepare_store(
     store: &mut RealStore,
     group: u64,
@@ -25,7 +41,7 @@ pub(crate) fn prepare_store(
         let meter = Arc::clone(&meter);
         let write = move || {
             let begun = clock::now();
-            due.finish();
+            write_paced(&due);
             meter.job("writeback", clock::now().saturating_sub(begun));
         };
         lane.run("writeback", write, drop);

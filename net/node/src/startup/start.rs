@@ -7,6 +7,7 @@ use crate::node::store::{diverged, prepare_store, report_plan};
 use crate::node::worker::Worker;
 use crate::node::{Node, NodeError};
 use holdfast_consensus::fault::StopReason;
+use holdfast_consensus::replica::ReplicaConfig;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{ClusterId, Index, LogId, Membership, Recovered};
 use holdfast_fsm::command::kind;
@@ -19,6 +20,10 @@ use holdfast_host::clock;
 use holdfast_host::internal::{self as host, Listener, Startup};
 use holdfast_log::{Identity, RealDisk};
 use std::sync::Arc;
+
+/// The weight of entries after which a checkpoint starts. The store asks for a checkpoint earlier if its overlay fills up,
+/// and writes it in small steps, so a long interval does not delay the log.
+const CHECKPOINT_BYTES: u64 = 64 << 20;
 
 /// The data directory of a node.
 struct NodeDirectory<'a> {
@@ -133,7 +138,10 @@ async fn run_replica(
         return Ok(());
     }
     let seed = clock::random_u64().map_err(NodeError::Random)?;
-    let config = |identity: &Identity| node.host.settings.replica(identity.member);
+    let config = |identity: &Identity| ReplicaConfig {
+        checkpoint_bytes: CHECKPOINT_BYTES,
+        ..node.host.settings.replica(identity.member)
+    };
     let member = directory.directory.start(config, seed, clock::now())?;
     report_plan(&member.plan);
     let plane = open_plane(&member, node)?;

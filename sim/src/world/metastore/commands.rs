@@ -92,6 +92,7 @@ impl World {
             self.subject.commands.builds = builds::Builds::draw(&mut self.choices, founders);
             self.subject.writebacks =
                 self.choices.chance("writes-behind", 850).then(Default::default);
+            self.subject.has_tiny_stores = self.choices.chance("tiny-stores", 250);
             self.queue.push(SLOT, Event::Subject(Timer::Commands { slot: 1 }));
         }
         self.choices.leave();

@@ -39,6 +39,8 @@ pub struct Metadata {
     sessions: BTreeMap<usize, clients::Session>,
     commands: commands::Commands,
     writebacks: writeback::Writebacks,
+    /// The overlay of each store holds only a few rows, so that applying has to wait for checkpoints.
+    has_tiny_stores: bool,
     frames: Option<frames::Frames>,
     pub(super) scripted: script::Calls,
     pub(super) brokers: Option<broker::Brokers>,
@@ -65,7 +67,12 @@ impl Subject for Metadata {
         options: &HomeOptions,
     ) -> Result<Self::Directory, Refusal> {
         let disk = disk.clone();
-        Directory::open_group(disk, node.group, options, StoreOptions::small, node.partitions)
+        let tiny = |cluster, epoch| StoreOptions {
+            cache_bytes: 2 << 10,
+            ..StoreOptions::small(cluster, epoch)
+        };
+        let store = if self.has_tiny_stores { tiny } else { StoreOptions::small };
+        Directory::open_group(disk, node.group, options, store, node.partitions)
     }
 
     fn applied(process: &Process) -> Option<(LogId, u128)> {

@@ -1,5 +1,5 @@
-//! Stores whose syncs go on while entries are applied, as those of real nodes do. Each write and sync is an event of
-//! its own, so that a crash, a full disk or a failure may come between any two.
+//! Stores that write checkpoints while entries are applied, as those of real nodes do. Each step of a checkpoint is an
+//! event of its own, so that entries, reads, a crash or a full disk may come between any two.
 
 use crate::check::Verdict;
 use crate::choices::{Actor, Stream};

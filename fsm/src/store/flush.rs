@@ -1,0 +1,240 @@
+//! Moves rows from the overlay to the file, one slice at a time.
+//!
+//! A checkpoint freezes the changes so far together with the header, writes them in transactions that are not durable,
+//! and then commits durably. Any thread may run its steps while entries are applied to a new layer.
+//!
+//! Invariants:
+//! - A durable commit contains exactly the changes up to the entry in its header. Rows of the active layer therefore
+//!   reach the file only while no checkpoint is in progress.
+//! - A row leaves the overlay at the same instant at which readers get a transaction that contains it.
+
+use super::{Store, Transaction, disk_fault};
+use crate::header::HEADER_KEY;
+use crate::overlay::{Layer, Row};
+use crate::reader::Reader;
+use holdfast_consensus::fault::StoreFault;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+
+/// Coordinates the threads that run the steps of a checkpoint.
+#[derive(Debug, Default)]
+pub(super) struct Flush {
+    state: Mutex<State>,
+    step_ended: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    is_checkpointing: bool,
+    is_stepping: bool,
+    /// The number of steps that have ended.
+    steps: u64,
+    /// An older reader prevented the last durable commit from freeing pages.
+    kept_pages: bool,
+}
+
+impl Flush {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits for the end of the step that another thread is running, if any.
+    fn wait<'a>(&self, state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
+        let steps = state.steps;
+        let is_same_step = |state: &mut State| state.is_stepping && state.steps == steps;
+        self.step_ended.wait_while(state, is_same_step).unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A step in progress. Dropping it publishes the outcome, even if the step panicked.
+struct Step<'a> {
+    store: &'a Store,
+    /// Whether the checkpoint is complete; `None` until the step returns.
+    outcome: Option<Result<bool, StoreFault>>,
+}
+
+impl Drop for Step<'_> {
+    fn drop(&mut self) {
+        let panicked = || Err(StoreFault::Poisoned { detail: "a checkpoint panicked".to_owned() });
+        let mut state = self.store.flush.lock();
+        match self.outcome.take().unwrap_or_else(panicked) {
+            Ok(true) => state.is_checkpointing = false,
+            Ok(false) => {}
+            Err(fault) => self.store.gate().fail(fault),
+        }
+        (state.is_stepping, state.steps) = (false, state.steps + 1);
+        self.store.flush.step_ended.notify_all();
+    }
+}
+
+impl Store {
+    /// Starts a checkpoint of the current state.
+    pub(crate) fn freeze(&self) {
+        assert!(!self.is_checkpointing(), "only one checkpoint is in progress at a time");
+        self.stage_header();
+        self.update(|state| state.frozen = std::mem::take(&mut state.active));
+        self.flush.lock().is_checkpointing = true;
+    }
+
+    /// Adds the current header to the changes, as the row under which the file stores it.
+    fn stage_header(&self) {
+        self.update(|state| {
+            let row = Row::new(&HEADER_KEY, Some(&state.header.encode()));
+            Arc::make_mut(&mut state.active).insert(row);
+        });
+    }
+
+    /// True from [`Self::freeze`] until that checkpoint is durable.
+    pub(crate) fn is_checkpointing(&self) -> bool {
+        self.flush.lock().is_checkpointing
+    }
+
+    /// Runs one step of the checkpoint, or waits for the one that another thread is running. Returns false if no
+    /// checkpoint is in progress.
+    pub(crate) fn step(&self) -> Result<bool, StoreFault> {
+        let mut state = self.flush.lock();
+        self.gate().check()?;
+        if !state.is_checkpointing {
+            return Ok(false);
+        }
+        if state.is_stepping {
+            drop(self.flush.wait(state));
+            return Ok(true);
+        }
+        state.is_stepping = true;
+        drop(state);
+        let mut step = Step { store: self, outcome: None };
+        let outcome = match self.gate().pass() {
+            Err(e) => Err(disk_fault("write a checkpoint", &e)),
+            Ok(()) if self.backlog().frozen == 0 => self.commit(|_| Ok(())).map(|()| true),
+            Ok(()) => {
+                self.write_slice(self.limits.slice, |state| &mut state.frozen).map(|()| false)
+            }
+        };
+        step.outcome = Some(outcome.clone());
+        outcome.map(|_| true)
+    }
+
+    /// Shrinks the overlay by a slice, or completes the checkpoint that prevents that. Only the thread that applies
+    /// entries may call it.
+    pub(crate) fn shrink(&self) -> Result<(), StoreFault> {
+        match self.step()? {
+            true => Ok(()),
+            false => self.write_slice(self.limits.slice, |state| &mut state.active),
+        }
+    }
+
+    /// Completes the checkpoint in progress, and writes all later changes to the file without making them durable.
+    /// Only the thread that applies entries may call it.
+    pub(crate) fn drain(&self) -> Result<(), StoreFault> {
+        while self.step()? {}
+        self.write_slice(usize::MAX, |state| &mut state.active)
+    }
+
+    /// Makes the current state durable in the calling thread, together with what `extra` writes.
+    pub(crate) fn save_with(
+        &self,
+        extra: impl FnOnce(&Transaction<'_>) -> Result<(), StoreFault>,
+    ) -> Result<(), StoreFault> {
+        self.stage_header();
+        self.drain()?;
+        self.commit(extra)
+    }
+
+    /// True if a durable commit would free pages that a reader has kept.
+    pub(crate) fn can_free_pages(&self) -> bool {
+        self.flush.lock().kept_pages && self.file.readers() == 1
+    }
+
+    /// Seals the file and waits for the step in progress. No checkpoint continues afterwards.
+    pub(crate) fn retire(&self) {
+        self.gate().seal();
+        drop(self.flush.wait(self.flush.lock()));
+    }
+
+    /// Writes about `bytes` from the front of a layer, which no other thread may change meanwhile.
+    fn write_slice(
+        &self,
+        bytes: usize,
+        layer: fn(&mut Reader) -> &mut Arc<Layer>,
+    ) -> Result<(), StoreFault> {
+        // Keeping the reader would make the apply lane copy each leaf that it changes.
+        let (rows, notes_from) = {
+            let mut state = Reader::clone(&self.read());
+            (layer(&mut state).front(bytes), state.notes_from)
+        };
+        if rows.is_empty() && notes_from.is_none() {
+            return Ok(());
+        }
+        self.write(
+            false,
+            |txn| txn.write_rows(&rows),
+            |state| {
+                Arc::make_mut(layer(state)).drop_front(&rows);
+            },
+        )?;
+        let settled = self.growing().map_or(Ok(()), |file| file.settle());
+        settled.map_err(|e| disk_fault("write the store back", &e))
+    }
+
+    /// Makes the rows in the file durable. The rows are not part of this transaction,
+    /// because redb frees the pages that a transaction replaces only if no reader is older than it.
+    fn commit(
+        &self,
+        extra: impl FnOnce(&Transaction<'_>) -> Result<(), StoreFault>,
+    ) -> Result<(), StoreFault> {
+        self.flush.lock().kept_pages = self.file.readers() > 1;
+        self.write(true, extra, |_| {})
+    }
+
+    /// Runs a transaction of the file. Readers see its result and the effect of `then` at the same instant.
+    fn write(
+        &self,
+        durable: bool,
+        change: impl FnOnce(&Transaction<'_>) -> Result<(), StoreFault>,
+        then: impl FnOnce(&mut Reader),
+    ) -> Result<(), StoreFault> {
+        let notes_from = self.read().notes_from;
+        self.file.write(durable, |txn| {
+            notes_from.map_or(Ok(()), |first| txn.begin_idle(first))?;
+            change(txn)
+        })?;
+        let base = Arc::new(self.file.read()?);
+        let replaced = self.update(|state| {
+            then(state);
+            state.notes_from = None;
+            std::mem::replace(&mut state.base, base)
+        });
+        // Ending a read transaction takes redb's locks, so it must not happen under ours.
+        drop(replaced);
+        Ok(())
+    }
+}
+
+/// A store's pending checkpoint. Call [`Writeback::step`] until it returns false, on a thread that may block.
+#[derive(Clone, Debug)]
+pub struct Writeback(Weak<Store>);
+
+impl Writeback {
+    pub(crate) fn of(store: &Arc<Store>) -> Self {
+        Self(Arc::downgrade(store))
+    }
+
+    /// Writes a part of the checkpoint or syncs it, and returns true if there may be more. The store reports any
+    /// failure on its next use.
+    #[must_use]
+    pub fn step(&self) -> bool {
+        self.0.upgrade().is_some_and(|store| store.step().unwrap_or(false))
+    }
+
+    /// True if the store's memory is filling up. Otherwise the next step can wait, for example to leave the disk to the
+    /// log.
+    #[must_use]
+    pub fn is_urgent(&self) -> bool {
+        self.0.upgrade().is_some_and(|store| store.backlog().bytes() > store.limits.checkpoint)
+    }
+
+    /// Runs all remaining steps.
+    pub fn finish(self) {
+        while self.step() {}
+    }
+}

@@ -1,0 +1,182 @@
+//! Reads and crashes give the same results wherever a change is: in the overlay, in a checkpoint or in the file.
+#![forbid(unsafe_code)]
+
+use crate::common::*;
+use holdfast_consensus::Index;
+use holdfast_consensus::rng::SplitMix64;
+use holdfast_consensus::traits::StateMachine;
+use holdfast_fsm::{Command, Metastore, StoreOptions, View, Writeback};
+use holdfast_log::MemDisk;
+use holdfast_log::mem_disk::LoseAll;
+use std::collections::BTreeMap;
+use std::sync::mpsc::{Receiver, channel};
+
+type Keys = BTreeMap<String, String>;
+
+fn with_cache(disk: &MemDisk, cache_bytes: usize) -> (Metastore<MemDisk>, Receiver<Writeback>) {
+    let options = StoreOptions { cache_bytes, ..options() };
+    let mut machine = Metastore::open(disk.clone(), options).expect("the store opens");
+    let (hand, handed) = channel();
+    machine.write_behind(move |due| hand.send(due).expect("the test listens"));
+    (machine, handed)
+}
+
+fn keys(view: &View) -> Keys {
+    let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
+    let rows = view.kv_scan(b"k", None, 10_000).expect("read").value;
+    rows.iter().map(|(key, row)| (text(key), text(&row.value))).collect()
+}
+
+/// The expected keys after each entry, and the entries that changed nothing.
+struct History {
+    states: Vec<Keys>,
+    idle: Vec<Index>,
+}
+
+impl History {
+    fn new() -> Self {
+        Self { states: vec![Keys::new()], idle: Vec::new() }
+    }
+
+    fn apply(&mut self, machine: &mut Metastore<MemDisk>, rng: &mut SplitMix64) {
+        let (index, key) = (self.states.len(), format!("k{}", rng.between(0, 60)));
+        let mut state = self.states[index - 1].clone();
+        let command = if rng.between(0, 3) == 0 {
+            if state.remove(&key).is_none() {
+                self.idle.push(Index(index as u64));
+            }
+            Command::KvDelete { key: bytes(&key) }
+        } else {
+            let value = format!("{index:>200}");
+            state.insert(key.clone(), value.clone());
+            put(&key, &value)
+        };
+        apply_one(machine, None, &command);
+        self.states.push(state);
+    }
+
+    fn check(&self, view: &View) {
+        let last = view.applied().expect("read").0.index;
+        let expected = &self.states[usize::try_from(last.0).expect("small")];
+        assert_eq!(&keys(view), expected, "at {last}");
+        for key in (0..60).map(|n| format!("k{n}")) {
+            let found = view.kv_get(key.as_bytes()).expect("read").value.map(|row| row.value);
+            assert_eq!(found, expected.get(&key).map(|value| bytes(value)), "{key} at {last}");
+        }
+        let idle = self.idle.iter().copied().filter(|index| *index <= last).collect();
+        assert_eq!(view.idle(Index(1), last).expect("read"), Some(idle));
+        view.verify_digest().expect("the digest matches");
+    }
+}
+
+#[test]
+fn reads_snapshots_and_crashes_match_a_model_at_every_stage_of_a_checkpoint() {
+    for (seed, cache_bytes) in (0..).zip([0, 8 << 10, 16 << 10, 1 << 20].repeat(3)) {
+        let (disk, mut rng, mut history) = (MemDisk::new(), SplitMix64::new(seed), History::new());
+        let (mut machine, handed) = with_cache(&disk, cache_bytes);
+        let (mut due, mut pinned) = (None, Vec::new());
+        for _ in 0..400 {
+            match rng.between(0, 40) {
+                0 | 1 => drop(machine.begin_checkpoint().expect("begun")),
+                2 => pinned.push((machine.view().walk().expect("a walk"), machine.applied().last)),
+                3..18 => due = handed.try_iter().last().or(due).filter(Writeback::step),
+                _ => history.apply(&mut machine, &mut rng),
+            }
+            history.check(&machine.view());
+            if rng.between(0, 10) == 0 {
+                history.check(&open(&MemDisk::from_files(disk.files())).view());
+            }
+        }
+        for (mut walk, at) in pinned {
+            let step = walk.step(usize::MAX).expect("the state has not changed under the walk");
+            assert_eq!(step, holdfast_fsm::WalkStep::Passed, "pinned at {at}");
+        }
+        let durable = machine.applied().durable;
+        drop(machine);
+        let reopened = open(&disk.crash(&mut LoseAll));
+        assert!(reopened.applied().last >= durable && durable.index > Index(0));
+        history.check(&reopened.view());
+    }
+}
+
+#[test]
+fn an_overlay_that_is_full_moves_to_the_file_and_nothing_becomes_durable() {
+    let disk = MemDisk::new();
+    let (mut machine, _handed) = with_cache(&disk, 64 << 10);
+    for n in 0..2000 {
+        apply_one(&mut machine, None, &put(&format!("k{n}"), &"v".repeat(1000)));
+    }
+    let written = disk.counts().store.bytes_written;
+    assert!(written > 2000 * 1000 - 2 * (64 << 10), "only {written} bytes have left memory");
+    drop(machine);
+    assert_eq!(open(&disk.kill()).applied().last.index, Index(0));
+}
+
+#[test]
+fn overwrites_between_two_checkpoints_do_not_touch_the_file() {
+    let disk = MemDisk::new();
+    let mut machine = open(&disk);
+    let before = disk.trace_hash();
+    for n in 0..5000 {
+        apply_one(&mut machine, None, &put(&format!("k{}", n % 100), &"v".repeat(1000)));
+    }
+    assert_eq!(disk.trace_hash(), before);
+}
+
+#[test]
+fn a_thread_that_writes_checkpoints_and_one_that_reads_see_only_whole_states() {
+    let (mut machine, handed) = with_cache(&MemDisk::new(), 16 << 10);
+    let (view, (stop, stopped)) = (machine.view(), channel::<()>());
+    let writer = std::thread::spawn(move || handed.iter().for_each(Writeback::finish));
+    let reader = std::thread::spawn(move || {
+        while stopped.try_recv().is_err() {
+            view.verify_digest().expect("the records match the header");
+        }
+    });
+    let (mut rng, mut history) = (SplitMix64::new(7), History::new());
+    for n in 0..3000 {
+        history.apply(&mut machine, &mut rng);
+        if n % 20 == 0 {
+            machine.begin_checkpoint().expect("begun");
+        }
+    }
+    history.check(&machine.view());
+    stop.send(()).expect("it is still reading");
+    reader.join().expect("every read was consistent");
+    drop(machine);
+    writer.join().expect("no panic");
+}
+
+#[test]
+fn a_large_overlay_leaves_scarce_space_to_the_log() {
+    let disk = MemDisk::new();
+    let options = StoreOptions { reserve: true, cache_bytes: 16 << 20, ..options() };
+    let mut machine = Metastore::open(disk.clone(), options).expect("the store opens");
+    disk.set_budget(Some(24 << 20));
+    for n in 0..2000 {
+        apply_one(&mut machine, None, &put(&format!("k{n}"), &"v".repeat(1000)));
+        assert!(disk.used() <= 12 << 20, "{} bytes after {n} rows", disk.used());
+    }
+}
+
+#[test]
+fn space_that_was_reserved_for_a_large_overlay_is_returned_after_its_checkpoint() {
+    let disk = MemDisk::new();
+    let options = StoreOptions { reserve: true, cache_bytes: 16 << 20, ..options() };
+    let mut machine = Metastore::open(disk.clone(), options).expect("the store opens");
+    for n in 0..2000 {
+        apply_one(&mut machine, None, &put(&format!("k{n}"), &"v".repeat(1000)));
+    }
+    let reserved = disk.used();
+    disk.set_budget(Some(reserved));
+    machine.checkpoint().expect("the reserve holds the whole overlay");
+    let file = machine.view().file_bytes().expect("open");
+    assert!(disk.used() <= 2 * file && 2 * file < reserved, "{} for {file}", disk.used());
+}
+
+#[test]
+fn a_store_in_memory_completes_its_checkpoints() {
+    let mut machine = Metastore::look(MemDisk::new(), options()).expect("the store opens");
+    apply_one(&mut machine, None, &put("k", "v"));
+    assert_eq!(machine.begin_checkpoint().expect("begun").durable.index, Index(1));
+}
