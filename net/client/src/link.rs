@@ -138,11 +138,11 @@ pub(crate) struct Link {
     /// The node at the other end.
     pub(crate) node: Identity,
     begun: Instant,
-    /// When the node last said that it takes no calls, in milliseconds since `begun`; zero if it never did.
+    /// When the node last missed a deadline or said that it takes no calls, in milliseconds since `begun`; zero if it never did.
     out_at: AtomicU64,
 }
 
-/// How long others are asked first once a node said that it takes no calls.
+/// How long other nodes are asked first after that.
 const OUT_FOR: u64 = 500;
 
 impl Link {
@@ -248,7 +248,10 @@ impl Link {
         // The node answers at the deadline.
         match timeout(left() + GRACE, answered).await {
             Ok(answer) => answer.map_err(|_| Broken::After),
-            Err(_) => Err(Broken::After),
+            Err(_) => {
+                self.rest();
+                Err(Broken::After)
+            }
         }
     }
 

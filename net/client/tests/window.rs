@@ -202,3 +202,22 @@ async fn a_call_does_not_wait_out_the_pause_after_a_node_said_farewell() {
         assert!(matches!(call.await, Ok(Ok(7))));
     }
 }
+
+#[tokio::test]
+async fn the_call_after_a_timeout_avoids_the_silent_leader() {
+    let ((one, first), (other, second)) = (listen().await, listen().await);
+    let options = Options { timeout: Duration::from_millis(500), ..Options::default() };
+    let client = Client::with([first, second], options).expect("a client");
+    let mut leader = Node::greet(&one, 1).await;
+    leader.say(0, Said::Leader(Term(1), MemberId(1))).await;
+    let caller = client.clone();
+    let calls =
+        tokio::spawn(async move { (caller.put("k", "v").await, caller.put("k", "w").await) });
+    leader.write().await;
+    let mut follower = Node::greet(&other, 2).await;
+    tokio::select! {
+        _ = follower.answer(written(&Answer::KvStored)) => {}
+        _ = leader.write() => panic!("the silent leader was asked again"),
+    }
+    assert!(matches!(calls.await, Ok((Err(Error::Unknown(_)), Ok(7)))));
+}
