@@ -52,6 +52,8 @@ impl Client {
                 assert_eq!(answer.version(), Version::HTTP_2);
                 assert_eq!(answer.headers()["cache-control"], "no-store");
                 let status = answer.status().as_u16();
+                let has_length = answer.headers().contains_key("content-length");
+                assert!(has_length || !matches!(status, 400 | 412 | 415), "{status}");
                 let body = answer.into_body().collect().await.expect("a whole body").to_bytes();
                 (status, String::from_utf8_lossy(&body).into_owned())
             };

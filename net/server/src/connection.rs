@@ -35,6 +35,8 @@ const IDLE_AT_LEAST: Duration = Duration::from_secs(1);
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Bytes of a connection's read buffer: no head of ours is larger.
 pub(crate) const HEAD_MAX: usize = 32 << 10;
+/// Copying a response up to this size into one buffer costs less than a vectored write.
+const COPIED_MAX: usize = 1024;
 /// How long a client may go on sending what nobody reads, before its connection is closed under it.
 pub(crate) const LINGER: Duration = Duration::from_secs(30);
 /// How long it may be silent meanwhile.
@@ -223,7 +225,16 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         bytes: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, bytes)
+        let length: usize = bytes.iter().map(|part| part.len()).sum();
+        if length > COPIED_MAX {
+            return Pin::new(&mut self.stream).poll_write_vectored(cx, bytes);
+        }
+        let (mut whole, mut at) = ([0; COPIED_MAX], 0);
+        for part in bytes {
+            whole[at..at + part.len()].copy_from_slice(part);
+            at += part.len();
+        }
+        Pin::new(&mut self.stream).poll_write(cx, &whole[..length])
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -10,12 +10,11 @@ mod freshness;
 use super::ApiError;
 use super::intake::unescaped;
 use super::routes::{Right, Route};
-use axum::extract::{FromRequestParts, Request, State};
+use axum::extract::{FromRequestParts, Request};
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64ct::{Base64, Encoding};
 use holdfast_node::auth::Shown;
@@ -52,21 +51,20 @@ impl<S: Sync> FromRequestParts<S> for Authenticated {
 #[derive(Clone, Debug)]
 pub(super) struct Detail(pub(super) String);
 
-/// The service, and one of its routes.
-pub(super) type Guarded = (Service, &'static Route);
-
 /// Answers if the caller may have this route, and follows the request if it is traced.
-pub(super) async fn guard(
-    State((service, route)): State<Guarded>,
+pub(super) async fn guard<F: Future<Output = Response>>(
+    service: &Service,
+    route: &'static Route,
     request: Request,
-    next: Next,
+    next: impl FnOnce(Request) -> F,
 ) -> Response {
     if route.right == Right::Open {
-        return next.run(request).await;
+        return next(request).await;
     }
     match traces::follow(&route.method, route.path, request.headers()) {
         Some(followed) => {
-            followed.until(admit(service, route, request, next), Response::status).await
+            // Boxed, so that the future of a request that is not traced stays small.
+            Box::pin(followed.until(admit(service, route, request, next), Response::status)).await
         }
         None => admit(service, route, request, next).await,
     }
@@ -85,16 +83,16 @@ fn unidentified(service: &Service, route: &Route, why: Error) -> Response {
 }
 
 /// Runs the handler of an authorized request.
-async fn handle(
+async fn handle<F: Future<Output = Response>>(
     service: &Service,
     (route, need): (&Route, Need),
     cx: &Context,
     request: Request,
-    next: Next,
+    next: impl FnOnce(Request) -> F,
 ) -> Result<Response, ApiError> {
     let pending = conditions::check(route, request.headers())?;
     let is_read = need != Need::LastKnown && (route.method.is_safe() || need == Need::Read);
-    let answer = CONTEXT.scope(cx.clone(), next.run(request)).await;
+    let answer = CONTEXT.scope(cx.clone(), next(request)).await;
     if is_read && answer.status() != StatusCode::FORBIDDEN {
         service.recheck(cx).await?;
     }
@@ -102,26 +100,32 @@ async fn handle(
 }
 
 /// Authenticates and authorizes a request, runs its handler, and writes the audit log.
-async fn admit(service: Service, route: &'static Route, request: Request, next: Next) -> Response {
+async fn admit<F: Future<Output = Response>>(
+    service: &Service,
+    route: &'static Route,
+    request: Request,
+    next: impl FnOnce(Request) -> F,
+) -> Response {
     let right = route.right;
-    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let path = uri.path();
     let (from, query) = (origin(&request), request.uri().query().unwrap_or_default());
     let (need, within) =
-        (freshness::need_of(route, query), freshness::timeout(&service, route, query));
+        (freshness::need_of(route, query), freshness::timeout(service, route, query));
     let known = match credentials(&request, from) {
         Ok(shown) => service.authenticate(Credentials::new(shown, from), need, within).await,
         Err(why) => Err(why),
     };
     let mut cx = match known {
         Ok(cx) => cx,
-        Err(why) => return unidentified(&service, route, why),
+        Err(why) => return unidentified(service, route, why),
     };
-    let judged = judge(route, cx.caller(), &path);
+    let judged = judge(route, cx.caller(), path);
     let (was_let_in, action) = (judged.is_ok(), || format!("{method} {path}"));
     let record =
         (!was_let_in || is_noted(right, &method)).then(|| service.audit_request(&mut cx, action()));
     let answer = match judged {
-        Ok(()) => handle(&service, (route, need), &cx, request, next).await.into_response(),
+        Ok(()) => handle(service, (route, need), &cx, request, next).await.into_response(),
         Err(why) => ApiError::from(why).into_response(),
     };
     let by_topic = matches!(right, Right::Topic(_)) && answer.status() == StatusCode::FORBIDDEN;

@@ -12,11 +12,11 @@ use axum::http::header::{
 };
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use holdfast_service::preconditions::Preconditions;
 use hyper::body::Body as _;
+use std::borrow::Cow;
 use std::error::Error;
 use std::time::Duration;
 
@@ -26,12 +26,15 @@ const BODY_WITHIN: Duration = Duration::from_secs(10);
 const OTHER_METHOD: [&str; 3] = ["x-http-method-override", "x-http-method", "x-method-override"];
 
 /// Refuses what could be read in two ways, and gives every answer the headers that all have.
-pub(super) async fn intake(request: Request, next: Next) -> Response {
+pub(super) async fn intake<F: Future<Output = Response>>(
+    request: Request,
+    next: impl FnOnce(Request) -> F,
+) -> Response {
     let (method, whole_server) = (request.method().clone(), request.uri().path() == "*");
     let mut answer = match understood(request) {
         Err(e) => e.into_response(),
         Ok((request, preconditions)) => {
-            let answer = next.run(request).await;
+            let answer = next(request).await;
             match method {
                 Method::GET | Method::HEAD => conditional_read(&preconditions, answer),
                 Method::OPTIONS => options(answer, whole_server),
@@ -212,7 +215,7 @@ fn well_formed(uri: &Uri) -> Result<(), ApiError> {
 }
 
 /// What the escapes of a path or query stand for; `None` if one of them is broken.
-pub(super) fn unescaped(text: &str) -> Option<Vec<u8>> {
+pub(super) fn unescaped(text: &str) -> Option<Cow<'_, [u8]>> {
     // The library passes a broken escape through, which would name another key than the caller meant.
     let is_escape = |rest: &str| {
         rest.as_bytes().first_chunk::<2>().is_some_and(|it| it.iter().all(u8::is_ascii_hexdigit))
@@ -220,7 +223,7 @@ pub(super) fn unescaped(text: &str) -> Option<Vec<u8>> {
     text.split('%')
         .skip(1)
         .all(is_escape)
-        .then(|| percent_encoding::percent_decode_str(text).collect())
+        .then(|| percent_encoding::percent_decode_str(text).into())
 }
 
 #[cfg(test)]

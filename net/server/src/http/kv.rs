@@ -10,7 +10,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use axum::http::header::{CONTENT_TYPE, ETAG};
+use axum::http::header::ETAG;
 use axum::http::{HeaderMap, Uri};
 use axum::response::IntoResponse;
 use bytes::Bytes;
@@ -106,7 +106,8 @@ struct Key {
 /// take out of a path on the way must be escaped.
 fn key_of(uri: &Uri) -> Result<String, ApiError> {
     let text = uri.path().strip_prefix("/v1/kv/").unwrap_or_default();
-    let read = |part: &str| unescaped(part).and_then(|bytes| String::from_utf8(bytes).ok());
+    let read =
+        |part: &str| unescaped(part).and_then(|bytes| String::from_utf8(bytes.into_owned()).ok());
     let is_dots = |part: &str| read(part).is_some_and(|part| part == "." || part == "..");
     if text.contains('/') && text.split('/').any(is_dots) {
         return Err(ApiError::invalid(
@@ -177,8 +178,8 @@ pub(super) async fn read(
         service.get(&cx, &key, consistency).await?;
     let headers = (read_headers(applied, age), [number_header(MODIFIED, stored.modified)]);
     let ttl = ttl_ms.map(|ttl_ms| [number_header(TTL, ttl_ms)]);
-    let kind = "application/octet-stream".to_owned();
-    Ok(([(CONTENT_TYPE, kind), (ETAG, tag(&stored.value))], headers, ttl, stored.value))
+    // The body sets the content type `application/octet-stream`.
+    Ok(([(ETAG, tag(&stored.value))], headers, ttl, stored.value))
 }
 
 pub(super) async fn put(

@@ -13,6 +13,7 @@ mod alter;
 mod batch;
 mod brokers;
 mod confirm;
+pub(crate) mod dispatch;
 mod export;
 pub(crate) mod guard;
 mod intake;
@@ -50,6 +51,7 @@ pub use once::IDEMPOTENCY_KEY;
 pub use probes::RETRIES;
 
 use axum::http::{HeaderName, HeaderValue};
+use axum::middleware::{Next, from_fn};
 use axum::response::{AppendHeaders, IntoResponse};
 use axum::routing::any;
 use axum::{Json, Router};
@@ -80,7 +82,8 @@ pub fn router(node: Arc<Node>) -> Router {
         .method_not_allowed_fallback(|| async { ApiError::no_method() })
         .with_state(service);
     // Around the routes as a whole, so that it sees what each of them allows.
-    Router::new().fallback_service(routes).layer(axum::middleware::from_fn(intake::intake))
+    let intake = |request, next: Next| intake::intake(request, |request| next.run(request));
+    Router::new().fallback_service(routes).layer(from_fn(intake))
 }
 
 /// How fresh a read must be.

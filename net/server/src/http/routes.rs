@@ -8,9 +8,10 @@ use super::{
     remotes, schemas, status, streams, topics, txn, users, watch,
 };
 use axum::Router;
+use axum::extract::State;
 use axum::handler::Handler;
 use axum::http::Method;
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{Next, from_fn_with_state};
 use axum::routing::{MethodFilter, MethodRouter, on};
 pub(crate) use holdfast_node::auth::grants::Access;
 use holdfast_service::Service;
@@ -73,7 +74,7 @@ const STREAM: &str = "/v1/streams/{name}";
 const EVENTS: &str = "/v1/streams/{name}/events";
 const CONSUMER: &str = "/v1/streams/{name}/consumers/{consumer}";
 const KEYS: &str = "/v1/kv";
-const KEY: &str = "/v1/kv/{*key}";
+pub(super) const KEY: &str = "/v1/kv/{*key}";
 
 /// All routes, in the order in which people read of them.
 #[rustfmt::skip]
@@ -177,7 +178,10 @@ pub(super) fn routes(service: &Service) -> Router<Service> {
     ROUTES.iter().fold(Router::new(), |router, route| {
         let method = MethodFilter::try_from(route.method.clone())
             .expect("the table has standard methods alone");
-        let guard = from_fn_with_state((service.clone(), route), guard);
+        let guarded = move |State(service): State<Service>, request, next: Next| async move {
+            guard(&service, route, request, |request| next.run(request)).await
+        };
+        let guard = from_fn_with_state(service.clone(), guarded);
         router.route(route.path, (route.serve)(method).route_layer(guard))
     })
 }

@@ -7,8 +7,8 @@ use crate::connection::{
     HEAD_MAX, HEAD_WITHIN, Phase, Pulse, READ_WITHIN, Socket, Spoken, has_changed, last_words,
     linger, note,
 };
+use crate::http::dispatch::Dispatch;
 use crate::sending::{Asked, keeps_busy};
-use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::header::CONNECTION;
@@ -22,7 +22,6 @@ use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use hyper::server::conn::http1;
 use hyper::service::Service;
 use hyper_util::rt::TokioIo;
-use hyper_util::service::TowerToHyperService;
 use std::convert::Infallible;
 use std::io;
 use std::pin::Pin;
@@ -36,7 +35,7 @@ use tokio::time::timeout;
 /// Who answers the requests of a connection.
 #[derive(Clone)]
 pub(super) struct App {
-    pub(super) router: Router,
+    pub(super) dispatch: Arc<Dispatch>,
     /// Answers the binary protocol, if anybody does.
     pub(super) node: Option<Arc<Node>>,
     /// Requests of HTTP/2, of which a connection may have many: together no more than connections.
@@ -75,7 +74,7 @@ impl hyper::body::Body for Watched {
 
 /// Answers the requests of one connection.
 struct Requests {
-    app: TowerToHyperService<Router>,
+    app: Arc<Dispatch>,
     pulse: Arc<Pulse>,
     from: Origin,
 }
@@ -94,9 +93,9 @@ impl Service<Request<Incoming>> for Requests {
         });
         request.extensions_mut().insert(self.from);
         let asked = Asked::of(&request);
-        let (answer, pulse) = (self.app.call(request), Arc::clone(&self.pulse));
+        let (app, pulse) = (Arc::clone(&self.app), Arc::clone(&self.pulse));
         Box::pin(async move {
-            let mut answer = asked.prepare(answer.await?).await;
+            let mut answer = asked.prepare(app.respond(request).await).await;
             if left.is_none_or(|whole| whole.load(Ordering::Relaxed)) {
                 let (kept, is_long) = keeps_busy(answer, &pulse);
                 answer = kept;
@@ -116,7 +115,7 @@ impl Service<Request<Incoming>> for Requests {
 /// answered.
 pub(super) async fn serve(
     stream: Stream,
-    App { router, node, requests }: App,
+    App { dispatch, node, requests }: App,
     pulse: Arc<Pulse>,
     stop: watch::Receiver<()>,
 ) -> io::Result<()> {
@@ -128,23 +127,23 @@ pub(super) async fn serve(
         _ = has_changed(stop.clone()) => Spoken::One,
     };
     match (spoken, node) {
-        (Spoken::Two, _) => http2::serve(socket, router, pulse, requests, stop).await,
+        (Spoken::Two, _) => http2::serve(socket, dispatch, pulse, requests, stop).await,
         (Spoken::Tls, _) => refuse_tls(&mut socket.stream).await,
         (Spoken::Binary, Some(node)) => {
             binary::serve(socket, holdfast_service::Service::new(node), pulse, stop).await
         }
-        _ => serve_one(socket, router, pulse, stop).await,
+        _ => serve_one(socket, dispatch, pulse, stop).await,
     }
 }
 
 /// Serves a connection that speaks HTTP/1.1.
 async fn serve_one(
     socket: Socket,
-    app: Router,
+    app: Arc<Dispatch>,
     pulse: Arc<Pulse>,
     mut stop: watch::Receiver<()>,
 ) -> io::Result<()> {
-    let (app, from) = (TowerToHyperService::new(app), Origin::of(socket.stream.socket()));
+    let from = Origin::of(socket.stream.socket());
     let requests = Requests { app, pulse: Arc::clone(&pulse), from };
     let mut connection = http1::Builder::new()
         // The time between requests is not the time of a head: `Pulse` tells them apart.

@@ -9,9 +9,9 @@ use crate::connection::{
     HEAD_MAX, HEAD_WITHIN, LINGER, Phase, Pulse, READ_WITHIN, SILENT, Socket, linger, note,
 };
 use crate::error::ApiError;
+use crate::http::dispatch::Dispatch;
 use crate::sending::Asked;
 use crate::sending::sealed;
-use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
@@ -22,7 +22,6 @@ use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use hyper::server::conn::http2;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::service::TowerToHyperService;
 use std::convert::Infallible;
 use std::io;
 use std::pin::Pin;
@@ -146,7 +145,7 @@ impl AsRef<[u8]> for Unsent {
 
 /// Answers the requests of one connection.
 struct Requests {
-    app: TowerToHyperService<Router>,
+    app: Arc<Dispatch>,
     pulse: Arc<Pulse>,
     count: Arc<Mutex<usize>>,
     places: Arc<Semaphore>,
@@ -167,9 +166,9 @@ impl Service<Request<Incoming>> for Requests {
             return Box::pin(async move { Ok(asked.prepare(busy).await) });
         };
         let under_way = UnderWay::new(&self.count, &self.pulse);
-        let answer = self.app.call(request);
+        let app = Arc::clone(&self.app);
         Box::pin(async move {
-            let answer = asked.prepare(answer.await?).await;
+            let answer = asked.prepare(app.respond(request).await).await;
             // One whose length nobody knows is under way until its end.
             let under_way = Some(under_way).filter(|_| answer.body().size_hint().exact().is_none());
             let place = Arc::new((place, under_way));
@@ -182,12 +181,12 @@ impl Service<Request<Incoming>> for Requests {
 /// As [`super::http1::serve`].
 pub(super) async fn serve(
     mut socket: Socket,
-    app: Router,
+    app: Arc<Dispatch>,
     pulse: Arc<Pulse>,
     places: Arc<Semaphore>,
     mut stop: watch::Receiver<()>,
 ) -> io::Result<()> {
-    let (app, count) = (TowerToHyperService::new(app), Arc::default());
+    let count = Arc::default();
     let from = Origin::of(socket.stream.socket());
     let requests = Requests { app, pulse: Arc::clone(&pulse), count, places, from };
     let mut connection = builder().serve_connection(TokioIo::new(&mut socket), requests);

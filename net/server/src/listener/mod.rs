@@ -10,6 +10,7 @@ use crate::binary;
 use crate::connection::{HEAD_MAX, Pulse, Socket, Spoken, last_words, linger};
 use crate::error::ApiError;
 use crate::event_source::{EventSource, is_transient};
+use crate::http::dispatch::Dispatch;
 use axum::Router;
 use axum::http::StatusCode;
 use holdfast_client::stream::Stream;
@@ -17,6 +18,7 @@ use holdfast_host::internal::Said;
 use holdfast_host::metrics::Metrics;
 use holdfast_host::tls::Security;
 use holdfast_node::node::Node;
+use holdfast_service::Service;
 use http1::App;
 use std::collections::BTreeMap;
 use std::io;
@@ -83,19 +85,20 @@ impl Server {
         metrics: Arc<Metrics>,
         connections: usize,
     ) -> Self {
-        Self::with(listener, app, None, metrics, connections)
+        Self::with(listener, Dispatch::of_router(app), None, metrics, connections)
     }
 
     /// Serves the API of a node, and the binary protocol on the same port, on at most `connections` connections.
     #[must_use]
     pub fn of(listener: TcpListener, node: &Arc<Node>, connections: usize) -> Self {
-        let (app, metrics) = (crate::http::router(Arc::clone(node)), Arc::clone(node.metrics()));
+        let (router, metrics) = (crate::http::router(Arc::clone(node)), Arc::clone(node.metrics()));
+        let app = Dispatch::of_node(router, Service::new(Arc::clone(node)));
         Self::with(listener, app, Some(Arc::clone(node)), metrics, connections)
     }
 
     fn with(
         listener: TcpListener,
-        router: Router,
+        dispatch: Dispatch,
         node: Option<Arc<Node>>,
         metrics: Arc<Metrics>,
         connections: usize,
@@ -106,7 +109,7 @@ impl Server {
         let (open, numbers) = (Mutex::default(), AtomicU64::default());
         let security = node.as_ref().and_then(|node| node.security().cloned());
         let security = security.filter(|security| security.plan().http());
-        let (app, said) = (App { router, node, requests }, Said::default());
+        let (app, said) = (App { dispatch: Arc::new(dispatch), node, requests }, Said::default());
         let shared = Shared { app, security, said, metrics, places, partings, open, numbers };
         Self { listener, shared: Arc::new(shared) }
     }
