@@ -83,11 +83,12 @@ async fn all_ready(nodes: &[Running]) {
     until("all are ready", || nodes.iter().all(ready).then_some(())).await;
 }
 
-/// The index of the last entry that a directory remembers to be acknowledged by a member.
-fn written(dir: &Path, member: MemberId) -> Option<u64> {
+/// The term of a member that a directory remembers, and the last index that it acknowledged in that term.
+fn written(dir: &Path, member: MemberId) -> Option<(u64, u64)> {
     let text = fs::read_to_string(dir.join("peers")).ok()?;
     let line = text.lines().find(|line| line.starts_with(&format!("member {} ", member.0)))?;
-    line.rsplit(' ').next()?.parse().ok()
+    let term = line.split_once(" had term ")?.1.split(' ').next()?;
+    Some((term.parse().ok()?, line.rsplit(' ').next()?.parse().ok()?))
 }
 
 #[test]
@@ -106,15 +107,19 @@ fn a_stale_copy_is_recognised_although_every_directory_was_moved() {
         // The founding of a group is a few entries more, and no new term.
         open_all(&nodes, 1).await.expect("group 1");
         let n3 = nodes[2].node.member();
-        let last = nodes[2].node.published().replica.as_ref().expect("it runs").last.index;
+        let last = nodes[2].node.published().replica.as_ref().expect("it runs").last;
         let heard = |running: &Running| {
             let memories = running.node.peers().memories();
-            memories.iter().any(|told| told.of == n3 && told.acked.index >= last)
+            memories.iter().any(|told| told.of == n3 && told.acked.index >= last.index)
         };
         let witness = until("somebody has heard n3", || nodes[..2].iter().position(heard)).await;
         stop(nodes).await.expect("an orderly end");
         let kept = written(&old.join(format!("n{}", witness + 1)), n3);
-        assert!(kept >= Some(last.0), "an orderly end writes down the last moments: {kept:?}");
+        // The leader hands over when it stops, and a later term starts without acknowledgements.
+        assert!(
+            kept >= Some((last.term.0, last.index.0)),
+            "an orderly end writes down the last moments: {kept:?}"
+        );
     });
     for name in ["n1", "n2"] {
         copy(&old.join(name), &new.join(name));
