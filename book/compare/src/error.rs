@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use thiserror::Error;
 
-/// Why a measurement could not be made. No row is printed then: half a comparison is none.
+/// Why a measurement could not be made.
 #[derive(Debug, Error)]
 pub(crate) enum CompareError {
     /// A peer failed.
@@ -35,6 +35,16 @@ pub(crate) enum CompareError {
         step: String,
         /// How it ended.
         status: String,
+    },
+    /// A member or a load generator failed.
+    #[error("a child process {problem}; the end of {log}:\n{tail}")]
+    Process {
+        /// What happened to it.
+        problem: String,
+        /// The file with its standard error.
+        log: PathBuf,
+        /// The last lines of that file.
+        tail: String,
     },
     /// A setting that makes no sense.
     #[error("{0}")]

@@ -9,15 +9,23 @@
 mod append;
 mod batch;
 mod child;
+mod cluster;
 mod cores;
 mod device;
 mod error;
+mod groups;
+mod loopback;
+mod markdown;
 mod peers;
+mod process;
 mod race;
 mod read;
 mod reopen;
 mod spread;
 mod state;
+mod steady;
+mod usage;
+mod wan;
 mod ways;
 
 use clap::{Args, Parser, Subcommand};
@@ -57,9 +65,24 @@ enum Command {
     State(state::StateArgs),
     /// Three members of Holdfast and three of etcd under the same load, by turns; needs `etcd` on the path.
     Race(race::RaceArgs),
+    /// One long write load: the slowest second compared with the median second.
+    Steady(steady::SteadyArgs),
+    /// Holdfast and etcd with a network delay between the members; needs `etcd` on the path.
+    Wan(wan::WanArgs),
+    /// The cost and throughput of many Raft groups on three hosts.
+    Groups(groups::GroupsArgs),
     /// Put load on etcd.
     #[command(hide = true)]
-    EtcdLoad(race::LoadArgs),
+    EtcdLoad(cluster::etcd_load::LoadArgs),
+    /// Serve the requests of `holdfast bench` without storing anything.
+    #[command(hide = true)]
+    BareHttp(cluster::bare::BareArgs),
+    /// One host of `groups`.
+    #[command(hide = true)]
+    GroupHost(groups::host::HostArgs),
+    /// Run a program that is killed when the harness ends.
+    #[command(hide = true)]
+    Exec(process::ExecArgs),
     /// One step of `log-reopen` in a process of its own.
     #[command(hide = true)]
     Child(child::ChildArgs),
@@ -111,6 +134,20 @@ fn print<R: serde::Serialize>(
     Ok(())
 }
 
+/// Runs a long benchmark and prints its rows. If it fails, the rows that were complete are still printed.
+fn print_completed<R: serde::Serialize>(
+    json: bool,
+    table: impl FnOnce(&[R]) -> String,
+    measure: impl FnOnce(&mut Vec<R>) -> Result<(), CompareError>,
+) -> Result<(), CompareError> {
+    let mut rows = Vec::new();
+    let result = measure(&mut rows);
+    if result.is_ok() || !rows.is_empty() {
+        print(json, &rows, table)?;
+    }
+    result
+}
+
 fn run(cli: Cli) -> Result<(), CompareError> {
     match cli.command {
         Command::LogAppend(args) => append::run(&args),
@@ -120,7 +157,13 @@ fn run(cli: Cli) -> Result<(), CompareError> {
         Command::Cores(args) => cores::run(&args),
         Command::State(args) => state::run(&args),
         Command::Race(args) => race::run(&args),
-        Command::EtcdLoad(args) => race::run_load(args),
+        Command::Steady(args) => steady::run(&args),
+        Command::Wan(args) => wan::run(&args),
+        Command::Groups(args) => groups::run(&args),
+        Command::EtcdLoad(args) => cluster::etcd_load::run(args),
+        Command::BareHttp(args) => cluster::bare::run(&args),
+        Command::GroupHost(args) => groups::host::run(&args),
+        Command::Exec(args) => process::exec(&args),
         Command::Child(args) => child::run(&args),
     }
 }

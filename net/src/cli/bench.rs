@@ -149,6 +149,9 @@ impl Shared {
 struct Tally {
     /// Of what was acknowledged, in microseconds.
     latencies: Histogram<u64>,
+    begun: Instant,
+    /// The acknowledgements in each second of the run.
+    per_second: Vec<u64>,
     last_ack: Instant,
     longest_gap: Duration,
     errors: u64,
@@ -162,14 +165,33 @@ impl Tally {
     fn new(begun: Instant) -> Result<Self, Failure> {
         let latencies = Histogram::new_with_bounds(1, LONGEST, 3);
         let latencies = latencies.map_err(|e| Failure::environment(e.to_string()))?;
-        let longest_gap = Duration::ZERO;
-        Ok(Self { latencies, last_ack: begun, longest_gap, errors: 0, last_error: None, missed: 0 })
+        Ok(Self {
+            latencies,
+            begun,
+            per_second: Vec::new(),
+            last_ack: begun,
+            longest_gap: Duration::ZERO,
+            errors: 0,
+            last_error: None,
+            missed: 0,
+        })
     }
 
     fn acknowledged(&mut self, asked: Instant, now: Instant) {
         let micros = u64::try_from((now - asked).as_micros()).unwrap_or(LONGEST);
         self.latencies.saturating_record(micros.clamp(1, LONGEST));
+        let second = whole_seconds(now - self.begun);
+        if self.per_second.len() <= second {
+            self.per_second.resize(second + 1, 0);
+        }
+        self.per_second[second] += 1;
         self.end_gap(now);
+    }
+
+    /// The acknowledgements in each complete second before `end`.
+    fn seconds_before(&self, end: Instant) -> Vec<u64> {
+        let count = |second| self.per_second.get(second).copied().unwrap_or(0);
+        (0..whole_seconds(end - self.begun)).map(count).collect()
     }
 
     fn end_gap(&mut self, now: Instant) {
@@ -193,6 +215,10 @@ impl Tally {
         }
         Ok(())
     }
+}
+
+fn whole_seconds(span: Duration) -> usize {
+    usize::try_from(span.as_secs()).expect("a run is shorter than a day")
 }
 
 pub(super) async fn run(args: BenchArgs) -> Result<(), Failure> {
@@ -293,6 +319,7 @@ fn report(shared: &Shared) {
             "seconds": seconds,
             "ops": total.len(),
             "ops_per_s": per_second,
+            "per_second": tally.seconds_before(shared.until.min(Instant::now())),
             "p50_ms": ms(p50),
             "p99_ms": ms(p99),
             "max_ms": ms(total.max()),

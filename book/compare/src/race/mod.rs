@@ -1,227 +1,247 @@
 //! Holdfast and etcd, three members each, under the same load by turns.
 //!
-//! Both sync every acknowledged write on a majority, both run at their default settings, and each has a
-//! load client of its own that does the same. What matters is the ratio: the machine is shared by the
-//! members and the clients.
+//! Both sync every acknowledged write on a majority and run with their default settings. Each has its own load
+//! generator, and the two generate the same load. The members and the clients share the machine, so compare ratios.
 
-mod cluster;
-mod etcd;
-mod load;
+mod floor;
+mod rows;
 mod table;
 
+use crate::cluster::failover::{self, Loss};
+use crate::cluster::load::{Load, Sample, Way};
+use crate::cluster::options::ClusterOptions;
+use crate::cluster::settle::settle;
+use crate::cluster::{Cluster, DEFAULT_KEYS, Op, Ports, Side};
 use crate::error::CompareError;
-use crate::spread::Spread;
-use clap::{Args, ValueEnum};
-use cluster::{Cluster, Side};
-pub(crate) use load::{LoadArgs, run as run_load};
-use serde::Serialize;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use crate::usage::Footprint;
+use clap::{Args, ValueEnum, value_parser};
+use floor::Floor;
+use rows::{Comparison, Row, Samples};
+use std::path::Path;
 use std::time::Duration;
+use tempfile::TempDir;
 
-/// Writes in a request that carries many.
-const BATCH: &str = "16";
+/// The ways that have one write in each request.
+const SINGLE_WRITES: [Way; 3] = [Way::Binary, Way::Http, Way::Etcd];
 
-/// What a load does.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Op {
-    /// Write random keys.
-    Put,
-    /// Read random keys from the member that is asked.
-    Read,
-    /// Read random keys with leadership confirmed.
-    Linearizable,
-}
-
-impl Op {
-    /// As the command lines of both load clients spell it.
-    const fn word(self) -> &'static str {
-        match self {
-            Self::Put => "put",
-            Self::Read => "read",
-            Self::Linearizable => "linearizable",
-        }
-    }
+enum Part {
+    /// Writes and reads of 10,000 keys, and peak memory
+    Throughput,
+    /// Holdfast over HTTP compared with bare hyper
+    Bare,
+    /// One client at the leader compared with a sync and a round trip
+    Floor,
+    /// The leader is killed, falls silent or is restarted
+    Failover,
+    /// Writes to a million keys, and peak memory
+    Large,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct RaceArgs {
-    /// Directory on the file system to measure; a scratch directory is made in it and removed
-    #[arg(long, default_value = ".")]
-    dir: PathBuf,
-    /// The program to race; built from this checkout if it is left out
-    #[arg(long)]
-    holdfast: Option<PathBuf>,
+    #[command(flatten)]
+    options: ClusterOptions,
+    /// Parts to run, separated by commas
+    #[arg(long, value_delimiter = ',', default_value = "throughput,bare,floor,failover,large")]
+    parts: Vec<Part>,
     /// How often each load runs on each side
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Seconds of each load
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
+    /// Seconds of each load in `throughput`, `bare` and `floor`
+    #[arg(long, default_value_t = 5, value_parser = value_parser!(u64).range(1..86_400))]
     seconds: u64,
-    /// Clients, each with one request under way, separated by commas
-    #[arg(long, value_delimiter = ',', default_value = "1,64,256,1024", value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    /// Clients in `throughput` and `bare`, each with one request in flight, separated by commas
+    #[arg(long, value_delimiter = ',', default_value = "1,64,256,1024", value_parser = value_parser!(u64).range(1..=10_000))]
     clients: Vec<u64>,
-    /// Loads, separated by commas
+    /// Operations in `throughput` and `bare`, separated by commas
     #[arg(long, value_delimiter = ',', default_value = "put,read,linearizable")]
     ops: Vec<Op>,
-    /// How often a leader is killed, and how often one is restarted, on each side; 0 for never
+    /// How often each kind of failover runs on each side; 0 skips them
     #[arg(long, default_value_t = 5)]
     losses: u32,
-    /// First of twelve ports on loopback
-    #[arg(long, default_value_t = 17_600)]
-    port: u16,
-    /// Print JSON: an array with an object for each row
-    #[arg(long)]
-    json: bool,
+    /// Seconds of writes before the leader is lost, and again after (twice that after it falls silent)
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u64).range(1..3600))]
+    loss_seconds: u64,
+    /// Keys in `large`; 0 skips it
+    #[arg(long, default_value_t = 1_000_000)]
+    large_keys: u32,
+    /// Seconds of each load in `large`
+    #[arg(long, default_value_t = 20, value_parser = value_parser!(u64).range(1..86_400))]
+    large_seconds: u64,
+    /// Clients in `large`
+    #[arg(long, default_value_t = 256, value_parser = value_parser!(u64).range(1..=10_000))]
+    large_clients: u64,
 }
 
-/// What one load client printed.
-#[derive(Clone, Debug, serde::Deserialize, Serialize)]
-pub(crate) struct Figures {
-    ops: u64,
-    ops_per_s: f64,
-    p50_ms: f64,
-    p99_ms: f64,
-    longest_gap_ms: f64,
-}
-
-/// What is compared, in the order of the table. The first three load the same cluster.
-#[derive(Copy, Clone, Debug, PartialEq, Eq)]
-enum Way {
-    Binary,
-    Http,
-    /// HTTP with [`BATCH`] writes in each request.
-    Batch,
-    Etcd,
-}
-
-impl Way {
-    /// Those that take part in a row.
-    fn all(batches: bool) -> impl Iterator<Item = Self> {
-        let all = [Self::Binary, Self::Http, Self::Batch, Self::Etcd];
-        all.into_iter().filter(move |way| batches || *way != Self::Batch)
-    }
-
-    /// The place of its cluster.
-    const fn side(self) -> usize {
-        match self {
-            Self::Binary | Self::Http | Self::Batch => 0,
-            Self::Etcd => 1,
-        }
-    }
-}
-
-/// One row: medians over the rounds.
-#[derive(Debug, Serialize)]
-pub(crate) struct Row {
-    what: String,
-    clients: u64,
-    /// Holdfast over the binary protocol.
-    binary: Measured,
-    /// Holdfast over HTTP.
-    holdfast: Measured,
-    /// The same with many writes in each request.
-    batch: Option<Measured>,
-    etcd: Measured,
-}
-
-#[derive(Debug, Serialize)]
-pub(crate) struct Measured {
-    ops_per_s: f64,
-    p50_ms: f64,
-    p99_ms: f64,
-    longest_gap_ms: f64,
-    /// Processor time of the three members for one operation.
-    cpu_us: f64,
-}
-
-impl Measured {
-    fn of(all: &[(Figures, Duration)]) -> Self {
-        let median = |of: fn(&Figures) -> f64| {
-            Spread::of(all.iter().map(|(figures, _)| of(figures)).collect()).median
+impl RaceArgs {
+    fn runs(&self, part: Part) -> bool {
+        let is_skipped = match part {
+            Part::Failover => self.losses == 0,
+            Part::Large => self.large_keys == 0,
+            _ => false,
         };
-        let cost = |(figures, cpu): &(Figures, Duration)| {
-            cpu.as_secs_f64() * 1e6 / (figures.ops.max(1) as f64)
+        self.parts.contains(&part) && !is_skipped
+    }
+
+    fn ways(&self, op: Op) -> Vec<Way> {
+        let takes_part = |way: &Way| match way {
+            Way::Http => true,
+            Way::Bare => self.runs(Part::Bare),
+            Way::Batch => self.runs(Part::Throughput) && op == Op::Put,
+            Way::Binary | Way::Etcd => self.runs(Part::Throughput),
         };
-        Self {
-            ops_per_s: median(|f| f.ops_per_s),
-            p50_ms: median(|f| f.p50_ms),
-            p99_ms: median(|f| f.p99_ms),
-            longest_gap_ms: median(|f| f.longest_gap_ms),
-            cpu_us: Spread::of(all.iter().map(cost).collect()).median,
-        }
+        [Way::Binary, Way::Http, Way::Bare, Way::Batch, Way::Etcd]
+            .into_iter()
+            .filter(takes_part)
+            .collect()
     }
 }
 
-/// Runs the race.
-///
-/// # Errors
-/// [`CompareError`]: a program lacks, a member did not start, or a load had no answer.
-pub(crate) fn run(args: &RaceArgs) -> Result<(), CompareError> {
-    let scratch = tempfile::Builder::new()
-        .prefix("holdfast-race-")
-        .tempdir_in(&args.dir)
-        .map_err(|e| CompareError::disk("make a scratch directory in", &args.dir, &e))?;
-    let holdfast = match &args.holdfast {
-        Some(program) => program.clone(),
-        None => build()?,
+/// Fresh clusters that take turns.
+struct Race<'a> {
+    args: &'a RaceArgs,
+    /// Declared before `scratch`, so that the members end before their files are removed.
+    clusters: Vec<Cluster>,
+    scratch: TempDir,
+}
+
+impl<'a> Race<'a> {
+    /// Starts a cluster of each side, and fills it with `keys` keys.
+    fn start(
+        args: &'a RaceArgs,
+        holdfast: &Path,
+        sides: &[Side],
+        keys: u32,
+    ) -> Result<Self, CompareError> {
+        let mut race = Self { args, clusters: Vec::new(), scratch: args.options.run.scratch()? };
+        for &side in sides {
+            race.settle()?;
+            let ports = Ports::direct(side, args.options.run.port);
+            let mut cluster = Cluster::start(ports, holdfast, race.scratch.path())?;
+            if side != Side::Bare {
+                cluster.fill(keys)?;
+            }
+            race.clusters.push(cluster);
+        }
+        Ok(race)
+    }
+
+    fn settle(&self) -> Result<(), CompareError> {
+        settle(&self.clusters, self.args.options.settle_limit())
+    }
+
+    /// Runs one round: `measure` for each way, once all clusters are idle.
+    fn round(
+        &mut self,
+        ways: &[Way],
+        samples: &mut Samples,
+        measure: impl Fn(&mut Cluster, Way) -> Result<Sample, CompareError>,
+    ) -> Result<(), CompareError> {
+        for &way in ways {
+            self.settle()?;
+            samples.entry(way).or_default().push(measure(way.cluster(&mut self.clusters), way)?);
+        }
+        Ok(())
+    }
+
+    fn compare(&mut self, ways: &[Way], load: Load) -> Result<Samples, CompareError> {
+        let (mut samples, Load { op, clients, keys, .. }) = (Samples::new(), load);
+        for round in 1..=self.args.rounds {
+            eprintln!("{} with {clients} clients and {keys} keys, round {round}", op.word());
+            self.round(ways, &mut samples, |cluster, way| cluster.measure(way, load))?;
+        }
+        Ok(samples)
+    }
+
+    fn throughput(&mut self, rows: &mut Vec<Row>) -> Result<(), CompareError> {
+        let args = self.args;
+        for &op in &args.ops {
+            let mut loads = Vec::new();
+            for &clients in &args.clients {
+                let load = Load { op, ..Load::writes(clients, args.seconds) };
+                let samples = self.compare(&args.ways(op), load)?;
+                rows.push(Row::Load(Comparison::of(load, &samples)));
+                loads.push(samples);
+            }
+            if op == Op::Put && args.runs(Part::Throughput) {
+                rows.push(Row::memory(DEFAULT_KEYS, &loads));
+            }
+        }
+        Ok(())
+    }
+
+    fn floor(&mut self) -> Result<Row, CompareError> {
+        let load = Load::writes(1, self.args.seconds);
+        let (mut floors, mut samples) = (Vec::new(), Samples::new());
+        for round in 1..=self.args.rounds {
+            eprintln!("one client at the leader, round {round}");
+            self.settle()?;
+            floors.push(Floor::measure(self.scratch.path())?);
+            self.round(&SINGLE_WRITES, &mut samples, |it, way| it.measure_leader(way, load))?;
+        }
+        Ok(Row::Floor { floor: Floor::median(&floors), writes: Comparison::of(load, &samples) })
+    }
+
+    fn failover(&mut self, loss: Loss) -> Result<Row, CompareError> {
+        let (mut samples, seconds) = (Samples::new(), self.args.loss_seconds);
+        for round in 1..=self.args.losses {
+            eprintln!("{}, {round} of {}", loss.name(), self.args.losses);
+            self.round(&SINGLE_WRITES, &mut samples, |cluster, way| {
+                let figures = cluster.lose_leader(way, loss, seconds)?;
+                Ok(Sample { figures, cpu: Duration::ZERO, peak: Footprint::default() })
+            })?;
+        }
+        let comparison = Comparison::of(Load::writes(failover::CLIENTS, seconds), &samples);
+        Ok(Row::Failover(Comparison { what: loss.name(), ..comparison }))
+    }
+}
+
+/// Runs the parts that use the default number of keys, on one set of clusters.
+fn small(args: &RaceArgs, holdfast: &Path, rows: &mut Vec<Row>) -> Result<(), CompareError> {
+    let needs_etcd = [Part::Throughput, Part::Floor, Part::Failover].iter().any(|p| args.runs(*p));
+    let sides: &[Side] = match (needs_etcd, args.runs(Part::Bare)) {
+        (false, false) => return Ok(()),
+        (false, true) => &[Side::Holdfast, Side::Bare],
+        (true, false) => &[Side::Holdfast, Side::Etcd],
+        (true, true) => &[Side::Holdfast, Side::Etcd, Side::Bare],
     };
-    let mut sides = [
-        Cluster::start(Side::Holdfast, &holdfast, &scratch.path().join("holdfast"), args.port)?,
-        Cluster::start(Side::Etcd, Path::new("etcd"), &scratch.path().join("etcd"), args.port + 6)?,
-    ];
-    let mut rows = Vec::new();
-    // Writes first, so that the reads find the keys.
-    for &op in &args.ops {
-        for &clients in &args.clients {
-            let mut seen = [const { Vec::new() }; 4];
-            for round in 0..args.rounds {
-                eprintln!("{} with {clients} clients, round {}", op.word(), round + 1);
-                for way in Way::all(op == Op::Put) {
-                    let side = &sides[way.side()];
-                    let before = side.cpu()?;
-                    let figures = side.load(way, op, clients, args.seconds, &[])?.figures()?;
-                    seen[way as usize].push((figures, side.cpu()?.saturating_sub(before)));
-                }
-            }
-            rows.push(row(op.word().to_owned(), clients, &seen));
+    let mut race = Race::start(args, holdfast, sides, DEFAULT_KEYS)?;
+    if args.runs(Part::Throughput) || args.runs(Part::Bare) {
+        race.throughput(rows)?;
+    }
+    if args.runs(Part::Floor) {
+        rows.push(race.floor()?);
+    }
+    if args.runs(Part::Failover) {
+        for loss in Loss::ALL {
+            rows.push(race.failover(loss)?);
         }
     }
-    for (what, planned) in [("leader killed", false), ("leader restarted", true)] {
-        let mut seen = [const { Vec::new() }; 4];
-        for loss in 0..args.losses {
-            eprintln!("{what}, {} of {}", loss + 1, args.losses);
-            for way in Way::all(false) {
-                seen[way as usize]
-                    .push((sides[way.side()].lose_leader(way, planned)?, Duration::ZERO));
-            }
-        }
-        if args.losses > 0 {
-            rows.push(row(what.to_owned(), cluster::LOSS_CLIENTS, &seen));
-        }
-    }
-    crate::print(args.json, &rows, table::render)
+    Ok(())
 }
 
-fn row(what: String, clients: u64, seen: &[Vec<(Figures, Duration)>; 4]) -> Row {
-    let [binary, holdfast, batch, etcd] = seen.each_ref().map(|seen| Measured::of(seen));
-    let batch = (!seen[Way::Batch as usize].is_empty()).then_some(batch);
-    Row { what, clients, binary, holdfast, batch, etcd }
+fn large(args: &RaceArgs, holdfast: &Path, rows: &mut Vec<Row>) -> Result<(), CompareError> {
+    let keys = args.large_keys;
+    let mut race = Race::start(args, holdfast, &[Side::Holdfast, Side::Etcd], keys)?;
+    let load = Load { keys, ..Load::writes(args.large_clients, args.large_seconds) };
+    let samples = race.compare(&SINGLE_WRITES, load)?;
+    rows.push(Row::Load(Comparison::of(load, &samples)));
+    rows.push(Row::memory(keys, &[samples]));
+    Ok(())
 }
 
-/// Builds the program as it is meant to run on servers.
-fn build() -> Result<PathBuf, CompareError> {
-    let top = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    eprintln!("building holdfast");
-    let mut command = Command::new("cargo");
-    command.args(["build", "--quiet", "--profile", "dist", "-p", "holdfast-net"]);
-    command.arg("--target-dir").arg(top.join("target")).current_dir(&top);
-    let status = command.status().map_err(|e| CompareError::disk("run", Path::new("cargo"), &e))?;
-    if !status.success() {
-        return Err(CompareError::Child {
-            step: "build holdfast".to_owned(),
-            status: status.to_string(),
-        });
+/// Runs the selected parts and prints their tables.
+pub(crate) fn run(args: &RaceArgs) -> Result<(), CompareError> {
+    if args.runs(Part::Large) && u64::from(args.large_keys) < args.large_clients {
+        return Err(CompareError::Usage("--large-keys must be at least --large-clients".into()));
     }
-    Ok(top.join("target/dist/holdfast"))
+    let holdfast = args.options.holdfast()?;
+    crate::print_completed(args.options.run.json, table::render, |rows| {
+        small(args, &holdfast, rows)?;
+        if args.runs(Part::Large) {
+            large(args, &holdfast, rows)?;
+        }
+        Ok(())
+    })
 }

@@ -1,4 +1,4 @@
-//! As much of etcd's protocol as the race needs: three calls over gRPC, by the field numbers of its
+//! The part of etcd's protocol that the benchmarks need: four gRPC calls, with the field numbers of its
 //! `rpc.proto`. Nothing is generated, so no protocol compiler is needed.
 
 use crate::error::CompareError;
@@ -16,6 +16,24 @@ struct PutRequest {
     key: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
     value: Bytes,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct RequestOp {
+    #[prost(message, optional, tag = "2")]
+    put: Option<PutRequest>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct TxnRequest {
+    #[prost(message, repeated, tag = "2")]
+    success: Vec<RequestOp>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct TxnResponse {
+    #[prost(message, repeated, tag = "3")]
+    responses: Vec<()>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -86,6 +104,20 @@ impl Client {
     pub(super) async fn put(&mut self, key: String, value: String) -> Result<(), CompareError> {
         let request = PutRequest { key: key.into(), value: value.into() };
         self.call::<_, ()>("/etcdserverpb.KV/Put", request).await
+    }
+
+    /// Writes all pairs in one transaction.
+    pub(super) async fn put_all(&mut self, pairs: &[(String, String)]) -> Result<(), CompareError> {
+        let put = |(key, value): (String, String)| RequestOp {
+            put: Some(PutRequest { key: key.into(), value: value.into() }),
+        };
+        let request = TxnRequest { success: pairs.iter().cloned().map(put).collect() };
+        let answer: TxnResponse = self.call("/etcdserverpb.KV/Txn", request).await?;
+        if answer.responses.len() != pairs.len() {
+            let problem = format!("{} responses to {} puts", answer.responses.len(), pairs.len());
+            return Err(CompareError::peer("etcd", "write a transaction", problem));
+        }
+        Ok(())
     }
 
     /// Reads; true if the key was there.

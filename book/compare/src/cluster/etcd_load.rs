@@ -1,8 +1,9 @@
-//! Load on etcd, as `holdfast bench` makes it: clients with one request under way each, random keys of ten
-//! thousand, dealt out over the members; a client whose request failed goes on at the next member.
+//! The `etcd-load` subcommand: the load of `holdfast bench`, for etcd. Each client has one request in flight and
+//! draws keys uniformly. Clients are spread over the members, and move to the next member after a failure.
 
-use super::Op;
 use super::etcd::Client;
+use super::load::Figures;
+use super::workload::{DEFAULT_KEYS, Op, Random, VALUE_BYTES, key};
 use crate::error::CompareError;
 use clap::Args;
 use hdrhistogram::Histogram;
@@ -11,7 +12,6 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 use tokio::task::{LocalSet, spawn_local};
 
-const KEYS: u64 = 10_000;
 /// Connections to one member that clients share: more of them cost etcd time, fewer queue.
 const CONNECTIONS: u64 = 8;
 
@@ -22,11 +22,14 @@ pub(crate) struct LoadArgs {
     endpoints: Vec<String>,
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     clients: u64,
-    #[arg(long, default_value_t = 10)]
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..86_400))]
     seconds: u64,
     #[arg(long, value_enum, default_value = "put")]
     op: Op,
-    #[arg(long, default_value_t = 256)]
+    /// Number of distinct keys
+    #[arg(long, default_value_t = DEFAULT_KEYS, value_parser = clap::value_parser!(u32).range(1..))]
+    keys: u32,
+    #[arg(long, default_value_t = VALUE_BYTES)]
     value_bytes: usize,
     /// Give up on one request after this many seconds
     #[arg(long, default_value = "10", value_parser = seconds)]
@@ -40,8 +43,10 @@ fn seconds(text: &str) -> Result<Duration, String> {
 
 struct Shared {
     op: Op,
+    keys: u64,
     value_bytes: usize,
     timeout: Duration,
+    began: Instant,
     until: Instant,
     /// By member, then by connection.
     connections: Vec<Vec<Client>>,
@@ -52,28 +57,10 @@ struct Seen {
     micros: Histogram<u64>,
     last: Instant,
     gap: Duration,
-}
-
-/// Numbers without a pattern (splitmix64).
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    fn text(&mut self, bytes: usize) -> String {
-        let mut text = String::with_capacity(bytes + 16);
-        while text.len() < bytes {
-            text += &format!("{:016x}", self.next());
-        }
-        text.truncate(bytes);
-        text
-    }
+    /// Acknowledgements in each second of the planned duration.
+    per_second: Vec<u64>,
+    errors: u64,
+    last_error: Option<String>,
 }
 
 async fn client(shared: Rc<Shared>, id: u64) {
@@ -83,7 +70,7 @@ async fn client(shared: Rc<Shared>, id: u64) {
     while Instant::now() < shared.until {
         let lanes = &shared.connections[member];
         let mut connection = lanes[lane % lanes.len()].clone();
-        let key = format!("bench-{:05}", random.next() % KEYS);
+        let key = key(random.next() % shared.keys);
         let value =
             if shared.op == Op::Put { random.text(shared.value_bytes) } else { String::new() };
         let began = Instant::now();
@@ -93,13 +80,23 @@ async fn client(shared: Rc<Shared>, id: u64) {
                 op => connection.get(key, op == Op::Read).await.map(drop),
             }
         };
-        if matches!(tokio::time::timeout(shared.timeout, call).await, Ok(Ok(()))) {
+        let error = match tokio::time::timeout(shared.timeout, call).await {
+            Ok(result) => result.err().map(|e| e.to_string()),
+            Err(elapsed) => Some(elapsed.to_string()),
+        };
+        if error.is_none() {
             let (now, mut seen) = (Instant::now(), shared.seen.borrow_mut());
             let micros = u64::try_from((now - began).as_micros()).unwrap_or(u64::MAX);
             seen.micros.saturating_record(micros.max(1));
             seen.gap = seen.gap.max(now - seen.last);
             seen.last = now;
+            let second = (now - shared.began).as_secs() as usize;
+            if let Some(count) = seen.per_second.get_mut(second) {
+                *count += 1;
+            }
         } else {
+            shared.seen.borrow_mut().errors += 1;
+            shared.seen.borrow_mut().last_error = error;
             member = (member + 1) % shared.connections.len();
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
@@ -120,28 +117,46 @@ async fn all(args: LoadArgs) -> Result<String, CompareError> {
     let began = Instant::now();
     let shared = Rc::new(Shared {
         op: args.op,
+        keys: args.keys.into(),
+        began,
         value_bytes: args.value_bytes,
         timeout: args.timeout,
         until: began + Duration::from_secs(args.seconds),
         connections,
-        seen: RefCell::new(Seen { micros, last: began, gap: Duration::ZERO }),
+        seen: RefCell::new(Seen {
+            micros,
+            last: began,
+            gap: Duration::ZERO,
+            per_second: vec![0; args.seconds as usize],
+            errors: 0,
+            last_error: None,
+        }),
     });
     let clients = (0..args.clients).map(|id| spawn_local(client(Rc::clone(&shared), id)));
     for client in clients.collect::<Vec<_>>() {
         client.await.map_err(|e| failed(e.to_string()))?;
     }
     let (seconds, seen) = (began.elapsed().as_secs_f64(), shared.seen.borrow());
+    if let Some(error) = &seen.last_error {
+        eprintln!("{} requests failed; the last error: {error}", seen.errors);
+    }
     if seen.micros.is_empty() {
         return Err(CompareError::peer("etcd", "make load", "not one request was answered"));
     }
     let ms = |quantile| seen.micros.value_at_quantile(quantile) as f64 / 1e3;
-    let figures = super::Figures {
+    let figures = Figures {
+        errors: seen.errors,
+        per_second: Some(seen.per_second.clone()),
         ops: seen.micros.len(),
         ops_per_s: seen.micros.len() as f64 / seconds,
         p50_ms: ms(0.5),
         p99_ms: ms(0.99),
         // Up to the planned end: after it, only requests that a lost member holds are waited for.
-        longest_gap_ms: seen.gap.max(shared.until - seen.last).as_secs_f64() * 1e3,
+        longest_gap_ms: seen
+            .gap
+            .max(shared.until.saturating_duration_since(seen.last))
+            .as_secs_f64()
+            * 1e3,
     };
     serde_json::to_string(&figures).map_err(|e| CompareError::Encode(e.to_string()))
 }
@@ -151,8 +166,7 @@ async fn all(args: LoadArgs) -> Result<String, CompareError> {
 /// # Errors
 /// [`CompareError`] if a member cannot be reached at the start, or nothing was answered.
 pub(crate) fn run(args: LoadArgs) -> Result<(), CompareError> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|e| CompareError::peer("etcd", "make load", e))?;
+    let runtime = super::local_runtime()?;
     println!("{}", LocalSet::new().block_on(&runtime, all(args))?);
     Ok(())
 }

@@ -1,0 +1,95 @@
+//! The CPU time, memory, threads and files that a process uses, read from `/proc`.
+
+use crate::error::CompareError;
+use serde::Serialize;
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+fn read<T>(pid: u32, file: &str, parse: fn(&str) -> Option<T>) -> Result<T, CompareError> {
+    let path = PathBuf::from(format!("/proc/{pid}/{file}"));
+    let text = fs::read_to_string(&path).map_err(|e| CompareError::disk("read", &path, &e))?;
+    let problem = || format!("{} lacks a field; the process may have exited", path.display());
+    parse(&text).ok_or_else(|| CompareError::peer("harness", "read resource usage", problem()))
+}
+
+/// The user and system time of these processes together.
+pub(crate) fn cpu(pids: &[u32]) -> Result<Duration, CompareError> {
+    let ticks: u64 =
+        pids.iter().map(|pid| read(*pid, "stat", parse_ticks)).sum::<Result<_, _>>()?;
+    Ok(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
+}
+
+fn parse_ticks(stat: &str) -> Option<u64> {
+    // The program name may contain spaces. User and system time are the 12th and 13th fields after it.
+    let mut fields = stat.rsplit_once(") ")?.1.split(' ').skip(11).map(str::parse::<u64>);
+    Some(fields.next()?.ok()? + fields.next()?.ok()?)
+}
+
+/// Memory and threads of a process, or the largest of each among several processes or samples.
+#[derive(Copy, Clone, Debug, Default, PartialEq, Serialize)]
+pub(crate) struct Footprint {
+    /// `VmHWM`: the peak resident memory since the process started, including mapped files.
+    pub(crate) vm_hwm_mib: f64,
+    /// `VmRSS`: resident memory, including mapped files.
+    pub(crate) rss_mib: f64,
+    /// `RssAnon`: resident memory that no file backs.
+    pub(crate) rss_anon_mib: f64,
+    pub(crate) threads: u64,
+}
+
+impl Footprint {
+    /// The largest of each figure among these processes.
+    pub(crate) fn largest(pids: &[u32]) -> Result<Self, CompareError> {
+        let add = |peak: Self, pid: &u32| Ok(peak.max(read(*pid, "status", Self::parse)?));
+        pids.iter().try_fold(Self::default(), add)
+    }
+
+    pub(crate) fn max(self, other: Self) -> Self {
+        Self {
+            vm_hwm_mib: self.vm_hwm_mib.max(other.vm_hwm_mib),
+            rss_mib: self.rss_mib.max(other.rss_mib),
+            rss_anon_mib: self.rss_anon_mib.max(other.rss_anon_mib),
+            threads: self.threads.max(other.threads),
+        }
+    }
+
+    fn parse(status: &str) -> Option<Self> {
+        let field = |name: &str| -> Option<u64> {
+            let rest = status.lines().find_map(|line| line.strip_prefix(name))?;
+            rest.split_whitespace().next()?.parse().ok()
+        };
+        let mib = |name| field(name).map(|kib| kib as f64 / 1024.0);
+        Some(Self {
+            vm_hwm_mib: mib("VmHWM:")?,
+            rss_mib: mib("VmRSS:")?,
+            rss_anon_mib: mib("RssAnon:")?,
+            threads: field("Threads:")?,
+        })
+    }
+}
+
+/// The number of open file descriptors, including sockets.
+pub(crate) fn open_files(pid: u32) -> Result<usize, CompareError> {
+    let path = PathBuf::from(format!("/proc/{pid}/fd"));
+    Ok(fs::read_dir(&path).map_err(|e| CompareError::disk("list", &path, &e))?.count())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cpu_time_is_found_after_any_program_name() {
+        assert_eq!(parse_ticks("7 (a) b) S 1 2 3 4 5 6 7 8 9 10 300 40 5 6"), Some(340));
+        assert_eq!(parse_ticks("7 (a) S 1 2"), None);
+    }
+
+    #[test]
+    fn a_status_without_memory_is_rejected() {
+        let status = "VmHWM:\t 4096 kB\nVmRSS:\t 2048 kB\nRssAnon:\t 512 kB\nThreads:\t9\n";
+        let expected = Footprint { vm_hwm_mib: 4.0, rss_mib: 2.0, rss_anon_mib: 0.5, threads: 9 };
+        assert_eq!(Footprint::parse(status), Some(expected));
+        assert_eq!(Footprint::parse("State:\tZ (zombie)\nThreads:\t1\n"), None);
+    }
+}
