@@ -104,9 +104,10 @@ fn an_export_under_load_restores_every_acknowledged_key_user_event_and_cursor() 
 fn recover_keeps_every_acknowledged_key_user_event_and_cursor() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = populated(dir.path());
-    // n1 applies each write before it acknowledges it, so it is the survivor with the newest state.
+    // Without n3, n1 is in every quorum, so its log has every acknowledged write.
+    trio.stop(2);
     let acknowledged = under_load(&trio, || {});
-    (0..3).for_each(|node| trio.kill(node));
+    (0..2).for_each(|node| trio.kill(node));
     (1..3).for_each(|node| fs::remove_dir_all(trio.data(node)).expect("removed"));
     let (data, image) = (trio.data(0), dir.path().join("image"));
     let offline = done(&holdfast(&["export", text(&image), "--data-dir", text(&data)]));

@@ -23,6 +23,16 @@ fn formed(dir: &Path) -> Trio {
     trio
 }
 
+/// Kills all nodes. The other two can commit a write before n1 has stored it, even if n1 acknowledges it, so the last
+/// write is made without n3.
+fn crash_with_everything_on_n1(trio: &mut Trio) {
+    trio.kill(2);
+    eventually("a write that needs n1", || {
+        (http(trio.port, "PUT", "/v1/kv/last", b"").0 == 200).then_some(())
+    });
+    (0..2).for_each(|node| trio.kill(node));
+}
+
 fn has_all(port: u16) {
     for key in 0..KEYS {
         let found = http(port, "GET", &format!("/v1/kv/k{key}?level=linearizable"), b"");
@@ -85,7 +95,7 @@ fn a_cluster_begins_with_the_state_that_another_one_exported_under_load() {
 fn a_held_member_goes_on_alone_only_if_somebody_accepts_what_it_may_lack() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = formed(dir.path());
-    (0..3).for_each(|node| trio.kill(node));
+    crash_with_everything_on_n1(&mut trio);
     let data = trio.data(0);
     fs::write(data.join("held"), "others remember more").expect("written");
     let recover =
@@ -104,7 +114,7 @@ fn one_member_of_three_goes_on_once_the_others_are_lost_for_good() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = formed(dir.path());
     // Its log has a tail that no checkpoint covers.
-    (0..3).for_each(|node| trio.kill(node));
+    crash_with_everything_on_n1(&mut trio);
     let data = trio.data(0);
     let recover = |more: &[&str]| holdfast(&[&["recover", text(&data)], more].concat());
     let asked = recover(&[]);
