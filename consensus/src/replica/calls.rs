@@ -129,7 +129,8 @@ pub(super) struct Calls {
     /// The next name of a waiter. Begins with the boot number, so that no answer to a call of an
     /// earlier start of this member can be taken for one of this start.
     next: u64,
-    waiters: BTreeMap<u64, Waiter>,
+    /// Boxed, because the map moves its values on most insertions and removals.
+    waiters: BTreeMap<u64, Box<Waiter>>,
     due: BTreeSet<(Micros, u64)>,
     placed: BTreeMap<(Index, Term), u64>,
     local: BTreeSet<(Index, u64)>,
@@ -170,7 +171,7 @@ impl Calls {
     }
 
     pub(super) fn get(&self, id: u64) -> Option<&Waiter> {
-        self.waiters.get(&id)
+        self.waiters.get(&id).map(Box::as_ref)
     }
 
     /// Bytes charged for the waiting calls.
@@ -188,14 +189,20 @@ impl Calls {
         let weight = WAITER_BYTES + len;
         let waiter = Waiter { origin, deadline, due: deadline, weight, unique: false, state };
         self.bytes += waiter.weight;
-        self.insert(waiter)
+        self.insert(Box::new(waiter))
     }
 
-    fn insert(&mut self, waiter: Waiter) -> u64 {
+    fn insert(&mut self, waiter: Box<Waiter>) -> u64 {
         let id = self.next;
         self.next += 1;
         self.due.insert((waiter.due, id));
-        match waiter.indexed_by() {
+        self.index(id, waiter.indexed_by());
+        self.waiters.insert(id, waiter);
+        id
+    }
+
+    fn index(&mut self, id: u64, by: IndexedBy) {
+        match by {
             IndexedBy::Placed(at) => drop(self.placed.insert((at.index, at.term), id)),
             IndexedBy::Local(index) => drop(self.local.insert((index, id))),
             IndexedBy::AwaitsLeader => drop(self.await_leader.insert(id)),
@@ -204,14 +211,17 @@ impl Calls {
             IndexedBy::Changing => drop(self.changing.insert(id)),
             IndexedBy::Nothing => {}
         }
-        self.waiters.insert(id, waiter);
-        id
     }
 
-    fn take(&mut self, id: u64) -> Option<Waiter> {
+    fn take(&mut self, id: u64) -> Option<Box<Waiter>> {
         let waiter = self.waiters.remove(&id)?;
         self.due.remove(&(waiter.due, id));
-        match waiter.indexed_by() {
+        self.unindex(id, waiter.indexed_by());
+        Some(waiter)
+    }
+
+    fn unindex(&mut self, id: u64, by: IndexedBy) {
+        match by {
             IndexedBy::Placed(at) => drop(self.placed.remove(&(at.index, at.term))),
             IndexedBy::Local(index) => drop(self.local.remove(&(index, id))),
             IndexedBy::AwaitsLeader => drop(self.await_leader.remove(&id)),
@@ -220,15 +230,28 @@ impl Calls {
             IndexedBy::Changing => drop(self.changing.remove(&id)),
             IndexedBy::Nothing => {}
         }
-        Some(waiter)
     }
 
     /// Gives a waiter another state and, with it, another name: an answer to the old name finds
     /// nobody, so no late or repeated answer can decide about a newer attempt.
     pub(super) fn set_state(&mut self, id: u64, state: CallState) -> Option<u64> {
-        let waiter = self.take(id)?;
+        let mut waiter = self.take(id)?;
         // A wait that was cut short ends with its state: the next one has the whole time again.
-        Some(self.insert(Waiter { state, due: waiter.deadline, ..waiter }))
+        (waiter.state, waiter.due) = (state, waiter.deadline);
+        Some(self.insert(waiter))
+    }
+
+    /// Changes the state of a waiter whose command goes to this replica's own core, and keeps its id.
+    ///
+    /// Invariant: no response to this id can arrive late. It was never sent to a peer, and the core responds to a
+    /// proposal once, within the step.
+    fn advance(&mut self, id: u64, state: CallState) {
+        let Some(waiter) = self.waiters.get_mut(&id) else { return };
+        let before = waiter.indexed_by();
+        waiter.state = state;
+        let after = waiter.indexed_by();
+        self.unindex(id, before);
+        self.index(id, after);
     }
 
     /// Marks a waiter's command as unique, before it is passed on.
@@ -260,7 +283,7 @@ impl Calls {
 
     /// Unique waiters whose command was passed on to the leader of a term before `term`.
     pub(super) fn forwarded_before(&self, before: Term) -> Vec<(u64, Bytes)> {
-        let waiting = self.forwarded.values().filter_map(|id| Some((*id, self.waiters.get(id)?)));
+        let waiting = self.forwarded.values().filter_map(|id| Some((*id, self.get(*id)?)));
         let early = |(id, waiter): (u64, &Waiter)| match &waiter.state {
             CallState::Forwarded { term, command, .. } if *term < before => {
                 Some((id, command.clone()))
@@ -377,8 +400,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let Some(waiter) = self.calls.get(id) else { return };
         match waiter.state.clone() {
             CallState::AwaitsLeader(command) if leads => {
-                let proposed = CallState::Proposed(command.clone());
-                let Some(id) = self.calls.set_state(id, proposed) else { return };
+                self.calls.advance(id, CallState::Proposed(command.clone()));
                 let (frees, batch) = (M::frees(&command), vec![(ticket(id), command)]);
                 self.feed(if frees { Input::Free { batch } } else { Input::Propose { batch } });
             }
@@ -504,7 +526,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
 
     /// The core gave a command its place.
     pub(super) fn on_accepted(&mut self, ticket: Ticket, at: LogId) {
-        self.calls.set_state(ticket.0, CallState::Placed(at));
+        self.calls.advance(ticket.0, CallState::Placed(at));
     }
 
     /// The core refused a command or read: it never entered the log.
