@@ -21,7 +21,7 @@ const REST_PER_ENTRY: Micros = 500;
 /// The longest rest, whatever kept the last one.
 const REST_MAX: Micros = 60_000_000;
 /// The rest ends once this many times the usual number of entries were applied, and they weigh as much as the last
-/// snapshot. The log stays bounded, and snapshots write no more bytes than the entries themselves.
+/// snapshot. The log stays bounded, and snapshots write about as many bytes as the entries themselves.
 const LATE: u64 = 8;
 
 /// Where the own snapshot stands.
@@ -80,8 +80,17 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     fn snapshot_late(&self) -> bool {
-        self.entries_since_snapshot() >= self.config.snapshot_entries.max(1).saturating_mul(LATE)
-            && self.newest.as_ref().is_none_or(|meta| self.build.applied_weight >= meta.bytes)
+        let late = LATE - self.stagger();
+        let weight = self.newest.as_ref().map_or(0, |meta| meta.bytes / LATE * late);
+        self.entries_since_snapshot() >= self.config.snapshot_entries.max(1).saturating_mul(late)
+            && self.build.applied_weight >= weight
+    }
+
+    /// How much this member subtracts from [`REST`] and [`LATE`]. All members apply the same entries, so with equal
+    /// intervals a whole quorum would be busy with a snapshot at the same time.
+    fn stagger(&self) -> u64 {
+        let voters = &self.core.membership().1.voters;
+        voters.iter().filter(|voter| **voter < self.core.member()).count() as u64 % 3
     }
 
     pub(super) fn snapshot_deadline(&self) -> Option<Micros> {
@@ -109,7 +118,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 self.build.busy = false;
                 let took = self.now.saturating_sub(self.build.began);
                 let least = self.config.snapshot_entries.saturating_mul(REST_PER_ENTRY);
-                let rest = took.saturating_mul(REST).max(least).min(REST_MAX);
+                let rest = took.saturating_mul(REST - self.stagger()).max(least).min(REST_MAX);
                 self.build.rested = self.now.saturating_add(rest);
                 self.observe(Event::SnapshotTaken { last: meta.last, bytes: meta.bytes });
                 self.note_snapshot(&meta);

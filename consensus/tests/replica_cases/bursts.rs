@@ -165,3 +165,23 @@ fn a_flood_of_small_writes_does_not_make_a_large_state_take_snapshots_all_the_ti
     let between: Vec<_> = taken.windows(2).skip(1).map(|pair| pair[1] - pair[0]).collect();
     assert!(!between.is_empty() && between.iter().all(|entries| *entries > 1000), "{taken:?}");
 }
+
+#[test]
+fn members_under_heavy_load_take_their_snapshots_at_different_intervals() {
+    let config = ReplicaConfig { snapshot_entries: 100, ..ReplicaConfig::new(MemberId(1)) };
+    let mut world = World::new(11, 3, config);
+    world.run_until(2 * SECOND);
+    let mut taken = [const { std::collections::BTreeSet::new() }; 3];
+    for _ in 0..600 {
+        world.together(0, |world| {
+            for n in 0..20 {
+                let command = MemoryCommand::Add { name: format!("{n:>2000}"), amount: 1 }.encode();
+                world.call(0, Call::Propose { command });
+            }
+        });
+        pass(&mut world, 20 * MS);
+        (0..3).for_each(|node| _ = taken[node].insert(world.status(node).snapshot));
+    }
+    let [first, second, third] = taken.map(|indexes| indexes.len());
+    assert!(first < second && second < third, "{first}, {second} and {third} snapshots");
+}
