@@ -387,13 +387,7 @@ impl<D: Disk> LogStore for Log<D> {
         {
             return None;
         }
-        let making = Arc::clone(&self.making);
-        if let Some(number) = self.retired.pop() {
-            let bytes = self.options.segment_bytes;
-            return Some(Spare::again(self.disk.clone(), number, bytes, making));
-        }
-        self.highest += 1;
-        Some(Spare::new(self.disk.clone(), self.highest, self.options.segment_bytes, making))
+        Some(self.next_spare(0, Arc::clone(&self.making)))
     }
 
     fn add_spare(&mut self, spare: Self::Spare) -> Result<(), LogFault> {

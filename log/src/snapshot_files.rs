@@ -25,9 +25,8 @@ const FORMAT: u32 = 1;
 const LABEL_MAX: usize = 1 << 20;
 const CHUNK_HEAD: usize = 16;
 const FOOTER: usize = 28;
-/// Bytes that wait for a sync at most. Who syncs a long file at its end alone keeps a slow disk for seconds,
-/// and a leader whose log cannot write for so long gives up.
-const UNSYNCED_MAX: u64 = 4 << 20;
+/// The file is synced whenever this many bytes are unsynced. The log shares the disk, and waits for each such sync.
+const UNSYNCED_MAX: u64 = 512 << 10;
 /// Published snapshots that are kept.
 const KEPT: usize = 2;
 

@@ -256,6 +256,17 @@ fn a_segment_given_up_in_the_middle_of_a_pass_is_left_and_used_again() {
 }
 
 #[test]
+fn a_write_without_a_ready_spare_reuses_a_compacted_segment() {
+    let (_, mut log) = log();
+    let next = sealed(&log)[1].header.first;
+    assert_eq!(log.compact(next.prev()), Ok(next));
+    assert_eq!(log.retired.len(), 1);
+    (20..40).for_each(|n| append(&mut log, 3 * n + 1, 3 * n + 3));
+    assert!(log.segments.values().any(|segment| segment.header.reused));
+    assert_eq!(pass(&mut log.reader().scrub()).0, []);
+}
+
+#[test]
 fn what_cannot_be_read_is_damage_and_back_when_the_disk_gives_it_again() {
     let (disk, mut log) = log();
     let segment = Arc::clone(&sealed(&log)[0]);

@@ -16,7 +16,9 @@ use std::sync::Arc;
 const FILL_WRITE: usize = 64 << 10;
 /// Bytes that one step of [`Spare`] fills and syncs. Appends wait for the same disk: a whole segment at once keeps
 /// one of 125 MB/s for half an election timeout.
-const FILL_STEP: u64 = 1 << 20;
+const FILL_STEP: u64 = 256 << 10;
+/// The same while the log waits for the spare. Each further sync would then only delay it.
+const URGENT_FILL_STEP: u64 = 1 << 20;
 
 /// A complete spare on disk.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -71,11 +73,27 @@ impl<D: Disk> Spare<D> {
         self.done.then_some(SpareFile { number, bytes, fresh: true, used })
     }
 
+    /// Runs all remaining steps.
+    pub(crate) fn finish(mut self) -> Result<SpareFile, LogFault> {
+        while !self.advance(URGENT_FILL_STEP)? {}
+        self.finished().ok_or_else(|| poison("prepare a segment", "it was not finished"))
+    }
+
     fn unfinished_path(&self) -> String {
         Name::Unfinished { number: self.number }.path()
     }
 
-    fn try_step(&mut self) -> io::Result<bool> {
+    fn advance(&mut self, step: u64) -> Result<bool, LogFault> {
+        if self.done {
+            return Ok(true);
+        }
+        self.try_step(step).map_err(|e| {
+            self.making.failed.store(true, Ordering::Release);
+            create_fault("prepare the next segment", &e)
+        })
+    }
+
+    fn try_step(&mut self, step: u64) -> io::Result<bool> {
         let path = self.unfinished_path();
         if self.used {
             // Without a header, and durably so, before there is a name under which it is taken.
@@ -95,7 +113,7 @@ impl<D: Disk> Spare<D> {
                 file
             }
         };
-        let end = (self.filled + FILL_STEP).min(self.bytes);
+        let end = (self.filled + step).min(self.bytes);
         fill(file, self.filled, end)?;
         file.sync()?;
         self.filled = end;
@@ -115,13 +133,7 @@ impl<D: Disk> Spare<D> {
 
 impl<D: Disk> SpareWork for Spare<D> {
     fn step(&mut self) -> Result<bool, LogFault> {
-        if self.done {
-            return Ok(true);
-        }
-        self.try_step().map_err(|e| {
-            self.making.failed.store(true, Ordering::Release);
-            create_fault("prepare the next segment", &e)
-        })
+        self.advance(FILL_STEP)
     }
 }
 
@@ -149,10 +161,7 @@ pub(crate) fn fill<F: DiskFile>(file: &F, mut from: u64, to: u64) -> io::Result<
 
 /// Makes a complete spare at once.
 pub(crate) fn make_now<D: Disk>(disk: &D, number: u64, bytes: u64) -> Result<SpareFile, LogFault> {
-    let making = Arc::new(Making::default());
-    let mut spare = Spare::new(disk.clone(), number, bytes, making);
-    while !spare.step()? {}
-    spare.finished().ok_or_else(|| poison("prepare a segment", "it was not finished"))
+    Spare::new(disk.clone(), number, bytes, Arc::default()).finish()
 }
 
 /// Gives a spare the number `unique`, so that no unique id is ever used twice even if this is cut

@@ -12,7 +12,7 @@ use crate::format::segment::{Cursor, FIRST_BATCH, Join, Segment, SegmentHeader};
 use crate::format::side_index::Pending;
 use crate::log::{KEPT_SPARES, Log};
 use crate::sync::Ordering;
-use crate::write::spare::{SpareFile, make_now, take_spare};
+use crate::write::spare::{Making, Spare, SpareFile, make_now, take_spare};
 use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::io::Persist;
 use holdfast_consensus::{Entry, HardState, Index, Seq, Term};
@@ -268,10 +268,19 @@ impl<D: Disk> Log<D> {
         result
     }
 
+    /// Starts a spare of at least `bytes`. It reuses a compacted segment if it can, which needs no space or zero-filling.
+    pub(crate) fn next_spare(&mut self, bytes: u64, making: Arc<Making>) -> Spare<D> {
+        let usual = self.options.segment_bytes;
+        if let Some(number) = self.retired.pop_if(|_| bytes <= usual) {
+            return Spare::again(self.disk.clone(), number, usual, making);
+        }
+        self.highest += 1;
+        Spare::new(self.disk.clone(), self.highest, usual.max(bytes), making)
+    }
+
     /// Makes a spare at once, and knows from it whether there is space.
     fn make_spare(&mut self, bytes: u64) -> Result<SpareFile, LogFault> {
-        self.highest += 1;
-        let made = make_now(&self.disk, self.highest, self.options.segment_bytes.max(bytes));
+        let made = self.next_spare(bytes, Arc::default()).finish();
         self.making.failed.store(made.is_err(), Ordering::Release);
         made
     }
