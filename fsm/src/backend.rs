@@ -6,9 +6,12 @@
 //! that ends this way is in the state of its last checkpoint, exactly as after kill -9; since
 //! checkpoints use quick-repair, opening it again is cheap.
 
+mod commit;
+
 use crate::panic_guard::contained;
 use crate::reserve::{GiveUp, Growing};
 use crate::store::disk_fault;
+use commit::Commit;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_log::disk::{DiskFile, is_full};
 use redb::StorageBackend;
@@ -34,8 +37,7 @@ pub(crate) struct Gate {
     first: Mutex<Option<io::Error>>,
     /// The fault that ended a checkpoint. Whoever uses the store next reports it, on any thread.
     failure: OnceLock<StoreFault>,
-    /// A durable commit is writing the pages that redb has buffered.
-    is_committing: AtomicBool,
+    pub(crate) commit: Commit,
 }
 
 impl Gate {
@@ -48,14 +50,6 @@ impl Gate {
     pub(crate) fn fail(&self, fault: StoreFault) {
         self.failure.get_or_init(|| fault);
         self.seal();
-    }
-
-    /// Runs a durable commit. redb may write half of its cache in one, so the file is synced along the way.
-    pub(crate) fn committing<T>(&self, commit: impl FnOnce() -> T) -> T {
-        self.is_committing.store(true, Ordering::Release);
-        let result = commit();
-        self.is_committing.store(false, Ordering::Release);
-        result
     }
 
     /// Length of the store's file as far as it is written, in bytes.
@@ -160,7 +154,7 @@ fn is_damaged(error: &redb::Error) -> bool {
 
 /// A checkpoint syncs the file whenever this many bytes are unsynced. The log shares the disk, and would otherwise wait for the
 /// sync of a whole checkpoint.
-const UNSYNCED: u64 = 1 << 20;
+const UNSYNCED: u64 = 256 << 10;
 
 /// Something that redb asked of a file that is still held.
 #[derive(Debug)]
@@ -431,7 +425,7 @@ impl<F: DiskFile> StorageBackend for Backend<F> {
             return Ok(());
         }
         self.0.write_through(offset, data)?;
-        if self.0.gate.is_committing.load(Ordering::Acquire) { self.0.settle() } else { Ok(()) }
+        if self.0.gate.commit.count(data.len()) { self.0.settle() } else { Ok(()) }
     }
 }
 
@@ -482,12 +476,22 @@ mod tests {
         let disk = MemDisk::from_files([("store/a".to_owned(), vec![1u8; 10])].into());
         let backend = held_file(&disk);
         backend.0.release().unwrap();
-        let write = || (0..64).try_for_each(|n| backend.write(n << 16, &ZEROS));
-        backend.0.gate.committing(write).unwrap();
+        let write = || (0..16).try_for_each(|n| backend.write(n << 16, &ZEROS));
+        backend.0.gate.commit.run(write).unwrap();
         assert_eq!(disk.counts().store.syncs, 3);
         disk.fail_next(holdfast_log::mem_disk::Op::Sync, "store/a");
-        assert!(backend.0.gate.committing(write).is_err());
+        assert!(backend.0.gate.commit.run(write).is_err());
         assert!(backend.sync_data().is_err());
+    }
+
+    #[test]
+    fn a_reader_that_evicts_pages_during_a_commit_does_not_sync() {
+        let disk = MemDisk::from_files([("store/a".to_owned(), vec![1u8; 10])].into());
+        let backend = held_file(&disk);
+        backend.0.release().unwrap();
+        let evict = || (0..32).for_each(|n| backend.write(n << 16, &ZEROS).unwrap());
+        backend.0.gate.commit.run(|| std::thread::scope(|scope| drop(scope.spawn(evict))));
+        assert_eq!(disk.counts().store.syncs, 0);
     }
 
     #[test]

@@ -99,13 +99,18 @@ impl std::fmt::Debug for Reader {
 }
 
 impl Reader {
+    /// The newest row for a key that is not in the file yet.
+    pub(crate) fn changed(&self, key: &[u8]) -> Option<&Row> {
+        self.active.get(key).or_else(|| self.frozen.get(key))
+    }
+
     /// Passes the encoded record under a full key to `take`.
     pub(crate) fn with<T>(
         &self,
         key: &[u8],
         take: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>, StoreFault> {
-        match self.active.get(key).or_else(|| self.frozen.get(key)) {
+        match self.changed(key) {
             Some(row) => Ok(row.value().map(take)),
             None => self.base.get(key, take),
         }

@@ -157,15 +157,15 @@ impl<'txn> Rows<'txn> {
         value: &[u8],
     ) -> Result<(), StoreFault> {
         self.note(key);
-        let old = self.with(key, |old| measure(table, key, old))?;
-        self.written.insert(Row::new(key, Some(value)));
+        let (hash, bytes) = measure(table, key, value);
+        let replaced = self.written.insert(Row::record(key, value, hash));
+        let old = self.measure_old(table, key, replaced.as_ref())?;
         self.gaps.get_mut().written(key);
         self.note_change(table, key);
         match old {
             Some(old) => self.subtract(old),
             None => self.counts.0[table.position()] += 1,
         }
-        let (hash, bytes) = measure(table, key, value);
         self.digest = self.digest.wrapping_add(hash);
         self.growth += bytes;
         Ok(())
@@ -180,12 +180,27 @@ impl<'txn> Rows<'txn> {
     /// Removes a record by its full key; true if there was one.
     pub(crate) fn remove_raw(&mut self, table: TableId, key: &[u8]) -> Result<bool, StoreFault> {
         self.note(key);
-        let Some(old) = self.with(key, |old| measure(table, key, old))? else { return Ok(false) };
+        let Some(old) = self.measure_old(table, key, self.written.get(key))? else {
+            return Ok(false);
+        };
         self.written.insert(Row::new(key, None));
         self.note_change(table, key);
         self.subtract(old);
         self.counts.0[table.position()] -= 1;
         Ok(true)
+    }
+
+    /// The hash and size of the record that a change replaces. `written` is this transaction's earlier row for the key.
+    fn measure_old(
+        &self,
+        table: TableId,
+        key: &[u8],
+        written: Option<&Row>,
+    ) -> Result<Option<(u128, i64)>, StoreFault> {
+        match written.or_else(|| self.before.changed(key)) {
+            Some(row) => Ok(row.value().map(|value| (row.hash(), size(key, value)))),
+            None => self.before.base.get(key, |value| measure(table, key, value)),
+        }
     }
 
     fn subtract(&mut self, (hash, bytes): (u128, i64)) {
@@ -302,7 +317,11 @@ fn after_prefix(prefix: &[u8]) -> Vec<u8> {
 
 /// The hash of a record, and its size in bytes.
 fn measure(table: TableId, key: &[u8], value: &[u8]) -> (u128, i64) {
-    (record_hash(table as u8, &key[1..], value), (key.len() + value.len()) as i64)
+    (record_hash(table as u8, &key[1..], value), size(key, value))
+}
+
+const fn size(key: &[u8], value: &[u8]) -> i64 {
+    (key.len() + value.len()) as i64
 }
 
 /// True for the full key of a row that says how long a key lives: it comes and goes with that one.

@@ -13,6 +13,9 @@ use std::sync::Arc;
 
 /// While it is throttled, a transaction waits until this many times its own weight has been written.
 const PACE: usize = 2;
+/// The same during the commit that ends a checkpoint. That writes up to half of the cache, which is over five times the
+/// room that a throttled overlay has left.
+const COMMIT_PACE: usize = 8;
 
 /// The store in use, and its checkpoint.
 #[derive(Default)]
@@ -81,6 +84,9 @@ impl<D: Disk> Metastore<D> {
                 break;
             }
             store.step()?;
+        }
+        if store.backlog().bytes() > limits.throttle {
+            store.gate().commit.follow(COMMIT_PACE * entries.weight());
         }
         let added = (entries.iter().map(effects::rows_written).sum::<usize>(), entries.weight());
         while !self.has_room(store, added)? {

@@ -10,33 +10,46 @@ const LEAF_ROWS: usize = 64;
 /// Memory that a row takes beyond its key and value: its slot in a leaf, and the overhead of its allocation.
 const ROW_OVERHEAD: usize = 96;
 
+const HASH_BYTES: usize = size_of::<u128>();
+
 /// The new value of a key, or its removal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Row {
-    /// The key, then the value.
+    /// The hash, the key and the value. A search has just read the key, so the hash is usually cached too.
     bytes: Arc<[u8]>,
-    key_len: u32,
+    key_end: u32,
     is_removed: bool,
 }
 
 impl Row {
+    /// A row that is not part of the digest: a removal, a note or the header.
     pub(crate) fn new(key: &[u8], value: Option<&[u8]>) -> Self {
-        let key_len = u32::try_from(key.len()).expect("a key is shorter than its entry");
-        let (is_removed, value) = (value.is_none(), value.unwrap_or_default());
-        let mut bytes: Arc<[u8]> = std::iter::repeat_n(0, key.len() + value.len()).collect();
-        let (for_key, for_value) = Arc::make_mut(&mut bytes).split_at_mut(key.len());
-        for_key.copy_from_slice(key);
-        for_value.copy_from_slice(value);
-        Self { bytes, key_len, is_removed }
+        Self { is_removed: value.is_none(), ..Self::record(key, value.unwrap_or_default(), 0) }
+    }
+
+    /// A record that adds `hash` to the digest.
+    pub(crate) fn record(key: &[u8], value: &[u8], hash: u128) -> Self {
+        let key_end = HASH_BYTES + key.len();
+        let mut bytes: Arc<[u8]> = std::iter::repeat_n(0, key_end + value.len()).collect();
+        let parts = Arc::make_mut(&mut bytes);
+        parts[..HASH_BYTES].copy_from_slice(&hash.to_le_bytes());
+        parts[HASH_BYTES..key_end].copy_from_slice(key);
+        parts[key_end..].copy_from_slice(value);
+        let key_end = u32::try_from(key_end).expect("a key is shorter than its entry");
+        Self { bytes, key_end, is_removed: false }
+    }
+
+    pub(crate) fn hash(&self) -> u128 {
+        u128::from_le_bytes(*self.bytes.first_chunk().expect("a row starts with its hash"))
     }
 
     pub(crate) fn key(&self) -> &[u8] {
-        &self.bytes[..self.key_len as usize]
+        &self.bytes[HASH_BYTES..self.key_end as usize]
     }
 
     /// `None` if the key was removed.
     pub(crate) fn value(&self) -> Option<&[u8]> {
-        (!self.is_removed).then(|| &self.bytes[self.key_len as usize..])
+        (!self.is_removed).then(|| &self.bytes[self.key_end as usize..])
     }
 
     fn weight(&self) -> usize {
@@ -44,11 +57,17 @@ impl Row {
     }
 }
 
-/// The first bytes of a key, padded with zeros. If the heads of two keys differ, they sort as the keys do.
-fn head<const N: usize>(key: &[u8]) -> [u8; N] {
-    key.first_chunk()
-        .copied()
-        .unwrap_or_else(|| std::array::from_fn(|at| *key.get(at).unwrap_or(&0)))
+/// The first 8 bytes of a key, padded with zeros. If the heads of two keys differ, they sort as the keys do.
+fn head(key: &[u8]) -> u64 {
+    match key.first_chunk() {
+        Some(bytes) => u64::from_be_bytes(*bytes),
+        None => key.iter().rev().fold(0, |head, byte| head >> 8 | u64::from(*byte) << 56),
+    }
+}
+
+/// The same for the first 16 bytes.
+fn long_head(key: &[u8]) -> u128 {
+    u128::from(head(key)) << 64 | u128::from(key.get(8..).map_or(0, head))
 }
 
 #[derive(Clone, Debug)]
@@ -65,20 +84,21 @@ impl Leaf {
     fn new(rows: Vec<Row>, shared: usize) -> Self {
         let mut heads = [0; LEAF_ROWS];
         for (slot, row) in heads.iter_mut().zip(&rows) {
-            *slot = u64::from_be_bytes(head(&row.key()[shared..]));
+            *slot = head(&row.key()[shared..]);
         }
         Self { rows, shared, heads }
     }
 
     fn head_of(&self, key: &[u8]) -> u64 {
-        u64::from_be_bytes(head(&key[self.shared..]))
+        head(&key[self.shared..])
     }
 
     /// The position of a key that is in the range of this leaf, or the position at which to insert it.
     fn search(&self, key: &[u8]) -> Result<usize, usize> {
         let (wanted, heads) = (self.head_of(key), &self.heads[..self.rows.len()]);
-        // Unlike the steps of a binary search, these loads do not wait for each other.
-        let start = heads.iter().filter(|head| **head < wanted).count();
+        // Unlike the steps of a binary search, the loads of each pass do not wait for each other.
+        let line = 8 * heads.as_chunks::<8>().0.iter().filter(|line| line[7] < wanted).count();
+        let start = line + heads[line..].iter().take(8).filter(|head| **head < wanted).count();
         let ties = heads[start..].iter().take_while(|head| **head == wanted).count();
         let found = self.rows[start..start + ties].binary_search_by(|row| row.key().cmp(key));
         found.map(|at| start + at).map_err(|at| start + at)
@@ -152,7 +172,7 @@ impl Layer {
 
     /// The leaf for a key, and the key's position in it or the position at which to insert it.
     fn search(&self, key: &[u8]) -> Option<(usize, Result<usize, usize>)> {
-        let wanted = u128::from_be_bytes(head(key));
+        let wanted = long_head(key);
         let start = self.heads.partition_point(|head| *head < wanted);
         let ties = match self.heads.get(start) == Some(&wanted) {
             true => self.heads[start..].partition_point(|head| *head == wanted),
@@ -168,15 +188,19 @@ impl Layer {
         Some(&self.branches[leaf].leaf.rows[position.ok()?])
     }
 
-    /// Adds a row, which replaces any row with the same key.
-    pub(crate) fn insert(&mut self, row: Row) {
+    /// Adds a row, and returns the one that it replaces.
+    pub(crate) fn insert(&mut self, row: Row) -> Option<Row> {
         self.totals.add(&row);
         let Some((number, position)) = self.search(row.key()) else {
-            return self.add_leaf(0, Arc::default(), vec![row]);
+            self.add_leaf(0, Arc::default(), vec![row]);
+            return None;
         };
         let leaf = Arc::make_mut(&mut self.branches[number].leaf);
         match position {
-            Ok(at) => self.totals.subtract(&std::mem::replace(&mut leaf.rows[at], row)),
+            Ok(at) => {
+                self.totals.subtract(&leaf.rows[at]);
+                return Some(std::mem::replace(&mut leaf.rows[at], row));
+            }
             Err(at) => leaf.insert(at, row),
         }
         if leaf.rows.len() == LEAF_ROWS {
@@ -187,20 +211,24 @@ impl Layer {
             self.add_leaf(number, upper[0].key().into(), upper);
             self.add_leaf(number, low, lower);
         }
+        None
     }
 
     /// Inserts a leaf whose range starts at `low`, and ends where the leaf that is now at this position starts.
     fn add_leaf(&mut self, at: usize, low: Arc<[u8]>, rows: Vec<Row>) {
         let end = self.branches.get(at).map_or(&[][..], |next| &next.low);
         let shared = low.iter().zip(end).take_while(|(a, b)| a == b).count();
-        self.heads.insert(at, u128::from_be_bytes(head(&low)));
+        self.heads.insert(at, long_head(&low));
         self.branches.insert(at, Branch { low, leaf: Arc::new(Leaf::new(rows, shared)) });
     }
 
     /// Adds the rows of a newer layer.
     pub(crate) fn absorb(&mut self, newer: Self) {
         for branch in newer.branches {
-            Arc::unwrap_or_clone(branch.leaf).rows.into_iter().for_each(|row| self.insert(row));
+            Arc::unwrap_or_clone(branch.leaf)
+                .rows
+                .into_iter()
+                .for_each(|row| drop(self.insert(row)));
         }
     }
 
@@ -279,8 +307,7 @@ mod tests {
         }
         let value = rng.next_u64().to_string();
         let row = Row::new(&key(rng), (rng.between(0, 4) > 0).then_some(value.as_bytes()));
-        model.insert(row.key().to_vec(), row.clone());
-        layer.insert(row);
+        assert_eq!(layer.insert(row.clone()), model.insert(row.key().to_vec(), row));
     }
 
     fn within<'a>(model: &'a Model, from: &[u8], end: &[u8]) -> Vec<&'a Row> {

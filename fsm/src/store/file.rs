@@ -92,7 +92,7 @@ impl File {
         let txn = Transaction { txn: self.begin(durable)?, gate: &self.gate };
         change(&txn)?;
         let commit = || self.gate.run("commit", || txn.txn.into_inner().commit());
-        if durable { self.gate.committing(commit) } else { commit() }
+        if durable { self.gate.commit.run(commit) } else { commit() }
     }
 
     fn begin(&self, durable: bool) -> Result<Contained<WriteTransaction>, StoreFault> {
