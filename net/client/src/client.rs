@@ -410,8 +410,7 @@ impl Client {
         let mut changes = routes.watch();
         // The first time, another node is asked at once.
         let (mut pause, mut failed, mut doubt, mut last) = (Duration::ZERO, None, None, None);
-        while Instant::now() < until {
-            let left = until.saturating_duration_since(Instant::now());
+        while let Some(left) = until.checked_duration_since(Instant::now()) {
             let Some(link) = routes.pick(to, failed) else {
                 routes.want_another();
                 match tokio::time::timeout(left, changes.changed()).await {
@@ -428,7 +427,7 @@ impl Client {
             let may_move = repeatable && to == To::Leader && !routes.is_leader(member);
             let said = tokio::select! {
                 biased;
-                said = link.ask(ask.clone(), Instant::now() + within) => said,
+                said = link.ask(ask.clone(), until - (left - within)) => said,
                 () = routes.overtaken(member), if may_move => Err(Broken::After),
             };
             match said {
@@ -451,7 +450,10 @@ impl Client {
             }
             failed = Some(member);
             routes.want_another();
-            tokio::time::sleep(pause.min(until.saturating_duration_since(Instant::now()))).await;
+            // Even a sleep of zero lasts until the timer's next millisecond.
+            if !pause.is_zero() {
+                tokio::time::sleep_until(until.min(Instant::now() + pause).into()).await;
+            }
             pause = (2 * pause).clamp(PAUSE, LONGEST);
         }
         Err(match (doubt, last) {

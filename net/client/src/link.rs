@@ -20,7 +20,7 @@ use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWriteExt, BufReader, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
-use tokio::time::timeout;
+use tokio::time::{timeout, timeout_at};
 
 /// How long a connection may take to be made and greeted.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
@@ -236,17 +236,22 @@ impl Link {
 
     /// Asks, and waits for the answer until `until`.
     pub(crate) async fn ask(&self, ask: Ask, until: Instant) -> Result<Said, Broken> {
-        let left = || until.saturating_duration_since(Instant::now());
         let bytes = match &ask {
             Ask::Write(command) => command.len(),
             Ask::Read(..) | Ask::Unknown => 0,
         };
         let charge = u32::try_from(bytes + CALL_OVERHEAD).map_err(|_| Broken::Before)?;
-        let charged = Arc::clone(&self.shared.charges).acquire_many_owned(charge);
-        let Ok(Ok(charge)) = timeout(left(), charged).await else { return Err(Broken::Before) };
-        let answered = self.send(ask, left(), charge)?;
-        // The node answers at the deadline.
-        match timeout(left() + GRACE, answered).await {
+        let charges = || Arc::clone(&self.shared.charges);
+        let charge = match charges().try_acquire_many_owned(charge) {
+            Ok(charge) => charge,
+            Err(_) => match timeout_at(until.into(), charges().acquire_many_owned(charge)).await {
+                Ok(Ok(charge)) => charge,
+                _ => return Err(Broken::Before),
+            },
+        };
+        let within = until.saturating_duration_since(Instant::now());
+        let answered = self.send(ask, within, charge)?;
+        match timeout_at((until + grace(within)).into(), answered).await {
             Ok(answer) => answer.map_err(|_| Broken::After),
             Err(_) => {
                 self.rest();
@@ -282,8 +287,12 @@ impl Link {
     }
 }
 
-/// How much longer than its deadline a call is waited for.
-const GRACE: Duration = Duration::from_millis(500);
+/// How long a call with this timeout waits after its deadline, at which the node reports whether it may have taken
+/// effect. A caller with a short timeout wants to leave a silent node quickly.
+fn grace(within: Duration) -> Duration {
+    (within / 2).clamp(Duration::from_millis(100), Duration::from_millis(500))
+}
+
 /// A node that has requests says something every second. One that misses so many of these is lost.
 const SILENT_MAX: u32 = 3;
 
