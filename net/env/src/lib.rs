@@ -11,12 +11,14 @@
 
 pub mod clock;
 mod disk;
+mod executor;
 mod simulation;
 mod task;
 mod thread;
 mod time;
 
 pub use disk::{create_disk, open_disk};
+pub use executor::Executor;
 pub use simulation::{
     Connection, Pending, Reader, Request, Simulation, Writer, simulate, simulation,
 };

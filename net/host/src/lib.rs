@@ -98,7 +98,7 @@ pub mod internal {
     pub use crate::membership::MemberBuild;
     pub use crate::peer::Listener;
     pub use crate::registry::{Pending, Registry};
-    pub use crate::runner::{RealLog, Stopped};
+    pub use crate::runner::{RealLog, Stopped, is_in_primary_loop};
     pub use crate::said::Said;
     pub use crate::startup::{Directory, Running, Startup};
     pub use crate::vital::vital;

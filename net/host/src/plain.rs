@@ -122,7 +122,7 @@ async fn run<M: StateMachine>(
     mut directory: PlainDirectory,
     machine: M,
 ) -> Result<(), HostError> {
-    startup.listen(&mut directory, listener.into());
+    startup.listen(&mut directory, listener.into())?;
     if !startup.admit(&mut directory).await? {
         return Ok(());
     }

@@ -4,6 +4,8 @@ use crate::cluster::{Cluster, Command, INITIAL, List, TIMEOUT, accepted, finish,
 use holdfast_host::{Builder, CallError};
 use std::fs;
 use std::path::Path;
+use std::task::{Context, Waker};
+use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
 
 async fn single_member() -> Cluster {
@@ -67,6 +69,30 @@ async fn a_corrupt_checkpoint_is_rejected_and_its_remedy_works() {
     start_alone(&mut cluster).await;
     assert_eq!(cluster.list("n1").await, [1]);
     cluster.stop_all().await;
+}
+
+#[tokio::test]
+async fn the_host_keeps_running_while_the_runtime_of_the_application_is_blocked() {
+    let cluster = Cluster::of_three().await;
+    let deadline = Instant::now() + TIMEOUT;
+    while cluster.host("n2").view().try_read(|list| list.0.is_empty()).unwrap() {
+        assert!(Instant::now() < deadline, "the write was not replicated");
+        // One poll submits the call, and lets no other task of this runtime run.
+        let write = std::pin::pin!(cluster.host("n1").execute(&Command::Push(1), TIMEOUT));
+        drop(write.poll(&mut Context::from_waker(Waker::noop())));
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    cluster.stop_all().await;
+}
+
+#[test]
+fn a_host_closes_its_peer_port_when_the_runtime_of_the_application_ends() {
+    let runtime = || tokio::runtime::Runtime::new().unwrap();
+    let cluster = runtime().block_on(single_member());
+    let bind = async || TcpListener::bind(cluster.addresses["n1"]).await.map_err(|e| e.to_string());
+    runtime().block_on(retry(bind));
+    // The task that reports the result has ended with the runtime.
+    assert!(runtime().block_on(cluster.host("n1").stop()).is_err());
 }
 
 fn copy_dir(from: &Path, to: &Path) -> std::io::Result<()> {

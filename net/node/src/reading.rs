@@ -5,11 +5,11 @@ use holdfast_env as env;
 use holdfast_fsm::View;
 use tokio::sync::Semaphore;
 
-/// Threads for sockets, those of clients and of peers; the core loop and the lanes have their own.
+/// Threads for client sockets and additional groups. The transport and group 0 have their own.
 pub const IO_THREADS: usize = 4;
 
-/// Concurrent reads on the threads that serve connections. Half of the threads stay free for peers, because a leader
-/// that waits for a slow disk on all of them would lose its leadership.
+/// Concurrent reads on the threads that serve connections. Half of the threads stay free, so that a slow disk delays
+/// neither other requests nor the event loops of additional groups.
 static INLINE_READS: Semaphore = Semaphore::const_new(IO_THREADS / 2);
 
 /// Concurrent reads on blocking threads. Each can hold a page of several MiB that is not yet a response.

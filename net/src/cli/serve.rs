@@ -6,7 +6,7 @@ use super::{Failure, runtime, signals};
 use crate::supervisor::Supervisor;
 use clap::Args;
 use holdfast_fsm::distrust;
-use holdfast_host::internal::vital;
+use holdfast_host::internal::{is_in_primary_loop, vital};
 use holdfast_log::RealDisk;
 use holdfast_node::client;
 use holdfast_node::config::{Checked, Config, LogFormat};
@@ -102,7 +102,8 @@ fn stop_on_panic(data_dir: PathBuf) {
         }
         let thread = std::thread::current();
         let ours = ["holdfast-core", "holdfast-log", "holdfast-apply", "holdfast-side"];
-        if thread.name().is_some_and(|name| ours.iter().any(|o| name.starts_with(o))) {
+        let is_ours = |name: &str| ours.iter().any(|o| name.starts_with(o));
+        if is_in_primary_loop() || thread.name().is_some_and(is_ours) {
             say("invariant violated; aborting to avoid serving incorrect results");
             std::process::abort();
         }

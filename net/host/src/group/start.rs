@@ -6,7 +6,7 @@ use super::{Group, GroupError, reconcile};
 use crate::clock;
 use crate::error::HostError;
 use crate::handle::Handle;
-use crate::handle::inbox::{Inbox, Input, Sleeper, inbox};
+use crate::handle::inbox::{Inbox, Input, inbox};
 use crate::handle::state::Phase;
 use crate::host_core::HostCore;
 use crate::peer::groups::{Place, Port};
@@ -86,7 +86,7 @@ pub async fn start<M: StateMachine, E: Display>(
         Ok((Opened { replica: replica.map_err(GroupError::Replica)?, log, machine }, lock, disk))
     })
     .await?;
-    let (sender, inbox) = inbox(Sleeper::Task);
+    let (sender, inbox) = inbox();
     // Each group has counters of its own, so that its latencies do not distort those of group 0.
     let handle = Handle::new(sender, Arc::default(), CALL_BYTES);
     let to_loop = handle.clone();

@@ -11,8 +11,8 @@ use holdfast_consensus::{Membership, Micros};
 use holdfast_env as env;
 use std::any::Any;
 use std::collections::VecDeque;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::Notify;
 
 /// An input of the event loop.
@@ -41,29 +41,19 @@ pub(crate) enum Input {
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ended;
 
-/// How the loop waits.
-#[derive(Copy, Clone)]
-pub(crate) enum Sleeper {
-    /// It blocks its own thread.
-    Thread,
-    /// It yields to other tasks.
-    Task,
-}
-
 #[derive(Default)]
 struct Queues {
     first: VecDeque<Input>,
     /// Includes requests to stop, so that earlier calls are still taken.
     calls: VecDeque<Input>,
-    sleeper: Option<Sleeper>,
+    is_sleeping: bool,
     ended: bool,
 }
 
 #[derive(Default)]
 struct Shared {
     queues: Mutex<Queues>,
-    arrived: Condvar,
-    arrived_for_task: Notify,
+    arrived: Notify,
 }
 
 impl Shared {
@@ -77,12 +67,12 @@ impl Shared {
 pub(crate) struct Sender(Arc<Shared>);
 
 /// The receiving side.
-pub(crate) struct Inbox(Arc<Shared>, Sleeper);
+pub(crate) struct Inbox(Arc<Shared>);
 
-/// An empty inbox, for a loop that waits in this way.
-pub(crate) fn inbox(sleeper: Sleeper) -> (Sender, Inbox) {
+/// An empty inbox.
+pub(crate) fn inbox() -> (Sender, Inbox) {
     let shared = Arc::new(Shared::default());
-    (Sender(Arc::clone(&shared)), Inbox(shared, sleeper))
+    (Sender(Arc::clone(&shared)), Inbox(shared))
 }
 
 fn is_call(input: &Input) -> bool {
@@ -118,12 +108,10 @@ impl Sender {
             return Err(Ended);
         }
         put(&mut queues);
-        let sleeper = queues.sleeper.take();
+        let was_sleeping = std::mem::take(&mut queues.is_sleeping);
         drop(queues);
-        match sleeper {
-            Some(Sleeper::Thread) => self.0.arrived.notify_one(),
-            Some(Sleeper::Task) => self.0.arrived_for_task.notify_one(),
-            None => {}
+        if was_sleeping {
+            self.0.arrived.notify_one();
         }
         Ok(())
     }
@@ -139,54 +127,27 @@ impl Inbox {
         into.extend(queues.calls.drain(..calls));
     }
 
-    /// Waits up to `nap` for an input, without blocking the thread.
-    async fn wait(&self, nap: Duration) {
+    /// Waits up to `nap` for an input. It also yields if there is one, so that a busy loop cannot starve the transport.
+    async fn filled(&self, nap: Duration) -> MutexGuard<'_, Queues> {
         let is_empty = {
             let mut queues = self.0.lock();
             let is_empty = queues.first.is_empty() && queues.calls.is_empty();
-            queues.sleeper = is_empty.then_some(Sleeper::Task);
+            queues.is_sleeping = is_empty;
             is_empty
         };
         if is_empty && !nap.is_zero() {
             // A timeout is a normal wake-up.
-            env::timeout(nap, self.0.arrived_for_task.notified()).await.ok();
+            env::timeout(nap, self.0.arrived.notified()).await.ok();
         } else {
             env::yield_now().await;
         }
+        self.0.lock()
     }
 
     /// The next input, if one comes within `nap`.
     pub(crate) async fn next(&self, nap: Duration) -> Option<Input> {
         let mut queues = self.filled(nap).await;
         queues.first.pop_front().or_else(|| queues.calls.pop_front())
-    }
-
-    /// The queues as soon as there is something in them, or after `nap`.
-    async fn filled(&self, nap: Duration) -> MutexGuard<'_, Queues> {
-        match self.1 {
-            Sleeper::Thread => self.block(nap),
-            Sleeper::Task => {
-                self.wait(nap).await;
-                self.0.lock()
-            }
-        }
-    }
-
-    fn block(&self, nap: Duration) -> MutexGuard<'_, Queues> {
-        let mut queues = self.0.lock();
-        let mut until = None;
-        while queues.first.is_empty() && queues.calls.is_empty() {
-            let now = Instant::now();
-            let left = until.get_or_insert(now + nap).saturating_duration_since(now);
-            if left.is_zero() {
-                break;
-            }
-            queues.sleeper = Some(Sleeper::Thread);
-            let woken = self.0.arrived.wait_timeout(queues, left);
-            queues = woken.unwrap_or_else(PoisonError::into_inner).0;
-            queues.sleeper = None;
-        }
-        queues
     }
 }
 
@@ -215,14 +176,14 @@ mod tests {
 
     fn taken(inbox: &Inbox, calls: usize, nap: Duration) -> Vec<bool> {
         let mut inputs = Vec::new();
-        let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
-        assert!(std::pin::pin!(inbox.take(&mut inputs, calls, nap)).poll(&mut cx).is_ready());
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+        runtime.expect("a runtime").block_on(inbox.take(&mut inputs, calls, nap));
         inputs.iter().map(is_call).collect()
     }
 
     #[test]
     fn calls_come_last_and_never_all_at_once() {
-        let (sender, inbox) = inbox(Sleeper::Thread);
+        let (sender, inbox) = inbox();
         for input in [Input::Stop, Input::Stop, news(), Input::Stop, news()] {
             assert_eq!(sender.send(input), Ok(()));
         }
@@ -236,7 +197,7 @@ mod tests {
 
     #[test]
     fn whoever_sends_wakes_the_sleeper() {
-        let (sender, inbox) = inbox(Sleeper::Thread);
+        let (sender, inbox) = inbox();
         let sleeper = thread::spawn(move || {
             (0..100).map(|_| taken(&inbox, 1, Duration::from_secs(60)).len()).sum::<usize>()
         });

@@ -119,6 +119,8 @@ impl Peers {
         let Place { group, member, .. } = place;
         let mut asked = Vec::new();
         for peer in self.shared.peers().into_iter().filter(|peer| *peer.wanted.borrow()) {
+            // The transport may adopt a connection that this attempt leaves unfinished.
+            let _entered = self.shared.runtime.enter();
             asked.push(env::spawn(timeout(within, ask(Arc::clone(&self.shared), peer))));
         }
         // Who is away is heard when it comes.

@@ -216,7 +216,7 @@ impl Shared {
         let at = Addresses::new(at(&self.setup.listed), at(&self.setup.remembered));
         let peer = Arc::new(Peer::new(name, at));
         peers.insert(name.to_owned(), Arc::clone(&peer));
-        // The core loop is no thread of the runtime.
+        // The caller may be on another thread than the transport.
         let _entered = self.runtime.enter();
         for lane in [SendLane::Urgent, SendLane::Bulk] {
             let dialing = dial::dial_loop(Arc::clone(self), Arc::clone(&peer), lane);

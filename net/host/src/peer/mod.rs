@@ -359,6 +359,22 @@ impl Peers {
         self.shared.closed.send_replace(true);
     }
 
+    /// Closes the transport when the caller's runtime shuts down. A host that has lost its other tasks must not remain
+    /// in the cluster.
+    pub(crate) fn close_with_runtime(&self) {
+        struct CloseOnDrop(Peers);
+        impl Drop for CloseOnDrop {
+            fn drop(&mut self) {
+                self.0.close();
+            }
+        }
+        let (guard, mut closed) = (CloseOnDrop(self.clone()), self.shared.closed.subscribe());
+        holdfast_env::spawn(async move {
+            drop(closed.wait_for(|closed| *closed).await);
+            drop(guard);
+        });
+    }
+
     /// Describes the peers that have been unreachable for a while, with name, address and system
     /// error.
     #[must_use]

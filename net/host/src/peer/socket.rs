@@ -81,6 +81,14 @@ impl From<TcpListener> for Listener {
 }
 
 impl Listener {
+    /// Moves the socket to the current runtime.
+    pub(crate) fn reregistered(self) -> io::Result<Self> {
+        match self {
+            Self::Tcp(listener) => TcpListener::from_std(listener.into_std()?).map(Self::Tcp),
+            simulated @ Self::Simulated(_) => Ok(simulated),
+        }
+    }
+
     pub(super) async fn accept(&self) -> io::Result<(Socket, SocketAddr)> {
         match self {
             Self::Tcp(listener) => {

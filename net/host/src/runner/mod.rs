@@ -1,8 +1,10 @@
 //! The event loop. It owns the replica of one Raft group, feeds it inputs and performs its effects.
 //!
-//! Group 0 runs the loop on a dedicated thread, and each additional group runs it as a task.
+//! The loop is a task. That of group 0 shares a dedicated thread with the transport, and the others run on the caller's
+//! runtime.
 
 pub(crate) mod account;
+mod barriers;
 mod divergence;
 pub(crate) mod lanes;
 pub(crate) mod link;
@@ -22,10 +24,11 @@ use crate::handle::state::Phase;
 use crate::handle::{ClientCall, Handle};
 use crate::peer::{PeerEvent, reach};
 use crate::said::Said;
+use barriers::Barriers;
 use holdfast_consensus::duty::handover::Handover;
 use holdfast_consensus::event::{Event, RoleKind};
 use holdfast_consensus::fault::{Refusal, StopReason};
-use holdfast_consensus::job::{Done, ReplicaEffect, ReplicaInput};
+use holdfast_consensus::job::{Call, Done, ReplicaEffect, ReplicaInput};
 use holdfast_consensus::message::{Message, Outcome};
 use holdfast_consensus::replica::Replica;
 use holdfast_consensus::traits::{LogStore, StateMachine};
@@ -35,6 +38,7 @@ use holdfast_env::Task;
 use holdfast_log::{Log, RealDisk};
 use lanes::{Lanes, Workers, panicked};
 use link::{Link, bounce};
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -53,6 +57,17 @@ const PUBLISH_WITHIN: Micros = 5_000;
 const REFRESH: Micros = 1_000_000;
 /// The longest sleep, so that a clock jump after a suspend is noticed.
 const NAP: Duration = Duration::from_secs(1);
+
+thread_local! {
+    static IS_IN_PRIMARY_LOOP: Cell<bool> = const { Cell::new(false) };
+}
+
+/// True while this thread runs a turn of group 0. A panic hook cannot tell that from the thread's name, because the
+/// thread also serves peers that are not authenticated yet.
+#[must_use]
+pub fn is_in_primary_loop() -> bool {
+    IS_IN_PRIMARY_LOOP.get()
+}
 
 /// A call that waits for its outcome.
 struct Waiting {
@@ -76,7 +91,9 @@ pub(crate) struct Runner<M: StateMachine> {
     link: Link,
     handle: Handle,
     scrubber: Task<()>,
-    waiting: BTreeMap<Ticket, Waiting>,
+    /// The callers of each call. Only a barrier has more than one.
+    waiting: BTreeMap<Ticket, Vec<Waiting>>,
+    barriers: Barriers,
     milestones: Milestones,
     next_ticket: Ticket,
     /// The time of the current step.
@@ -122,6 +139,7 @@ impl<M: StateMachine> Runner<M> {
             handle,
             scrubber,
             waiting: BTreeMap::new(),
+            barriers: Barriers::default(),
             milestones: Milestones::default(),
             next_ticket,
             now: clock::now(),
@@ -160,7 +178,10 @@ impl<M: StateMachine> Runner<M> {
 
     /// Handles the inputs and the timers. Returns how long to wait for more, or `None` if the loop ends.
     fn turn(&mut self, inputs: &mut Vec<Input>) -> Option<Duration> {
-        catch_unwind(AssertUnwindSafe(|| self.advance(inputs))).unwrap_or_else(|payload| {
+        IS_IN_PRIMARY_LOOP.set(self.link.group == 0);
+        let nap = catch_unwind(AssertUnwindSafe(|| self.advance(inputs)));
+        IS_IN_PRIMARY_LOOP.set(false);
+        nap.unwrap_or_else(|payload| {
             self.is_poisoned = true;
             self.fail(panicked("the event loop", &*payload));
             None
@@ -236,9 +257,13 @@ impl<M: StateMachine> Runner<M> {
             return;
         }
         let (ticket, came) = (self.ticket(), Came { called, taken: self.now });
-        self.waiting
-            .insert(ticket, Waiting { reply: reply.taken(), came, is_batched, _permit: permit });
-        self.burst.push(ReplicaInput::Call { ticket, call, deadline });
+        let waiting = Waiting { reply: reply.taken(), came, is_batched, _permit: permit };
+        if matches!(call, Call::Barrier) {
+            self.waiting.entry(self.barriers.join(ticket, deadline)).or_default().push(waiting);
+        } else {
+            self.waiting.insert(ticket, vec![waiting]);
+            self.burst.push(ReplicaInput::Call { ticket, call, deadline });
+        }
     }
 
     fn ticket(&mut self) -> Ticket {
@@ -248,6 +273,11 @@ impl<M: StateMachine> Runner<M> {
 
     /// Passes the collected inputs to the replica. Invariant: a replica that has stopped gets no further input.
     fn step(&mut self) {
+        self.burst.extend(self.barriers.take().map(|shared| ReplicaInput::Call {
+            ticket: shared.ticket,
+            call: Call::Barrier,
+            deadline: shared.deadline,
+        }));
         // A call that bounces waits in the replica before it is sent again, so this ends.
         while !self.burst.is_empty() && self.stopped.is_none() {
             self.replica.burst(self.now, &mut self.burst, &mut self.effects);
@@ -282,13 +312,19 @@ impl<M: StateMachine> Runner<M> {
     }
 
     fn answer(&mut self, ticket: Ticket, outcome: Outcome) {
-        let Some(waiting) = self.waiting.remove(&ticket) else {
+        let Some(callers) = self.waiting.remove(&ticket) else {
             return self.transfer_completed(ticket, &outcome);
         };
         if !self.has_been_ready {
             // The caller may read from this replica as soon as it has its outcome.
             self.publish();
         }
+        for (outcome, waiting) in std::iter::repeat_n(outcome, callers.len()).zip(callers) {
+            self.respond(waiting, outcome);
+        }
+    }
+
+    fn respond(&mut self, waiting: Waiting, outcome: Outcome) {
         let metrics = &self.handle.metrics;
         if waiting.is_batched {
             metrics.calls.note(self.now.saturating_sub(waiting.came.called));

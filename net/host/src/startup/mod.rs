@@ -12,7 +12,7 @@ mod remembered;
 
 use crate::error::HostError;
 use crate::handle::Handle;
-use crate::handle::inbox::{Inbox, Input, Sleeper, inbox};
+use crate::handle::inbox::{Inbox, Input, inbox};
 use crate::handle::state::{Phase, Published};
 use crate::host_core::{HostCore, Settings};
 use crate::metrics::Metrics;
@@ -29,7 +29,7 @@ use holdfast_consensus::replica::Replica;
 use holdfast_consensus::testimony::Past;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership, Recovered, Term};
-use holdfast_env as env;
+use holdfast_env::{self as env, Executor};
 use holdfast_log::disk::Watch;
 use holdfast_log::{Identity, RealDisk};
 use std::fmt::Display;
@@ -84,6 +84,8 @@ pub struct Startup {
     /// Its data directory.
     pub disk: RealDisk,
     inbox: Inbox,
+    /// Runs the transport and the event loop.
+    executor: Arc<Executor>,
     remembered: remembered::Found,
 }
 
@@ -103,8 +105,8 @@ impl Startup {
         let dir = &settings.data_dir;
         let disk = env::create_disk(dir)
             .map_err(|error| HostError::Disk { dir: dir.display().to_string(), error })?;
-        let sleeper = if env::has_threads() { Sleeper::Thread } else { Sleeper::Task };
-        let ((sender, inbox), metrics) = (inbox(sleeper), Arc::new(Metrics::default()));
+        let executor = Arc::new(Executor::start("holdfast-raft").map_err(HostError::Thread)?);
+        let ((sender, inbox), metrics) = (inbox(), Arc::new(Metrics::default()));
         let disk = disk.watched(Arc::clone(&metrics) as Arc<dyn Watch>);
         let (primary, remembered) =
             (Handle::new(sender, Arc::clone(&metrics), CALL_BYTES), remembered::read(dir));
@@ -112,8 +114,11 @@ impl Startup {
         let deliver = Arc::new(move |event| {
             to_loop.send(Input::Peer(event));
         });
-        let peers =
-            Peers::new(anonymous(&settings), setup(&settings, &remembered), metrics, deliver);
+        let peers = {
+            let _entered = executor.enter();
+            Peers::new(anonymous(&settings), setup(&settings, &remembered), metrics, deliver)
+        };
+        peers.close_with_runtime();
         let host =
             Arc::new(HostCore::new(settings, peers, primary, remembered.memory.builds.clone())?);
         vital("peers file writer", remembered::keep(Arc::clone(&host), remembered.written()));
@@ -129,7 +134,7 @@ impl Startup {
                 }
             });
         }
-        Ok(Self { host, disk, inbox, remembered })
+        Ok(Self { host, disk, inbox, executor, remembered })
     }
 
     /// Runs `lifecycle` on the core thread. However it ends, the host then publishes that and closes its connections.
@@ -139,6 +144,7 @@ impl Startup {
     ) -> Result<Running<E>, HostError> {
         let (host, (sender, result)) = (Arc::clone(&self.host), oneshot::channel());
         let core = move || async move {
+            let executor = Arc::clone(&self.executor);
             let end = env::catch_panic(pin!(lifecycle(self))).await;
             let end = end.unwrap_or_else(|_| Err(HostError::Panicked.into()));
             let phase =
@@ -146,6 +152,7 @@ impl Startup {
             host.primary.state.update(|p| p.phase = phase);
             host.groups.stop();
             host.peers.close();
+            drop(executor);
             if sender.send(end).is_err() {
                 tracing::debug!("no task is waiting for the host to stop");
             }
@@ -155,7 +162,15 @@ impl Startup {
     }
 
     /// Starts to listen and dial as the member that owns the directory.
-    pub fn listen(&self, directory: &mut impl Directory, listener: Listener) {
+    pub fn listen(
+        &self,
+        directory: &mut impl Directory,
+        listener: Listener,
+    ) -> Result<(), HostError> {
+        let listener = {
+            let _entered = self.executor.enter();
+            listener.reregistered().map_err(HostError::Thread)?
+        };
         let HostCore { peers, settings, .. } = &*self.host;
         let (recovered, identity) = (directory.recovered(), directory.identity());
         let bootstraps = identity.cluster == ClusterId::default() && !settings.bootstrap.is_empty();
@@ -169,6 +184,7 @@ impl Startup {
         });
         self.remembered.recall(peers);
         peers.begin_on(listener);
+        Ok(())
     }
 
     /// Waits until the replica may start. Returns false if the host was asked to stop first.
@@ -181,21 +197,25 @@ impl Startup {
         }
     }
 
-    /// Runs the replica on this thread until it stops, then stops the additional groups.
+    /// Runs the replica until it stops, then stops the additional groups.
     pub async fn run<M: StateMachine>(
         self,
         mut replica: Replica<RealLog, M>,
         log: RealLog,
         machine: M,
     ) -> Result<Stopped<M>, HostError> {
-        let Self { host, inbox, .. } = self;
+        let Self { host, inbox, executor, .. } = self;
         replica.allow_lag(host.settings.lag);
         let link =
             Link::primary(Arc::clone(&host), replica.core().member(), Past::of(&log.recovered()));
         let workers = Workers::dedicated().map_err(HostError::Thread)?;
         let runner =
             Runner::start(Opened { replica, log, machine }, link, host.primary.clone(), workers);
-        let mut stopped = runner.run(inbox).await;
+        let event_loop = {
+            let _entered = executor.enter();
+            env::spawn(runner.run(inbox))
+        };
+        let mut stopped = event_loop.await.map_err(|_| HostError::Panicked)?;
         // The additional groups hand over their leadership while they can still hear their peers.
         host.groups.stop();
         host.groups.ended().await;
@@ -209,6 +229,8 @@ impl Startup {
 
     /// Waits for an input. Calls are rejected, and peer messages are dropped because Raft resends what matters.
     async fn next_event(&self, within: Duration) -> Option<Event> {
+        // The timer must outlive the caller's runtime. This thread runs nothing else while it waits.
+        let _entered = self.executor.enter();
         match self.inbox.next(within).await? {
             Input::Peer(PeerEvent::Hello(hello)) => return Some(Event::Hello(hello)),
             Input::Peer(PeerEvent::Gone(name)) => return Some(Event::Gone(name)),

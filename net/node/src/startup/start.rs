@@ -86,7 +86,7 @@ pub(super) async fn run(
     private::restrict(&node.config.data_dir);
     reject_newer_store(&startup.disk, directory.identity(), node.levels.newest)?;
     let mut directory = NodeDirectory { node, directory };
-    startup.listen(&mut directory, listener);
+    startup.listen(&mut directory, listener)?;
     run_replica(node, startup, directory).await.inspect_err(|error| {
         if let NodeError::Stopped(reason) = error {
             node.host.report_stop(0, reason);
