@@ -61,7 +61,7 @@ impl Context {
         let changes = access_changes(node);
         let (shown, from) = (credentials.shown(), credentials.from);
         let caller = match met {
-            Need::LastKnown => node.auth().identify_for_status(node, shown, from).await?,
+            Need::LastKnown => Box::pin(node.auth().identify_for_status(node, shown, from)).await?,
             _ => freshness::identify(node, shown, from).await?,
         };
         let (checked_at, key) = (clock::instant(), IdempotencyKey::default());
@@ -152,7 +152,8 @@ impl Context {
             return Ok(());
         }
         let (shown, from) = (self.credentials.shown(), self.credentials.from);
-        if node.auth().identify(node, shown, from).await?.has_all_rights_of(&self.caller) {
+        if Box::pin(node.auth().identify(node, shown, from)).await?.has_all_rights_of(&self.caller)
+        {
             return Ok(());
         }
         let why = "the caller's rights changed while the request was running; send it again";

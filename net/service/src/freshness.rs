@@ -65,7 +65,8 @@ impl Need {
     pub(super) async fn meet(self, node: &Node, within: Duration) -> Result<(), Error> {
         match self.step_at(node) {
             Step::Proceed => Ok(()),
-            Step::Barrier => barrier(node, within).await,
+            // Rare paths are boxed, because the future of every request is allocated and moved at its full size.
+            Step::Barrier => Box::pin(barrier(node, within)).await,
             Step::Reject => Err(catching_up(node)),
         }
     }
@@ -122,7 +123,7 @@ pub(super) async fn identify(
     if !matches!(shown, Shown::Token(_) | Shown::Password { .. }) {
         return Err(rejected);
     }
-    if let Err(why) = barrier(node, BARRIER_TIMEOUT).await {
+    if let Err(why) = Box::pin(barrier(node, BARRIER_TIMEOUT)).await {
         let why = format!(
             "this node does not recognize the credentials and cannot confirm that its list of users is current: {}",
             why.message

@@ -151,7 +151,7 @@ impl Service {
         let repeated = cx.key.ticket(0, &command, &options)?.map(final_attempt);
         let committed = match tags {
             None => self.store(cx, &command, ttl_ms, repeated, cx.timeout_ms()).await?,
-            Some(tags) => self.store_if(cx, &command, &tags, ttl_ms, repeated).await?,
+            Some(tags) => Box::pin(self.store_if(cx, &command, &tags, ttl_ms, repeated)).await?,
         };
         stored(name, committed)
     }
@@ -181,7 +181,7 @@ impl Service {
             compare: compare.into_iter().collect(),
             then: vec![Operation::Put { key, value, ttl_ms: Some(ttl_ms) }],
         };
-        self.run_transaction(cx, &transaction, repeated, timeout_ms).await.map(as_put)
+        Box::pin(self.run_transaction(cx, &transaction, repeated, timeout_ms)).await.map(as_put)
     }
 
     /// Executes a put if the preconditions hold for the value that it replaces. They are evaluated on the current

@@ -13,7 +13,7 @@ const TAG_BYTES: usize = 16;
 
 /// The entity tag of a value, with its quotes.
 pub fn tag(value: &[u8]) -> String {
-    format!("\"{}\"", hex(&Sha256::digest(value)[..TAG_BYTES]))
+    ["\"", &hex(&Sha256::digest(value)[..TAG_BYTES]), "\""].concat()
 }
 
 /// The entity tags that one condition lists.

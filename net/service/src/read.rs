@@ -80,7 +80,7 @@ pub(crate) async fn view(
 ) -> Result<(View, Age), Error> {
     match Age::without_barrier(consistency, || Age::local(node)) {
         Some(age) => Ok((open_view(node, false)?, age)),
-        None => Ok((newest_view(node, timeout_ms).await?, Age::CURRENT)),
+        None => Ok((Box::pin(newest_view(node, timeout_ms)).await?, Age::CURRENT)),
     }
 }
 

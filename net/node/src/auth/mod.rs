@@ -245,7 +245,7 @@ impl Auth {
             }
         }
         if let Shown::Member { name, seal, request } = shown {
-            return match members::is_member(self, node, name, request, seal).await {
+            return match Box::pin(members::is_member(self, node, name, request, seal)).await {
                 true => Ok(Arc::new(Caller::trusted(Who::Member(name.clone())))),
                 false => Err(unknown("the calling node and this node have different peer tokens")),
             };
@@ -254,7 +254,7 @@ impl Auth {
             Policy::Nobody => Ok(Arc::new(Caller::trusted(Who::Anybody))),
             Policy::Strangers if from.is_here => Ok(Arc::new(Caller::trusted(Who::Anybody))),
             Policy::Strangers => Err(self.no_administrator()),
-            Policy::Everybody => self.user(node, shown, from).await,
+            Policy::Everybody => Box::pin(self.user(node, shown, from)).await,
         }
     }
 

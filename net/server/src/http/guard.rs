@@ -163,7 +163,7 @@ fn is_noted(right: Right, method: &Method) -> bool {
 fn origin(request: &Request) -> Origin {
     let origin = request.extensions().get::<Origin>().copied().unwrap_or_default();
     // A proxy on this machine is none of its callers.
-    let is_forwarded = FORWARDED.iter().any(|name| request.headers().contains_key(*name));
+    let is_forwarded = request.headers().keys().any(|name| FORWARDED.contains(&name.as_str()));
     Origin { is_here: origin.is_here && !is_forwarded, ..origin }
 }
 

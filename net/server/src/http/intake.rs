@@ -23,7 +23,11 @@ use std::time::Duration;
 /// How long the body of a request may take: the head has arrived.
 const BODY_WITHIN: Duration = Duration::from_secs(10);
 /// Headers by which clients behind old proxies ask for another method.
-const OTHER_METHOD: [&str; 3] = ["x-http-method-override", "x-http-method", "x-method-override"];
+static OTHER_METHOD: [HeaderName; 3] = [
+    HeaderName::from_static("x-http-method-override"),
+    HeaderName::from_static("x-http-method"),
+    HeaderName::from_static("x-method-override"),
+];
 
 /// Refuses what could be read in two ways, and gives every answer the headers that all have.
 pub(super) async fn intake<F: Future<Output = Response>>(
@@ -101,7 +105,7 @@ fn framed(parts: &Parts) -> Result<(), ApiError> {
         return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, "invalid_argument", why)
             .with("may_commit", false));
     }
-    for name in OTHER_METHOD {
+    for name in &OTHER_METHOD {
         let wanted = parts.headers.get(name);
         if wanted.is_some_and(|method| method.as_bytes() != parts.method.as_str().as_bytes()) {
             return Err(ApiError::invalid(format!(
@@ -216,6 +220,9 @@ fn well_formed(uri: &Uri) -> Result<(), ApiError> {
 
 /// What the escapes of a path or query stand for; `None` if one of them is broken.
 pub(super) fn unescaped(text: &str) -> Option<Cow<'_, [u8]>> {
+    if !text.contains('%') {
+        return Some(text.as_bytes().into());
+    }
     // The library passes a broken escape through, which would name another key than the caller meant.
     let is_escape = |rest: &str| {
         rest.as_bytes().first_chunk::<2>().is_some_and(|it| it.iter().all(u8::is_ascii_hexdigit))

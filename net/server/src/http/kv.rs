@@ -10,9 +10,9 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use axum::http::header::ETAG;
-use axum::http::{HeaderMap, Uri};
-use axum::response::IntoResponse;
+use axum::http::header::{CONTENT_TYPE, ETAG};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Uri};
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use holdfast_fsm::records::KvValue;
 use holdfast_fsm::{Rule, rules};
@@ -22,6 +22,9 @@ use holdfast_service::preconditions::tag;
 use holdfast_service::{Read, Service};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+/// The most headers that a value is returned with, including those that every response gets.
+const READ_HEADERS: usize = 9;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -176,10 +179,16 @@ pub(super) async fn read(
     let (key, (cx, consistency)) = (key_of(&uri)?, query?.apply(cx));
     let Read { value: Stored { value: stored, ttl_ms }, applied, age } =
         service.get(&cx, &key, consistency).await?;
-    let headers = (read_headers(applied, age), [number_header(MODIFIED, stored.modified)]);
-    let ttl = ttl_ms.map(|ttl_ms| [number_header(TTL, ttl_ms)]);
-    // The body sets the content type `application/octet-stream`.
-    Ok(([(ETAG, tag(&stored.value))], headers, ttl, stored.value))
+    let etag = HeaderValue::try_from(tag(&stored.value)).expect("a tag is quoted hexadecimal");
+    let mut response = Response::new(Body::from(stored.value));
+    let headers = response.headers_mut();
+    headers.reserve(READ_HEADERS);
+    headers.insert(CONTENT_TYPE, const { HeaderValue::from_static("application/octet-stream") });
+    headers.insert(ETAG, etag);
+    headers.extend(read_headers(applied, age).0);
+    headers.insert(const { HeaderName::from_static(MODIFIED) }, stored.modified.into());
+    headers.extend(ttl_ms.map(|ttl_ms| number_header(TTL, ttl_ms)));
+    Ok(response)
 }
 
 pub(super) async fn put(
@@ -209,7 +218,7 @@ pub(super) async fn put(
                 "renew takes ttl_ms, no other condition, and no body: the value stays as it is",
             )
         })?;
-        return Ok(Json(service.renew_key(&cx, key, modified, ttl_ms).await?));
+        return Ok(Json(Box::pin(service.renew_key(&cx, key, modified, ttl_ms)).await?));
     }
     let written = service.put(&cx, Put { key, value, condition, ttl_ms: query.ttl_ms }).await;
     written.map(Json).map_err(|mut why| {
