@@ -13,6 +13,7 @@ mod cluster;
 mod cores;
 mod device;
 mod error;
+mod etcd_api;
 mod groups;
 mod loopback;
 mod markdown;
@@ -65,17 +66,19 @@ enum Command {
     State(state::StateArgs),
     /// Three members of Holdfast and three of etcd under the same load, by turns; needs `etcd` on the path.
     Race(race::RaceArgs),
+    /// Holdfast and etcd through the same gRPC client; needs `etcd` on the path.
+    EtcdApi(etcd_api::EtcdApiArgs),
     /// One long write load: the slowest second compared with the median second.
     Steady(steady::SteadyArgs),
     /// Holdfast and etcd with a network delay between the members; needs `etcd` on the path.
     Wan(wan::WanArgs),
     /// The cost and throughput of many Raft groups on three hosts.
     Groups(groups::GroupsArgs),
-    /// Put load on etcd.
-    #[command(hide = true)]
+    /// The writes or reads of `etcd-api` alone, on servers that are already running.
     EtcdLoad(cluster::etcd_load::LoadArgs),
+    /// The watchers or pages of `etcd-api` alone, on servers that are already running.
+    EtcdScenario(cluster::etcd_scenario::ScenarioArgs),
     /// Serve the requests of `holdfast bench` without storing anything.
-    #[command(hide = true)]
     BareHttp(cluster::bare::BareArgs),
     /// One host of `groups`.
     #[command(hide = true)]
@@ -161,6 +164,8 @@ fn run(cli: Cli) -> Result<(), CompareError> {
         Command::Wan(args) => wan::run(&args),
         Command::Groups(args) => groups::run(&args),
         Command::EtcdLoad(args) => cluster::etcd_load::run(args),
+        Command::EtcdApi(args) => etcd_api::run(&args),
+        Command::EtcdScenario(args) => cluster::etcd_scenario::run(&args),
         Command::BareHttp(args) => cluster::bare::run(&args),
         Command::GroupHost(args) => groups::host::run(&args),
         Command::Exec(args) => process::exec(&args),

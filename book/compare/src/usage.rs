@@ -20,6 +20,11 @@ pub(crate) fn cpu(pids: &[u32]) -> Result<Duration, CompareError> {
     Ok(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
 }
 
+/// The CPU time of this process in microseconds, divided by `ops`.
+pub(crate) fn own_cpu_us(ops: u64) -> Result<f64, CompareError> {
+    Ok(cpu(&[std::process::id()])?.as_secs_f64() * 1e6 / ops.max(1) as f64)
+}
+
 fn parse_ticks(stat: &str) -> Option<u64> {
     // The program name may contain spaces. User and system time are the 12th and 13th fields after it.
     let mut fields = stat.rsplit_once(") ")?.1.split(' ').skip(11).map(str::parse::<u64>);

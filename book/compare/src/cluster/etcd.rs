@@ -1,14 +1,14 @@
-//! The part of etcd's protocol that the benchmarks need: four gRPC calls, with the field numbers of its
+//! The part of etcd's protocol that the benchmarks need: five gRPC calls, with the field numbers of its
 //! `rpc.proto`. Nothing is generated, so no protocol compiler is needed.
 
+use super::grpc::{AnyError, Connection, Responses, frame};
 use crate::error::CompareError;
+use bytes::Bytes;
+use h2::SendStream;
 use prost::Message;
-use prost::bytes::Bytes;
-use std::time::Duration;
-use tonic::client::Grpc;
-use tonic::codegen::http::uri::PathAndQuery;
-use tonic::transport::{Channel, Endpoint};
-use tonic_prost::ProstCodec;
+use std::ops::Range;
+
+const RANGE: &str = "/etcdserverpb.KV/Range";
 
 #[derive(Clone, PartialEq, Message)]
 struct PutRequest {
@@ -40,6 +40,12 @@ struct TxnResponse {
 struct RangeRequest {
     #[prost(bytes = "bytes", tag = "1")]
     key: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    end: Bytes,
+    #[prost(uint32, tag = "3")]
+    limit: u32,
+    #[prost(uint64, tag = "4")]
+    revision: u64,
     #[prost(bool, tag = "7")]
     serializable: bool,
 }
@@ -54,14 +60,50 @@ struct Pair {
 
 #[derive(Clone, PartialEq, Message)]
 struct RangeResponse {
+    #[prost(message, required, tag = "1")]
+    header: Header,
     #[prost(message, repeated, tag = "2")]
     pairs: Vec<Pair>,
+    #[prost(bool, tag = "3")]
+    more: bool,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct WatchCreate {
+    #[prost(bytes = "bytes", tag = "1")]
+    key: Bytes,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct WatchRequest {
+    #[prost(message, required, tag = "1")]
+    create: WatchCreate,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Event {
+    #[prost(message, required, tag = "2")]
+    pair: Pair,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct WatchResponse {
+    #[prost(bool, tag = "3")]
+    created: bool,
+    #[prost(bool, tag = "4")]
+    canceled: bool,
+    #[prost(string, tag = "6")]
+    reason: String,
+    #[prost(message, repeated, tag = "11")]
+    events: Vec<Event>,
 }
 
 #[derive(Clone, PartialEq, Message)]
 struct Header {
     #[prost(uint64, tag = "2")]
     member: u64,
+    #[prost(uint64, tag = "3")]
+    revision: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -72,9 +114,39 @@ struct StatusResponse {
     leader: u64,
 }
 
+/// A summary of one page of a range.
+pub(super) struct Page {
+    pub(super) keys: usize,
+    /// The revision at which it was read.
+    pub(super) revision: u64,
+    /// Where the next page starts, if there is one.
+    pub(super) next: Option<Bytes>,
+}
+
+/// A stream of watchers.
+pub(super) struct Watch {
+    _requests: SendStream<Bytes>,
+    responses: Responses,
+}
+
+impl Watch {
+    async fn next(&mut self) -> Result<WatchResponse, AnyError> {
+        Ok(self.responses.next().await?.ok_or("a watch ended")?)
+    }
+
+    /// The value in the next response, which must have exactly one event.
+    pub(super) async fn next_value(&mut self) -> Result<Bytes, AnyError> {
+        let response = self.next().await?;
+        match &response.events[..] {
+            [event] => Ok(event.pair.value.clone()),
+            _ => Err(format!("expected one event: {response:?}").into()),
+        }
+    }
+}
+
 /// One connection to one member.
 #[derive(Clone)]
-pub(super) struct Client(Grpc<Channel>);
+pub(super) struct Client(Connection);
 
 impl Client {
     /// Connects.
@@ -82,28 +154,22 @@ impl Client {
     /// # Errors
     /// [`CompareError::Peer`].
     pub(super) async fn connect(url: &str) -> Result<Self, CompareError> {
-        let failed = |e: tonic::transport::Error| CompareError::peer("etcd", "connect", e);
-        let endpoint = Endpoint::from_shared(url.to_owned()).map_err(failed)?;
-        let endpoint = endpoint.connect_timeout(Duration::from_secs(2)).tcp_nodelay(true);
-        Ok(Self(Grpc::new(endpoint.connect().await.map_err(failed)?)))
+        let connection = Connection::open(url).await;
+        connection.map(Self).map_err(|e| CompareError::peer("etcd's API", "connect", e))
     }
 
-    async fn call<Q, A>(&mut self, path: &'static str, request: Q) -> Result<A, CompareError>
-    where
-        Q: Message + Send + Sync + 'static,
-        A: Message + Default + Send + Sync + 'static,
-    {
-        let failed = |e: String| CompareError::peer("etcd", path, e);
-        self.0.ready().await.map_err(|e| failed(e.to_string()))?;
-        let (path, codec) = (PathAndQuery::from_static(path), ProstCodec::<Q, A>::default());
-        let answer = self.0.unary(tonic::Request::new(request), path, codec).await;
-        answer.map(tonic::Response::into_inner).map_err(|e| failed(e.to_string()))
+    async fn call<R: Message + Default>(
+        &mut self,
+        path: &'static str,
+        request: impl Message,
+    ) -> Result<R, CompareError> {
+        self.0.unary(path, &request).await.map_err(|e| CompareError::peer("etcd's API", path, e))
     }
 
     /// Writes; the answer comes once a majority has synced it.
     pub(super) async fn put(&mut self, key: String, value: String) -> Result<(), CompareError> {
         let request = PutRequest { key: key.into(), value: value.into() };
-        self.call::<_, ()>("/etcdserverpb.KV/Put", request).await
+        self.call("/etcdserverpb.KV/Put", request).await
     }
 
     /// Writes all pairs in one transaction.
@@ -120,15 +186,52 @@ impl Client {
         Ok(())
     }
 
-    /// Reads; true if the key was there.
+    /// Reads a key that must exist.
     pub(super) async fn get(
         &mut self,
         key: String,
         serializable: bool,
-    ) -> Result<bool, CompareError> {
-        let request = RangeRequest { key: key.into(), serializable };
-        let answer: RangeResponse = self.call("/etcdserverpb.KV/Range", request).await?;
-        Ok(!answer.pairs.is_empty())
+    ) -> Result<(), CompareError> {
+        let request = RangeRequest { key: key.into(), serializable, ..RangeRequest::default() };
+        if self.call::<RangeResponse>(RANGE, request).await?.pairs.is_empty() {
+            return Err(CompareError::peer("etcd's API", RANGE, "a key is missing"));
+        }
+        Ok(())
+    }
+
+    /// Reads keys and values linearizably. Revision 0 is the newest.
+    pub(super) async fn page(
+        &mut self,
+        Range { start: key, end }: Range<Bytes>,
+        limit: u32,
+        revision: u64,
+    ) -> Result<Page, CompareError> {
+        let request = RangeRequest { key, end, limit, revision, serializable: false };
+        let RangeResponse { header, pairs, more } = self.call(RANGE, request).await?;
+        Ok(Page {
+            keys: pairs.len(),
+            revision: if revision == 0 { header.revision } else { revision },
+            next: pairs.last().filter(|_| more).map(|it| [&it.key[..], &[0]].concat().into()),
+        })
+    }
+
+    /// Opens a stream with this many watchers of one key, and waits until all are created.
+    pub(super) async fn watch(
+        &mut self,
+        key: &'static str,
+        watchers: usize,
+    ) -> Result<Watch, AnyError> {
+        let (response, mut requests) = self.0.start("/etcdserverpb.Watch/Watch").await?;
+        let request = frame(&WatchRequest { create: WatchCreate { key: key.into() } })?;
+        requests.send_data(request.repeat(watchers).into(), false)?;
+        let mut watch = Watch { _requests: requests, responses: Responses::of(response).await? };
+        for _ in 0..watchers {
+            let response = watch.next().await?;
+            if !response.created || response.canceled {
+                return Err(format!("a watcher was not created: {response:?}").into());
+            }
+        }
+        Ok(watch)
     }
 
     /// True if this member leads; an error if there is no leader.

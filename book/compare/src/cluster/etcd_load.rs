@@ -1,5 +1,5 @@
-//! The `etcd-load` subcommand: the load of `holdfast bench`, for etcd. Each client has one request in flight and
-//! draws keys uniformly. Clients are spread over the members, and move to the next member after a failure.
+//! The `etcd-load` subcommand: the load of `holdfast bench`, for any server of etcd's API. Each client has one request
+//! in flight and draws keys uniformly. Clients are spread over the members, and move to the next one after a failure.
 
 use super::etcd::Client;
 use super::load::Figures;
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use tokio::task::{LocalSet, spawn_local};
 
 /// Connections to one member that clients share: more of them cost etcd time, fewer queue.
-const CONNECTIONS: u64 = 8;
+pub(super) const CONNECTIONS: u64 = 8;
 
 #[derive(Debug, Args)]
 pub(crate) struct LoadArgs {
@@ -26,6 +26,9 @@ pub(crate) struct LoadArgs {
     seconds: u64,
     #[arg(long, value_enum, default_value = "put")]
     op: Op,
+    /// Connections to each member
+    #[arg(long, default_value_t = CONNECTIONS, value_parser = clap::value_parser!(u64).range(1..))]
+    connections: u64,
     /// Number of distinct keys
     #[arg(long, default_value_t = DEFAULT_KEYS, value_parser = clap::value_parser!(u32).range(1..))]
     keys: u32,
@@ -67,9 +70,10 @@ async fn client(shared: Rc<Shared>, id: u64) {
     let members = shared.connections.len() as u64;
     let mut random = Random(id << 32 | u64::from(std::process::id()));
     let (mut member, lane) = ((id % members) as usize, (id / members) as usize);
+    let mut connections: Vec<_> =
+        shared.connections.iter().map(|lanes| lanes[lane % lanes.len()].clone()).collect();
     while Instant::now() < shared.until {
-        let lanes = &shared.connections[member];
-        let mut connection = lanes[lane % lanes.len()].clone();
+        let connection = &mut connections[member];
         let key = key(random.next() % shared.keys);
         let value =
             if shared.op == Op::Put { random.text(shared.value_bytes) } else { String::new() };
@@ -77,7 +81,7 @@ async fn client(shared: Rc<Shared>, id: u64) {
         let call = async {
             match shared.op {
                 Op::Put => connection.put(key, value).await,
-                op => connection.get(key, op == Op::Read).await.map(drop),
+                op => connection.get(key, op == Op::Read).await,
             }
         };
         let error = match tokio::time::timeout(shared.timeout, call).await {
@@ -107,7 +111,7 @@ async fn all(args: LoadArgs) -> Result<String, CompareError> {
     let mut connections = Vec::new();
     for endpoint in &args.endpoints {
         let mut lanes = Vec::new();
-        for _ in 0..CONNECTIONS.min(args.clients.div_ceil(args.endpoints.len() as u64)) {
+        for _ in 0..args.connections.min(args.clients.div_ceil(args.endpoints.len() as u64)) {
             lanes.push(Client::connect(endpoint).await?);
         }
         connections.push(lanes);
@@ -146,6 +150,7 @@ async fn all(args: LoadArgs) -> Result<String, CompareError> {
     let ms = |quantile| seen.micros.value_at_quantile(quantile) as f64 / 1e3;
     let figures = Figures {
         errors: seen.errors,
+        client_cpu_us: Some(crate::usage::own_cpu_us(seen.micros.len())?),
         per_second: Some(seen.per_second.clone()),
         ops: seen.micros.len(),
         ops_per_s: seen.micros.len() as f64 / seconds,

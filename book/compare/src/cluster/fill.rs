@@ -1,5 +1,6 @@
 //! Writes every key of a load once, in batches, so that the load overwrites keys instead of creating them.
 
+use super::grpc::AnyError;
 use super::workload::{Random, VALUE_BYTES, key};
 use super::{Cluster, Side, etcd, local_runtime};
 use crate::error::CompareError;
@@ -10,7 +11,6 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde_json::json;
-use std::error::Error;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
@@ -22,8 +22,6 @@ const WRITERS: u64 = 8;
 /// Attempts for one request. A put is idempotent, so it is safe to repeat.
 const ATTEMPTS: u32 = 5;
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-type AnyError = Box<dyn Error + Send + Sync>;
 
 #[derive(Deserialize)]
 struct BatchResponse {

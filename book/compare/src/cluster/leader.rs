@@ -38,7 +38,7 @@ impl Cluster {
         })
     }
 
-    fn retry<T>(
+    pub(super) fn retry<T>(
         &mut self,
         attempt: impl Fn(&Self) -> Result<T, CompareError>,
     ) -> Result<T, CompareError> {

@@ -1,5 +1,6 @@
 //! Runs a load generator against a cluster, and collects its figures and the members' resource usage.
 
+use super::etcd_scenario::Scenario;
 use super::{Cluster, DEFAULT_KEYS, MEMBERS, Op, Side};
 use crate::error::CompareError;
 use crate::process::{self, Process};
@@ -8,7 +9,7 @@ use crate::usage::{self, Footprint};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -29,6 +30,7 @@ pub(crate) enum Way {
     Bare,
     /// HTTP with [`BATCH`] writes in each request.
     Batch,
+    /// etcd's API over gRPC, which Holdfast also serves.
     Etcd,
 }
 
@@ -74,6 +76,8 @@ pub(crate) struct Figures {
     pub(crate) errors: u64,
     /// Acknowledged operations in each complete second. Older builds of `holdfast bench` omit it.
     pub(crate) per_second: Option<Vec<u64>>,
+    /// CPU time of the generator for one operation. `holdfast bench` omits it.
+    pub(crate) client_cpu_us: Option<f64>,
 }
 
 /// The result of one load.
@@ -170,15 +174,35 @@ impl Cluster {
         load: Load,
         members: impl IntoIterator<Item = u16>,
     ) -> Result<Sample, CompareError> {
+        self.sample(|cluster| cluster.start_load(way, load, members))
+    }
+
+    /// Runs a scenario of etcd's API on all members.
+    pub(crate) fn measure_scenario(
+        &mut self,
+        scenario: Scenario,
+        seconds: u64,
+    ) -> Result<Sample, CompareError> {
+        let mut command = process::this_program();
+        command.args(["etcd-scenario", "--seconds", &seconds.to_string()]);
+        command.args((0..MEMBERS).map(|n| format!("--endpoint={}", self.url(n))));
+        command.args(scenario.arguments());
+        self.sample(|cluster| cluster.start_generator(command, seconds))
+    }
+
+    fn sample(
+        &mut self,
+        start: impl FnOnce(&Self) -> Result<Generator, CompareError>,
+    ) -> Result<Sample, CompareError> {
         let pids = self.pids();
         let (before, mut peak) = (usage::cpu(&pids)?, Footprint::default());
-        let figures = self.start_load(way, load, members)?.finish(|| {
+        let figures = start(self)?.finish(|| {
             self.check_running()?;
             peak = peak.max(Footprint::largest(&pids)?);
             Ok(())
         })?;
         if figures.errors > 0 {
-            eprintln!("warning: {} requests failed ({way:?})", figures.errors);
+            eprintln!("warning: {} requests failed on {}", figures.errors, self.side().name());
         }
         Ok(Sample { figures, cpu: usage::cpu(&pids)?.saturating_sub(before), peak })
     }
@@ -205,11 +229,19 @@ impl Cluster {
         command.args(["--op", load.op.word(), "--clients", &load.clients.to_string()]);
         command.args(["--seconds", &load.seconds.to_string(), "--keys", &load.keys.to_string()]);
         command.args(["--timeout", &load.timeout.as_secs_f64().to_string()]);
+        self.start_generator(command, load.seconds)
+    }
+
+    fn start_generator(
+        &self,
+        mut command: Command,
+        seconds: u64,
+    ) -> Result<Generator, CompareError> {
         let report = self.dir.join("load.json");
         let file = File::create(&report).map_err(|e| CompareError::disk("create", &report, &e))?;
         command.stdin(Stdio::null()).stdout(file);
         let process = Process::spawn(&mut command, self.dir.join("load.log"))?;
-        let deadline = Instant::now() + Duration::from_secs(load.seconds) + OVERRUN;
+        let deadline = Instant::now() + Duration::from_secs(seconds) + OVERRUN;
         Ok(Generator { process, report, deadline })
     }
 }

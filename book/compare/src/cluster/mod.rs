@@ -3,8 +3,10 @@
 pub(crate) mod bare;
 mod etcd;
 pub(crate) mod etcd_load;
+pub(crate) mod etcd_scenario;
 pub(crate) mod failover;
 mod fill;
+mod grpc;
 mod leader;
 pub(crate) mod load;
 pub(crate) mod options;
@@ -106,6 +108,21 @@ impl Cluster {
         }
         cluster.wait_until_ready()?;
         Ok(cluster)
+    }
+
+    /// Makes a Holdfast cluster keep revision history, which etcd's API needs.
+    pub(crate) fn enable_history(&mut self) -> Result<(), CompareError> {
+        // The leader refuses until it has heard from every member which entry types it knows.
+        self.retry(|cluster| {
+            let mut command = process::command(&cluster.holdfast);
+            let output = command.args(["cluster", "etcd", "--endpoint", &cluster.url(0)]).output();
+            let output = output.map_err(|e| CompareError::disk("run", &cluster.holdfast, &e))?;
+            if output.status.success() {
+                return Ok(());
+            }
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            Err(CompareError::peer("Holdfast", "enable history", stderr))
+        })
     }
 
     pub(crate) const fn side(&self) -> Side {

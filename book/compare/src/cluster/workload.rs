@@ -27,6 +27,9 @@ impl Op {
     }
 }
 
+/// Contains every [`key`].
+pub(super) const KEY_RANGE: std::ops::Range<&str> = "bench-".."bench.";
+
 pub(super) fn key(number: u64) -> String {
     format!("bench-{number:05}")
 }
@@ -46,7 +49,9 @@ impl Random {
     pub(super) fn text(&mut self, bytes: usize) -> String {
         let mut text = String::with_capacity(bytes + 16);
         while text.len() < bytes {
-            text += &format!("{:016x}", self.next());
+            let number = self.next();
+            let digit = |n: u32| b"0123456789abcdef"[(number >> (4 * n)) as usize % 16];
+            text.extend((0..16).rev().map(digit).map(char::from));
         }
         text.truncate(bytes);
         text
