@@ -4,6 +4,7 @@
 mod child;
 mod keys;
 mod links;
+mod mvcc;
 mod placement;
 mod streams;
 mod topics;
@@ -11,9 +12,11 @@ mod topics;
 use crate::answer::Answer;
 use crate::command::{Command, CreateTopic, DeleteTopic, Envelope, EnvelopeFault, PutMember, kind};
 use crate::header::Header;
+use crate::mvcc::recorder;
 use crate::once;
 use crate::records::{self, Member, ResourceKind, Stamp, TableId, Tombstone, Topic};
 use crate::rows::Rows;
+use crate::rules::Rule;
 use crate::session;
 use crate::tombstones;
 use bytes::Bytes;
@@ -41,6 +44,7 @@ pub(crate) fn entry(
     };
     header.last = entry.id;
     header.time = entry.time;
+    recorder::end_entry(rows, entry)?;
     Ok(answer)
 }
 
@@ -87,6 +91,7 @@ fn execute(
         kind::STREAM => streams::apply(rows, entry, envelope)?.encode(),
         kind::ASSIGN_TO_MEMBER => assign_to_member(rows, header, entry, envelope)?.encode(),
         kind::CREATE_CHILD => child::apply(rows, header, entry, envelope)?.encode(),
+        kind::MVCC => mvcc::apply(&mut ApplyContext { rows, header, entry }, envelope)?.encode(),
         kind if TopicCommand::KINDS.contains(&kind) => {
             topics::apply(rows, header, entry, envelope)?.encode()
         }
@@ -125,6 +130,11 @@ fn run(
         Command::PutMember(c) => put_member(rows, index, c),
         Command::RegisterSession => session::register(rows, entry),
         Command::CloseSession { client } => session::close(rows, client),
+        Command::KvPut { key, .. } | Command::KvCas { key, .. } | Command::KvDelete { key }
+            if rows.history.owns(&key) =>
+        {
+            Ok(Answer::Invalid(Rule::KvKey))
+        }
         Command::KvPut { key, value } => {
             keys::put(rows, header, (&key, value), index)?;
             Ok(Answer::KvStored)

@@ -20,7 +20,7 @@ pub(crate) const KEPT: u64 = 1 << 17;
 
 /// True if the type of this entry changes keys or topics when it has an effect.
 pub(crate) fn may_change(entry: &Entry) -> bool {
-    const KINDS: [u16; 12] = [
+    const KINDS: [u16; 13] = [
         kind::KV_PUT,
         kind::KV_CAS,
         kind::KV_DELETE,
@@ -33,6 +33,7 @@ pub(crate) fn may_change(entry: &Entry) -> bool {
         kind::ADD_SCHEMA,
         kind::CREATE_WHOLE_TOPIC,
         kind::CREATE_CHILD,
+        kind::MVCC,
     ];
     let Body::Command(bytes) = &entry.body else { return false };
     bytes.first_chunk().is_some_and(|kind| KINDS.contains(&u16::from_le_bytes(*kind)))

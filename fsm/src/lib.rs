@@ -61,6 +61,8 @@ mod idle;
 mod image;
 mod lifetimes;
 pub mod metastore;
+#[doc(hidden)]
+pub mod mvcc;
 mod notes;
 mod notice;
 mod once;

@@ -1,32 +1,29 @@
 //! The metadata state machine, which applies entries to an overlay in memory and checkpoints it to one redb file.
 
+mod batch;
 mod compacting;
 mod saving;
 
-use crate::apply;
 use crate::backend::Gate;
 use crate::command::{Envelope, EnvelopeFault, kind};
 use crate::corruption_marker::{DISTRUST_FILE, distrust, distrusted};
-use crate::effects;
 use crate::header::Header;
-use crate::idle;
 use crate::image::Image;
-use crate::notes::Note;
+use crate::mvcc::MvccCommand;
 use crate::notice::{Notice, Observer};
 use crate::records::Counts;
 use crate::reserve::{GiveUp, PROBE, Reserve};
 use crate::restore::Restore;
-use crate::rows::Rows;
 use crate::store::{NEW_FILE, OpenError, STORE_DIR, STORE_FILE, Store, StoreOptions, disk_fault};
-use crate::versions::Touched;
 use crate::view::{Slot, View};
+use batch::{Cost, apply_batch};
 use bytes::Bytes;
 use compacting::Compacting;
 use holdfast_command::streams::StreamCommand;
 use holdfast_command::{Once, Transaction};
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{Applied, StateMachine};
-use holdfast_consensus::{Body, Entries, Entry, Index, LogId, SnapshotMeta};
+use holdfast_consensus::{Body, Entries, Index, LogId, SnapshotMeta};
 use holdfast_log::disk::Disk;
 use saving::Saving;
 use std::sync::Arc;
@@ -64,6 +61,7 @@ pub struct Metastore<D: Disk> {
     /// The newest entry type that it applies.
     newest_type: u16,
     observer: Option<Observer>,
+    on_revision: Option<Box<dyn Fn() + Send + Sync>>,
 }
 
 impl<D: Disk> std::fmt::Debug for Metastore<D> {
@@ -114,6 +112,7 @@ impl<D: Disk> Metastore<D> {
             disk,
             newest_type: kind::NEWEST,
             observer: None,
+            on_revision: None,
         };
         machine.start()?;
         // Only now: a directory that is refused keeps everything.
@@ -161,6 +160,7 @@ impl<D: Disk> Metastore<D> {
             refused: false,
             newest_type: kind::NEWEST,
             observer: None,
+            on_revision: None,
         })
     }
 
@@ -188,6 +188,12 @@ impl<D: Disk> Metastore<D> {
     /// that is replayed after a restart is reported again.
     pub fn observe(&mut self, observer: impl Fn(Index, Notice) + Send + Sync + 'static) {
         self.observer = Some(Arc::new(observer));
+    }
+
+    /// Calls `wake` after entries are applied with revision history on. It must not block.
+    #[doc(hidden)]
+    pub fn on_revision(&mut self, wake: impl Fn() + Send + Sync + 'static) {
+        self.on_revision = Some(Box::new(wake));
     }
 
     /// Notes that this store took the place of one that was set aside: it proves nothing until a
@@ -328,13 +334,12 @@ impl<D: Disk> Metastore<D> {
 
     /// Rejects entries for which there may be no space before the store is touched, because an error inside it would
     /// close it for reads too.
-    fn admit(&mut self, entries: &Entries) -> Result<(), StoreFault> {
+    fn admit(&mut self, cost: Cost) -> Result<(), StoreFault> {
         let (Some(reserve), Ok(store)) = (self.reserve.clone(), self.slot.store()) else {
             return Ok(());
         };
         let Some(file) = store.growing() else { return Ok(()) };
-        let rows = entries.iter().map(effects::rows_written).sum();
-        let weight = (rows, entries.weight() as u64);
+        let weight = (cost.rows, cost.bytes as u64);
         let free = || self.on_store(|_, store| store.free());
         let admitted = reserve.admit(weight, file, free);
         if let Err(fault @ StoreFault::Full { .. }) = &admitted {
@@ -345,13 +350,22 @@ impl<D: Disk> Metastore<D> {
         admitted
     }
 
-    /// Applies entries in one transaction: all of them, or as many as have [`ANSWERS_MAX`] of answers.
-    fn run(&mut self, store: &Store, entries: &Entries) -> Result<Vec<(Index, Bytes)>, StoreFault> {
-        self.throttle(store, entries)?;
+    /// Applies as many entries as one transaction takes. It becomes visible only after there is space for it.
+    fn run(&mut self, entries: &Entries) -> Result<Vec<(Index, Bytes)>, StoreFault> {
         let is_copying = self.compacting.is_copying();
-        let (batch, header) = store.change(|rows, header| {
-            rows.journal = is_copying.then(Vec::new);
-            apply_batch(rows, header, entries.as_slice())
+        let (batch, prepared) = self.on_store(|_, store| {
+            store.prepare(|rows, header| {
+                rows.journal = is_copying.then(Vec::new);
+                apply_batch(rows, header, entries.as_slice())
+            })
+        })?;
+        let cost = batch.cost.unwrap_or_else(|| Cost::of(entries));
+        self.admit(cost)?;
+        let header = self.on_store(|me, store| {
+            me.throttle(store, cost)?;
+            let header = store.publish(prepared);
+            me.note_backlog(store);
+            Ok(header)
         })?;
         // Before anybody is answered.
         if batch.changed_reserved {
@@ -360,61 +374,13 @@ impl<D: Disk> Metastore<D> {
         self.slot.versions.raise(batch.touched);
         self.compacting.note(batch.growth, batch.journal);
         self.header = header;
-        self.note_backlog(store);
+        self.on_revision.iter().filter(|_| batch.cost.is_some()).for_each(|wake| wake());
         if let Some(observer) = &self.observer {
             batch.notices.into_iter().for_each(|(at, notice)| observer(at, notice));
         }
         Ok(batch.replies)
     }
 }
-
-/// The results of one transaction.
-struct Batch {
-    replies: Vec<(Index, Bytes)>,
-    notices: Vec<(Index, Notice)>,
-    changed_reserved: bool,
-    touched: Touched,
-    growth: i64,
-    journal: Vec<Vec<u8>>,
-}
-
-fn apply_batch(
-    rows: &mut Rows<'_>,
-    header: &mut Header,
-    entries: &[Entry],
-) -> Result<Batch, StoreFault> {
-    let (mut replies, mut answered) = (Vec::with_capacity(entries.len()), 0);
-    let (mut notices, mut changes) = (Vec::new(), 0);
-    for entry in entries {
-        if answered >= ANSWERS_MAX {
-            break;
-        }
-        if let Some(answer) = apply::entry(rows, header, entry)? {
-            answered += answer.len();
-            replies.push((entry.id.index, answer));
-        }
-        notices.extend(rows.notice.take().map(|notice| (entry.id.index, notice)));
-        let effects = rows.take_effects();
-        if changes == rows.changes() && idle::may_change(entry) {
-            rows.annotate(entry.id.index, &Note::Idle);
-        } else if let Some(effects) = effects {
-            rows.annotate(entry.id.index, &Note::Effects(effects));
-        }
-        changes = rows.changes();
-    }
-    Ok(Batch {
-        replies,
-        notices,
-        changed_reserved: rows.changed_reserved(),
-        touched: std::mem::take(&mut rows.touched),
-        growth: rows.growth,
-        journal: rows.journal.take().unwrap_or_default(),
-    })
-}
-
-/// Bytes of answers behind which a transaction takes no further entry. A short entry may be answered with all that it
-/// reads, and a batch has thousands of entries.
-const ANSWERS_MAX: usize = 4 << 20;
 
 /// Finds an entry of a type above `newest` or one that this build does not know, before anything is written.
 fn refuse_unknown(entries: &Entries, newest: u16) -> Result<(), StoreFault> {
@@ -453,9 +419,7 @@ impl<D: Disk> StateMachine for Metastore<D> {
         let fresh = self.fresh(entries)?;
         refuse_unknown(&fresh, self.newest_type)?;
         if !fresh.is_empty() {
-            self.admit(&fresh)?;
-            let answers = self.on_store(|me, store| me.run(store, &fresh))?;
-            replies.extend(answers);
+            replies.extend(self.run(&fresh)?);
         }
         self.skipped += (entries.len() - fresh.len()) as u64;
         self.note_saved();
@@ -475,6 +439,10 @@ impl<D: Disk> StateMachine for Metastore<D> {
             kind::STREAM => match StreamCommand::open(&envelope) {
                 Ok((_, command)) if command.frees() => KV_DELETE,
                 _ => kind::STREAM,
+            },
+            kind::MVCC => match MvccCommand::open(&envelope) {
+                Ok(command) if command.adds_no_data() => KV_DELETE,
+                _ => kind::MVCC,
             },
             other => other,
         };

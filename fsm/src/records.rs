@@ -188,9 +188,22 @@ record! {
     Tombstone in Tombstones as "tombstone record";
     Member in Members as "member record";
     Session in Sessions as "session record";
-    KvValue in Kv as "kv record";
     Assignment in Assignments as "assignment record";
     Link in Links as "link record";
+}
+
+impl Record for KvValue {
+    const TABLE: TableId = TableId::Kv;
+    const WHAT: &'static str = "kv record";
+
+    /// Ignores the fields that follow the value if it was written with revision history on.
+    fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+        let (record, used) = codec::decode_prefix(Self::WHAT, bytes)?;
+        match bytes.len() - used {
+            0 | crate::mvcc::layout::TAIL => Ok(record),
+            extra => Err(CodecError::Trailing { what: Self::WHAT, extra }),
+        }
+    }
 }
 
 /// The full key of a record: table, then key within the table.

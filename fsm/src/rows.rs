@@ -3,6 +3,9 @@
 use crate::digest::record_hash;
 use crate::effects::Effects;
 use crate::header::Header;
+use crate::mvcc::layout::Version;
+use crate::mvcc::recorder::Recorder;
+use crate::mvcc::source::Source;
 use crate::notes::Note;
 use crate::notice::Notice;
 use crate::overlay::{Gaps, Layer, Order, Row};
@@ -48,6 +51,9 @@ pub(crate) struct Rows<'txn> {
     pub(crate) journal: Option<Vec<Vec<u8>>>,
     /// Why the current entry has no effect, if that is worth reporting.
     pub(crate) notice: Option<Notice>,
+    pub(crate) history: Recorder,
+    /// The number of changed rows, except those of the history that are adjacent to each other.
+    pub(crate) scattered: usize,
 }
 
 impl<'txn> Rows<'txn> {
@@ -65,6 +71,8 @@ impl<'txn> Rows<'txn> {
             growth: 0,
             journal: None,
             notice: None,
+            history: Recorder::default(),
+            scattered: 0,
         }
     }
 
@@ -89,9 +97,6 @@ impl<'txn> Rows<'txn> {
 
     /// Notes a change of a record by its full key.
     fn note(&mut self, key: &[u8]) {
-        if let Some(journal) = &mut self.journal {
-            journal.push(key.to_vec());
-        }
         let value = key.strip_prefix(&[TableId::Kv as u8]);
         self.reserved |= value.is_some_and(|key| key.starts_with(KV_RESERVED)) && !is_lifetime(key);
     }
@@ -118,10 +123,11 @@ impl<'txn> Rows<'txn> {
 
     /// Passes the encoded record under a full key to `take`.
     fn with<T>(&self, key: &[u8], take: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreFault> {
-        match self.written.get(key) {
-            Some(row) => Ok(row.value().map(take)),
-            None => self.before.with(key, take),
-        }
+        self.source().with(key, take)
+    }
+
+    pub(crate) const fn source(&self) -> Source<'_> {
+        Source { reader: self.before, newer: &self.written }
     }
 
     /// Reads a record.
@@ -133,13 +139,7 @@ impl<'txn> Rows<'txn> {
     /// Which entry wrote the value of a key, and the length of that value, without copying it.
     pub(crate) fn peek(&self, key: &[u8]) -> Result<Option<(u64, usize)>, StoreFault> {
         debug_assert_eq!(key.first(), Some(&(TableId::Kv as u8)));
-        // The index, the length of the value, and the value.
-        let head = |row: &[u8]| {
-            let modified = row.first_chunk().map(|index| u64::from_le_bytes(*index));
-            let length = row.len().checked_sub(16);
-            let broken = || StoreFault::Untrusted("a kv record is too short".to_owned());
-            modified.zip(length).ok_or_else(broken)
-        };
+        let head = |row: &[u8]| Version::decode(row).map(|it| (it.id.revision, it.value.len()));
         self.with(key, head)?.transpose()
     }
 
@@ -157,17 +157,45 @@ impl<'txn> Rows<'txn> {
         value: &[u8],
     ) -> Result<(), StoreFault> {
         self.note(key);
-        let (hash, bytes) = measure(table, key, value);
-        let replaced = self.written.insert(Row::record(key, value, hash));
-        let old = self.measure_old(table, key, replaced.as_ref())?;
-        self.gaps.get_mut().written(key);
+        self.write(table, key, value)?;
         self.note_change(table, key);
-        match old {
-            Some(old) => self.subtract(old),
-            None => self.counts.0[table.position()] += 1,
-        }
+        Ok(())
+    }
+
+    /// Returns true if the record is new.
+    fn write(&mut self, table: TableId, key: &[u8], value: &[u8]) -> Result<bool, StoreFault> {
+        let replaced = self.insert(table, key, value);
+        let old = self.measure_old(table, key, replaced.as_ref())?;
+        self.scattered += usize::from(replaced.is_none());
+        old.into_iter().for_each(|old| self.subtract(table, old));
+        Ok(old.is_none())
+    }
+
+    /// Counts the record as a new one. Returns this transaction's earlier row for the key.
+    fn insert(&mut self, table: TableId, key: &[u8], value: &[u8]) -> Option<Row> {
+        let (hash, bytes) = measure(table, key, value);
+        self.journal.iter_mut().for_each(|journal| journal.push(key.to_vec()));
+        self.gaps.get_mut().written(key);
+        self.counts.0[table.position()] += 1;
         self.digest = self.digest.wrapping_add(hash);
         self.growth += bytes;
+        self.written.insert(Row::record(key, value, hash))
+    }
+
+    /// Writes a row of the revision history, which does not count as a change of any key.
+    pub(crate) fn put_internal(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreFault> {
+        self.history.head.rows += u64::from(self.write(TableId::Kv, key, value)?);
+        Ok(())
+    }
+
+    /// Like [`Self::put_internal`], for a row that is known not to exist. This saves a search in the file.
+    pub(crate) fn add_internal(&mut self, key: &[u8], value: &[u8]) {
+        self.insert(TableId::Kv, key, value);
+        self.history.head.rows += 1;
+    }
+
+    pub(crate) fn remove_internal(&mut self, key: &[u8]) -> Result<(), StoreFault> {
+        self.history.head.rows -= u64::from(self.erase(TableId::Kv, key)?);
         Ok(())
     }
 
@@ -180,13 +208,21 @@ impl<'txn> Rows<'txn> {
     /// Removes a record by its full key; true if there was one.
     pub(crate) fn remove_raw(&mut self, table: TableId, key: &[u8]) -> Result<bool, StoreFault> {
         self.note(key);
+        let existed = self.erase(table, key)?;
+        if existed {
+            self.note_change(table, key);
+            self.scattered += 1;
+        }
+        Ok(existed)
+    }
+
+    fn erase(&mut self, table: TableId, key: &[u8]) -> Result<bool, StoreFault> {
+        self.journal.iter_mut().for_each(|journal| journal.push(key.to_vec()));
         let Some(old) = self.measure_old(table, key, self.written.get(key))? else {
             return Ok(false);
         };
         self.written.insert(Row::new(key, None));
-        self.note_change(table, key);
-        self.subtract(old);
-        self.counts.0[table.position()] -= 1;
+        self.subtract(table, old);
         Ok(true)
     }
 
@@ -203,7 +239,8 @@ impl<'txn> Rows<'txn> {
         }
     }
 
-    fn subtract(&mut self, (hash, bytes): (u128, i64)) {
+    fn subtract(&mut self, table: TableId, (hash, bytes): (u128, i64)) {
+        self.counts.0[table.position()] -= 1;
         self.digest = self.digest.wrapping_sub(hash);
         self.growth -= bytes;
     }
@@ -309,7 +346,7 @@ impl<'txn> Rows<'txn> {
 }
 
 /// The smallest key that sorts after all keys with this prefix.
-fn after_prefix(prefix: &[u8]) -> Vec<u8> {
+pub(crate) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
     let last = prefix.iter().rposition(|byte| *byte < u8::MAX);
     let last = last.expect("a full key starts with the number of its table");
     [&prefix[..last], &[prefix[last] + 1]].concat()

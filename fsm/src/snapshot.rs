@@ -10,6 +10,7 @@
 //! The reader keeps at most one frame in memory and does not care where chunks are cut.
 
 use crate::header::{Header, HeaderFault};
+use crate::mvcc::REQUEST_BYTES_MAX;
 use crate::records::{Counts, Record, TableId};
 use crate::rules::PARTITIONS_MAX;
 use crate::{command::kind, records};
@@ -27,10 +28,11 @@ pub const SNAPSHOT_VERSION: u16 = 2;
 pub(crate) const FRAME_HEAD: usize = 9;
 /// A record frame is closed once its payload has this many bytes.
 const FRAME_TARGET: usize = 64 << 10;
-/// Longest payload. Invariant: every record fits after a frame that is almost closed. The largest one is a link, with
-/// eight bytes for each partition of its parent. Such a frame spans several chunks.
-const PAYLOAD_MAX: usize = 1 << 20;
+/// Longest payload. Invariant: every record fits after a frame that is almost closed. The largest ones are a link, with
+/// eight bytes for each partition of its parent, and a change with two values. Such a frame spans several chunks.
+const PAYLOAD_MAX: usize = 4 << 20;
 const _: () = assert!(FRAME_TARGET + 8 * PARTITIONS_MAX as usize + (16 << 10) <= PAYLOAD_MAX);
+const _: () = assert!(FRAME_TARGET + 2 * REQUEST_BYTES_MAX + (16 << 10) <= PAYLOAD_MAX);
 
 const KIND_HEADER: u8 = 1;
 const KIND_RECORDS: u8 = 2;

@@ -323,19 +323,30 @@ impl Store {
         &self,
         change: impl FnOnce(&mut Rows<'_>, &mut Header) -> Result<T, StoreFault>,
     ) -> Result<(T, Header), StoreFault> {
-        let mut kept_gaps = self.gaps.lock().unwrap_or_else(PoisonError::into_inner);
+        let (result, prepared) = self.prepare(change)?;
+        Ok((result, self.publish(prepared)))
+    }
+
+    /// The first half of [`Self::change`]. The result may be dropped. No other transaction may be published before it.
+    pub(crate) fn prepare<T>(
+        &self,
+        change: impl FnOnce(&mut Rows<'_>, &mut Header) -> Result<T, StoreFault>,
+    ) -> Result<(T, (Changes, Header)), StoreFault> {
+        let gaps = std::mem::take(&mut *self.gaps.lock().unwrap_or_else(PoisonError::into_inner));
         let state = self.read();
-        let (mut rows, mut header) =
-            (Rows::new(&state, std::mem::take(&mut kept_gaps)), state.header.clone());
+        let (mut rows, mut header) = (Rows::new(&state, gaps), state.header.clone());
         let result = change(&mut rows, &mut header)?;
-        let Changes { layer, gaps } = rows.finish(&mut header);
-        drop(state);
-        *kept_gaps = gaps;
+        Ok((result, (rows.finish(&mut header), header)))
+    }
+
+    /// Makes a prepared transaction visible.
+    pub(crate) fn publish(&self, (Changes { layer, gaps }, header): (Changes, Header)) -> Header {
+        *self.gaps.lock().unwrap_or_else(PoisonError::into_inner) = gaps;
         self.update(|state| {
             Arc::make_mut(&mut state.active).absorb(layer);
             state.header.clone_from(&header);
         });
-        Ok((result, header))
+        header
     }
 
     /// All rows of a table of per-entry notes, including those that were in the overlay.

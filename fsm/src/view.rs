@@ -7,6 +7,7 @@
 mod cache;
 mod evidence;
 mod lifetimes;
+mod mvcc;
 mod plane;
 mod streams;
 mod tombstones;

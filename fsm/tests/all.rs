@@ -16,6 +16,7 @@ mod growth;
 mod guard;
 mod idle;
 mod keys_model;
+mod mvcc;
 mod once;
 mod overlay;
 mod placement;

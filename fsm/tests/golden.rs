@@ -327,6 +327,7 @@ fn everything() -> String {
     (child.parent_incarnation, child.tails) = (Some(258), Some(vec![5, 6]));
     line("command", "create-child-tails", &child.encode(Some(ticket), 258).expect("encodes"));
     line("answer", "topic-wrong-tails", &TopicAnswer::WrongTails { partitions: 3 }.encode());
+    crate::mvcc::samples::samples(line);
     text
 }
 

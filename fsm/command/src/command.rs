@@ -72,6 +72,8 @@ pub mod kind {
     pub const ASSIGN_TO_MEMBER: u16 = 1021;
     /// Create a topic together with its link ([`CreateChild`](crate::child::CreateChild)).
     pub const CREATE_CHILD: u16 = 1022;
+    /// Anything about revision history and leases.
+    pub const MVCC: u16 = 1023;
 
     /// Every type that a [`Command`](super::Command) has, in order.
     pub const KNOWN: [u16; 14] = [
@@ -96,10 +98,10 @@ pub mod kind {
         [ONCE, TRANSACTION, EXPIRE, ALTER_TOPIC, ADD_SCHEMA, CREATE_WHOLE_TOPIC, REAP, STREAM];
     /// The types after [`STREAM`], which also have their own payload. The length of [`LATER`] is
     /// part of its released type, so new types go here.
-    pub const ADDED: &[u16] = &[ASSIGN_TO_MEMBER, CREATE_CHILD];
+    pub const ADDED: &[u16] = &[ASSIGN_TO_MEMBER, CREATE_CHILD, MVCC];
     /// The newest type that this build applies. A store or snapshot that has applied a newer type
     /// is rejected.
-    pub const NEWEST: u16 = CREATE_CHILD;
+    pub const NEWEST: u16 = MVCC;
 }
 
 const FLAG_SESSION: u8 = 1;

@@ -29,6 +29,8 @@ pub mod child;
 pub mod command;
 pub mod expire;
 pub mod levels;
+#[doc(hidden)]
+pub mod mvcc;
 pub mod once;
 pub mod reap;
 pub mod rules;

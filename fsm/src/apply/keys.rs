@@ -1,13 +1,15 @@
-//! Keys, and transactions over them. All that writes or deletes a key does it by [`put`] and [`delete`], which keep
-//! its [time to live](lifetimes) in step.
+//! Keys, and transactions over them. [`put`] and [`delete`] also maintain a key's [time to live](lifetimes) and its
+//! [history](recorder).
 
 use crate::answer::{Answer, CURRENT_VALUE_MAX, Current};
 use crate::effects::Effects;
 use crate::header::Header;
 use crate::lifetimes;
+use crate::mvcc::recorder;
 use crate::once;
 use crate::records::{self, KvValue, TableId, Topic};
 use crate::rows::Rows;
+use crate::rules::Rule;
 use bytes::Bytes;
 use holdfast_command::command::Envelope;
 use holdfast_command::transaction::{BYTES_MAX, Outcome};
@@ -40,6 +42,9 @@ pub(super) fn put(
 ) -> Result<(), StoreFault> {
     lifetimes::forget(rows, header, key)?;
     rows.touched.by_command(key);
+    if rows.history.records(key) {
+        return recorder::put(rows, (key, &value, 0), index);
+    }
     rows.put(&records::key(TableId::Kv, key), &KvValue { modified: index, value })
 }
 
@@ -63,6 +68,9 @@ pub(super) fn compare_and_set(
 pub(super) fn delete(rows: &mut Rows<'_>, header: &Header, key: &[u8]) -> Result<bool, StoreFault> {
     lifetimes::forget(rows, header, key)?;
     rows.touched.by_command(key);
+    if rows.history.records(key) {
+        return recorder::delete(rows, key);
+    }
     rows.remove::<KvValue>(&records::key(TableId::Kv, key))
 }
 
@@ -126,6 +134,9 @@ fn run(
     if let Err(rule) = transaction.validate() {
         return Ok(TransactionAnswer::Invalid(rule));
     }
+    if names_history(rows, &transaction) {
+        return Ok(TransactionAnswer::Invalid(Rule::KvKey.into()));
+    }
     let mut holds = true;
     for compare in &transaction.compare {
         holds = holds && is_true(rows, compare)?;
@@ -142,6 +153,19 @@ fn run(
     }
     rows.tell(effects);
     Ok(TransactionAnswer::Done { held: holds, outcomes })
+}
+
+/// True if any part of a transaction names a row of the revision history.
+fn names_history(rows: &Rows<'_>, transaction: &Transaction) -> bool {
+    let compared = transaction.compare.iter().filter_map(|compare| match compare {
+        Compare::Value { key, .. }
+        | Compare::Absent { key }
+        | Compare::Exists { key }
+        | Compare::Modified { key, .. } => Some(key),
+        Compare::Topic { .. } => None,
+    });
+    let used = transaction.then.iter().chain(&transaction.otherwise).map(Operation::key);
+    compared.chain(used).any(|key| rows.history.owns(key))
 }
 
 fn is_true(rows: &Rows<'_>, compare: &Compare) -> Result<bool, StoreFault> {

@@ -3,11 +3,11 @@
 //! Invariant: `durable` rises only after the last sync of its checkpoint has succeeded.
 
 use super::Metastore;
-use crate::effects;
+use super::batch::Cost;
 use crate::store::Store;
 use crate::store::flush::Writeback;
+use holdfast_consensus::LogId;
 use holdfast_consensus::fault::StoreFault;
-use holdfast_consensus::{Entries, LogId};
 use holdfast_log::disk::Disk;
 use std::sync::Arc;
 
@@ -72,13 +72,13 @@ impl<D: Disk> Metastore<D> {
         self.on_store(|_, store| store.growing().map_or(Ok(()), |file| reserve.shrink(file)))
     }
 
-    /// Makes room in the overlay before `entries` are applied. A checkpoint that cannot keep up slows each transaction
+    /// Makes room in the overlay for a transaction. A checkpoint that cannot keep up slows each transaction
     /// down a little, instead of stopping all of them when the overlay is full.
-    pub(super) fn throttle(&self, store: &Store, entries: &Entries) -> Result<(), StoreFault> {
+    pub(super) fn throttle(&self, store: &Store, cost: Cost) -> Result<(), StoreFault> {
         let limits = store.limits;
         // Between two checkpoints a compaction copies what has changed, on this thread, so they must be short.
         let allowed = if self.compacting.is_copying() { 0 } else { limits.throttle };
-        for _ in 0..(PACE * entries.weight()).div_ceil(limits.slice.max(1)) {
+        for _ in 0..(PACE * cost.bytes).div_ceil(limits.slice.max(1)) {
             let backlog = store.backlog();
             if backlog.frozen == 0 || backlog.bytes() <= allowed {
                 break;
@@ -86,9 +86,9 @@ impl<D: Disk> Metastore<D> {
             store.step()?;
         }
         if store.backlog().bytes() > limits.throttle {
-            store.gate().commit.follow(COMMIT_PACE * entries.weight());
+            store.gate().commit.follow(COMMIT_PACE * cost.bytes);
         }
-        let added = (entries.iter().map(effects::rows_written).sum::<usize>(), entries.weight());
+        let added = (cost.rows, cost.bytes);
         while !self.has_room(store, added)? {
             store.shrink()?;
         }

@@ -1,11 +1,13 @@
 //! How long keys live, and which go next.
 
-use super::{At, ReadError, View, list};
+use super::{At, LIST_BYTES_MAX, LIST_MAX, ReadError, View};
 use crate::command::kind;
 use crate::effects::Effects;
 use crate::lifetimes;
+use crate::mvcc::{self, source::Source};
 use crate::reader::{Reader, Walk, decode};
 use crate::records::{self, KvValue, TableId};
+use crate::rows::after_prefix;
 use crate::rules::KV_LIFETIMES;
 use bytes::Bytes;
 use holdfast_command::Expired;
@@ -37,28 +39,45 @@ fn are_used(reader: &Reader) -> bool {
     reader.header.newest_type >= kind::TRANSACTION
 }
 
+/// The prefix that makes this key an internal row, which reads of keys do not return.
+fn internal_prefix(reader: &Reader, key: &[u8]) -> Result<Option<&'static [u8]>, StoreFault> {
+    if key.starts_with(mvcc::PREFIX) {
+        return Ok(Source::of(reader).head(&reader.header)?.map(|_| mvcc::PREFIX));
+    }
+    Ok(key.starts_with(KV_LIFETIMES).then_some(KV_LIFETIMES))
+}
+
 /// The value of a key, unless it is none of anybody.
 pub(super) fn held(reader: &Reader, key: &[u8]) -> Result<Option<KvValue>, StoreFault> {
-    match key.starts_with(KV_LIFETIMES) {
+    match internal_prefix(reader, key)?.is_some() {
         true => Ok(None),
         false => reader.get(&records::key(TableId::Kv, key)),
     }
 }
 
-/// As [`list`], without the rows that are no keys of anybody.
+/// As [`list`](super::list), without the rows that are no keys of anybody.
 pub(super) fn keys(
     reader: &Reader,
     prefix: &[u8],
     after: Option<&[u8]>,
     limit: usize,
 ) -> Result<Vec<(Bytes, KvValue)>, StoreFault> {
-    let is_ours = |row: &(Bytes, KvValue)| row.0.starts_with(KV_LIFETIMES);
-    let mut found = list::<KvValue>(reader, prefix, after, limit)?;
-    if let Some(first) = found.iter().position(is_ours) {
-        found.truncate(first);
-        // Behind all of them: their names go on with a letter.
-        let behind = [KV_LIFETIMES, &[0xff]].concat();
-        found.extend(list(reader, prefix, Some(&behind), limit - first)?);
+    let (mut found, mut bytes, limit) = (Vec::new(), 0, limit.min(LIST_MAX));
+    let first = after.map(|key| [key, &[0]].concat()).unwrap_or_default().max(prefix.to_vec());
+    let (mut next, prefix) = (Some(first), records::key(TableId::Kv, prefix));
+    while let Some(from) = next.take() {
+        reader.walk(&records::key(TableId::Kv, &from), |key, value| {
+            if found.len() >= limit || bytes >= LIST_BYTES_MAX || !key.starts_with(&prefix) {
+                return Ok(Walk::Stop);
+            }
+            if let Some(skipped) = internal_prefix(reader, &key[1..])? {
+                next = Some(after_prefix(skipped));
+                return Ok(Walk::Stop);
+            }
+            bytes += key.len() + value.len();
+            found.push((Bytes::copy_from_slice(&key[1..]), decode(value)?));
+            Ok(Walk::On)
+        })?;
     }
     Ok(found)
 }

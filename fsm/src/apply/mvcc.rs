@@ -1,0 +1,91 @@
+//! The commands for revision history and leases.
+
+use super::{ApplyContext, keys};
+use crate::command::Envelope;
+use crate::lifetimes;
+use crate::mvcc::{
+    self, Abort, KeyValue, Lease, LeaseId, MvccAnswer, MvccCommand, ReadLimits, Rejection, Txn,
+    TxnResult, Write, recorder, trim,
+};
+use holdfast_consensus::fault::StoreFault;
+
+pub(super) fn apply(
+    context: &mut ApplyContext<'_, '_>,
+    envelope: &Envelope<'_>,
+) -> Result<MvccAnswer, StoreFault> {
+    let Ok(command) = MvccCommand::open(envelope) else {
+        return Ok(context.rows.undecodable(MvccAnswer::Rejected(Rejection::Undecodable)));
+    };
+    Ok(Abort::split(run(context, command))?.unwrap_or_else(MvccAnswer::Rejected))
+}
+
+fn run(context: &mut ApplyContext<'_, '_>, command: MvccCommand) -> Result<MvccAnswer, Abort> {
+    command.validate()?;
+    let (rows, entry) = (&mut *context.rows, context.entry);
+    let revision = rows.history.head.revision;
+    match command {
+        MvccCommand::Enable => recorder::enable(rows, entry.id.index.0)?,
+        _ if !rows.history.is_on() => return Err(Rejection::Disabled.into()),
+        MvccCommand::Txn(txn) => return transact(context, &txn).map(MvccAnswer::Txn),
+        MvccCommand::Grant { lease, ttl } => {
+            let ttls = vec![mvcc::grant(rows, entry, (lease, ttl))?];
+            return Ok(MvccAnswer::Leased { revision, ttls });
+        }
+        MvccCommand::Renew(leases) => {
+            let ttls = leases.into_iter().map(|id| mvcc::renew(rows, id, entry.time));
+            return Ok(MvccAnswer::Leased { revision, ttls: ttls.collect::<Result<_, _>>()? });
+        }
+        MvccCommand::Revoke { lease: id, unchanged_since } => {
+            let lease = rows.source().lease(id)?.ok_or(Rejection::LeaseNotFound)?;
+            if unchanged_since.is_some_and(|checked| lease.attached > checked) {
+                return Err(Rejection::LeaseChanged.into());
+            }
+            revoke(context, id, &lease)?;
+        }
+        MvccCommand::Expire(id) => {
+            let lease = rows.source().lease(id)?.ok_or(Rejection::LeaseNotFound)?;
+            // Invariant: no lease ends early. The proposer may be a deposed leader that has missed a renewal.
+            if lease.expires_at > entry.time {
+                return Err(Rejection::LeaseNotDue.into());
+            }
+            revoke(context, id, &lease)?;
+        }
+        MvccCommand::Compact(floor) => trim::compact(&mut rows.history.head, floor)?,
+        MvccCommand::Trim(retention) => trim::trim(rows, retention, entry.time)?,
+    }
+    Ok(MvccAnswer::Done { revision: context.rows.history.head.revision })
+}
+
+fn transact(context: &mut ApplyContext<'_, '_>, txn: &Txn) -> Result<TxnResult, Abort> {
+    let (rows, header, index) = (&mut *context.rows, context.header, context.entry.id.index.0);
+    let (result, writes) =
+        mvcc::evaluate(rows.source(), rows.history.head, (txn, index), ReadLimits::WRITING)?;
+    for write in writes {
+        match write {
+            Write::Delete(key) => drop(keys::delete(rows, header, &key)?),
+            Write::Put { record: KeyValue { key, value, lease, .. }, keeps_ttl } => {
+                let expires_at = if keeps_ttl { lifetimes::get(rows, &key)? } else { None };
+                match expires_at {
+                    Some(time) => lifetimes::set(rows, header, (&key, index), time)?,
+                    None => lifetimes::forget(rows, header, &key)?,
+                }
+                recorder::put(rows, (&key, &value, lease), index)?;
+            }
+        }
+    }
+    Ok(result)
+}
+
+fn revoke(
+    context: &mut ApplyContext<'_, '_>,
+    id: LeaseId,
+    lease: &Lease,
+) -> Result<(), StoreFault> {
+    let rows = &mut *context.rows;
+    for key in mvcc::keys_of(rows.source(), id)? {
+        keys::delete(rows, context.header, &key)?;
+    }
+    // This detaches the keys, which needs the lease's row.
+    recorder::end_entry(rows, context.entry)?;
+    mvcc::remove_lease(rows, id, lease)
+}

@@ -1,0 +1,228 @@
+//! Computes the response and the writes of a transaction without changing the state, so a rejection needs no undo.
+
+use super::layout::{ChangeId, Head, Version};
+use super::selection::Selection;
+use super::source::{Budget, Source};
+use super::{
+    Abort, CHANGED_BYTES_MAX, CHANGED_KEYS_MAX, Comparison, Delete, DeleteResult, KeyValue,
+    LeaseId, Op, OpResult, Operand, Put, PutResult, Range, RangeResult, ReadLimits, Rejection,
+    Relation, Txn, TxnResult,
+};
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A change that a transaction makes. No two have the same key.
+pub(crate) enum Write {
+    Put { record: KeyValue, keeps_ttl: bool },
+    Delete(Bytes),
+}
+
+/// Evaluates a valid transaction. Its writes would get the revision `index`.
+pub(crate) fn evaluate(
+    source: Source<'_>,
+    head: Head,
+    (txn, index): (&Txn, u64),
+    limits: ReadLimits,
+) -> Result<(TxnResult, Vec<Write>), Abort> {
+    let budget = Budget { used: 0, max: limits.rows };
+    let pending = Pending { response_max: limits.bytes, ..Pending::default() };
+    let mut evaluator = Evaluator { source, head, index, budget, pending };
+    let result = evaluator.txn(txn)?;
+    evaluator.check_leases()?;
+    Ok((result, evaluator.pending.writes))
+}
+
+/// The effects of the operations so far.
+#[derive(Default)]
+struct Pending {
+    writes: Vec<Write>,
+    written: BTreeSet<Bytes>,
+    /// The positions of the puts in `writes`.
+    puts: Vec<usize>,
+    replaced_bytes: u64,
+    /// How many keys and bytes each lease gains.
+    leases: BTreeMap<LeaseId, (i64, i64)>,
+    response_bytes: usize,
+    response_max: usize,
+}
+
+impl Pending {
+    /// Checks that this many more bytes fit into the response.
+    const fn check_response(&self, bytes: usize) -> Result<(), Rejection> {
+        match self.response_bytes + bytes > self.response_max {
+            true => Err(Rejection::ResponseTooLarge { max: self.response_max }),
+            false => Ok(()),
+        }
+    }
+
+    fn count_for_lease(&mut self, key: &[u8], version: Version<'_>, sign: i64) {
+        if version.lease != 0 {
+            let (keys, bytes) = self.leases.entry(version.lease).or_default();
+            *keys += sign;
+            *bytes += sign * version.size(key).cast_signed();
+        }
+    }
+
+    /// Adds a write, and returns the record that it replaces if that is wanted.
+    fn push(
+        &mut self,
+        write: Write,
+        previous: Option<Version<'_>>,
+        return_previous: bool,
+    ) -> Result<Option<KeyValue>, Rejection> {
+        let (Write::Put { record: KeyValue { key, .. }, .. } | Write::Delete(key)) = &write;
+        let key = key.clone();
+        self.writes.push(write);
+        self.written.insert(key.clone());
+        if let Some(previous) = previous {
+            self.replaced_bytes += previous.size(&key);
+            self.count_for_lease(&key, previous, -1);
+        }
+        if self.writes.len() > CHANGED_KEYS_MAX || self.replaced_bytes > CHANGED_BYTES_MAX as u64 {
+            return Err(Rejection::TooManyChanges);
+        }
+        let previous = previous.filter(|_| return_previous).map(|it| it.to_record(key));
+        self.response_bytes += previous.as_ref().map_or(0, KeyValue::size);
+        self.check_response(0).map(|()| previous)
+    }
+}
+
+struct Evaluator<'a> {
+    source: Source<'a>,
+    head: Head,
+    index: u64,
+    budget: Budget,
+    pending: Pending,
+}
+
+impl Evaluator<'_> {
+    const fn revision(&self) -> u64 {
+        if self.pending.writes.is_empty() { self.head.revision } else { self.index }
+    }
+
+    fn txn(&mut self, txn: &Txn) -> Result<TxnResult, Abort> {
+        let mut succeeded = true;
+        for comparison in &txn.compare {
+            succeeded = succeeded && self.holds(comparison)?;
+        }
+        let branch = if succeeded { &txn.success } else { &txn.failure };
+        let mut results = Vec::with_capacity(branch.len());
+        for op in branch {
+            results.push(match op {
+                Op::Range(range) => OpResult::Range(self.range(range)?),
+                Op::Put(put) => OpResult::Put(self.put(put)?),
+                Op::Delete(delete) => OpResult::Delete(self.delete(delete)?),
+                Op::Txn(nested) => OpResult::Txn(self.txn(nested)?),
+            });
+        }
+        Ok(TxnResult { revision: self.revision(), succeeded, results })
+    }
+
+    /// Comparisons ignore the pending writes.
+    fn holds(&mut self, comparison: &Comparison) -> Result<bool, Abort> {
+        let mut all = None;
+        self.source.versions(&comparison.keys, None, &mut self.budget, &mut |_, version| {
+            all = Some(all != Some(false) && satisfies(version, comparison));
+            Ok(())
+        })?;
+        let is_value = matches!(comparison.operand, Operand::Value(_));
+        Ok(all.unwrap_or_else(|| !is_value && satisfies(Version::default(), comparison)))
+    }
+
+    fn range(&mut self, range: &Range) -> Result<RangeResult, Abort> {
+        match range.revision {
+            Some(past) if past > self.head.revision => return Err(Rejection::FutureRevision.into()),
+            Some(past) if past < self.head.floor => return Err(Rejection::Compacted.into()),
+            _ => {}
+        }
+        let (pending, is_current) = (&self.pending, range.revision.is_none());
+        let mut selection = Selection::new(range);
+        let mut offer = |key: &[u8], version: Version<'_>| {
+            selection.offer(key, version);
+            Ok(pending.check_response(selection.bytes)?)
+        };
+        let past = range.revision.filter(|past| *past < self.head.revision);
+        self.source.versions(&range.keys, past, &mut self.budget, &mut |key, version| {
+            if is_current && pending.written.contains(key) { Ok(()) } else { offer(key, version) }
+        })?;
+        for at in pending.puts.iter().filter(|_| is_current) {
+            if let Write::Put { record, .. } = &pending.writes[*at]
+                && range.keys.contains(&record.key)
+            {
+                let KeyValue { ref key, ref value, created, version: number, lease, .. } = *record;
+                let id = ChangeId { revision: self.index, position: 0 };
+                self.budget.spend()?;
+                offer(key, Version { id, value, created, number, lease })?;
+            }
+        }
+        self.pending.response_bytes += selection.bytes;
+        Ok(selection.finish(self.revision()))
+    }
+
+    fn put(&mut self, put: &Put) -> Result<PutResult, Abort> {
+        let row = self.source.row(&put.key)?;
+        let previous = row.as_deref().map(Version::decode).transpose()?;
+        let kept_value = || previous.map(|it| Bytes::copy_from_slice(it.value));
+        let value = put.value.clone().or_else(kept_value).ok_or(Rejection::KeyNotFound)?;
+        let lease = put.lease.or(previous.map(|it| it.lease)).ok_or(Rejection::KeyNotFound)?;
+        if lease != 0 && self.source.lease(lease)?.is_none() {
+            return Err(Rejection::LeaseNotFound.into());
+        }
+        let id = ChangeId { revision: self.index, position: 0 };
+        let next = Version::after(previous, id, (&value, lease));
+        self.pending.count_for_lease(&put.key, next, 1);
+        let (key, created, version) = (put.key.clone(), next.created, next.number);
+        let record = KeyValue { key, value, created, modified: self.index, version, lease };
+        let write = Write::Put { record, keeps_ttl: put.lease.is_none() };
+        self.pending.puts.push(self.pending.writes.len());
+        let previous = self.pending.push(write, previous, put.return_previous)?;
+        Ok(PutResult { revision: self.index, previous })
+    }
+
+    fn delete(&mut self, delete: &Delete) -> Result<DeleteResult, Abort> {
+        let (pending, mut result) = (&mut self.pending, DeleteResult::default());
+        self.source.versions(&delete.keys, None, &mut self.budget, &mut |key, version| {
+            if !pending.written.contains(key) {
+                let write = Write::Delete(Bytes::copy_from_slice(key));
+                result.previous.extend(pending.push(
+                    write,
+                    Some(version),
+                    delete.return_previous,
+                )?);
+                result.deleted += 1;
+            }
+            Ok(())
+        })?;
+        Ok(DeleteResult { revision: self.revision(), ..result })
+    }
+
+    /// The expiry of a lease cannot be rejected, so its size is limited when keys are attached.
+    fn check_leases(&self) -> Result<(), Abort> {
+        for (id, (keys, bytes)) in &self.pending.leases {
+            let lease = self.source.lease(*id)?.ok_or_else(super::leases::missing)?;
+            if lease.keys.saturating_add_signed(*keys) > CHANGED_KEYS_MAX as u64
+                || lease.bytes.saturating_add_signed(*bytes) > CHANGED_BYTES_MAX as u64
+            {
+                return Err(Rejection::LeaseFull.into());
+            }
+        }
+        Ok(())
+    }
+}
+
+fn satisfies(version: Version<'_>, comparison: &Comparison) -> bool {
+    let compare = |field: u64, operand: i64| i128::from(field).cmp(&operand.into());
+    let order = match &comparison.operand {
+        Operand::Version(operand) => compare(version.number, *operand),
+        Operand::Created(operand) => compare(version.created, *operand),
+        Operand::Modified(operand) => compare(version.id.revision, *operand),
+        Operand::Value(operand) => version.value.cmp(operand),
+        Operand::Lease(operand) => version.lease.cmp(operand),
+    };
+    match comparison.relation {
+        Relation::Equal => order.is_eq(),
+        Relation::Greater => order.is_gt(),
+        Relation::Less => order.is_lt(),
+        Relation::NotEqual => order.is_ne(),
+    }
+}

@@ -1,0 +1,140 @@
+//! Records the changes of keys, for entries of every type.
+//!
+//! A write changes the key's row at once. The rest is done at the end of the entry, so a key that it writes several times
+//! gets one change.
+
+use super::layout::{self, Change, ChangeId, Head, Section, Version};
+use super::{Abort, LeaseId, PREFIX, Rejection, leases};
+use crate::header::Header;
+use crate::records::{self, TableId};
+use crate::rows::Rows;
+use crate::rules::KV_RESERVED;
+use holdfast_command::transaction;
+use holdfast_consensus::Entry;
+use holdfast_consensus::fault::StoreFault;
+
+/// The history during one transaction of the overlay.
+#[derive(Default)]
+pub(crate) struct Recorder {
+    /// Its row is written once, at the end. The revision is zero while history is off.
+    pub(crate) head: Head,
+    stored: Head,
+    /// The keys that the current entry has written, in the order of their first write.
+    pending: Vec<Pending>,
+}
+
+struct Pending {
+    key: Vec<u8>,
+    before: Option<Vec<u8>>,
+    after: Option<Vec<u8>>,
+}
+
+impl Recorder {
+    pub(crate) const fn is_on(&self) -> bool {
+        self.head.revision > 0
+    }
+
+    /// True if changes of this key must be made with [`put`] and [`delete`].
+    pub(crate) fn records(&self, key: &[u8]) -> bool {
+        self.is_on() && !key.starts_with(KV_RESERVED)
+    }
+
+    /// True if a command must not name this key.
+    pub(crate) fn owns(&self, key: &[u8]) -> bool {
+        self.is_on() && key.starts_with(PREFIX)
+    }
+
+    /// The position of a key's change in the current entry. `current` is its row now.
+    fn position(&mut self, key: &[u8], current: Option<Vec<u8>>) -> usize {
+        // Only a `Transaction` can write a key twice.
+        let mut earlier = self.pending.iter().take(transaction::PARTS_MAX);
+        earlier.position(|change| change.key == key).unwrap_or_else(|| {
+            self.pending.push(Pending { key: key.to_vec(), before: current, after: None });
+            self.pending.len() - 1
+        })
+    }
+}
+
+pub(crate) fn begin_batch(rows: &mut Rows<'_>, header: &Header) -> Result<(), StoreFault> {
+    let head = rows.source().head(header)?.unwrap_or_default();
+    rows.history = Recorder { head, stored: head, pending: Vec::new() };
+    Ok(())
+}
+
+pub(crate) fn end_batch(rows: &mut Rows<'_>) -> Result<(), StoreFault> {
+    let Recorder { head, stored, .. } = rows.history;
+    if head == stored { Ok(()) } else { write_head(rows) }
+}
+
+fn write_head(rows: &mut Rows<'_>) -> Result<(), StoreFault> {
+    rows.put_internal(&Section::Head.prefix(), &layout::encode(&rows.history.head))
+}
+
+pub(crate) fn enable(rows: &mut Rows<'_>, index: u64) -> Result<(), Abort> {
+    if rows.history.is_on() {
+        return Ok(());
+    }
+    if !rows.first_keys(&records::key(TableId::Kv, PREFIX), 1)?.is_empty() {
+        return Err(Rejection::PrefixInUse.into());
+    }
+    rows.history.head =
+        Head { revision: index, floor: index, trimmed: index - 1, ..Head::default() };
+    Ok(write_head(rows)?)
+}
+
+fn change_id(revision: u64, position: usize) -> ChangeId {
+    ChangeId { revision, position: u32::try_from(position).expect("at most CHANGED_KEYS_MAX") }
+}
+
+pub(crate) fn put(
+    rows: &mut Rows<'_>,
+    (key, value, lease): (&[u8], &[u8], LeaseId),
+    index: u64,
+) -> Result<(), StoreFault> {
+    let position = rows.history.position(key, rows.source().row(key)?);
+    let before = rows.history.pending[position].before.as_deref();
+    let before = before.map(Version::decode).transpose()?;
+    let row = Version::after(before, change_id(index, position), (value, lease)).encode();
+    rows.put_raw(TableId::Kv, &records::key(TableId::Kv, key), &row)?;
+    rows.history.pending[position].after = Some(row);
+    Ok(())
+}
+
+/// Returns true if the key existed.
+pub(crate) fn delete(rows: &mut Rows<'_>, key: &[u8]) -> Result<bool, StoreFault> {
+    let Some(current) = rows.source().row(key)? else { return Ok(false) };
+    let position = rows.history.position(key, Some(current));
+    rows.history.pending[position].after = None;
+    rows.remove_raw(TableId::Kv, &records::key(TableId::Kv, key))
+}
+
+/// Appends the changes of an entry, and updates deletion markers and leases.
+pub(crate) fn end_entry(rows: &mut Rows<'_>, entry: &Entry) -> Result<(), StoreFault> {
+    if rows.history.pending.is_empty() {
+        return Ok(());
+    }
+    let mut pending = std::mem::take(&mut rows.history.pending);
+    for (position, Pending { key, before, after }) in pending.drain(..).enumerate() {
+        let (before, after) = (before.as_deref(), after.as_deref());
+        let id = change_id(entry.id.index.0, position);
+        let marker = || Section::Deleted.key(&key, &[]);
+        let mut deletion = None;
+        match (before, after) {
+            (None, None) => continue,
+            (None, Some(_)) => deletion = rows.source().get(&marker())?,
+            (Some(_), None) => rows.put_internal(&marker(), &layout::encode(&id))?,
+            (Some(_), Some(_)) => {}
+        }
+        if deletion.is_some() {
+            rows.remove_internal(&marker())?;
+        }
+        leases::update(rows, &key, (before, after))?;
+        let row = Change { time: entry.time, key: &key, before, after, deletion }.encode();
+        let key = id.key();
+        rows.add_internal(&key, &row);
+        rows.history.head.bytes += (key.len() + row.len()) as u64;
+        rows.history.head.revision = id.revision;
+    }
+    rows.history.pending = pending;
+    Ok(())
+}

@@ -1,0 +1,203 @@
+//! Reads the rows of history, in the same way for a view and for an entry that is being applied.
+
+use super::layout::{self, Change, ChangeId, Head, Lease, Section, Version};
+use super::{Abort, KeyRange, LeaseId, RangeEnd, Rejection, corrupt};
+use crate::command::kind;
+use crate::header::Header;
+use crate::overlay::{Layer, Order};
+use crate::reader::{Reader, Walk};
+use crate::records::{self, TableId};
+use crate::rows::after_prefix;
+use crate::rules::KV_RESERVED;
+use holdfast_consensus::fault::StoreFault;
+use serde::de::DeserializeOwned;
+
+/// The smallest key that sorts after all reserved keys.
+const AFTER_RESERVED: &[u8] = b"_holdfast0";
+
+/// Receives a key and its record.
+pub(super) type Visitor<'a> = dyn FnMut(&[u8], Version<'_>) -> Result<(), Abort> + 'a;
+
+/// Counts the rows that a request reads. The count depends only on the state, so all replicas agree on it.
+pub(super) struct Budget {
+    pub(super) used: usize,
+    pub(super) max: usize,
+}
+
+impl Budget {
+    pub(super) fn spend(&mut self) -> Result<(), Rejection> {
+        self.used += 1;
+        if self.used > self.max { Err(Rejection::TooManyReads { max: self.max }) } else { Ok(()) }
+    }
+}
+
+/// A state, with the changes of an open transaction of the overlay on top.
+#[derive(Copy, Clone)]
+pub(crate) struct Source<'a> {
+    pub(crate) reader: &'a Reader,
+    pub(crate) newer: &'a Layer,
+}
+
+impl<'a> Source<'a> {
+    pub(crate) const fn of(reader: &'a Reader) -> Self {
+        Self { reader, newer: Layer::EMPTY }
+    }
+
+    pub(crate) fn with<T>(
+        self,
+        key: &[u8],
+        take: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>, StoreFault> {
+        match self.newer.get(key) {
+            Some(row) => Ok(row.value().map(take)),
+            None => self.reader.with(key, take),
+        }
+    }
+
+    pub(super) fn get<T: DeserializeOwned>(self, key: &[u8]) -> Result<Option<T>, StoreFault> {
+        self.with(key, layout::decode)?.transpose()
+    }
+
+    /// `None` while history is off.
+    pub(crate) fn head(self, header: &Header) -> Result<Option<Head>, StoreFault> {
+        if header.newest_type < kind::MVCC {
+            return Ok(None);
+        }
+        let decode = |row: &[u8]| match Version::decode(row)?.id.revision {
+            0 => layout::decode(row).map(Some),
+            _ => Ok(None),
+        };
+        self.with(&Section::Head.prefix(), decode)?.unwrap_or(Ok(None))
+    }
+
+    pub(crate) fn lease(self, id: LeaseId) -> Result<Option<Lease>, StoreFault> {
+        self.get(&Section::Lease.key(&id.to_be_bytes(), &[]))
+    }
+
+    fn scan<E: From<StoreFault>>(
+        self,
+        (from, end): (&[u8], &[u8]),
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<Walk, E>,
+    ) -> Result<(), E> {
+        let mut result = Ok(());
+        if from < end {
+            self.reader.scan(self.newer, (from, Some(end)), Order::Ascending, |key, row| {
+                Ok(visit(key, row).unwrap_or_else(|error| {
+                    result = Err(error);
+                    Walk::Stop
+                }))
+            })?;
+        }
+        result
+    }
+
+    /// Decodes what follows `prefix` in each of the first `limit` full keys that start with it.
+    pub(crate) fn suffixes<T>(
+        self,
+        prefix: &[u8],
+        limit: usize,
+        decode: impl Fn(&[u8]) -> Option<T>,
+    ) -> Result<Vec<T>, StoreFault> {
+        let mut found = Vec::new();
+        self.scan::<StoreFault>((prefix, &after_prefix(prefix)), |key, _| {
+            if found.len() == limit {
+                return Ok(Walk::Stop);
+            }
+            found.push(decode(&key[prefix.len()..]).ok_or_else(|| corrupt("a key is malformed"))?);
+            Ok(Walk::On)
+        })?;
+        Ok(found)
+    }
+
+    /// Visits the changes from `revision` on, each with the size of its row.
+    pub(super) fn changes(
+        self,
+        revision: u64,
+        mut visit: impl FnMut(ChangeId, Change<'_>, u64) -> Result<Walk, StoreFault>,
+    ) -> Result<(), StoreFault> {
+        let from = ChangeId { revision, position: 0 }.key();
+        self.scan((&from, &after_prefix(&Section::Change.prefix())), |key, row| {
+            visit(ChangeId::of_key(key)?, Change::decode(row)?, (key.len() + row.len()) as u64)
+        })
+    }
+
+    /// Visits the rows whose full key is `prefix` followed by a key of the range.
+    ///
+    /// Invariant: no reserved key is visited, so none can be read, compared or deleted.
+    fn visible(
+        self,
+        prefix: &[u8],
+        keys: &KeyRange,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), Abort>,
+    ) -> Result<(), Abort> {
+        let full = |key: &[u8]| [prefix, key].concat();
+        let from = full(&keys.start);
+        let end = match &keys.end {
+            RangeEnd::Single if keys.start.starts_with(KV_RESERVED) => return Ok(()),
+            RangeEnd::Single => {
+                return self.with(&from, |row| visit(&keys.start, row))?.unwrap_or(Ok(()));
+            }
+            RangeEnd::Before(end) => full(end),
+            RangeEnd::Unbounded => after_prefix(prefix),
+        };
+        let mut visit =
+            |key: &[u8], row: &[u8]| visit(&key[prefix.len()..], row).map(|()| Walk::On);
+        self.scan((&from, &full(KV_RESERVED).min(end.clone())), &mut visit)?;
+        self.scan((&full(AFTER_RESERVED).max(from), &end), &mut visit)
+    }
+
+    /// The current row of a key.
+    pub(super) fn row(self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
+        self.with(&records::key(TableId::Kv, key), <[u8]>::to_vec)
+    }
+
+    /// Visits the keys of a range as they were at `past`, which must not be below the floor. Without it, visits the
+    /// current keys, and only those come in key order.
+    pub(super) fn versions(
+        self,
+        keys: &KeyRange,
+        past: Option<u64>,
+        budget: &mut Budget,
+        visit: &mut Visitor<'_>,
+    ) -> Result<(), Abort> {
+        self.visible(&[TableId::Kv as u8], keys, |key, row| {
+            budget.spend()?;
+            let current = Version::decode(row)?;
+            match past.filter(|past| *past < current.id.revision) {
+                Some(past) => self.undo(current.id, past, budget, visit),
+                None => visit(key, current),
+            }
+        })?;
+        let Some(past) = past else { return Ok(()) };
+        self.visible(&Section::Deleted.prefix(), keys, |_, marker| {
+            budget.spend()?;
+            self.undo(layout::decode(marker)?, past, budget, visit)
+        })
+    }
+
+    /// Follows the changes of a key back from `last`, and visits its record at `past` if it had one.
+    fn undo(
+        self,
+        last: ChangeId,
+        past: u64,
+        budget: &mut Budget,
+        visit: &mut Visitor<'_>,
+    ) -> Result<(), Abort> {
+        let mut next = Some(last);
+        while let Some(id) = next.filter(|id| id.revision > past) {
+            budget.spend()?;
+            let step = |row: &[u8]| {
+                let change = Change::decode(row)?;
+                match change.before.map(Version::decode).transpose()? {
+                    Some(before) if before.id.revision <= past => {
+                        visit(change.key, before).map(|()| None)
+                    }
+                    Some(before) => Ok(Some(before.id)),
+                    None => Ok(change.deletion),
+                }
+            };
+            next = self.with(&id.key(), step)?.ok_or_else(|| corrupt("a change is missing"))??;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,103 @@
+use super::{COMPACTED, Replica, all, delete, put};
+use crate::common::{fresh, options, restore, snapshot};
+use holdfast_consensus::fault::StoreFault;
+use holdfast_consensus::traits::StateMachine;
+use holdfast_fsm::mvcc::MvccCommand::{Compact, Enable, Grant, Revoke, Trim};
+use holdfast_fsm::mvcc::{
+    CHANGED_BYTES_MAX, CHANGED_KEYS_MAX, DEPTH_MAX, KEY_MAX, MvccCommand, OPS_MAX, Op, Put,
+    REQUEST_BYTES_MAX, Range, ReadLimits, Rejection, Select, TRIM_CHANGES_MAX, Txn,
+};
+use holdfast_fsm::{Metastore, StoreOptions};
+use holdfast_log::MemDisk;
+
+fn txn(success: Vec<Op>) -> MvccCommand {
+    MvccCommand::Txn(Txn { success, ..Txn::default() })
+}
+
+#[test]
+fn the_largest_change_fits_into_a_snapshot() {
+    let (mut replica, key) = (Replica::new(), "k".repeat(KEY_MAX));
+    let value = |byte, extra| vec![byte; REQUEST_BYTES_MAX - KEY_MAX + extra];
+    let first = replica.commit(&put(&key, value(1, 0), 0));
+    replica.commit(&put(&key, value(2, 0), 0));
+    replica.rejects(&put(&key, value(3, 1), 0), Rejection::RequestTooLarge);
+    replica.rejects(&put(&format!("{key}k"), "", 0), Rejection::KeyTooLong);
+    let ((meta, chunks), mut store) = (snapshot(&mut replica.store), fresh());
+    let restored = restore(&mut store, &meta, &chunks);
+    store.adopt(restored).unwrap();
+    assert!(Replica { store, now: 0 }.read(Some(first)).unwrap()[0].value == value(1, 0));
+}
+
+#[test]
+fn nesting_is_limited_before_it_can_overflow_the_stack() {
+    let nested = |levels| (1..levels).fold(Txn::default(), |inner, _| Txn::of(Op::Txn(inner)));
+    let mut replica = Replica::new();
+    replica.commit(&MvccCommand::Txn(nested(DEPTH_MAX)));
+    assert_eq!(nested(DEPTH_MAX + 1).validate(), Err(Rejection::TooManyOps));
+    replica.rejects(&MvccCommand::Txn(nested(DEPTH_MAX + 1)), Rejection::Undecodable);
+}
+
+#[test]
+fn the_number_of_keys_that_an_entry_reads_or_changes_is_limited() {
+    let mut replica = Replica::new();
+    replica.commit(&Grant { lease: 1, ttl: 9 });
+    for first in (0..CHANGED_KEYS_MAX).step_by(OPS_MAX) {
+        let leased = |n| Op::Put(Put { lease: Some(1), ..Put::new(format!("{n:05}"), "") });
+        replica.commit(&txn((first..first + OPS_MAX).map(leased).collect()));
+    }
+    replica.rejects(&put("x", "", 1), Rejection::LeaseFull);
+    replica.commit(&put("x", "", 0));
+    replica.rejects(&delete(all()), Rejection::TooManyChanges);
+    let counts = vec![Op::Range(Range { select: Select::Count, ..Range::of(all()) }); 4];
+    replica.rejects(&txn(counts), Rejection::TooManyReads { max: ReadLimits::WRITING.rows });
+    replica.commit(&Revoke { lease: 1, unchanged_since: None });
+    let last = replica.commit(&delete(all()));
+    replica.commit(&Compact(last));
+    for _ in 0..=2 * CHANGED_KEYS_MAX / TRIM_CHANGES_MAX {
+        replica.commit(&Trim(COMPACTED));
+    }
+    assert_eq!(replica.head().rows, 3, "the head, and the last change with its marker");
+}
+
+#[test]
+fn the_bytes_that_a_request_reads_or_changes_are_limited() {
+    let (mut replica, value) = (Replica::new(), || vec![0; (1 << 20) - 2]);
+    replica.commit(&Grant { lease: 1, ttl: 9 });
+    for n in 0..CHANGED_BYTES_MAX >> 20 {
+        replica.commit(&put(&format!("{n:02}"), value(), 1));
+    }
+    replica.commit(&put("00", value(), 1));
+    replica.rejects(&put("x", "", 1), Rejection::LeaseFull);
+    replica.commit(&put("x", "", 0));
+    replica.rejects(&delete(all()), Rejection::TooManyChanges);
+    let too_large = |limits: ReadLimits| Rejection::ResponseTooLarge { max: limits.bytes };
+    let read = Op::Range(Range::of(all()));
+    let write_and_read = txn(vec![Op::Put(Put::new("y", "")), read.clone()]);
+    replica.rejects(&write_and_read, too_large(ReadLimits::WRITING));
+    let twice = Txn { success: vec![read; 2], ..Txn::default() };
+    let result = replica.store.view().query(&twice).unwrap().value;
+    assert_eq!(result.err(), Some(too_large(ReadLimits::READ_ONLY)));
+}
+
+#[test]
+fn a_short_entry_that_copies_many_values_waits_for_space_and_leaves_the_store_open() {
+    let disk = MemDisk::new();
+    let store = Metastore::open(disk.clone(), StoreOptions { reserve: true, ..options() }).unwrap();
+    let (mut replica, mut keys) = (Replica { store, now: 0 }, 0);
+    replica.commit(&Enable);
+    while !replica.store.low() {
+        keys += 1;
+        replica.commit(&put(&format!("{keys}"), vec![0; 10_000], 0));
+        replica.store.checkpoint().unwrap();
+        if keys == 200 {
+            disk.set_budget(Some(disk.used()));
+        }
+    }
+    let refused = replica.apply(delete(all()).encode(0).unwrap());
+    assert!(matches!(refused, Err(StoreFault::Full { .. })), "{refused:?}");
+    assert_eq!(replica.read(None).unwrap().len(), keys);
+    disk.set_budget(None);
+    replica.store.reopen().unwrap();
+    replica.commit(&delete(all()));
+    assert_eq!(replica.read(None), Ok(Vec::new()));
+}

@@ -1,0 +1,101 @@
+use super::{COMPACTED, Replica, SECOND, all, delete, put};
+use holdfast_consensus::traits::StateMachine;
+use holdfast_fsm::mvcc::MvccCommand::{Compact, Trim};
+use holdfast_fsm::mvcc::{KeyRange, KeyValue, Notification, Retention, WatchRequest, Watchers};
+
+fn watch(replica: &Replica, keys: KeyRange, start: Option<u64>) -> Watchers {
+    let mut watchers = Watchers::default();
+    watchers
+        .create(WatchRequest { start, progress: true, ..WatchRequest::of(keys) }, &replica.head());
+    assert!(matches!(watchers.poll(&replica.head()), Some(Notification::Created { id: 0, .. })));
+    watchers
+}
+
+/// Describes everything that the stream sends, with the smallest possible pages.
+fn sent(replica: &Replica, watchers: &mut Watchers) -> Vec<String> {
+    let (head, mut sent) = (replica.head(), Vec::new());
+    loop {
+        sent.extend(std::iter::from_fn(|| watchers.poll(&head)));
+        let Some(from) = watchers.wanted(&head) else { return sent.iter().map(describe).collect() };
+        let page = replica.store.view().key_events(from..=u64::MAX, 0).expect("read").value;
+        sent.extend(watchers.deliver(&page.expect("not trimmed")));
+    }
+}
+
+fn describe(notification: &Notification) -> String {
+    let value = |it: &Option<KeyValue>| it.as_ref().map_or('-', |it| char::from(it.value[0]));
+    match notification {
+        Notification::Events { revision, events, .. } => {
+            events.iter().fold(format!("{revision}:"), |text, it| {
+                format!("{text} {}{}", value(&it.previous), value(&it.current))
+            })
+        }
+        Notification::Progress { revision, .. } => format!("progress {revision}"),
+        Notification::Compacted { floor, .. } => format!("compacted {floor}"),
+        other => format!("{other:?}"),
+    }
+}
+
+/// etcd-io/etcd#18089 and #10681
+#[test]
+fn a_change_at_the_floor_is_reported_with_its_previous_value() {
+    for (change, event) in [(delete(all()), "3: x-"), (put("a", "y", 0), "3: xy")] {
+        let mut replica = Replica::new();
+        for command in [put("a", "x", 0), change, put("b", "z", 0), Compact(3), Trim(COMPACTED)] {
+            replica.commit(&command);
+        }
+        assert_eq!(sent(&replica, &mut watch(&replica, all(), Some(3))), [event, "4: -z"]);
+        assert_eq!(sent(&replica, &mut watch(&replica, all(), Some(2))), ["compacted 3"]);
+    }
+}
+
+/// etcd-io/etcd#15220
+#[test]
+fn progress_follows_all_earlier_events_and_no_revision_is_split() {
+    let mut replica = Replica::new();
+    let mut watchers = watch(&replica, all(), None);
+    for command in [put("a", "x", 0), put("b", "y", 0), delete(all())] {
+        replica.commit(&command);
+    }
+    watchers.tick(&replica.head());
+    watchers.request_progress(&replica.head());
+    let expected = ["progress 1", "2: -x", "3: -y", "4: x- y-", "progress 4"];
+    assert_eq!(sent(&replica, &mut watchers), expected);
+}
+
+/// etcd-io/etcd#17507
+#[test]
+fn a_watcher_that_catches_up_without_events_gets_the_requested_progress() {
+    let mut replica = Replica::new();
+    replica.commit(&put("other", "x", 0));
+    let mut watchers = watch(&replica, KeyRange::single("a"), Some(1));
+    watchers.request_progress(&replica.head());
+    assert_eq!(sent(&replica, &mut watchers), ["progress 2"]);
+}
+
+/// etcd-io/etcd#20221
+#[test]
+fn a_watcher_of_the_future_gets_no_progress_that_would_move_it_back() {
+    let mut replica = Replica::new();
+    let mut watchers = watch(&replica, all(), Some(4));
+    watchers.request_progress(&replica.head());
+    replica.commit(&put("a", "x", 0));
+    watchers.tick(&replica.head());
+    assert_eq!(sent(&replica, &mut watchers), [""; 0]);
+    replica.commit(&put("a", "y", 0));
+    assert_eq!(sent(&replica, &mut watchers), ["progress 3"]);
+}
+
+#[test]
+fn an_open_watcher_survives_a_compaction_until_the_grace_period_ends() {
+    let (mut replica, trim) = (Replica::new(), Trim(Retention { grace: SECOND, ..COMPACTED }));
+    let [mut fast, mut slow] = [(); 2].map(|()| watch(&replica, all(), None));
+    for command in [put("a", "x", 0), put("a", "y", 0), Compact(3), trim.clone()] {
+        replica.commit(&command);
+    }
+    assert_eq!(sent(&replica, &mut fast), ["2: -x", "3: xy"]);
+    replica.now = SECOND;
+    replica.commit(&trim);
+    assert_eq!(sent(&replica, &mut slow), ["compacted 3"]);
+    assert_eq!(slow.bytes(), 0);
+}
