@@ -6,6 +6,7 @@ use holdfast_consensus::Micros;
 use holdfast_consensus::codec::CodecError;
 use holdfast_fsm::assign::AssignToMember;
 use holdfast_fsm::expire::Expire;
+use holdfast_fsm::mvcc::MvccCommand;
 use holdfast_fsm::reap::Reap;
 use holdfast_fsm::streams::StreamCommand;
 use holdfast_fsm::{Answer, Command, ReadError, View};
@@ -96,6 +97,8 @@ pub enum Proposal {
     Reap(Reap),
     /// Removes stream events that have passed their retention.
     Trim,
+    /// Expires a lease or trims the revision history.
+    History(MvccCommand),
 }
 
 impl Proposal {
@@ -110,6 +113,7 @@ impl Proposal {
             Self::Expire(expire) => expire.encode(request),
             Self::Reap(reap) => reap.encode(request),
             Self::Trim => StreamCommand::Trim.encode(None, request),
+            Self::History(command) => command.encode(request),
         }
     }
 }

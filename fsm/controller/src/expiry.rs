@@ -12,7 +12,7 @@ use holdfast_fsm::expire::{EXPIRED_MAX, Expire, ExpireAnswer, Expired};
 const RETRY: Micros = 1_000_000;
 /// While any key has a TTL, an idle leader writes an empty entry this often. A node that restarts
 /// counts log time from its last entry, so this bounds the time that a restart can lose.
-const RECORD_EVERY: Micros = 5_000_000;
+pub(crate) const RECORD_EVERY: Micros = 5_000_000;
 
 /// The expiry duty. Invariant: a key is never proposed before its TTL ends in log time.
 ///

@@ -9,6 +9,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`expiry`] | deleting keys whose TTL has ended |
+//! | [`history`] | expiring leases and trimming the revision history |
 //! | [`retention`] | removing old stream events |
 //! | [`reaping`] | removing tombstones that no node needs |
 //! | [`placement`] | assigning owners to new partitions |
@@ -23,6 +24,7 @@
 pub mod auto_membership;
 mod duty;
 pub mod expiry;
+pub mod history;
 mod log_clock;
 pub mod moves;
 mod observation;

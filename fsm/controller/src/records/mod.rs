@@ -18,7 +18,7 @@ mod rules;
 
 pub use goals::{Drain, PartitionGoals};
 pub use members::{Removed, Replaced};
-pub use rules::{Joining, Kept, Rules, SILENCE_MIN};
+pub use rules::{HISTORY_BYTES, HISTORY_MS, Joining, Kept, Rules, SILENCE_MIN};
 
 use crate::{Context, Notice};
 use bytes::Bytes;

@@ -4,12 +4,19 @@ use super::{Codec, checked, stored};
 use crate::Context;
 use holdfast_consensus::Micros;
 use holdfast_consensus::replica::PROMISE_MAX;
+use holdfast_fsm::mvcc::Retention;
 use holdfast_fsm::{ReadError, View};
 use serde::{Deserialize, Serialize};
 
 /// The shortest silence after which a member may be replaced automatically, in seconds. A reboot or
 /// attaching a volume can take this long.
 pub const SILENCE_MIN: u64 = 60;
+/// The default age limit of the revision history. Kubernetes needs up to ten minutes.
+pub const HISTORY_MS: u64 = 15 * 60_000;
+/// The default size limit of the revision history.
+pub const HISTORY_BYTES: u64 = 256 << 20;
+/// A compaction does not end an open watcher that lags by less than this.
+const WATCHER_GRACE: Micros = 10_000_000;
 
 /// What happens to an empty node whose name is not a member's.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +56,12 @@ pub struct Rules {
     pub rebalance_on_join: bool,
     /// Whether a node is ready only after its first sweep of the partition directories.
     pub ready_after_sweep: bool,
+    /// How long a replaced revision stays readable. `None` is [`HISTORY_MS`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_history_ms: Option<u64>,
+    /// The maximum size of the revision history. `None` is [`HISTORY_BYTES`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_history_bytes: Option<u64>,
 }
 
 /// A retention time in milliseconds. `None` means forever.
@@ -93,6 +106,14 @@ impl Rules {
     #[must_use]
     pub fn lease(&self) -> Micros {
         self.lease_reads_ms.unwrap_or(0).saturating_mul(1000).min(PROMISE_MAX)
+    }
+
+    /// Returns how much revision history to keep.
+    #[must_use]
+    pub fn retention(&self) -> Retention {
+        let age = self.keep_history_ms.unwrap_or(HISTORY_MS).saturating_mul(1000);
+        let bytes = self.keep_history_bytes.unwrap_or(HISTORY_BYTES);
+        Retention { age, bytes, grace: WATCHER_GRACE.min(age) }
     }
 
     /// Returns the silence after which a member is replaced, or `None` if that is not allowed.

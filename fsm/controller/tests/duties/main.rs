@@ -3,6 +3,7 @@
 
 mod auto_membership;
 mod expiry;
+mod history;
 mod host;
 mod moves;
 mod placement;
