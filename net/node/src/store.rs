@@ -4,7 +4,7 @@
 
 use crate::error::Error;
 use crate::node::{Node, Phase, Published};
-pub use crate::reading::reading;
+pub use crate::reading::{reading, scanning};
 use bytes::Bytes;
 use holdfast_consensus::LogId;
 use holdfast_consensus::message::Outcome;

@@ -77,7 +77,7 @@ const CONFIRMED_FOR: Duration = Duration::from_secs(1);
 ///
 /// Invariant: a node reports `progress` only while it is in contact with a quorum. Otherwise a partition would look
 /// like a period without changes.
-async fn confirm_current(node: &Node) -> Result<(), Error> {
+pub(crate) async fn confirm_current(node: &Node) -> Result<(), Error> {
     // This also keeps the node's periodic barrier running, which all watchers share.
     if node.age_for_local_read().is_some_and(|age| age <= CONFIRMED_FOR) {
         return Ok(());

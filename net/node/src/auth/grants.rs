@@ -122,6 +122,11 @@ impl Grant {
         matches!(self.scope, Scope::Streams(_))
     }
 
+    /// True if it gives this access to at least one key.
+    pub fn allows_some_key(&self, access: Access) -> bool {
+        *self == Self::ALL || (self.access >= access && matches!(self.scope, Scope::Keys(_)))
+    }
+
     /// True if it allows this. Nobody but an administrator of the cluster reaches a reserved key.
     pub(crate) fn allows(&self, access: Access, to: Subject<'_>) -> bool {
         if *self == Self::ALL {

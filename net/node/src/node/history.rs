@@ -1,7 +1,12 @@
-//! Past changes, read from the log. Every node has them, also after a restart, and watchers cost writers nothing.
+//! Past changes for all watchers, read from the log or from the store's revision history. Every node has them, also
+//! after a restart, and watchers cost writers nothing.
+
+mod pages;
 
 use super::Phase;
 use super::{Node, RealLog};
+use crate::error::Error;
+use crate::reading::reading;
 use bytes::Bytes;
 use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::replica::ReplicaStatus;
@@ -11,19 +16,23 @@ use holdfast_env as env;
 use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::command::{self, Envelope, kind};
 use holdfast_fsm::expire::Expire;
+use holdfast_fsm::mvcc::{Event, EventPage, Head, Rejection};
 use holdfast_fsm::topics::{TopicChange, TopicCommand};
 use holdfast_fsm::transaction::{Operation, Transaction};
 use holdfast_fsm::{Command, CreateTopic, Effects, Once, ReadError, View};
 use holdfast_host::internal::State;
-use std::collections::VecDeque;
+use pages::Pages;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 
 /// Bytes of entries that are read at a time.
 const PAGE_BYTES: usize = 64 << 10;
-/// Pages that are kept: followers that are up to date all ask for the same ones.
-const PAGES_KEPT: usize = 8;
+/// Bytes of revision history that are read at a time.
+const EVENT_PAGE_BYTES: usize = 256 << 10;
+/// The memory for all watchers of revisions, without the events that are being sent.
+const WATCHER_BYTES: usize = 256 << 20;
 /// How often the applied index is polled while there are watchers.
 const POLL_EVERY: Duration = Duration::from_millis(5);
 
@@ -69,11 +78,22 @@ pub struct History {
     log: <RealLog as LogStore>::Reader,
     view: View,
     state: Arc<State>,
-    pages: tokio::sync::Mutex<VecDeque<Arc<Page>>>,
-    /// Publishes the readable index; `None` while there are no watchers.
-    readable: Mutex<Option<watch::Sender<Index>>>,
+    pages: Pages<Page>,
+    events: Pages<EventPage>,
+    /// `None` while there are no watchers.
+    channels: Mutex<Option<Channels>>,
+    /// Ends the wait for the next poll.
+    applied: Arc<Notify>,
+    has_revisions: AtomicBool,
+    memory: Arc<Semaphore>,
     places: Arc<Semaphore>,
     most: usize,
+}
+
+/// Publishes how far watchers can read.
+struct Channels {
+    readable: watch::Sender<Index>,
+    head: watch::Sender<Head>,
 }
 
 impl History {
@@ -85,8 +105,45 @@ impl History {
         most: usize,
     ) -> Self {
         let places = Arc::new(Semaphore::new(most));
-        let (pages, readable) = (tokio::sync::Mutex::default(), Mutex::default());
-        Self { log, view, state, pages, readable, places, most }
+        let memory = Arc::new(Semaphore::new(WATCHER_BYTES));
+        let (pages, events, channels, applied, has_revisions) = Default::default();
+        Self {
+            log,
+            view,
+            state,
+            pages,
+            events,
+            channels,
+            applied,
+            has_revisions,
+            memory,
+            places,
+            most,
+        }
+    }
+
+    /// The function that the store calls when it may have a new revision.
+    pub(crate) fn waker(&self) -> impl Fn() + use<> {
+        let applied = Arc::clone(&self.applied);
+        move || applied.notify_one()
+    }
+
+    /// True if this replica is known to have switched revision history on.
+    pub fn has_revisions(&self) -> bool {
+        if !self.has_revisions.load(Ordering::Relaxed) && self.head().is_some() {
+            self.has_revisions.store(true, Ordering::Relaxed);
+        }
+        self.has_revisions.load(Ordering::Relaxed)
+    }
+
+    /// Also `None` while the store is being reopened.
+    fn head(&self) -> Option<Head> {
+        self.view.history().ok()?.value
+    }
+
+    /// Takes this many bytes of the memory for watchers of revisions, if they are free.
+    pub fn reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.memory).try_acquire_many_owned(bytes.try_into().ok()?).ok()
     }
 
     /// A place for each follower.
@@ -116,22 +173,44 @@ impl History {
     /// A page of committed changes that includes the entry `from`. It may start earlier.
     #[doc(hidden)]
     pub async fn page(self: &Arc<Self>, from: Index) -> Result<Arc<Page>, Missing> {
-        // Held during the read, so that watchers at the same position share it.
-        let mut pages = self.pages.lock().await;
-        if let Some(page) = pages.iter().find(|page| (page.from..=page.through).contains(&from)) {
-            return Ok(Arc::clone(page));
+        let read = async {
+            let (me, to) = (Arc::clone(self), self.readable());
+            if from > to {
+                return Err(Missing::Now(format!("entry {from} is not yet applied and durable")));
+            }
+            env::blocking(move || me.read(from, to))
+                .await
+                .map_err(|e| Missing::Now(e.to_string()))?
+        };
+        self.pages.get(|page| (page.from..=page.through).contains(&from), read).await
+    }
+
+    /// A page of events that includes the applied revision `from`. It may start earlier.
+    pub async fn events(&self, from: u64) -> Result<Result<Arc<EventPage>, Rejection>, Error> {
+        let read = async {
+            let read = move |view: &View| view.key_events(from..=u64::MAX, EVENT_PAGE_BYTES);
+            let page = reading(&self.view, read).await.and_then(|page| Ok(page?));
+            page.map_err(Err)?.value.map_err(Ok)
+        };
+        match self.events.get(|page| (page.from..=page.through).contains(&from), read).await {
+            Ok(page) => Ok(Ok(page)),
+            Err(rejected_or_failed) => rejected_or_failed.map(Err),
         }
-        let (me, to) = (Arc::clone(self), self.readable());
-        if from > to {
-            return Err(Missing::Now(format!("entry {from} is not yet applied and durable")));
-        }
-        let page = env::blocking(move || me.read(from, to)).await;
-        let page = Arc::new(page.map_err(|e| Missing::Now(e.to_string()))??);
-        if pages.len() >= PAGES_KEPT {
-            pages.pop_front();
-        }
-        pages.push_back(Arc::clone(&page));
-        Ok(page)
+    }
+
+    /// The changes of one revision, for an entry that does not name them. Adds their size to `weight`.
+    fn changes_at(&self, Index(index): Index, weight: &mut usize) -> Result<Vec<Change>, Missing> {
+        let page = self.view.key_events(index..=index, 0);
+        let page = page.map_err(|e| Missing::Now(e.to_string()))?.value;
+        let change = |event| {
+            let Event { key, current, .. } = Arc::unwrap_or_clone(event);
+            *weight += current.as_ref().map_or(key.len(), |record| record.size());
+            match current {
+                Some(record) => Change::Put { key, value: record.value },
+                None => Change::Delete { key },
+            }
+        };
+        Ok(page.map_err(|_| Missing::Compacted)?.events.into_iter().map(change).collect())
     }
 
     fn read(&self, from: Index, to: Index) -> Result<Page, Missing> {
@@ -143,13 +222,19 @@ impl History {
         let closed = |e: ReadError| Missing::Now(e.to_string());
         let idle = self.view.idle(from, through).map_err(closed)?.ok_or(Missing::Compacted)?;
         let effects = self.view.effects(from, through).map_err(closed)?;
-        let mut changes = Vec::new();
+        let (mut changes, mut weight) = (Vec::new(), 0);
         for entry in &entries {
             let index = entry.id.index;
+            if weight >= EVENT_PAGE_BYTES {
+                return Ok(Page { from, through: Index(index.0 - 1), changes });
+            }
             if idle.binary_search(&index).is_err() {
                 let of_this = effects.binary_search_by_key(&index, |(index, _)| *index);
                 let of_this = of_this.ok().map(|at| &effects[at].1);
-                let found = changes_of(entry, of_this).ok_or(Missing::Compacted)?;
+                let found = match is_history_command(entry) {
+                    true => self.changes_at(index, &mut weight)?,
+                    false => changes_of(entry, of_this).ok_or(Missing::Compacted)?,
+                };
                 if !found.is_empty() {
                     changes.push((index, found));
                 }
@@ -161,27 +246,42 @@ impl History {
     /// Subscribes to [`History::readable`]. The channel closes when the node stops.
     #[doc(hidden)]
     pub fn follow(self: &Arc<Self>) -> watch::Receiver<Index> {
-        let mut shared = self.readable.lock().unwrap_or_else(PoisonError::into_inner);
-        let sender = shared.get_or_insert_with(|| {
-            env::spawn(Arc::clone(self).poll());
-            watch::Sender::new(self.readable())
-        });
-        sender.subscribe()
+        self.subscribe(|channels| channels.readable.subscribe())
     }
 
-    /// Publishes the readable index while the node runs and has subscribers.
+    /// The same for the head of the revision history. Its first value may be stale.
+    pub fn follow_revisions(self: &Arc<Self>) -> watch::Receiver<Head> {
+        self.subscribe(|channels| channels.head.subscribe())
+    }
+
+    fn subscribe<T>(self: &Arc<Self>, subscribe: impl FnOnce(&Channels) -> T) -> T {
+        let mut shared = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        subscribe(shared.get_or_insert_with(|| {
+            env::spawn(Arc::clone(self).poll());
+            Channels { readable: watch::Sender::new(self.readable()), head: Default::default() }
+        }))
+    }
+
+    /// Publishes while the node runs and has subscribers.
     async fn poll(self: Arc<Self>) {
         loop {
-            env::sleep(POLL_EVERY).await;
+            env::timeout(POLL_EVERY, self.applied.notified()).await.ok();
+            let (readable, head) = (self.readable(), self.head());
             // Checked under the lock, so that no watcher subscribes to a channel that is about to close.
-            let mut shared = self.readable.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut shared = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
             let runs = self.state.get().phase == Phase::Running;
-            let Some(sender) = shared.as_ref().filter(|sender| runs && !sender.is_closed()) else {
+            let is_used =
+                |it: &&Channels| runs && !(it.readable.is_closed() && it.head.is_closed());
+            let Some(channels) = shared.as_ref().filter(is_used) else {
                 *shared = None;
                 return;
             };
-            let readable = self.readable();
-            sender.send_if_modified(|known| std::mem::replace(known, readable) != readable);
+            channels.readable.send_if_modified(|old| std::mem::replace(old, readable) != readable);
+            if let Some(head) = head {
+                let is_new =
+                    |old: &mut _| std::mem::replace::<Head>(old, head).revision != head.revision;
+                channels.head.send_if_modified(is_new);
+            }
         }
     }
 }
@@ -204,6 +304,10 @@ impl Node {
         let folded = (me.cluster.0 ^ (me.cluster.0 >> 64)) & u128::from(u64::MAX);
         u64::try_from(folded).expect("masked to 64 bits") ^ me.epoch
     }
+}
+
+fn is_history_command(entry: &Entry) -> bool {
+    matches!(&entry.body, Body::Command(bytes) if bytes.starts_with(&kind::MVCC.to_le_bytes()))
 }
 
 /// What an entry changed that had an effect; `None` if that is not known of an entry with several parts.

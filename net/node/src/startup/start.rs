@@ -7,7 +7,6 @@ use crate::node::store::{diverged, prepare_store, report_plan};
 use crate::node::worker::Worker;
 use crate::node::{Node, NodeError};
 use holdfast_consensus::fault::StopReason;
-use holdfast_consensus::replica::ReplicaConfig;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{ClusterId, Index, LogId, Membership, Recovered};
 use holdfast_fsm::command::kind;
@@ -24,6 +23,8 @@ use std::sync::Arc;
 /// The weight of entries after which a checkpoint starts. The store asks for a checkpoint earlier if its overlay fills up,
 /// and writes it in small steps, so a long interval does not delay the log.
 const CHECKPOINT_BYTES: u64 = 64 << 20;
+/// The largest command: a transaction of etcd's API with 1.5 MiB of keys and values, plus the encoding of its parts.
+const COMMAND_BYTES: usize = 2 << 20;
 
 /// The data directory of a node.
 struct NodeDirectory<'a> {
@@ -138,9 +139,11 @@ async fn run_replica(
         return Ok(());
     }
     let seed = clock::random_u64().map_err(NodeError::Random)?;
-    let config = |identity: &Identity| ReplicaConfig {
-        checkpoint_bytes: CHECKPOINT_BYTES,
-        ..node.host.settings.replica(identity.member)
+    let config = |identity: &Identity| {
+        let mut replica = node.host.settings.replica(identity.member);
+        replica.checkpoint_bytes = CHECKPOINT_BYTES;
+        replica.core.command_bytes = COMMAND_BYTES;
+        replica
     };
     let member = directory.directory.start(config, seed, clock::now())?;
     report_plan(&member.plan);
@@ -152,7 +155,8 @@ async fn run_replica(
     let (walker, view) = (walk::start(store.view()), node.view.get_or_init(|| store.view()));
     // Watches get half of the connections at most, so that other clients are still served.
     let (state, most) = (Arc::clone(&node.host.primary.state), node.config.http_connections / 2);
-    node.history.get_or_init(|| Arc::new(History::new(log.reader(), view.clone(), state, most)));
+    let history = || Arc::new(History::new(log.reader(), view.clone(), state, most));
+    store.on_revision(node.history.get_or_init(history).waker());
     prepare_store(&mut store, 0, node.metrics()).map_err(NodeError::Thread)?;
     let worker = Worker::start(Arc::clone(node), plane, view.clone());
     let disk = startup.disk.clone();

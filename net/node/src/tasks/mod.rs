@@ -12,6 +12,7 @@ mod takeover;
 mod tend;
 
 use crate::node::Node;
+use holdfast_controller::history::History;
 use holdfast_controller::moves::Moves;
 use holdfast_controller::placement::Placement;
 use holdfast_host::internal::vital;
@@ -33,6 +34,10 @@ pub(crate) fn spawn(node: &Arc<Node>, disk: RealDisk) {
     vital("tombstone reaping", reaping::run(Arc::clone(node)));
     vital("automatic membership", tend::run(Arc::clone(node)));
     vital("key expiry", expiry::run(Arc::clone(node)));
+    let mut history = Runner::new(node, History::default());
+    vital("lease expiry and history trimming", async move {
+        history.run().await;
+    });
     vital("streams group", streams::run(Arc::clone(node)));
     vital("read barriers", age::run(Arc::clone(node)));
     vital("access policy", access::run(Arc::clone(node)));

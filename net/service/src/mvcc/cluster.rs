@@ -1,0 +1,70 @@
+//! What every authenticated client may know about the cluster in order to choose a node.
+
+use crate::status::others;
+use crate::{Context, Need, Service};
+use holdfast_consensus::MemberId;
+use holdfast_node::error::Error;
+use holdfast_node::store::{newest_view, open_view};
+
+/// A member and its client URL, if this node knows it.
+pub struct Endpoint {
+    pub member: MemberId,
+    pub name: String,
+    pub url: Option<String>,
+    pub is_learner: bool,
+}
+
+/// The state of this node's replica.
+pub struct ReplicaSummary {
+    pub commit: u64,
+    pub applied: u64,
+    pub store_bytes: u64,
+    pub is_learner: bool,
+    /// Why it is not healthy.
+    pub problem: Option<String>,
+}
+
+impl Service {
+    /// True if the local replica has caught up and has no history. It needs no credentials, like readiness.
+    pub fn is_history_off(&self) -> bool {
+        let view = self.node.view().filter(|_| self.node.has_caught_up());
+        view.is_some_and(|view| view.history().is_ok_and(|head| head.value.is_none()))
+    }
+
+    /// All members, by name.
+    pub async fn endpoints(
+        &self,
+        cx: &Context,
+        linearizable: bool,
+    ) -> Result<Vec<Endpoint>, Error> {
+        cx.client(Need::LocalRead)?;
+        if linearizable {
+            newest_view(&self.node, cx.timeout_ms()).await?;
+        }
+        let (me, published) = (self.identity(), self.node.published());
+        let learners = published.replica.as_ref().map(|replica| &replica.membership.learners);
+        let mut all = others(&self.node);
+        all.push((me.name, Some(me.member), Some(me.http)));
+        all.sort();
+        let endpoint = |(name, member, url): (_, Option<MemberId>, _)| {
+            let member = member?;
+            let is_learner = learners.is_some_and(|learners| learners.contains(&member));
+            Some(Endpoint { member, name, url, is_learner })
+        };
+        Ok(all.into_iter().filter_map(endpoint).collect())
+    }
+
+    pub fn replica_summary(&self, cx: &Context) -> Result<ReplicaSummary, Error> {
+        cx.client(Need::LocalRead)?;
+        let (view, published) = (open_view(&self.node, false)?, self.node.published());
+        let replica = published.replica.as_ref();
+        let replica = replica.ok_or_else(|| Error::not_ready("the replica is not running"))?;
+        Ok(ReplicaSummary {
+            commit: replica.commit.0,
+            applied: replica.applied.last.index.0,
+            store_bytes: view.file_bytes().map_err(|e| Error::not_ready(e.to_string()))?,
+            is_learner: replica.membership.learners.contains(&replica.member),
+            problem: published.not_ready().or_else(|| published.disk_full()),
+        })
+    }
+}

@@ -1,0 +1,127 @@
+//! Leases, which delete their keys unless they are renewed.
+
+use super::rights::{must_access_leased, must_use_leases};
+use super::{Failure, LeaseId, LeaseStatus, MvccAnswer, MvccCommand, Rejection, unexpected};
+use crate::{Consistency, Context, Need, Service};
+use bytes::Bytes;
+use holdfast_env::clock::random_u64;
+use holdfast_fsm::View;
+use holdfast_node::auth::grants::{Access, Subject};
+use holdfast_node::error::Error;
+
+/// How often a revocation is tried while other clients attach keys to the lease.
+const REVOKE_ATTEMPTS: usize = 8;
+
+/// A lease that was granted or renewed.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub struct Leased {
+    pub revision: u64,
+    pub id: LeaseId,
+    /// In seconds. Zero if the lease does not exist.
+    pub ttl: u64,
+}
+
+/// The times are in seconds, rounded down.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TimeToLive {
+    pub remaining: u64,
+    pub granted: u64,
+    pub keys: Vec<Bytes>,
+}
+
+fn random_id() -> Result<LeaseId, Error> {
+    let bits = random_u64().map_err(|e| Error::internal(format!("cannot draw a lease id: {e}")))?;
+    Ok((bits >> 1).max(1).cast_signed())
+}
+
+impl Service {
+    /// An id of zero asks for a random one.
+    pub async fn grant_lease(
+        &self,
+        cx: &Context,
+        id: LeaseId,
+        ttl: u64,
+    ) -> Result<Leased, Failure> {
+        let lease = if id == 0 { random_id()? } else { id };
+        let command = MvccCommand::Grant { lease, ttl };
+        self.start_leases(cx, &command, &[lease]).await?.pop().ok_or_else(unexpected)
+    }
+
+    /// Renews several leases with one entry. A stream can keep its context, because this refreshes it.
+    pub async fn renew_leases(
+        &self,
+        cx: &mut Context,
+        ids: Vec<LeaseId>,
+    ) -> Result<Vec<Leased>, Failure> {
+        self.refresh(cx).await?;
+        self.start_leases(cx, &MvccCommand::Renew(ids.clone()), &ids).await
+    }
+
+    async fn start_leases(
+        &self,
+        cx: &Context,
+        command: &MvccCommand,
+        ids: &[LeaseId],
+    ) -> Result<Vec<Leased>, Failure> {
+        must_use_leases(cx.client(Need::Recent)?, Access::Write)?;
+        command.validate()?;
+        let MvccAnswer::Leased { revision, ttls } = self.propose_history(cx, command).await? else {
+            return Err(unexpected());
+        };
+        Ok(ids.iter().zip(ttls).map(|(&id, ttl)| Leased { revision, id, ttl }).collect())
+    }
+
+    /// Invariant: it deletes no key that the caller may not write, even if that is attached concurrently.
+    pub async fn revoke_lease(&self, cx: &Context, lease: LeaseId) -> Result<u64, Failure> {
+        let caller = cx.client(Need::Recent)?;
+        must_use_leases(caller, Access::Write)?;
+        for _ in 0..REVOKE_ATTEMPTS {
+            let mut unchanged_since = None;
+            if !caller.may(Access::Write, Subject::Keys(b"")) {
+                let status = self.lease_status(cx, lease, true).await?;
+                must_access_leased(caller, Access::Write, &status.keys)?;
+                unchanged_since = Some(status.lease.ok_or(Rejection::LeaseNotFound)?.attached);
+            }
+            match self.commit_history(cx, &MvccCommand::Revoke { lease, unchanged_since }).await {
+                Err(Failure::Rejected(Rejection::LeaseChanged)) => {}
+                result => return result,
+            }
+        }
+        Err(Rejection::LeaseChanged.into())
+    }
+
+    /// Returns the revision, and the lease if it exists.
+    pub async fn lease(
+        &self,
+        cx: &Context,
+        id: LeaseId,
+        with_keys: bool,
+    ) -> Result<(u64, Option<TimeToLive>), Failure> {
+        let caller = cx.client(Need::LocalRead)?;
+        must_use_leases(caller, Access::Read)?;
+        let LeaseStatus { revision, now, lease, keys } =
+            self.lease_status(cx, id, with_keys).await?;
+        must_access_leased(caller, Access::Read, &keys)?;
+        let lease = lease.map(|lease| {
+            let remaining = lease.expires_at.saturating_sub(self.node.log_time(now)) / 1_000_000;
+            TimeToLive { remaining, granted: lease.ttl, keys }
+        });
+        Ok((revision, lease))
+    }
+
+    /// Knowing its id is enough to renew a lease, so listing them takes the right to read all keys.
+    pub async fn leases(&self, cx: &Context) -> Result<(u64, Vec<LeaseId>), Failure> {
+        cx.client(Need::LocalRead)?.must(Access::Read, Subject::Keys(b""))?;
+        self.read_history(cx, Consistency::Linearizable, false, View::leases).await
+    }
+
+    async fn lease_status(
+        &self,
+        cx: &Context,
+        id: LeaseId,
+        with_keys: bool,
+    ) -> Result<LeaseStatus, Failure> {
+        let read = move |view: &View| view.lease(id, with_keys);
+        self.read_history(cx, Consistency::Linearizable, !with_keys, read).await
+    }
+}

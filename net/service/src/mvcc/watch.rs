@@ -1,0 +1,191 @@
+//! Drives the [`Watchers`] of one stream. The connection pulls each notification when it has room for it.
+
+use super::rights::must_access;
+use super::{
+    Failure, Head, KeyRange, Notification, Rejection, WatchRejection, WatchRequest, Watchers,
+};
+use crate::watch::{PROGRESS_EVERY, confirm_current};
+use crate::{Context, Need, Service};
+use futures_util::FutureExt;
+use futures_util::stream::{Fuse, Stream, StreamExt, unfold};
+use holdfast_env::{timeout_at, yield_now};
+use holdfast_host::clock;
+use holdfast_node::auth::grants::Access;
+use holdfast_node::error::{Error, Kind};
+use holdfast_node::node::History;
+use holdfast_node::store::open_view;
+use std::sync::Arc;
+use std::time::Instant;
+use tokio::sync::{OwnedSemaphorePermit, watch};
+
+/// What a stream without watchers takes from the node's memory for watchers, in bytes.
+const STREAM_BYTES: usize = 8 << 10;
+
+/// A message from the client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum WatchCommand {
+    Create(WatchRequest),
+    Cancel(i64),
+    Progress,
+}
+
+impl Service {
+    /// Serves a stream of watchers. It continues after the last command, and ends only with an error. With
+    /// `require_leader`, it ends if this node loses contact with a quorum.
+    pub fn watch_revisions<C: Stream<Item = WatchCommand> + Unpin>(
+        &self,
+        cx: Context,
+        require_leader: bool,
+        commands: C,
+    ) -> Result<impl Stream<Item = Result<Notification, Failure>> + use<C>, Failure> {
+        let session = Session::open(self, cx, require_leader)?;
+        Ok(unfold(Some(Box::new((session, commands.fuse()))), |state| async move {
+            let mut state = state?;
+            let next = state.0.next(&mut state.1).await;
+            let state = next.is_ok().then_some(state);
+            Some((next, state))
+        }))
+    }
+}
+
+struct Session {
+    service: Service,
+    history: Arc<History>,
+    cx: Context,
+    require_leader: bool,
+    watchers: Watchers,
+    /// The newest head that this stream has seen.
+    head: Head,
+    published: watch::Receiver<Head>,
+    next_tick: Instant,
+    memory: OwnedSemaphorePermit,
+}
+
+fn may_read(cx: &Context, keys: &KeyRange) -> bool {
+    must_access(cx.caller(), Access::Read, keys).is_ok()
+}
+
+impl Session {
+    fn open(service: &Service, cx: Context, require_leader: bool) -> Result<Self, Failure> {
+        cx.client(Need::LocalRead)?;
+        open_view(&service.node, false)?;
+        let history = service.node.history().cloned();
+        let history = history.ok_or_else(|| Error::not_ready("the store is not open"))?;
+        let memory = history.reserve(STREAM_BYTES).ok_or_else(|| {
+            let why = "this node has no memory left for watchers; try another node";
+            Error::new(Kind::Busy, "busy", why)
+        })?;
+        Ok(Self {
+            service: service.clone(),
+            published: history.follow_revisions(),
+            head: service.history(&cx)?,
+            history,
+            cx,
+            require_leader,
+            watchers: Watchers::default(),
+            next_tick: clock::instant() + PROGRESS_EVERY,
+            memory,
+        })
+    }
+
+    async fn next(
+        &mut self,
+        commands: &mut Fuse<impl Stream<Item = WatchCommand> + Unpin>,
+    ) -> Result<Notification, Failure> {
+        loop {
+            let published = *self.published.borrow_and_update();
+            self.advance(published);
+            if let Some(notification) = self.watchers.poll(&self.head) {
+                let unused = self.memory.num_permits() - STREAM_BYTES - self.watchers.bytes();
+                drop(self.memory.split(unused));
+                return Ok(notification);
+            }
+            if let Some(Some(command)) = commands.next().now_or_never() {
+                self.execute(command).await?;
+            } else if let Some(from) = self.watchers.wanted(&self.head)
+                && clock::instant() < self.next_tick
+            {
+                match self.deliver(from).await? {
+                    Some(notification) => return Ok(notification),
+                    None if self.watchers.wanted(&self.head).is_some() => yield_now().await,
+                    None => {}
+                }
+            } else if clock::instant() >= self.next_tick {
+                Box::pin(self.tick()).await?;
+            } else {
+                tokio::select! {
+                    biased;
+                    Some(command) = commands.next() => self.execute(command).await?,
+                    woken = timeout_at(self.next_tick, self.published.changed()) => {
+                        if let Ok(Err(_)) = woken {
+                            let why = "this node is stopping; resume at another node";
+                            return Err(Error::not_ready(why).into());
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// The published head can be older than one that was read from the store.
+    fn advance(&mut self, head: Head) {
+        let age = |head: &Head| (head.revision, head.floor, head.trimmed);
+        self.head = std::cmp::max_by_key(self.head, head, age);
+    }
+
+    async fn execute(&mut self, command: WatchCommand) -> Result<(), Failure> {
+        self.advance(self.service.history(&self.cx)?);
+        match command {
+            WatchCommand::Create(request) => {
+                self.authorize().await?;
+                if !may_read(&self.cx, &request.keys) {
+                    self.watchers.reject(WatchRejection::Forbidden, &self.head);
+                } else if let Some(memory) = self.history.reserve(request.bytes()) {
+                    self.memory.merge(memory);
+                    self.watchers.create(request, &self.head);
+                } else {
+                    self.watchers.reject(WatchRejection::TooMany, &self.head);
+                }
+            }
+            WatchCommand::Cancel(id) => self.watchers.cancel(id, &self.head),
+            WatchCommand::Progress => self.watchers.request_progress(&self.head),
+        }
+        Ok(())
+    }
+
+    async fn deliver(&mut self, from: u64) -> Result<Option<Notification>, Failure> {
+        let page = match self.history.events(from).await? {
+            Ok(page) => page,
+            Err(Rejection::Compacted) => {
+                self.advance(self.service.history(&self.cx)?);
+                return Ok(None);
+            }
+            Err(why) => return Err(why.into()),
+        };
+        self.head.revision = self.head.revision.max(page.through);
+        // Checked after the read, so that the rights are at least as new as the events.
+        self.authorize().await?;
+        Ok(self.watchers.deliver(&page))
+    }
+
+    async fn authorize(&mut self) -> Result<(), Error> {
+        let before = Arc::clone(self.cx.caller());
+        self.cx.renew(&self.service.node).await?;
+        if !self.cx.caller().has_all_rights_of(&before) {
+            self.watchers.authorize(|keys| may_read(&self.cx, keys), &self.head);
+        }
+        Ok(())
+    }
+
+    async fn tick(&mut self) -> Result<(), Failure> {
+        self.authorize().await?;
+        match confirm_current(&self.service.node).await {
+            Ok(()) => self.watchers.tick(&self.head),
+            Err(_) if self.require_leader => return Err(Failure::NoLeader),
+            // The client has chosen to wait. It gets no periodic progress meanwhile.
+            Err(_) => {}
+        }
+        self.next_tick = clock::instant() + PROGRESS_EVERY;
+        Ok(())
+    }
+}
