@@ -28,6 +28,7 @@ fn each_bad_request_is_answered_with_its_code() {
     let big = vec![b'x'; 300 << 10];
     let value = vec![b'x'; 70 << 10];
     let long_key = format!("/v1/kv/{}", "k".repeat(300));
+    let longer_key = format!("/v1/kv/{}", "k".repeat(4097));
     let long_name = format!("/v1/topics/{}", "n".repeat(300));
     let cases: [(&str, &str, &[u8], u16, &str); 26] = [
         ("POST", "/v1/topics", br#"{"name":"good","partitions":1}"#, 201, "incarnation"),
@@ -42,7 +43,7 @@ fn each_bad_request_is_answered_with_its_code() {
         ("GET", "/v1/topics?limit=0", b"", 400, "at least 1"),
         ("PUT", "/v1/kv/a", &big, 413, "too_large"),
         ("PUT", &long_key, b"v", 400, "256 bytes"),
-        ("GET", &long_key, b"", 400, "256 bytes"),
+        ("GET", &longer_key, b"", 400, "256 bytes"),
         ("PUT", "/v1/kv/", b"v", 400, "256 bytes"),
         ("GET", "/v1/kv/", b"", 400, "256 bytes"),
         ("GET", &long_name, b"", 400, "249 characters"),

@@ -373,7 +373,12 @@ impl Client {
     }
 
     async fn write(&self, command: &Command) -> Result<Written, Error> {
-        command.validate().map_err(|rule| Error::Invalid(rule.to_string()))?;
+        let checked = match command {
+            // Any key that can be read can be deleted, including a long one from etcd's API.
+            Command::KvDelete { key } => Query::Key(key.clone()).validate(),
+            _ => command.validate(),
+        };
+        checked.map_err(|rule| Error::Invalid(rule.to_string()))?;
         let bytes = command.encode(None).map_err(|e| Error::Invalid(e.to_string()))?;
         let written = self.write_bytes(bytes, Instant::now() + self.timeout(), false).await?;
         Ok(written.0)

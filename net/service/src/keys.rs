@@ -2,6 +2,7 @@
 
 use super::idempotency::Committed;
 use super::idempotency::{decode_response, final_attempt};
+use super::long_keys::Deleted;
 use super::preconditions::{Preconditions, tag};
 use super::transactions::{self, Executed};
 use super::{Consistency, Context, Need, Read, Service, page_size};
@@ -23,7 +24,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// The most bytes of values in one page.
+/// The most bytes of values in one page, unless it has only one.
 const PAGE_BYTES: usize = 1 << 20;
 
 /// A value with its remaining TTL.
@@ -85,20 +86,20 @@ impl Service {
     pub async fn get(
         &self,
         cx: &Context,
-        key: &str,
+        key: &[u8],
         consistency: Consistency,
     ) -> Result<Read<Stored>, Error> {
         let read = |view: View, _| async move {
-            let wanted = Bytes::copy_from_slice(key.as_bytes());
+            let wanted = Bytes::copy_from_slice(key);
             let found = reading(&view, move |view| view.kv_living(&wanted)).await??;
             let applied = found.applied.0;
             let Living { held, over_at, now } =
-                found.value.ok_or_else(|| not_found(key).with("applied", applied))?;
+                found.value.ok_or_else(|| not_found(&text(key)).with("applied", applied))?;
             let ttl_ms =
                 over_at.map(|at| at.saturating_sub(self.node.log_time(now)).div_ceil(1000));
             Ok((applied, Stored { value: held, ttl_ms }))
         };
-        self.read(cx, consistency, |caller| admit_get(caller, key.as_bytes()), read).await
+        self.read(cx, consistency, |caller| self.admit_get(caller, key), read).await
     }
 
     pub async fn list_keys(
@@ -118,10 +119,12 @@ impl Service {
             let page = move |view: &View| {
                 let At { value: mut keys, applied } =
                     scan(view, hidden, &wanted, after.as_deref(), limit)?;
+                let largest =
+                    PAGE_BYTES.max(keys.first().map_or(0, |(_, first)| first.value.len()));
                 let mut bytes = 0;
                 keys.retain(|(_, stored)| {
                     bytes += stored.value.len();
-                    !values || bytes <= PAGE_BYTES
+                    !values || bytes <= largest
                 });
                 // Large values end a page early, so only another scan shows whether it is the last one.
                 let more = match keys.last() {
@@ -185,7 +188,8 @@ impl Service {
     }
 
     /// Executes a put if the preconditions hold for the value that it replaces. They are evaluated on the current
-    /// value, and the entry compares exactly that value. If another write came first, they are evaluated again.
+    /// value, and the entry compares exactly that value, or its index if it is too large for a command. If another
+    /// write came first, they are evaluated again.
     async fn store_if(
         &self,
         cx: &Context,
@@ -203,20 +207,30 @@ impl Service {
             let (ticket, wanted) = (repeated.map(|repeated| repeated.ticket), key.clone());
             let read = move |view: &View| view.kv_get(&wanted);
             let (earlier, found) = self.read_for_write(ticket, deadline, read).await?;
-            match (earlier, ttl_ms) {
-                (Some(earlier), None) => return decode_response(LogId::default(), earlier),
-                (Some(earlier), Some(_)) => {
-                    return transactions::decode(LogId::default(), earlier).map(as_put);
-                }
-                (None, _) => {}
+            if let Some(earlier) = earlier {
+                // Whether that attempt needed a transaction depends on the value that it replaced.
+                let put = transactions::decode(LogId::default(), earlier.clone()).map(as_put);
+                return put.or_else(|_| decode_response(LogId::default(), earlier));
             }
+            let large = found.value.as_ref().filter(|old| old.value.len() > rules::KV_VALUE_MAX);
+            let large =
+                large.map(|old| Compare::Modified { key: key.clone(), index: old.modified });
             let expected = found.value.map(|stored| stored.value);
             if preconditions.hold(expected.as_deref().map(tag).as_deref()).is_err() {
                 let at = LogId { index: found.applied, ..LogId::default() };
                 return Ok((at, Answer::CasMissed { current: current(expected) }));
             }
-            let command = Command::KvCas { key: key.clone(), expected, value: value.clone() };
-            match self.store(cx, &command, ttl_ms, repeated, deadline.left_ms()).await? {
+            let (key, value, left_ms) = (key.clone(), value.clone(), deadline.left_ms());
+            let committed = if let Some(unchanged) = large {
+                let (compare, then) =
+                    (vec![unchanged], vec![Operation::Put { key, value, ttl_ms }]);
+                let transaction = Transaction { compare, then, otherwise: Vec::new() };
+                as_put(self.run_transaction(cx, &transaction, repeated, left_ms).await?)
+            } else {
+                let command = Command::KvCas { key, expected, value };
+                self.store(cx, &command, ttl_ms, repeated, left_ms).await?
+            };
+            match committed {
                 (_, Answer::CasMissed { .. }) => {}
                 other => return Ok(other),
             }
@@ -245,10 +259,21 @@ impl Service {
         Err(mismatch(why, at))
     }
 
-    pub async fn delete(&self, cx: &Context, key: String) -> Result<Written, Error> {
-        let command = Command::KvDelete { key: Bytes::from(key.clone()) };
+    pub async fn delete(&self, cx: &Context, key: Bytes) -> Result<Written, Error> {
+        let (name, command) = (text(&key), Command::KvDelete { key: key.clone() });
         let repeated = cx.key.ticket(0, &command, b"")?.map(final_attempt);
-        deleted(key, self.write(cx, &command, repeated, cx.timeout_ms()).await?)
+        if !self.is_long_key(&key)? {
+            return deleted(name, self.write(cx, &command, repeated, cx.timeout_ms()).await?);
+        }
+        cx.client(Need::Recent)?.must_command(&command)?;
+        match Box::pin(self.delete_long_keys(cx, vec![key], repeated)).await? {
+            Deleted { kept_newer: true, revision, .. } => {
+                let why = "the key was written after the first attempt of this request, and keeps its new value";
+                Err(mismatch(why.to_owned(), LogId::new(0, revision)))
+            }
+            Deleted { count: 0, .. } => Err(not_found(&name)),
+            Deleted { revision, .. } => Ok(Written { index: revision, key: name }),
+        }
     }
 
     /// Deletes the first keys of a prefix in one transaction, which never names a reserved key.
@@ -264,7 +289,7 @@ impl Service {
         if prefix.is_empty() {
             return Err(Error::invalid("the prefix must not be empty; nothing was deleted"));
         }
-        rules::kv_key(prefix.as_bytes()).map_err(Error::broken)?;
+        self.check_stored_key(prefix.as_bytes())?;
         let action = format!("delete keys with the prefix {prefix}");
         let result = self.delete_first_keys(cx, prefix).await;
         cx.audit_result(&self.node, &action, &result);
@@ -287,20 +312,32 @@ impl Service {
         if keys.is_empty() && repeated.is_none() {
             return Ok(PrefixDeleted { prefix, deleted: 0, more: false, index });
         }
-        let then = keys.into_iter().map(|key| Operation::Delete { key }).collect();
-        let transaction = Transaction { then, ..Transaction::default() };
-        let done = self.run_transaction(cx, &transaction, repeated, deadline.left_ms()).await?;
-        let deleted = done.outcomes.iter().filter(|outcome| **outcome == Outcome::Deleted).count();
+        let (deleted, index) = if keys.iter().any(|key| key.len() > rules::KV_KEY_MAX) {
+            let cx = cx.clone().with_timeout(deadline.left_ms());
+            let done = Box::pin(self.delete_long_keys(&cx, keys, repeated)).await?;
+            (done.count, done.revision)
+        } else {
+            let then = keys.into_iter().map(|key| Operation::Delete { key }).collect();
+            let transaction = Transaction { then, ..Transaction::default() };
+            let done = self.run_transaction(cx, &transaction, repeated, deadline.left_ms()).await?;
+            let deleted = done.outcomes.iter().filter(|outcome| **outcome == Outcome::Deleted);
+            (deleted.count(), done.at.index.0)
+        };
         // The batch is committed. If this read fails, the next request reports the error.
         let more = !first_keys(&view, &prefix, 1).await.is_ok_and(|(keys, _)| keys.is_empty());
-        Ok(PrefixDeleted { prefix, deleted, more, index: done.at.index.0 })
+        Ok(PrefixDeleted { prefix, deleted, more, index })
     }
-}
 
-/// Authorizes and validates the read of a key.
-pub(super) fn admit_get(caller: &Caller, key: &[u8]) -> Result<(), Error> {
-    caller.must(Access::Read, Subject::Key(key))?;
-    rules::kv_key(key).map_err(Error::broken)
+    /// Authorizes and validates the read of a key.
+    pub(super) fn admit_get(&self, caller: &Caller, key: &[u8]) -> Result<(), Error> {
+        caller.must(Access::Read, Subject::Key(key))?;
+        self.check_stored_key(key)
+    }
+
+    /// Rejects a key that no API of this cluster can have written.
+    fn check_stored_key(&self, key: &[u8]) -> Result<(), Error> {
+        if self.is_long_key(key)? { Ok(()) } else { rules::kv_key(key).map_err(Error::broken) }
+    }
 }
 
 /// Authorizes a listing. It must also omit the [`hidden`] ranges.
@@ -337,7 +374,7 @@ pub(super) fn scan(
     let first = found.value.iter().enumerate().find_map(|(at, (key, _))| Some((at, hides(key)?)));
     let Some((first, range)) = first else { return Ok(found) };
     found.value.truncate(first);
-    // No key is longer than this one, so it sorts after the whole range.
+    // No reserved key is longer than this one, so it sorts after the whole range.
     let end = [hidden[range], &[0xff; rules::KV_KEY_MAX]].concat();
     let rest = scan(view, &hidden[range + 1..], prefix, Some(&end), limit - first)?;
     found.value.extend(rest.value);
@@ -408,6 +445,10 @@ pub(super) fn deleted(key: String, (at, answer): Committed) -> Result<Written, E
 
 fn mismatch(why: String, at: LogId) -> Error {
     Error::new(Kind::PreconditionFailed, "cas_mismatch", why).with("index", at.index.0)
+}
+
+fn text(key: &[u8]) -> String {
+    String::from_utf8_lossy(key).into_owned()
 }
 
 fn not_found(key: &str) -> Error {

@@ -88,7 +88,7 @@ impl Service {
 impl Pipeline {
     /// Submits requests that arrived together at `arrived`. Each gets exactly one response.
     pub async fn submit(&self, arrived: Micros, requests: Vec<Request>) {
-        let node = &*self.service.node;
+        let (service, node) = (&self.service, &*self.service.node);
         let is_local = |request: &Request| matches!(request.ask, Ask::Read(Consistency::Local, _));
         let wanted = if requests.iter().all(is_local) { Need::LocalRead } else { Need::Recent };
         let fresh = freshness::for_pipeline(node, wanted).await;
@@ -114,17 +114,19 @@ impl Pipeline {
                         calls.push(NumberedCall { number: id.into(), call, within });
                     })
                 }
-                Ask::Read(consistency, query) => queries::admit(&cx, &query).and_then(|()| {
-                    let local = || *local_age.get_or_insert_with(|| Age::local(node));
-                    if let Some(age) = Age::without_barrier(consistency, local) {
-                        runnable.push((id, Basis { after_barrier: false, age }, query));
-                    } else {
-                        fresh.clone()?;
-                        longest = longest.max(within);
-                        blocked.push((id, query));
-                    }
-                    Ok(())
-                }),
+                Ask::Read(consistency, query) => {
+                    queries::admit(service, &cx, &query).and_then(|()| {
+                        let local = || *local_age.get_or_insert_with(|| Age::local(node));
+                        if let Some(age) = Age::without_barrier(consistency, local) {
+                            runnable.push((id, Basis { after_barrier: false, age }, query));
+                        } else {
+                            fresh.clone()?;
+                            longest = longest.max(within);
+                            blocked.push((id, query));
+                        }
+                        Ok(())
+                    })
+                }
                 Ask::Unknown => Err(Error::invalid(
                     "unknown request type: this node is older than the client; upgrade the node",
                 )),

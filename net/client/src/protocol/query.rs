@@ -1,7 +1,7 @@
 //! What a client may read, and what it finds.
 
 use bytes::Bytes;
-use holdfast_command::{Rule, rules};
+use holdfast_command::{Rule, mvcc, rules};
 use holdfast_consensus::MemberId;
 use serde::{Deserialize, Serialize};
 
@@ -52,9 +52,10 @@ impl Query {
     /// # Errors
     /// The rule that is broken.
     pub fn validate(&self) -> Result<(), Rule> {
-        let key = |key: &Bytes| (key.len() <= rules::KV_KEY_MAX).then_some(()).ok_or(Rule::KvKey);
+        let key = |key: &Bytes| (key.len() <= mvcc::KEY_MAX).then_some(()).ok_or(Rule::KvKey);
         match self {
-            Self::Key(key) => rules::kv_key(key),
+            Self::Key(name) if name.is_empty() => Err(Rule::KvKey),
+            Self::Key(name) => key(name),
             Self::Topic(name) => rules::topic_name(name),
             Self::Keys { prefix, after, .. } => {
                 key(prefix).and_then(|()| after.as_ref().map_or(Ok(()), key))

@@ -4,8 +4,9 @@ use super::{Change, Event, Position};
 use bytes::{Bytes, BytesMut};
 use serde::Deserialize;
 
-/// The largest event that is accepted, in bytes.
-const EVENT_MAX: usize = 64 << 20;
+/// The largest event that is accepted, in bytes. A range delete names all its keys in one event, and a byte of a
+/// binary key takes up to eight in JSON.
+const EVENT_MAX: usize = 9 * holdfast_command::mvcc::CHANGED_BYTES_MAX;
 
 /// A message from a node.
 #[derive(Debug, PartialEq, Eq)]
@@ -33,8 +34,8 @@ struct Data {
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Changed {
-    Put { key: String, value: Option<String>, value_hex: Option<String> },
-    Delete { key: String },
+    Put { key: String, key_hex: Option<String>, value: Option<String>, value_hex: Option<String> },
+    Delete { key: String, key_hex: Option<String> },
 }
 
 /// Splits a byte stream into events. An incomplete event is never returned.
@@ -85,7 +86,7 @@ fn parse(event: &str) -> Result<Option<Message>, String> {
     Ok(Some(match name {
         None => {
             let changes = data.changes.into_iter().map(change).collect::<Option<_>>();
-            let changes = changes.ok_or("a put has no valid value")?;
+            let changes = changes.ok_or("a change has no valid key or value")?;
             Message::Changed(Event { position, changes, json: json.to_owned() })
         }
         Some("progress") => Message::Progress { position, partial: data.partial },
@@ -94,17 +95,20 @@ fn parse(event: &str) -> Result<Option<Message>, String> {
 }
 
 fn change(changed: Changed) -> Option<Change> {
-    let (key, value): (String, Bytes) = match changed {
-        Changed::Delete { key } => return Some(Change::Delete { key: key.into() }),
-        Changed::Put { key, value: Some(text), .. } => (key, text.into()),
-        Changed::Put { key, value_hex, .. } => {
-            let digit = |byte: &u8| char::from(*byte).to_digit(16);
-            let byte =
-                |pair: &[u8]| u8::try_from(digit(&pair[0])? * 16 + digit(pair.get(1)?)?).ok();
-            (key, value_hex?.as_bytes().chunks(2).map(byte).collect::<Option<Bytes>>()?)
+    Some(match changed {
+        Changed::Delete { key, key_hex } => Change::Delete { key: exact(Some(key), key_hex)? },
+        Changed::Put { key, key_hex, value, value_hex } => {
+            Change::Put { key: exact(Some(key), key_hex)?, value: exact(value, value_hex)? }
         }
-    };
-    Some(Change::Put { key: key.into(), value })
+    })
+}
+
+/// The bytes of a field. If it has a hexadecimal form, its text is lossy or absent.
+fn exact(text: Option<String>, hex: Option<String>) -> Option<Bytes> {
+    let Some(hex) = hex else { return text.map(Bytes::from) };
+    let digit = |byte: &u8| char::from(*byte).to_digit(16);
+    let byte = |pair: &[u8]| u8::try_from(digit(&pair[0])? * 16 + digit(pair.get(1)?)?).ok();
+    hex.as_bytes().chunks(2).map(byte).collect()
 }
 
 #[cfg(test)]

@@ -75,7 +75,7 @@ async fn the_service_checks_rights_without_the_route_table() {
     for cx in [&nobody, &alone.context(member, Need::Current).await] {
         let absent = Preconditions { matches: None, none_match: Some(Tags::Any) };
         let codes = [
-            code(service.get(cx, "k", local).await),
+            code(service.get(cx, b"k", local).await),
             code(service.put(cx, put("k", Condition::None)).await),
             // A failed precondition would reveal the value.
             code(service.put(cx, put("k", Condition::Tags(absent))).await),
@@ -169,7 +169,7 @@ async fn an_operation_rejects_a_caller_that_was_authenticated_on_too_stale_a_rep
     ] {
         let cx = alone.context(Shown::Token(admin.clone()), need).await;
         let codes = [
-            code(service.get(&cx, "missing", Consistency::Local).await),
+            code(service.get(&cx, b"missing", Consistency::Local).await),
             code(service.put(&cx, put("k", Condition::None)).await),
             code(service.set_role(&cx, "role", &[], None).await),
         ];
@@ -184,9 +184,9 @@ async fn a_read_reveals_nothing_to_a_caller_that_lost_its_right_after_authentica
     alone.user("admin", &["admin:cluster"]).await;
     let bob = Shown::Token(alone.user("bob", &["read:keys:*"]).await);
     let (service, cx) = (alone.service(), alone.context(bob, Need::Read).await);
-    assert_eq!(code(service.get(&cx, "k", Consistency::Linearizable).await), "key_not_found");
+    assert_eq!(code(service.get(&cx, b"k", Consistency::Linearizable).await), "key_not_found");
     super::change::set_role(&alone.node, "bob", &[], None).await.expect("a role");
-    assert_eq!(code(service.get(&cx, "k", Consistency::Linearizable).await), "unavailable");
+    assert_eq!(code(service.get(&cx, b"k", Consistency::Linearizable).await), "unavailable");
     alone.stop().await;
 }
 

@@ -201,7 +201,7 @@ fn is_too_long(error: &axum::Error) -> bool {
 }
 
 /// A compare-and-set must not compare with something else than what was asked for: escapes are
-/// whole, and what they stand for is text. Bytes that are none are given in hexadecimal.
+/// whole, and what they stand for is text. Only the key in a path may be binary.
 fn well_formed(uri: &Uri) -> Result<(), ApiError> {
     for (what, text) in [("path", uri.path()), ("query", uri.query().unwrap_or_default())] {
         let bytes = unescaped(text).ok_or_else(|| {
@@ -209,7 +209,8 @@ fn well_formed(uri: &Uri) -> Result<(), ApiError> {
                 "the {what} has a % that is not followed by two hexadecimal digits"
             ))
         })?;
-        if std::str::from_utf8(&bytes).is_err() {
+        let is_key = what == "path" && text.starts_with("/v1/kv/");
+        if !is_key && std::str::from_utf8(&bytes).is_err() {
             return Err(ApiError::invalid(format!(
                 "the {what} is not UTF-8 after percent-decoding; send binary values in the body or in expected_hex"
             )));

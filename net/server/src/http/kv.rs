@@ -32,7 +32,7 @@ pub(super) struct ListQuery {
     /// Only keys that begin with this text.
     #[serde(default)]
     prefix: String,
-    /// Also return the values. A page then has at most 1 MiB of them.
+    /// Also return the values. A page then has at most 1 MiB of them, or a single larger one.
     #[serde(default)]
     values: bool,
     after: Option<String>,
@@ -107,17 +107,22 @@ struct Key {
 
 /// The key that a path names. Slashes may be written as they are; but what clients and proxies would
 /// take out of a path on the way must be escaped.
-fn key_of(uri: &Uri) -> Result<String, ApiError> {
+fn key_of(uri: &Uri) -> Result<Vec<u8>, ApiError> {
     let text = uri.path().strip_prefix("/v1/kv/").unwrap_or_default();
-    let read =
-        |part: &str| unescaped(part).and_then(|bytes| String::from_utf8(bytes.into_owned()).ok());
-    let is_dots = |part: &str| read(part).is_some_and(|part| part == "." || part == "..");
+    let is_dots = |part: &str| unescaped(part).is_some_and(|part| matches!(&*part, b"." | b".."));
     if text.contains('/') && text.split('/').any(is_dots) {
         return Err(ApiError::invalid(
             "a . or .. between slashes changes the meaning of a path: write the slashes of this key as %2F",
         ));
     }
-    let key = read(text).ok_or_else(|| ApiError::invalid("the key is not UTF-8"))?;
+    let key = unescaped(text).filter(|key| !key.is_empty());
+    Ok(key.ok_or_else(|| ApiError::broken(Rule::KvKey))?.into_owned())
+}
+
+/// The key of a put. Other protocols write binary and longer keys, which this one only reads and deletes.
+fn writable_key_of(uri: &Uri) -> Result<String, ApiError> {
+    let key =
+        String::from_utf8(key_of(uri)?).map_err(|_| ApiError::invalid("the key is not UTF-8"))?;
     rules::kv_key(key.as_bytes()).map_err(ApiError::broken)?;
     Ok(key)
 }
@@ -152,7 +157,7 @@ pub(super) async fn list(
     Ok((read_headers(applied, age), Json(body)))
 }
 
-/// The binary protocol can store keys that are not UTF-8. Their lossy text sorts differently, so
+/// Other protocols can store keys that are not UTF-8. Their lossy text sorts differently, so
 /// it cannot serve as a cursor.
 pub(super) fn hex_unless_text(bytes: &[u8]) -> Option<String> {
     std::str::from_utf8(bytes).is_err().then(|| hex(bytes))
@@ -199,7 +204,7 @@ pub(super) async fn put(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<Written>, ApiError> {
-    let (key, Query(query)) = (key_of(&uri)?, query?);
+    let (key, Query(query)) = (writable_key_of(&uri)?, query?);
     let (cx, tags) = (cx.with_timeout(query.timeout_ms), preconditions(&headers)?);
     let condition = match condition(query.expected, query.expected_hex, query.absent)? {
         None if tags.are_none() => Condition::None,
@@ -265,7 +270,7 @@ pub(super) async fn delete(
     Idempotent(cx): Idempotent,
 ) -> Result<Json<Written>, ApiError> {
     let key = key_of(&uri)?;
-    Ok(Json(service.delete(&cx.with_timeout(query?.timeout_ms), key).await?))
+    Ok(Json(service.delete(&cx.with_timeout(query?.timeout_ms), key.into()).await?))
 }
 
 pub(super) async fn delete_prefix(
@@ -283,7 +288,8 @@ mod tests {
 
     #[test]
     fn a_path_names_its_key_with_plain_and_with_escaped_slashes() {
-        let key = |path: &str| key_of(&format!("/v1/kv/{path}").parse().expect("a URI")).ok();
+        let key =
+            |path: &str| writable_key_of(&format!("/v1/kv/{path}").parse().expect("a URI")).ok();
         for (path, expected) in [
             ("app/db/host", "app/db/host"),
             ("app%2Fdb%2fhost", "app/db/host"),

@@ -28,12 +28,12 @@ fn value(stored: records::KvValue) -> Value {
 }
 
 /// Validates and authorizes a query. Listings are also filtered when they run.
-pub(super) fn admit(cx: &Context, query: &Query) -> Result<(), Error> {
+pub(super) fn admit(service: &Service, cx: &Context, query: &Query) -> Result<(), Error> {
     // This bounds the size of the reads that wait in a queue.
     query.validate().map_err(Error::broken)?;
     let caller = cx.client(Need::LocalRead)?;
     match query {
-        Query::Key(key) => keys::admit_get(caller, key),
+        Query::Key(key) => service.admit_get(caller, key),
         Query::Keys { prefix, .. } => keys::admit_list(caller, prefix),
         Query::Topic(name) => caller.must(Access::Read, Subject::Topic(name)),
         // Every client must be able to find the members.

@@ -2,11 +2,12 @@
 
 use super::{Pipeline, lock, rejection};
 use crate::transactions::{as_write, operations};
-use crate::{Context, idempotency};
+use crate::{Context, Need, idempotency, long_keys};
 use bytes::Bytes;
 use holdfast_client::protocol::Said;
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::command::{self, Envelope, kind};
+use holdfast_fsm::mvcc::MvccCommand;
 use holdfast_fsm::rules::KV_VALUE_MAX;
 use holdfast_fsm::transaction::{BYTES_MAX, Operation, Transaction};
 use holdfast_fsm::{Answer, Command};
@@ -15,7 +16,7 @@ use holdfast_node::auth::audit::{outcome, told};
 use holdfast_node::error::Error;
 use holdfast_node::node::Node;
 use holdfast_node::store;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 /// The commands that clients may write, apart from transactions. Members and placements belong to the cluster.
 const FOR_CLIENTS: [u16; 7] = [
@@ -39,6 +40,8 @@ pub(super) struct InFlight {
     /// The largest possible result of each transaction that reads values, and their sum.
     read_bytes: HashMap<u32, usize>,
     read_total: usize,
+    /// Deletes that were proposed as history commands.
+    long_deletes: HashSet<u32>,
 }
 
 impl InFlight {
@@ -59,7 +62,11 @@ impl InFlight {
 
     /// Releases what a write has reserved, audits it, and returns its response.
     pub(super) fn finish(&mut self, node: &Node, id: u32, finished: Outcome) -> Said {
-        let result = store::committed(node, finished);
+        let mut result = store::committed(node, finished);
+        if !self.long_deletes.is_empty() && self.long_deletes.remove(&id) {
+            result =
+                result.and_then(|(at, it)| Ok((at, long_keys::native_response(&it)?.encode())));
+        }
         self.read_total -= self.read_bytes.remove(&id).unwrap_or(0);
         if let Some((cx, action)) = self.audits.remove(&id) {
             let outcome = match &result {
@@ -90,6 +97,12 @@ impl Pipeline {
             return Err(Error::invalid("clients do not write commands of this type"));
         }
         let mut command = envelope.command().map_err(undecodable)?;
+        if let (Command::KvDelete { key }, None) = (&command, envelope.session)
+            && self.service.is_long_key(key)?
+        {
+            cx.client(Need::Recent)?.must_command(&command)?;
+            return self.encode_long_delete(id, key.clone());
+        }
         self.service.admit(cx, &command)?;
         let encoded = self.encode(cx, &mut command, &envelope, given);
         match (&encoded, told(&command)) {
@@ -127,6 +140,14 @@ impl Pipeline {
         Ok(bytes)
     }
 
+    fn encode_long_delete(&self, id: u32, key: Bytes) -> Result<Bytes, Error> {
+        let (node, command) = (&self.service.node, MvccCommand::Txn(long_keys::deletion(key)));
+        let bytes = command.encode(node.request_id()).map_err(undecodable)?;
+        node.may_propose(&bytes).map_err(Error::older_member)?;
+        lock(&self.writes).long_deletes.insert(id);
+        Ok(bytes)
+    }
+
     fn admit_transaction(
         &self,
         cx: &Context,
@@ -151,7 +172,10 @@ impl Pipeline {
         let command = transaction.encode(repeated, node.request_id()).map_err(invalid)?;
         node.may_propose(&command).map_err(Error::older_member)?;
         let gets = operations(&transaction).filter(|o| matches!(o, Operation::Get { .. })).count();
-        lock(&self.writes).reserve(id, BYTES_MAX.min(gets * KV_VALUE_MAX))?;
+        // One value that etcd's API wrote can use up all that a transaction may read.
+        let largest =
+            if gets > 0 && self.service.has_history()? { BYTES_MAX } else { KV_VALUE_MAX };
+        lock(&self.writes).reserve(id, BYTES_MAX.min(gets * largest))?;
         Ok(command)
     }
 }

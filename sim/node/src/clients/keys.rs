@@ -233,7 +233,7 @@ async fn delete(request: Request, key: &'static str) -> Result<(), String> {
         (Rc::clone(&request.world), request.floor, request.claim(Right::key(Level::Write, key)));
     let result = request
         .retry_storing(Some("key_not_found"), async move |service: &Service, cx: Context| {
-            Ok(json(&service.delete(&cx, key.to_owned()).await?))
+            Ok(json(&service.delete(&cx, key.into()).await?))
         })
         .await;
     let log = &world.ledger.borrow().metadata;

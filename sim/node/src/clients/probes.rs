@@ -110,13 +110,13 @@ fn of_keys(key: &'static str) -> Vec<Probe> {
     let [read, write] = [Read, Write].map(|level| move || Right::key(level, key));
     const MATCHES: Preconditions = Preconditions { matches: Some(Tags::Any), none_match: None };
     probes! { |service, cx, key|
-        Read, read() => service.get(cx, key, LEVEL);
+        Read, read() => service.get(cx, key.as_bytes(), LEVEL);
         Read, Right::Prefix(Read, key.to_owned()) => service.list_keys(cx, list(key, true), LEVEL);
         Recent, write() => service.put(cx, put(key, never(), None));
         Recent, write() => service.put(cx, put(key, never(), Some(1_000)));
         Recent, write() => service.put(cx, put(key, Condition::Tags(MATCHES), None));
         Recent, write() => service.renew_key(cx, key.to_owned(), 1, 1_000);
-        Recent, write() => service.delete(cx, key.to_owned());
+        Recent, write() => service.delete(cx, key.into());
         Recent, Right::Prefix(Write, "a/none".to_owned()) => service.delete_prefix(cx, "a/none".to_owned());
         Recent, Right::Prefix(Write, "b/1/".to_owned()) => service.delete_prefix(cx, "b/1/".to_owned());
         Recent, Right::Prefix(Write, "_".to_owned()) => service.delete_prefix(cx, "_".to_owned());
@@ -130,15 +130,15 @@ fn of_keys(key: &'static str) -> Vec<Probe> {
             let writes = [Ok(batch::Write::Delete { key: key.to_owned() })];
             service.batch(cx, writes.into_iter()).await?.try_for_each(|done| done.map(drop))
         };
-        Read, Right::Operate => service.get(cx, "_holdfast/members", LEVEL);
-        Read, Right::Users => service.get(cx, "_holdfast/access/state", LEVEL);
+        Read, Right::Operate => service.get(cx, b"_holdfast/members", LEVEL);
+        Read, Right::Users => service.get(cx, b"_holdfast/access/state", LEVEL);
         Read, Right::Users => list_users(&service, cx);
         Read, Right::NOBODY => service.list_keys(cx, list("_holdfast/", true), LEVEL);
         Recent, Right::Operate => service.put(cx, put("_holdfast/members", never(), None));
         Recent, Right::NOBODY => service.put(cx, put("_holdfast/access/state", never(), None));
-        Recent, Right::NOBODY => service.delete(cx, "_holdfast/ttl/none".to_owned());
-        Recent, Right::NOBODY => service.delete(cx, "_holdfast/topics/none".to_owned());
-        Recent, Right::NOBODY => service.delete(cx, "_holdfast/streams/none".to_owned());
+        Recent, Right::NOBODY => service.delete(cx, "_holdfast/ttl/none".into());
+        Recent, Right::NOBODY => service.delete(cx, "_holdfast/topics/none".into());
+        Recent, Right::NOBODY => service.delete(cx, "_holdfast/streams/none".into());
         Recent, Right::NOBODY => service.delete_prefix(cx, "_holdfast/none".to_owned());
     }
 }

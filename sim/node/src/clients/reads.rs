@@ -122,7 +122,7 @@ async fn get(
     key: &'static str,
     level: Consistency,
 ) -> Result<(Read<Rows>, bool), Error> {
-    let found = or_missing(service.get(cx, key, level).await)?;
+    let found = or_missing(service.get(cx, key.as_bytes(), level).await)?;
     let value = found.value.map(|it| (key.into(), it.value.value, it.value.modified));
     Ok((Read { value: Vec::from_iter(value), applied: found.applied, age: found.age }, false))
 }

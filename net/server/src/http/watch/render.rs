@@ -2,7 +2,7 @@
 
 use crate::http::alter::changed;
 use crate::http::hex;
-use bytes::Bytes;
+use crate::http::kv::hex_unless_text;
 use holdfast_client::watch::Position;
 use holdfast_consensus::Index;
 use holdfast_node::error::Error;
@@ -105,16 +105,27 @@ impl Encoder for Cursor {
     }
 }
 
+/// A key as text, and also in hexadecimal if the text is lossy.
+fn key_fields(key: &[u8]) -> Value {
+    let mut fields = json!({ "key": String::from_utf8_lossy(key) });
+    if let Some(digits) = hex_unless_text(key) {
+        fields["key_hex"] = digits.into();
+    }
+    fields
+}
+
 /// A change in the format of `POST /v1/batch`.
 fn json_of(change: &Change) -> Value {
-    // Keys come in as text, in a path.
-    let text = |key: &Bytes| String::from_utf8_lossy(key).into_owned();
     match change {
-        Change::Put { key, value } => match std::str::from_utf8(value) {
-            Ok(value) => json!({ "put": { "key": text(key), "value": value } }),
-            Err(_) => json!({ "put": { "key": text(key), "value_hex": hex(value) } }),
-        },
-        Change::Delete { key } => json!({ "delete": { "key": text(key) } }),
+        Change::Put { key, value } => {
+            let mut fields = key_fields(key);
+            match std::str::from_utf8(value) {
+                Ok(text) => fields["value"] = text.into(),
+                Err(_) => fields["value_hex"] = hex(value).into(),
+            }
+            Value::from_iter([("put", fields)])
+        }
+        Change::Delete { key } => json!({ "delete": key_fields(key) }),
         Change::CreateTopic { name, partitions, retention_ms } => json!({
             "create_topic": { "name": name, "partitions": partitions, "retention_ms": retention_ms }
         }),
