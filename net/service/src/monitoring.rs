@@ -2,6 +2,7 @@
 
 use super::Service;
 use super::health::{self, METADATA, Replica, STOPPED};
+use super::status::HistoryReport;
 use holdfast_consensus::event::RoleKind;
 use holdfast_host::tls::Expiry;
 use holdfast_node::node::{Node, Phase, Published};
@@ -45,6 +46,11 @@ impl Service {
         if let Some(bytes) = node.view().and_then(|view| view.file_bytes().ok()) {
             gauge(&mut text, "holdfast_store_bytes", bytes);
         }
+        let history = HistoryReport::of(node).unwrap_or_default();
+        gauge(&mut text, "holdfast_history_revision", history.revision);
+        gauge(&mut text, "holdfast_history_floor", history.floor);
+        gauge(&mut text, "holdfast_history_bytes", history.bytes);
+        gauge(&mut text, "holdfast_history_leases", history.leases);
         let report = node.report();
         for (name, value) in [
             ("holdfast_copies_live", report.live),

@@ -6,6 +6,7 @@ use super::{Context, Need, Service};
 use holdfast_consensus::MemberId;
 use holdfast_consensus::replica::{DamageStatus, PeerStatus, ReplicaStatus};
 use holdfast_env as env;
+use holdfast_fsm::mvcc::Head;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::client;
 use holdfast_node::error::Error;
@@ -52,6 +53,29 @@ pub struct ClusterReport {
     groups: Vec<Replica>,
     /// The health of every Raft group across all members, starting with the metadata group.
     raft_groups: Vec<GroupHealth>,
+    /// The responding node's revision history. Absent unless etcd's API is enabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    history: Option<HistoryReport>,
+}
+
+#[derive(Default, Serialize, JsonSchema)]
+pub(super) struct HistoryReport {
+    /// The index of the last entry that changed a key.
+    pub(super) revision: u64,
+    /// The oldest revision that can be read.
+    pub(super) floor: u64,
+    /// The size of the retained changes.
+    pub(super) bytes: u64,
+    /// The number of leases.
+    pub(super) leases: u64,
+}
+
+impl HistoryReport {
+    /// `None` if history is off or the store is closed. The member's health reports the latter.
+    pub(super) fn of(node: &Node) -> Option<Self> {
+        let Head { revision, floor, bytes, leases, .. } = node.view()?.history().ok()?.value?;
+        Some(Self { revision, floor, bytes, leases })
+    }
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -70,6 +94,9 @@ pub struct NodeReport {
     /// The newest entry type that this node supports.
     newest_type: u16,
     entry_types: EntryTypes,
+    /// The responding node's revision history. Absent unless etcd's API is enabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    history: Option<HistoryReport>,
 }
 
 /// The whole cluster, or with `scope=local` one node.
@@ -95,6 +122,7 @@ impl Service {
             report,
             newest_type,
             entry_types: node.entry_types(),
+            history: HistoryReport::of(node),
         })))
     }
 }
@@ -158,7 +186,7 @@ fn peer_view(replica: &ReplicaStatus, peer: &PeerStatus) -> PeerView {
 }
 
 /// Where the others are: the configuration in force, or `initial_members` before there is one.
-fn others(node: &Node) -> Vec<(String, Option<MemberId>, Option<String>)> {
+pub(super) fn others(node: &Node) -> Vec<(String, Option<MemberId>, Option<String>)> {
     let seen = node.peers().seen();
     let published = node.published();
     let mut names: BTreeMap<String, Option<MemberId>> =
@@ -225,6 +253,7 @@ async fn cluster(node: &Arc<Node>, groups: Vec<Replica>) -> ClusterReport {
         entry_types: node.entry_types(),
         groups,
         raft_groups,
+        history: HistoryReport::of(node),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::ask::{Ask, ask, expect_success};
 use super::credentials::OwnerArgs;
+use super::data::done;
 use super::node::is_agreed;
 use super::rules::{RulesArgs, rules};
 use super::show::{held_back, runs, table};
@@ -82,8 +83,16 @@ pub(super) enum ClusterCommand {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Show or change the rules for automatic membership changes
+    /// Show or change the rules for membership, reads, placement and retention
     Rules(RulesArgs),
+    /// Enable etcd's v3 API. This cannot be undone, and prevents a downgrade
+    ///
+    /// The cluster keeps a revision history of all keys from then on, which makes writes through every API more
+    /// expensive. All members must run a build that supports it, and older builds can no longer open their data.
+    Etcd {
+        #[command(flatten)]
+        client: ClientArgs,
+    },
     /// Allow anonymous access from any host until an administrator exists
     Open {
         #[command(flatten)]
@@ -102,6 +111,7 @@ impl ClusterCommand {
             Self::Rules(args) => &args.client,
             Self::Open { by } | Self::Close { by } => &by.client,
             Self::Status { client }
+            | Self::Etcd { client }
             | Self::Join { client, .. }
             | Self::Promote { client, .. }
             | Self::Leave { client, .. }
@@ -117,6 +127,7 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
     let (name, verb, query, done) = match &command {
         ClusterCommand::Status { .. } => return status(&client).await,
         ClusterCommand::Rules(args) => return rules(args).await,
+        ClusterCommand::Etcd { .. } => return enable_etcd(&client).await,
         ClusterCommand::Open { by } => return strangers(by, Strangers::Allowed).await,
         ClusterCommand::Close { by } => return strangers(by, Strangers::Refused).await,
         ClusterCommand::Join { name, learner: true, .. } => {
@@ -173,6 +184,18 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
             otherwise(&command, name, &members, idle).unwrap_or_else(|| format!("{name} {done}"))
         }
     });
+    Ok(())
+}
+
+async fn enable_etcd(client: &ClientArgs) -> Result<(), Failure> {
+    let request = Ask { method: Method::POST, path: "/v1/cluster/etcd", body: bytes::Bytes::new() };
+    let answer = ask(client, request).await?;
+    if answer.status == StatusCode::NOT_FOUND {
+        return Err(Failure::check("this node has no etcd API; upgrade all members first"));
+    }
+    let answer = expect_success(answer)?;
+    let revision = &answer.json()["revision"];
+    done(client, &answer, &format!("etcd's v3 API is enabled, at revision {revision}"));
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! `holdfast dev`: a local cluster of real processes on loopback.
 
-use super::{Failure, dev_dir, print_line};
+use super::{Failure, ask, dev_dir, print_line};
 use crate::tls::authority::Authority;
 use bytes::Bytes;
 use clap::Args;
@@ -20,6 +20,8 @@ use tokio::sync::mpsc;
 
 /// How long the nodes may take to become ready.
 const READY_WITHIN: Duration = Duration::from_secs(60);
+/// How long ready nodes may take to enable etcd's API.
+const ENABLE_WITHIN: Duration = Duration::from_secs(20);
 /// How long the nodes may take to stop.
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// Pause between two looks at a node that is not ready.
@@ -386,7 +388,45 @@ async fn until_ready(
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }
+    if let Err(why) = enable_etcd(nodes).await {
+        say(format_args!("cannot enable etcd's API ({why}); run `holdfast cluster etcd`"));
+    }
     Ok(true)
+}
+
+/// Enables etcd's API unless it is on, and waits until every node serves it. A cluster from an older release may
+/// already require credentials for that.
+async fn enable_etcd(nodes: &[Spawned]) -> Result<(), String> {
+    let (until, mut is_enabled) = (Instant::now() + ENABLE_WITHIN, false);
+    for node in nodes {
+        let send = async |method, path| {
+            let answer = client::once(&node.http, method, path, Bytes::new(), ENABLE_WITHIN).await;
+            answer.map_err(|e| e.to_string())
+        };
+        // Unlike the status, the metrics need no credentials.
+        while !reports_history(&send(Method::GET, "/metrics").await?.body) {
+            let is_late = Instant::now() >= until;
+            if !is_enabled {
+                let answer = send(Method::POST, "/v1/cluster/etcd").await?;
+                is_enabled = answer.status.is_success();
+                if !is_enabled && (is_late || answer.status.is_client_error()) {
+                    return Err(ask::describe(&answer));
+                }
+            } else if is_late {
+                return Err(format!("{} has not applied the change", node.name));
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+        is_enabled = true;
+    }
+    Ok(())
+}
+
+fn reports_history(metrics: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(metrics);
+    text.lines()
+        .filter_map(|line| line.strip_prefix("holdfast_history_revision "))
+        .any(|it| it != "0")
 }
 
 fn early_end(node: &Spawned, status: &std::io::Result<ExitStatus>) -> Failure {

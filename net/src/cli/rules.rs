@@ -1,7 +1,7 @@
 //! `holdfast cluster rules`: what the cluster does by itself.
 
 use super::ask::{Ask, ask, expect_success};
-use super::span::span;
+use super::span::{size, span};
 use super::{ClientArgs, Failure, print_line};
 use clap::{Args, ValueEnum};
 use holdfast_node::client::escape;
@@ -31,6 +31,12 @@ pub(super) struct RulesArgs {
     /// Minimum time to keep tombstones, which confirm deletions to brokers: 1s or more, such as 7d, or `forever`
     #[arg(long, value_name = "TIME", value_parser = kept)]
     keep_tombstones: Option<Kept>,
+    /// With etcd's API enabled, compact revisions that are older than this: 1s or more [initially 15m]
+    #[arg(long, value_name = "TIME", value_parser = history_ms)]
+    keep_history: Option<u64>,
+    /// Also compact the oldest revisions while the history is larger than this: 1MiB or more [initially 256MiB]
+    #[arg(long, value_name = "SIZE", value_parser = history_bytes)]
+    keep_history_bytes: Option<u64>,
     /// Reject the assignment of a partition if its owner was removed before it committed. The first such assignment
     /// uses entry type 1021, which prevents a downgrade to a build without it
     #[arg(long, value_enum)]
@@ -65,8 +71,18 @@ impl RulesArgs {
         ];
         all.into_iter().filter_map(|(field, given)| Some((field, given? == Switch::On)))
     }
+
+    /// The limits of the history that were given, by their field in the stored rules.
+    fn limits(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let all = [
+            ("keep_history_ms", self.keep_history),
+            ("keep_history_bytes", self.keep_history_bytes),
+        ];
+        all.into_iter().filter_map(|(field, given)| Some((field, given?)))
+    }
 }
 
+const MIB: u64 = 1 << 20;
 /// Lengths of a lease that make sense, in milliseconds.
 const LEASES: RangeInclusive<u64> = 100..=10_000;
 
@@ -114,6 +130,14 @@ fn kept(text: &str) -> Result<Kept, String> {
         "give one number with s, m (minutes), h or d, such as 90d, or `forever`; 1s at least",
     )?;
     Ok(Kept(Some(ms)))
+}
+
+fn history_ms(text: &str) -> Result<u64, &'static str> {
+    kept(text).ok().and_then(|Kept(ms)| ms).ok_or("give 1s or more with a unit, such as 15m or 2h")
+}
+
+fn history_bytes(text: &str) -> Result<u64, &'static str> {
+    size(text).filter(|bytes| *bytes >= MIB).ok_or("give 1MiB or more, such as 256MiB or 1GiB")
 }
 
 /// A time in the largest unit that says it exactly.
@@ -169,7 +193,11 @@ pub(super) async fn rules(args: &RulesArgs) -> Result<(), Failure> {
         || args.prefer_leaders.is_some()
         || args.keep_tombstones.is_some()
         || args.switches().next().is_some()
+        || args.limits().next().is_some()
     {
+        for (field, limit) in args.limits() {
+            said[field] = limit.into();
+        }
         for (field, is_on) in args.switches() {
             said[field] = is_on.into();
         }
@@ -226,10 +254,22 @@ fn described(rules: &Rules) -> String {
         None => "stay forever".to_owned(),
         Some(ms) => format!("stay for at least {}", in_words(ms)),
     };
-    let switches = described_switches(rules);
+    let (switches, history) = (described_switches(rules), described_history(rules));
     format!(
         "an empty node with a new name {join}\nan empty node with the name of a member {replace}\nthe leader {reads}\n\
-         leadership {leads}\ntombstones {tombstones}\n{switches}"
+         leadership {leads}\ntombstones {tombstones}\n{switches}\n{history}"
+    )
+}
+
+fn described_history(rules: &Rules) -> String {
+    let retention = rules.retention();
+    let size = match retention.bytes {
+        bytes if bytes.is_multiple_of(MIB) => format!("{} MiB", bytes / MIB),
+        bytes => format!("{bytes} bytes"),
+    };
+    format!(
+        "revision history, if enabled, stays for {}, up to {size}",
+        in_words(retention.age / 1000)
     )
 }
 

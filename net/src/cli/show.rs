@@ -47,6 +47,12 @@ pub(super) async fn status(args: ClientArgs) -> Result<(), Failure> {
         let all: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         let groups = super::health::render(&super::health::groups_of(&answer.body)?, false);
         print_line(&format!("{}{}\n\n{groups}", render(&status, &all), held_back(&all)));
+        if let Some(history) = all.get("history") {
+            print_line(&format!(
+                "etcd API: revision {}, history from revision {} ({} bytes), leases {}",
+                history["revision"], history["floor"], history["bytes"], history["leases"]
+            ));
+        }
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Times as people write them.
+//! Times and sizes as people write them.
 
 use std::time::Duration;
 
@@ -22,6 +22,14 @@ pub(super) fn millis(text: &str) -> Result<u64, String> {
 /// The same in seconds. A bare number means seconds, and may have a fraction.
 pub(super) fn seconds(text: &str) -> Result<f64, String> {
     text.parse::<f64>().or_else(|_| span(text).map(|time| time.as_secs_f64()))
+}
+
+/// Reads a number of bytes, such as `4096`, `256MiB` or `1 GB`.
+pub(super) fn size(text: &str) -> Option<u64> {
+    let text = text.trim().to_lowercase();
+    // A bare `k`, `m` or `g` is a binary unit here, and a decimal one in the library.
+    let binary = if text.ends_with(['k', 'm', 'g', 't']) { "ib" } else { "" };
+    parse_size::parse_size(format!("{text}{binary}")).ok()
 }
 
 #[cfg(test)]

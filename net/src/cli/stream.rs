@@ -136,9 +136,7 @@ fn size(text: &str) -> Result<Kept, String> {
     if text == "unlimited" {
         return Ok(Kept(None));
     }
-    // A bare `k`, `m` or `g` is a binary unit here, and a decimal one in the library.
-    let binary = if text.ends_with(['k', 'm', 'g', 't']) { "ib" } else { "" };
-    let bytes = parse_size::parse_size(format!("{text}{binary}")).ok().filter(|it| *it > 0);
+    let bytes = super::span::size(&text).filter(|it| *it > 0);
     let wrong =
         "write a number of bytes above 0, or with KiB, MiB, GiB, kB, MB or GB, or unlimited";
     bytes.map(|bytes| Kept(Some(bytes))).ok_or_else(|| wrong.to_owned())

@@ -12,6 +12,7 @@
 mod alter;
 mod batch;
 mod brokers;
+mod cluster;
 mod confirm;
 pub(crate) mod dispatch;
 mod export;

@@ -4,8 +4,8 @@
 
 use super::guard::guard;
 use super::{
-    batch, brokers, confirm, export, kv, links, members, nodes, openapi, page, partitions, probes,
-    remotes, schemas, status, streams, topics, txn, users, watch,
+    batch, brokers, cluster, confirm, export, kv, links, members, nodes, openapi, page, partitions,
+    probes, remotes, schemas, status, streams, topics, txn, users, watch,
 };
 use axum::Router;
 use axum::extract::State;
@@ -127,6 +127,7 @@ pub(crate) const ROUTES: &[Route] = {
         route(Method::GET, "/v1/status", Cluster(Read), "Show every member, its role and its health", |m| on(m, status::status)),
         route(Method::GET, "/v1/members", Cluster(Read), "List voters, learners and empty nodes waiting to join", |m| on(m, members::list)),
         route(Method::POST, "/v1/members/{name}/{verb}", Cluster(Admin), "Change a member: join, promote, leave, forget, replace or lead", |m| on(m, members::change)),
+        route(Method::POST, "/v1/cluster/etcd", Cluster(Admin), "Permanently enable revision history and etcd's API", |m| on(m, cluster::enable_etcd)),
         route(Method::GET, "/v1/partitions", Named, "List partitions with their owners and moves", |m| on(m, partitions::list)),
         route(Method::POST, "/v1/partitions/{name}/{partition}/move", Cluster(Admin), "Move a partition to another node", |m| on(m, partitions::change)),
         route(Method::POST, "/v1/partitions/{name}/{partition}/complete", Named, "Complete a move once the new owner has all records", |m| on(m, partitions::complete)),

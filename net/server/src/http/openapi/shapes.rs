@@ -4,8 +4,8 @@ use super::Make;
 use super::answers;
 use crate::http::routes::Route;
 use crate::http::{
-    batch, confirm, export, kv, links, members, nodes, partitions, remotes, schemas, status,
-    streams, topics, txn, users, watch,
+    batch, cluster, confirm, export, kv, links, members, nodes, partitions, remotes, schemas,
+    status, streams, topics, txn, users, watch,
 };
 use holdfast_service as service;
 use holdfast_service::remotes::registry::{FeedChange, NewFeed, NewRemote, RemoteChange};
@@ -106,6 +106,7 @@ pub(super) fn shape(route: &Route) -> Option<Shape> {
         Some("kv") if route.path == "/v1/kv" && route.method == "DELETE" => {
             Some(json::<service::keys::PrefixDeleted>().query::<kv::PrefixQuery>().headers(&[ONCE]))
         }
+        Some("cluster") => Some(json::<cluster::EtcdEnabled>().query::<kv::DeleteQuery>()),
         Some("streams") => of_streams(route),
         Some("brokers") => of_brokers(route),
         Some("remotes" | "reseal") => of_remotes(route),
