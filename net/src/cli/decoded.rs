@@ -1,6 +1,7 @@
 //! What an entry of the log says: in words for people, in fields for programs. One place for every
 //! tool that shows entries. Both say the same; only the words are cut where they grow long.
 
+mod mvcc;
 mod placement;
 mod several;
 mod streams;
@@ -33,6 +34,7 @@ pub(super) fn entry_text(entry: &Entry) -> String {
         _ if several.is_some() => several.iter().map(Several::text).collect(),
         Body::Blank => "the first entry of a term".to_owned(),
         Body::Membership(membership) => members_text(membership),
+        Body::Command(bytes) if let Some(command) = mvcc::open(bytes) => mvcc::text(&command),
         Body::Command(bytes) if let Some(text) = topics::text(bytes) => text,
         Body::Command(bytes) if let Some((text, _)) = placement::decoded(bytes) => text,
         Body::Command(bytes) => match opened(bytes) {
@@ -62,6 +64,7 @@ pub(super) fn entry_json(entry: &Entry) -> Value {
         _ if several.is_some() => several.unwrap_or_default(),
         Body::Blank => json!({}),
         Body::Membership(membership) => members_json(membership),
+        Body::Command(bytes) if let Some(command) = mvcc::open(bytes) => mvcc::fields(&command),
         Body::Command(bytes) if let Some(fields) = topics::fields(bytes) => fields,
         Body::Command(bytes) if let Some((_, fields)) = placement::decoded(bytes) => fields,
         Body::Command(bytes) => match opened(bytes) {

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use holdfast_consensus::codec::CodecError;
 use holdfast_fsm::backup::{Changed, Rows, compare};
 use holdfast_fsm::header::Header;
+use holdfast_fsm::mvcc::{PREFIX, describe};
 use holdfast_fsm::records::{
     Assignment, KvValue, Link, Member, Record, Session, TableId, Tombstone, Topic,
 };
@@ -71,18 +72,19 @@ pub(super) fn run(command: &SnapshotCommand) -> Result<(), Failure> {
         return Ok(());
     };
     let mut other = open(path)?;
-    let (mut shown, mut sessions) = (Vec::new(), Vec::new());
+    let (mut shown, mut derived) = (Vec::new(), Vec::new());
     let mut counts = BTreeMap::<String, u64>::new();
     compare(&mut one, &mut other, |changed| {
         *counts.entry(table(changed.table)).or_default() += 1;
-        // Every write of a client changes its session: what else differs comes first.
-        let rows = if changed.table == TableId::Sessions { &mut sessions } else { &mut shown };
+        // Every write of a client changes its session and the history, so other differences come first.
+        let is_derived = changed.table == TableId::Sessions || changed.key.starts_with(PREFIX);
+        let rows = if is_derived { &mut derived } else { &mut shown };
         if rows.len() < args.rows {
             rows.push(row_json(&changed));
         }
     })
     .map_err(failed)?;
-    shown.extend(sessions);
+    shown.extend(derived);
     shown.truncate(args.rows);
     let all: u64 = counts.values().sum();
     let sides = [(&args.file, &one), (path, &other)].map(|(p, rows)| state_json(p, rows.header()));
@@ -141,6 +143,11 @@ fn value_json(changed: &Changed, value: &[u8]) -> Value {
         TableId::Sessions => Session::decode(value).map(|s| {
             json!({ "sequence": s.sequence, "index": s.index, "used": s.used, "answer_bytes": s.answer.len() })
         }),
+        TableId::Kv if let Some((_, text)) = describe::internal_row(&changed.key, value) => Ok(text.into()),
+        TableId::Kv if let Some(kv) = describe::record(changed.key.clone(), value) => Ok(json!({
+            "modified": kv.modified, "value": shown(&kv.value, false), "created": kv.created,
+            "version": kv.version, "lease": format!("{:x}", kv.lease),
+        })),
         TableId::Kv => KvValue::decode(value).map(|kv| match changed.key.starts_with(KV_RESERVED) {
             true => json!({ "modified": kv.modified, "value_bytes": kv.value.len() }),
             false => json!({ "modified": kv.modified, "value": shown(&kv.value, false) }),
@@ -159,7 +166,9 @@ fn row_json(changed: &Changed) -> Value {
 
 /// Numbers in keys are big-endian.
 fn key(changed: &Changed) -> String {
+    let internal = || describe::internal_row(&changed.key, changed.values.iter().flatten().next()?);
     match (changed.table, changed.key.first_chunk::<8>()) {
+        (TableId::Kv, _) if let Some((key, _)) = internal() => key,
         (TableId::Members | TableId::Sessions, Some(number)) if changed.key.len() == 8 => {
             format!("{:016x}", u64::from_be_bytes(*number))
         }

@@ -93,7 +93,7 @@ impl Several {
     }
 }
 
-fn listed<T>(parts: &[T], text: impl Fn(&T) -> String) -> String {
+pub(super) fn listed<T>(parts: &[T], text: impl Fn(&T) -> String) -> String {
     match parts {
         [] => "nothing".to_owned(),
         parts => parts.iter().map(text).collect::<Vec<_>>().join(" and "),
