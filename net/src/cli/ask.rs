@@ -320,6 +320,8 @@ pub(super) fn describe(answer: &Answer) -> String {
     let json = answer.json();
     match (json["code"].as_str(), json["message"].as_str()) {
         (Some(code), Some(message)) => format!("{code}: {}", shown(message.as_bytes(), false)),
+        // etcd's gateway has numeric codes and fixed messages.
+        (None, Some(text)) => shown(json["detail"].as_str().unwrap_or(text).as_bytes(), false),
         _ => format!("{}: {}", answer.status, shown(answer.body.trim_ascii(), false)),
     }
 }

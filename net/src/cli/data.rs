@@ -2,6 +2,9 @@
 
 mod alter;
 mod child;
+mod etcd_dump;
+mod import;
+mod key;
 mod prefix;
 mod txn;
 mod values;
@@ -22,6 +25,8 @@ use holdfast_node::client::{Answer, escape};
 use holdfast_server::http::{MODIFIED, TTL, asks_for_reserved};
 use hyper::Method;
 use hyper::header::HeaderValue;
+use import::ImportArgs;
+use key::KeyArgs;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -115,6 +120,7 @@ impl KvCommand {
             | Self::Txn { client, .. }
             | Self::Delete { client, .. }
             | Self::Watch { client, .. } => client,
+            Self::ImportEtcd(args) => &args.client,
         }
     }
 }
@@ -147,10 +153,10 @@ pub(super) enum KvCommand {
     },
     /// Print the value of a key. Output to a file or pipe is byte-exact
     Get {
-        /// The key
-        key: String,
+        #[command(flatten)]
+        key: KeyArgs,
         /// Print every key that starts with KEY and its value, one per line
-        #[arg(long)]
+        #[arg(long, conflicts_with = "hex")]
         prefix: bool,
         #[command(flatten)]
         client: ClientArgs,
@@ -193,14 +199,19 @@ pub(super) enum KvCommand {
     },
     /// Delete a key, or all keys with a prefix
     Delete {
-        /// The key
-        key: String,
+        #[command(flatten)]
+        key: KeyArgs,
         /// Delete every key that starts with KEY, in atomic batches of up to 128 keys
-        #[arg(long)]
+        #[arg(long, conflicts_with = "hex")]
         prefix: bool,
         #[command(flatten)]
         client: ClientArgs,
     },
+    /// Copy the keys of an etcd cluster, from the output of `etcdctl get "" --prefix -w json`
+    ///
+    /// Run `holdfast cluster etcd` first. Revisions, leases and users are not copied. After an interruption, repeat
+    /// the command.
+    ImportEtcd(ImportArgs),
     /// Print changes as they happen, until interrupted
     Watch {
         /// Only keys that start with this prefix
@@ -406,12 +417,15 @@ pub(super) async fn kv(command: KvCommand) -> Result<(), Failure> {
     match command {
         KvCommand::List { prefix, client, read } => list_keys(&prefix, &client, &read).await,
         KvCommand::Get { key, prefix: true, client, read } => {
-            prefix::get(&key, &client, &read).await
+            prefix::get(&key.key, &client, &read).await
         }
-        KvCommand::Get { key, prefix: false, client, read } => get(&key, &client, &read).await,
+        KvCommand::Get { key, prefix: false, client, read } => {
+            get(&key.bytes()?, &client, &read).await
+        }
         KvCommand::Watch { prefix, from, after, client } => {
             watch(&client, &prefix, from, after).await
         }
+        KvCommand::ImportEtcd(args) => import::import(&args).await,
         KvCommand::Txn { file, client } => txn(&file, &client).await,
         KvCommand::Put { key, value, ttl, client } => {
             let ttl = ttl.map(|ttl| format!("?ttl_ms={}", ttl.as_millis())).unwrap_or_default();
@@ -427,12 +441,13 @@ pub(super) async fn kv(command: KvCommand) -> Result<(), Failure> {
             let path = format!("/v1/kv/{}?{condition}", escape(&key));
             put(&client, &path, &key, value.bytes()?).await
         }
-        KvCommand::Delete { key, prefix: true, client } => prefix::delete(&key, &client).await,
+        KvCommand::Delete { key, prefix: true, client } => prefix::delete(&key.key, &client).await,
         KvCommand::Delete { key, prefix: false, client } => {
-            let path = format!("/v1/kv/{}", escape(&key));
+            let key = key.bytes()?;
+            let path = key::path(&key);
             let request = Ask { method: Method::DELETE, path: &path, body: Bytes::new() };
             let answer = expect_success(ask(&client, request).await?)?;
-            done(&client, &answer, &format!("deleted key {}", shown(key.as_bytes(), false)));
+            done(&client, &answer, &format!("deleted key {}", shown(&key, false)));
             Ok(())
         }
     }
@@ -460,7 +475,7 @@ async fn list_keys(prefix: &str, client: &ClientArgs, read: &ReadArgs) -> Result
     } else {
         let mut rows = vec![["KEY", "BYTES", "MODIFIED"].map(str::to_owned).to_vec()];
         rows.extend(keys.iter().map(|row| {
-            let key = shown(row["key"].as_str().unwrap_or_default().as_bytes(), false);
+            let key = prefix::field(row, "key").unwrap_or_default();
             vec![key, row["bytes"].to_string(), row["modified"].to_string()]
         }));
         print_line(&table(&rows));
@@ -468,14 +483,14 @@ async fn list_keys(prefix: &str, client: &ClientArgs, read: &ReadArgs) -> Result
     Ok(())
 }
 
-async fn get(key: &str, client: &ClientArgs, read: &ReadArgs) -> Result<(), Failure> {
-    let path = format!("/v1/kv/{}{}", escape(key), level(read, '?'));
+async fn get(key: &[u8], client: &ClientArgs, read: &ReadArgs) -> Result<(), Failure> {
+    let path = key::path(key) + &level(read, '?');
     let answer = expect_success(ask(client, Ask::get(&path)).await?)?;
     if client.json {
         let text = std::str::from_utf8(&answer.body).ok();
         let hex = holdfast_node::hex::hex(&answer.body);
         let body = json!({
-            "key": key,
+            "key": String::from_utf8_lossy(key),
             "value": text,
             "value_hex": hex,
             "modified": answer.number(MODIFIED),

@@ -24,12 +24,15 @@ pub(super) async fn get(prefix: &str, client: &ClientArgs, read: &ReadArgs) -> R
     }
 }
 
+/// The key or value of a listed row as printable text.
+pub(super) fn field(row: &Value, name: &str) -> Option<String> {
+    let exact = row[format!("{name}_hex")].as_str().and_then(unhex);
+    let bytes = exact.as_deref().or(row[name].as_str().map(str::as_bytes));
+    bytes.map(|bytes| shown(bytes, false))
+}
+
 fn line(row: &Value) -> Result<String, Failure> {
-    let field = |name: &str| {
-        let exact = row[format!("{name}_hex")].as_str().and_then(unhex);
-        let bytes = exact.as_deref().or(row[name].as_str().map(str::as_bytes));
-        bytes.map(|bytes| shown(bytes, false)).ok_or_else(|| unexpected(row))
-    };
+    let field = |name| field(row, name).ok_or_else(|| unexpected(row));
     Ok(format!("{}\t{}", field("key")?, field("value")?))
 }
 

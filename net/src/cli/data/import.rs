@@ -1,0 +1,163 @@
+//! `holdfast kv import-etcd`. It writes through etcd's JSON gateway, because `/v1` accepts only smaller keys and values.
+
+use super::super::ask::{Ask, ask, expect_success};
+use super::super::{ClientArgs, Failure, print_line};
+use super::etcd_dump::{self, Record};
+use super::values::shown;
+use base64ct::{Base64, Encoding};
+use holdfast_fsm::mvcc::{KEY_MAX, OPS_MAX, REQUEST_BYTES_MAX, Rejection};
+use holdfast_fsm::rules::KV_RESERVED;
+use holdfast_node::stderr::say;
+use hyper::Method;
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::fs::File;
+use std::io::{self, BufReader, IsTerminal, Read};
+use std::path::{Path, PathBuf};
+use tokio::sync::mpsc;
+
+/// The number of keys that are parsed ahead of the writes.
+const READ_AHEAD: usize = 16;
+const SOURCE: &str = r#"the output of `etcdctl get "" --prefix -w json`"#;
+
+#[derive(clap::Args)]
+pub(in super::super) struct ImportArgs {
+    /// File with the output of etcdctl; - reads standard input
+    #[arg(default_value = "-")]
+    file: PathBuf,
+    /// Replace the values of keys that already exist [default: keep them]
+    #[arg(long)]
+    overwrite: bool,
+    /// Copy keys that have a lease as permanent keys [default: skip them, since nobody would release such a lock]
+    #[arg(long)]
+    include_leased: bool,
+    #[command(flatten)]
+    pub(super) client: ClientArgs,
+}
+
+/// The number of keys with each outcome.
+#[derive(Default, Serialize)]
+struct Counts {
+    imported: usize,
+    existing: usize,
+    leased: usize,
+    rejected: usize,
+}
+
+pub(super) async fn import(args: &ImportArgs) -> Result<(), Failure> {
+    let mut counts = Counts::default();
+    if let Err(mut failure) = copy(args, &mut counts).await {
+        if counts.imported > 0 {
+            failure.message += &format!(
+                "; keys imported so far: {}; the command is safe to repeat",
+                counts.imported
+            );
+        }
+        return Err(failure);
+    }
+    print_line(&if args.client.json { json!(counts).to_string() } else { summary(&counts) });
+    match counts.rejected {
+        0 => Ok(()),
+        count => Err(Failure::check(format!("{} could not be imported", keys(count)))),
+    }
+}
+
+fn keys(count: usize) -> String {
+    format!("{count} key{}", if count == 1 { "" } else { "s" })
+}
+
+fn summary(counts: &Counts) -> String {
+    let mut text = format!("imported {}", keys(counts.imported));
+    for (count, why) in [
+        (counts.existing, "that already existed (see --overwrite)"),
+        (counts.leased, "with a lease (see --include-leased)"),
+    ] {
+        if count > 0 {
+            text += &format!("\nskipped {} {why}", keys(count));
+        }
+    }
+    text
+}
+
+async fn copy(args: &ImportArgs, counts: &mut Counts) -> Result<(), Failure> {
+    let (file, (sender, mut records)) = (args.file.clone(), mpsc::channel(READ_AHEAD));
+    // Unlike a blocking task, a thread that waits for input does not delay the exit after a failed write.
+    let reader = std::thread::spawn(move || read(&file, &sender));
+    let (mut batch, mut bytes) = (Vec::<Record>::new(), 0);
+    while let Some(record) = records.recv().await {
+        // A comparison repeats the key.
+        let size = record.value.len() + record.key.len() * if args.overwrite { 1 } else { 2 };
+        if record.is_leased && !args.include_leased {
+            counts.leased += 1;
+        } else if let Some(why) = rejection(&record.key, size) {
+            say(format_args!("cannot import {:.200}: {why}", shown(&record.key, false)));
+            counts.rejected += 1;
+        } else {
+            // A nested transaction counts as one more operation. Pages of a dump may overlap.
+            let is_full = batch.len() == OPS_MAX - 1 || bytes + size > REQUEST_BYTES_MAX;
+            if is_full || batch.iter().any(|earlier| earlier.key == record.key) {
+                write(args, &std::mem::take(&mut batch), counts).await?;
+                bytes = 0;
+            }
+            bytes += size;
+            batch.push(record);
+        }
+    }
+    reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+    write(args, &batch, counts).await
+}
+
+fn read(file: &Path, records: &mpsc::Sender<Record>) -> Result<(), Failure> {
+    let is_stdin = file == Path::new("-");
+    let name = if is_stdin { "standard input".into() } else { file.to_string_lossy() };
+    let unreadable = |e: io::Error| Failure::environment(format!("cannot read {name}: {e}"));
+    let input: Box<dyn Read> = match is_stdin {
+        true if io::stdin().is_terminal() => {
+            return Err(Failure::usage(format!("give a file or a pipe with {SOURCE}")));
+        }
+        true => Box::new(io::stdin()),
+        false => Box::new(File::open(file).map_err(unreadable)?),
+    };
+    let result = etcd_dump::read(BufReader::new(input), |it| records.blocking_send(it).is_ok());
+    result.map_err(|e| match e {
+        e if e.is_io() => unreadable(e.into()),
+        e if e.is_eof() => {
+            Failure::check(format!("{name} is empty or truncated; check that etcdctl succeeded"))
+        }
+        e => Failure::check(format!("{name} is not {SOURCE}: {e}")),
+    })
+}
+
+fn rejection(key: &[u8], size: usize) -> Option<Rejection> {
+    match key.len() {
+        0 => Some(Rejection::EmptyKey),
+        _ if key.starts_with(KV_RESERVED) => Some(Rejection::ReservedKey),
+        1..=KEY_MAX => (size > REQUEST_BYTES_MAX).then_some(Rejection::RequestTooLarge),
+        _ => Some(Rejection::KeyTooLong),
+    }
+}
+
+/// Writes the keys in one transaction, with a nested one for each key.
+async fn write(args: &ImportArgs, batch: &[Record], counts: &mut Counts) -> Result<(), Failure> {
+    let operation = |record: &Record| {
+        let [key, value] = [&record.key, &record.value].map(|bytes| Base64::encode_string(bytes));
+        let mut txn = json!({ "success": [{ "request_put": { "key": key, "value": value } }] });
+        if !args.overwrite {
+            txn["compare"] = json!([{ "key": key, "target": "CREATE", "create_revision": 0 }]);
+        }
+        json!({ "request_txn": txn })
+    };
+    let body = json!({ "success": batch.iter().map(operation).collect::<Value>() });
+    let request = Ask { method: Method::POST, path: "/v3/kv/txn", body: body.to_string().into() };
+    let response = expect_success(ask(&args.client, request).await?)?.json();
+    let results = response["responses"].as_array().map_or(&[][..], Vec::as_slice);
+    if results.len() != batch.len() {
+        return Err(Failure::environment(
+            "unexpected response to a transaction; check the endpoint",
+        ));
+    }
+    let imported = results.iter().filter(|it| it["response_txn"]["succeeded"] == true).count();
+    counts.imported += imported;
+    counts.existing += batch.len() - imported;
+    Ok(())
+}
