@@ -135,12 +135,14 @@ fn leases_hold_while_members_come_and_go() {
 #[test]
 fn every_type_of_entry_takes_effect_under_faults_as_on_a_replica_without_any() {
     use holdfast_fsm::command::kind::{KNOWN, LATER};
-    use holdfast_sim::world::{EFFECTS, HELD_BACK, UPGRADED};
+    use holdfast_sim::world::{EFFECTS, HELD_BACK, HISTORY_MARKS, UPGRADED};
     assert_eq!(EFFECTS.map(|(kind, _)| kind), [&KNOWN[..], &LATER].concat()[..]);
     let totals = campaign::run(COMMANDS..COMMANDS + 30, Profile::Default, 2, &|_, _| {});
     assert_eq!(totals.failed, [], "a property did not hold");
     let missing = EFFECTS.iter().filter(|(_, mark)| !totals.marks.contains_key(mark));
     assert_eq!(missing.collect::<Vec<_>>(), [&(0, ""); 0]);
+    let missing = HISTORY_MARKS.iter().filter(|mark| !totals.marks.contains_key(*mark));
+    assert_eq!(missing.collect::<Vec<_>>(), [&""; 0]);
     assert!([HELD_BACK, UPGRADED].iter().all(|mark| totals.marks.contains_key(mark)));
     assert!(
         totals.sum.snapshots[1] > 0 && totals.sum.replayed > 0,

@@ -9,7 +9,7 @@ use holdfast_sim::campaign::{self, Campaign, Source, Totals};
 use holdfast_sim::check::Violation;
 use holdfast_sim::choices::{CHANGES, COMMANDS, EVERYTHING, EVERYTHING_SEEDS, LEASES};
 use holdfast_sim::profile::{Profile, Trigger};
-use holdfast_sim::world::{EFFECTS, GROUPS_MAX, HELD_BACK, UPGRADED};
+use holdfast_sim::world::{EFFECTS, GROUPS_MAX, HELD_BACK, HISTORY_MARKS, UPGRADED};
 use holdfast_sim::{faults, marks};
 use serde_json::{Value, json};
 use std::ops::Range;
@@ -83,6 +83,7 @@ struct Failure {
 /// In how many seeds with commands of every type each of them took effect, and in how many builds were mixed.
 fn effects(totals: &Totals) -> impl Iterator<Item = (&'static str, u64)> {
     let marks = EFFECTS.iter().map(|(_, mark)| *mark).chain([HELD_BACK, UPGRADED]);
+    let marks = marks.chain(HISTORY_MARKS.iter().copied());
     marks.filter_map(|mark| Some((mark, *totals.marks.get(mark)?)))
 }
 

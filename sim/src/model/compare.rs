@@ -7,11 +7,12 @@ use super::idempotency::significant;
 use super::keys::{STREAMS_PREFIX, TOPICS_PREFIX, TTL_PREFIX};
 use super::mismatch::{Compared, Mismatch, same, same_rows};
 use super::records::Records;
-use super::{Model, Origin, Query, RESPONSE_TTL, is_internal};
+use super::{Model, Origin, Query, RESPONSE_TTL, is_internal, mvcc};
 use bytes::Bytes;
 use holdfast_consensus::codec;
 use holdfast_consensus::traits::SnapshotSource;
 use holdfast_fsm::header::Header;
+use holdfast_fsm::mvcc::{KeyRange, Op, Range, Txn};
 use holdfast_fsm::records::{
     Assignment, KvValue, Link, Member, Record, SchemaCount, Session, TableId, Tombstone, Topic,
 };
@@ -94,14 +95,17 @@ impl Model {
         dump.has::<Member>(self.members.values().cloned())?;
         self.compare_sessions(dump.table()?)?;
         let kv = dump.table::<KvValue>()?;
-        same_rows("kv", kv.iter().filter(|(key, _)| !is_internal(key)).cloned(), expected.keys())?;
+        let keys = kv.iter().filter(|(key, _)| !is_internal(key) && !self.is_history_row(key));
+        same_rows("kv", keys.cloned(), expected.keys())?;
+        self.compare_history_rows(&kv)?;
         expected.compare_ttl_rows(&kv)?;
         expected.compare_topic_rows(&kv)?;
         self.compare_stream_rows(&kv)?;
         self.queries().iter().try_for_each(|query| expected.check_read(view, query, PAGE))
     }
 
-    /// Queries that together return every topic's settings and schemas, and every stream.
+    /// Queries that together return every topic's settings and schemas, every stream, every
+    /// lease and every stored change.
     fn queries(&self) -> Vec<Query> {
         let mut queries = vec![Query::Topics(None), Query::Streams(None)];
         for (name, topic) in &self.topics {
@@ -112,7 +116,22 @@ impl Model {
             let pages = (stream.trimmed()..=stream.version).step_by(PAGE);
             queries.extend(pages.map(|after| Query::Events(name.clone(), Position::After(after))));
         }
+        if let Some(head) = self.head() {
+            let all = Range::of(KeyRange::prefix(""));
+            let at = |revision| Query::Txn(Txn::of(Op::Range(Range { revision, ..all.clone() })));
+            queries.extend([None, Some(head.floor)].map(at));
+            queries.extend((head.trimmed + 1..=head.revision).step_by(PAGE).map(Query::History));
+            queries.extend(self.leases().into_iter().map(Query::Lease));
+        }
         queries
+    }
+
+    /// Neither a trim nor the end of a lease leaves a row behind.
+    fn compare_history_rows(&self, kv: &[(Bytes, KvValue)]) -> Compared {
+        let Some(history) = &self.history else { return Ok(()) };
+        let expected = history.rows().into_iter().filter(|(_, rows)| *rows > 0);
+        let expected = expected.map(|(directory, rows)| (directory.to_owned(), rows));
+        same_rows("count of history rows", count_by_directory(kv, mvcc::PREFIX), expected)
     }
 
     /// The two highest bits of a row's number tell sessions, stored responses and their queue apart.

@@ -4,6 +4,7 @@ use super::{Change, Model};
 use bytes::Bytes;
 use holdfast_consensus::Micros;
 use holdfast_fsm::expire::{Expire, ExpireAnswer};
+use holdfast_fsm::mvcc::LeaseId;
 use holdfast_fsm::{Answer, Current};
 
 /// The prefixes under which the store keeps TTLs, topics and streams.
@@ -20,6 +21,7 @@ pub(crate) struct Key {
     pub(crate) modified: u64,
     /// The log time from which the key may be deleted. It stays readable until it is.
     pub(crate) expires: Option<Micros>,
+    pub(super) lease: LeaseId,
 }
 
 /// True for a row of the `kv` table that belongs to the store and not to a client.
@@ -41,11 +43,11 @@ pub(super) fn reported(value: Bytes, longest: usize) -> Current {
 }
 
 impl Model {
-    /// Replaces a key's value and its TTL.
+    /// Replaces a key's value and its TTL, and detaches it from its lease.
     pub(super) fn put(&mut self, key: Bytes, value: Bytes, ttl_ms: Option<u64>) {
         self.changes.push(Change::Put { key: key.clone(), value: value.clone() });
         let expires = ttl_ms.map(|ms| after(self.time, ms));
-        self.keys.insert(key, Key { value, modified: self.index, expires });
+        self.keys.insert(key, Key { value, modified: self.index, expires, lease: 0 });
     }
 
     /// Returns whether the key existed.

@@ -39,6 +39,7 @@ mod inspect;
 mod keys;
 mod limits;
 mod mismatch;
+mod mvcc;
 pub(crate) mod placement;
 mod reads;
 mod records;
@@ -52,6 +53,7 @@ mod transactions;
 pub use changes::Change;
 pub use inspect::StreamState;
 pub use mismatch::Mismatch;
+pub use mvcc::WatchClient;
 pub use reads::Query;
 pub use records::Origin;
 pub use request::{Unspecified, describe};
@@ -64,6 +66,7 @@ pub(crate) use tombstones::REPORT_TIMEOUT;
 
 use bytes::Bytes;
 use holdfast_consensus::{Body, Entry, Index, MemberId, Membership, Micros};
+use holdfast_fsm::mvcc::MvccAnswer;
 use holdfast_fsm::records::Member;
 use holdfast_fsm::{Answer, Command, PutMember, SessionRef};
 use request::Request;
@@ -114,6 +117,7 @@ pub struct Model {
     pub(crate) sessions: BTreeMap<u64, sessions::Session>,
     pub(crate) responses: idempotency::Responses,
     pub(crate) streams: streams::Streams,
+    pub(crate) history: Option<mvcc::History>,
     /// The changes of the entry that is being applied.
     changes: Vec<Change>,
 }
@@ -161,6 +165,7 @@ impl Model {
             Some(by) => self.in_session(by, |model| model.respond(command.request)),
             None => (self.respond(command.request), None),
         };
+        self.record_revision(command.kind);
         let changes = std::mem::take(&mut self.changes);
         Ok(Expected { response: Some(response), changes, executed })
     }
@@ -185,6 +190,9 @@ impl Model {
             Request::Child(ticket, command) => {
                 self.store_success(ticket, |model| model.create_child(command))
             }
+            Request::Mvcc(command) => {
+                self.mvcc_command(&command).unwrap_or_else(MvccAnswer::Rejected).encode()
+            }
             Request::Undecodable(response) => response,
         }
     }
@@ -195,6 +203,11 @@ impl Model {
         }
         let index = self.index;
         let answer = match command {
+            Command::KvPut { key, .. } | Command::KvCas { key, .. } | Command::KvDelete { key }
+                if self.is_history_row(&key) =>
+            {
+                Err(Answer::Invalid(holdfast_fsm::Rule::KvKey))
+            }
             Command::KvPut { key, value } => {
                 self.put(key, value, None);
                 Ok(Answer::KvStored)

@@ -5,6 +5,7 @@ use super::records::Records;
 use super::{Model, Resource, compare, is_internal, streams};
 use bytes::Bytes;
 use holdfast_consensus::Micros;
+use holdfast_fsm::mvcc::{LeaseId, Txn};
 use holdfast_fsm::reap::Reap;
 use holdfast_fsm::records::{self, Assignment, Owner};
 use holdfast_fsm::streams::Settings;
@@ -49,6 +50,12 @@ pub enum Query {
     Streams(Option<String>),
     /// A stream with its consumers, and its events from a position on.
     Events(String, Position),
+    /// A read-only transaction over ranges and revisions.
+    Txn(Txn),
+    /// A lease with its keys, all leases, and those that expire first.
+    Lease(LeaseId),
+    /// The extent of the history, and the changes from a revision on.
+    History(u64),
 }
 
 impl Model {
@@ -105,6 +112,9 @@ impl Records<'_> {
             Query::Response(it) => read.is(view.once(*it)?, self.model.responses.replay(*it)),
             Query::Streams(after) => read.streams(after.as_deref()),
             Query::Events(name, from) => read.events(name, from),
+            Query::Txn(txn) => read.is(view.query(txn)?, self.model.query(txn)),
+            Query::Lease(id) => read.lease(*id),
+            Query::History(from) => read.history(*from),
         }
     }
 }
@@ -148,6 +158,24 @@ impl Read<'_> {
         }
         let keys = self.expected.keys();
         self.is(found, self.page(keys.filter(|(k, _)| k.starts_with(prefix) && Some(k) > after)))
+    }
+
+    fn lease(&self, id: LeaseId) -> Compared {
+        let (view, model) = (self.view, self.expected.model);
+        let (history, now) = (model.enabled(), model.time);
+        self.is(view.lease(id, true)?, history.map(|it| it.lease_status(id, now)))?;
+        self.is(view.leases()?, history.map(|it| (it.latest().number, model.leases())))?;
+        self.is(
+            view.expiring_leases(self.limit)?,
+            history.map(|it| (now, self.page(it.expiring()))),
+        )
+    }
+
+    fn history(&self, from: u64) -> Compared {
+        let (model, to) = (self.expected.model, from + self.limit as u64);
+        self.is(self.view.history()?, model.head())?;
+        let expected = model.enabled().and_then(|it| it.page(from, to));
+        self.is(self.view.key_events(from..=to, usize::MAX)?, expected)
     }
 
     fn topic(&self, name: &str) -> Compared {

@@ -8,6 +8,7 @@ use holdfast_fsm::assign::AssignToMember;
 use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::command::{Envelope, EnvelopeFault, kind};
 use holdfast_fsm::expire::{Expire, ExpireAnswer};
+use holdfast_fsm::mvcc::{MvccAnswer, MvccCommand, Rejection};
 use holdfast_fsm::reap::Reap;
 use holdfast_fsm::streams::{StreamAnswer, StreamCommand};
 use holdfast_fsm::topics::{TopicAnswer, TopicCommand};
@@ -58,6 +59,7 @@ pub(super) enum Request {
     Stream(Option<Ticket>, StreamCommand),
     Assign(AssignToMember),
     Child(Option<Ticket>, CreateChild),
+    Mvcc(MvccCommand),
     /// The payload does not decode, and this is the response.
     Undecodable(Bytes),
 }
@@ -120,6 +122,10 @@ fn payload(envelope: &Envelope<'_>) -> Option<Request> {
             CreateChild::open(envelope).map(|(ticket, command)| Request::Child(ticket, command)),
             done(TopicAnswer::Undecodable.encode()),
         ),
+        1023 => (
+            MvccCommand::open(envelope).map(Request::Mvcc),
+            MvccAnswer::Rejected(Rejection::Undecodable).encode(),
+        ),
         _ => return None,
     };
     Some(decoded.unwrap_or(Request::Undecodable(otherwise)))
@@ -135,19 +141,22 @@ impl Request {
                 | Command::KvDelete { key } => vec![key],
                 _ => Vec::new(),
             },
-            Self::Transaction(_, it) if super::limits::transaction(it).is_ok() => {
-                let compared = it.compare.iter().filter_map(|compare| match compare {
-                    Compare::Value { key, .. }
-                    | Compare::Absent { key }
-                    | Compare::Exists { key }
-                    | Compare::Modified { key, .. } => Some(key),
-                    Compare::Topic { .. } => None,
-                });
-                compared.chain(it.then.iter().chain(&it.otherwise).map(Operation::key)).collect()
-            }
+            Self::Transaction(_, it) if super::limits::transaction(it).is_ok() => keys_of(it),
             _ => Vec::new(),
         }
     }
+}
+
+/// The keys that any part of a transaction names.
+pub(super) fn keys_of(it: &Transaction) -> Vec<&Bytes> {
+    let compared = it.compare.iter().filter_map(|compare| match compare {
+        Compare::Value { key, .. }
+        | Compare::Absent { key }
+        | Compare::Exists { key }
+        | Compare::Modified { key, .. } => Some(key),
+        Compare::Topic { .. } => None,
+    });
+    compared.chain(it.then.iter().chain(&it.otherwise).map(Operation::key)).collect()
 }
 
 /// An entry's command as text.
@@ -179,6 +188,7 @@ pub fn describe(entry: &Entry, response: &[u8]) -> String {
         Some(kind::ALTER_TOPIC..=kind::CREATE_WHOLE_TOPIC | kind::CREATE_CHILD) => {
             wrapped(|it| text(TopicAnswer::decode(it)))
         }
+        Some(kind::MVCC) => text(MvccAnswer::decode(response)),
         Some(kind::EXPIRE | kind::REAP) => text(ExpireAnswer::decode(response)),
         _ => None,
     };

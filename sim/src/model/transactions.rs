@@ -1,8 +1,9 @@
 //! Transactions.
 
 use super::idempotency::STORED_BYTES_MAX;
-use super::{Model, keys, limits};
+use super::{Model, keys, limits, request};
 use bytes::Bytes;
+use holdfast_fsm::Rule;
 use holdfast_fsm::transaction::{
     Compare, Operation, Outcome, Repeated, Transaction, TransactionAnswer, TransactionRule,
 };
@@ -34,6 +35,8 @@ impl Model {
         it: Transaction,
     ) -> Result<(bool, Vec<Outcome>), TransactionRule> {
         limits::transaction(&it)?;
+        let names_history = request::keys_of(&it).iter().any(|key| self.is_history_row(key));
+        limits::require(!names_history, Rule::KvKey)?;
         let held = it.compare.iter().all(|compare| self.holds(compare));
         let branch = if held { it.then } else { it.otherwise };
         let before = self.keys.clone();

@@ -4,12 +4,17 @@
 
 mod builds;
 mod draw;
+mod history;
 mod keys;
 mod lockstep;
+mod mvcc;
 mod placements;
 mod queries;
 mod streams;
 mod topics;
+mod watching;
+
+pub use history::HISTORY_MARKS;
 
 use crate::check::reference::Reference;
 use crate::check::{Verdict, Violation, reads};
@@ -17,7 +22,7 @@ use crate::choices::{Actor, Stream};
 use crate::model::Query;
 use crate::world::metastore::Timer;
 use crate::world::{Event, Phase, World};
-use draw::{Draw, Family, Workload};
+use draw::{Draw, Drawn, Family, Workload};
 use holdfast_consensus::job::{Call, ReplicaInput};
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::{Index, Micros, Ticket};
@@ -74,6 +79,8 @@ pub(in crate::world) struct Commands {
     /// Most commands of a slot in this run.
     at_once: u64,
     pub(in crate::world) builds: builds::Builds,
+    /// Present in a run with revision history.
+    history: Option<history::Connection>,
 }
 
 impl World {
@@ -93,6 +100,12 @@ impl World {
             self.subject.writebacks =
                 self.choices.chance("writes-behind", 850).then(Default::default);
             self.subject.has_tiny_stores = self.choices.chance("tiny-stores", 250);
+            if self.choices.chance("history", 500) {
+                self.subject.commands.history = Some(history::Connection::default());
+                if self.choices.chance("lacks-only-history", 500) {
+                    self.subject.commands.builds.lack_only_history();
+                }
+            }
             self.queue.push(SLOT, Event::Subject(Timer::Commands { slot: 1 }));
         }
         self.choices.leave();
@@ -108,8 +121,9 @@ impl World {
         let picked = self.choices.pick("at", self.nodes.len());
         let node = self.served_by(picked);
         let count = self.choices.between("commands", 0, self.subject.commands.at_once + 1);
-        let verdict = (0..count).try_for_each(|_| self.give_command(node));
-        let verdict = verdict.and_then(|()| self.give_query(node));
+        let verdict = (0..count).try_for_each(|_| self.give_command(node, |draw| draw.command()));
+        let verdict = verdict.and_then(|()| self.give_query(node, |draw| draw.query()));
+        let verdict = verdict.and_then(|()| self.use_history(node));
         self.choices.leave();
         verdict
     }
@@ -133,9 +147,9 @@ impl World {
         })
     }
 
-    fn give_command(&mut self, node: usize) -> Verdict {
+    fn give_command(&mut self, node: usize, command: fn(&mut Draw<'_>) -> Drawn) -> Verdict {
         let Some(mut draw) = self.draw_at(node) else { return Ok(()) };
-        let command = draw.command().map_err(|e| Violation::new("codec", e.to_string()))?;
+        let command = command(&mut draw).map_err(|e| Violation::new("codec", e.to_string()))?;
         if !self.may_give(node, &command) {
             return Ok(());
         }
@@ -143,8 +157,8 @@ impl World {
     }
 
     /// Reads a node's state at once, and sometimes again after a barrier.
-    fn give_query(&mut self, node: usize) -> Verdict {
-        let Some(query) = self.draw_at(node).map(|mut draw| draw.query()) else { return Ok(()) };
+    fn give_query(&mut self, node: usize, query: fn(&mut Draw<'_>) -> (Query, usize)) -> Verdict {
+        let Some(query) = self.draw_at(node).as_mut().map(query) else { return Ok(()) };
         self.run_query(node, &query, Index(0))?;
         if !self.choices.chance("linearizable", 300) {
             return Ok(());
@@ -172,6 +186,9 @@ impl World {
             &mut self.subject.checks.model,
         )?;
         self.summary.reads += u64::from(was_read);
+        if was_read && history::reads_the_past(&query.0, &process.view) {
+            self.summary.marks.insert("history-read");
+        }
         Ok(())
     }
 
@@ -220,10 +237,14 @@ impl World {
         let (effective, store) = reference.replay(options, &mut self.suite.digests)?;
         let marks = EFFECTS.iter().filter(|(kind, _)| effective.contains(kind));
         self.summary.marks.extend(marks.map(|(_, mark)| *mark));
+        self.mark_history();
         self.choices.enter_at(Stream::Op, Actor::World, 0);
         let seed = self.choices.bits("lockstep");
         self.choices.leave();
         let model = self.subject.checks.model.state().clone();
-        Lockstep::new(store, model, seed).run(LOCKSTEP_ROUNDS, &mut |_, _| {})
+        let has_history = self.subject.commands.history.is_some();
+        Lockstep::new(store, model, seed)
+            .with_history(has_history)
+            .run(LOCKSTEP_ROUNDS, &mut |_, _| {})
     }
 }

@@ -34,6 +34,11 @@ impl Builds {
         builds
     }
 
+    /// Gives the older machines the last build without revision history.
+    pub(super) fn lack_only_history(&mut self) {
+        self.older.values_mut().for_each(|newest| *newest = kind::CREATE_CHILD);
+    }
+
     /// The newest entry type of a machine. One that joins runs the newest build, or it would not be taken in.
     pub(in crate::world) fn of(&self, node: usize, machine: &Node) -> u16 {
         self.older.get(&node).copied().filter(|_| machine.founds).unwrap_or(kind::NEWEST)
@@ -77,6 +82,7 @@ impl World {
         let may = may_use(kind, &at.name, &members).is_ok();
         if !may && !builds.older.is_empty() {
             self.summary.marks.insert(super::HELD_BACK);
+            self.summary.marks.extend((kind == kind::MVCC).then_some("history-held-back"));
         }
         may
     }

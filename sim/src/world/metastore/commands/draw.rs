@@ -8,6 +8,7 @@ use crate::model::{Model, Origin};
 use bytes::Bytes;
 use holdfast_consensus::codec::CodecError;
 use holdfast_consensus::{MemberId, Micros};
+use holdfast_fsm::mvcc::LeaseId;
 use holdfast_fsm::{Command, Once, PutMember, SessionRef, Ticket};
 
 /// The names of keys, topics, streams, consumers and nodes. The clients use none of them. One is a
@@ -64,6 +65,7 @@ pub(super) enum Deadline {
     Tombstone,
     Session(u64),
     Response(u64),
+    Lease(LeaseId),
 }
 
 pub(super) type Drawn = Result<Bytes, CodecError>;
@@ -112,6 +114,7 @@ impl Draw<'_> {
             Some(Deadline::Tombstone) => "reap",
             Some(Deadline::Session(_)) => self.one_of("use", &["key", "key", "session"]),
             Some(Deadline::Response(_)) => "once",
+            Some(Deadline::Lease(_)) => return self.mvcc_command(),
             None => kinds[self.choices.among("kind", &kinds)].0,
         };
         let command = match kind {
@@ -126,8 +129,12 @@ impl Draw<'_> {
             "stream" => self.stream_command(),
             of_topic => self.topic_command(of_topic),
         }?;
-        // A trailing byte makes the payload undecodable.
-        Ok(if self.rarely("garbled") { [&command[..], &[0]].concat().into() } else { command })
+        Ok(self.rarely_garbled(command))
+    }
+
+    /// A trailing byte makes the payload undecodable.
+    pub(super) fn rarely_garbled(&mut self, command: Bytes) -> Bytes {
+        if self.rarely("garbled") { [&command[..], &[0]].concat().into() } else { command }
     }
 
     /// Encodes a plain command, sometimes as part of a session.

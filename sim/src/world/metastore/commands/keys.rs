@@ -21,7 +21,7 @@ impl Draw<'_> {
     }
 
     /// Usually the key's value. Otherwise one that differs in its last byte or its length.
-    fn expected(&mut self, key: &Bytes) -> Option<Bytes> {
+    pub(super) fn expected(&mut self, key: &Bytes) -> Option<Bytes> {
         let current = self.model.keys.get(key).map(|it| it.value.clone());
         let mut other = current.as_deref().unwrap_or_default().to_vec();
         match self.choices.between("expected", 0, 9) {

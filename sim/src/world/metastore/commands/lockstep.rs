@@ -5,6 +5,7 @@
 //! the limits allow.
 
 use super::draw::{Deadline, Draw, Family, Workload};
+use super::watching::{self, Watching};
 use crate::check::{Verdict, Violation, conformance};
 use crate::choices::{Actor, Choices, Stream};
 use crate::model::{
@@ -38,6 +39,8 @@ pub(super) struct Lockstep {
     workload: Workload,
     /// The entries that only the model has applied so far.
     batch: Vec<(Entry, Expected)>,
+    /// Present if the entries include those of revision history.
+    watching: Option<Watching>,
 }
 
 impl Lockstep {
@@ -48,7 +51,18 @@ impl Lockstep {
         model.set_origin(origin);
         let mut workload = Workload::default();
         (workload.origin, workload.longest, workload.is_large) = (origin, 40, true);
-        Self { store, model, choices: Choices::new(seed), workload, batch: Vec::new() }
+        Self {
+            store,
+            model,
+            choices: Choices::new(seed),
+            workload,
+            batch: Vec::new(),
+            watching: None,
+        }
+    }
+
+    pub(super) fn with_history(self, has_history: bool) -> Self {
+        Self { watching: has_history.then(Watching::default), ..self }
     }
 
     /// Runs this many rounds, and shows each entry to `observe` once the store has applied it.
@@ -68,6 +82,7 @@ impl Lockstep {
                 if self.choices.chance("applies", 300) {
                     self.flush(observe)?;
                     self.read()?;
+                    self.read_history()?;
                 }
                 self.choices.leave();
             }
@@ -90,6 +105,9 @@ impl Lockstep {
             1 => Body::Membership(Box::new(self.membership())),
             // A put whose envelope has an unknown flag, or ends too early.
             2 => Body::Command(vec![0xf2, 0x03, 1 << self.choices.pick("flag", 8)].into()),
+            60.. if self.watching.is_some() && deadline.is_none() => {
+                Body::Command(self.draw(time, None).mvcc_command().map_err(violation)?)
+            }
             _ => Body::Command(self.draw(time, deadline).command().map_err(violation)?),
         };
         self.push(time, body)
@@ -136,7 +154,9 @@ impl Lockstep {
             sessions.map(|(id, it)| (it.last_used + SESSION_TTL, Deadline::Session(*id)));
         let stored = model.responses.by_key.iter();
         let stored = stored.map(|(key, it)| (it.time + RESPONSE_TTL, Deadline::Response(*key)));
-        let all = keys.chain(events).chain(tombstones).chain(sessions).chain(stored);
+        let leases = model.history.iter().flat_map(|it| &it.leases);
+        let leases = leases.map(|(id, it)| (it.expires, Deadline::Lease(*id)));
+        let all = keys.chain(events).chain(tombstones).chain(sessions).chain(stored).chain(leases);
         let sweep = (model.time() + 1).next_multiple_of(SWEEP_INTERVAL);
         all.map(|(at, deadline)| (at, Some(deadline))).chain([(sweep, None)]).collect()
     }
@@ -227,6 +247,22 @@ impl Lockstep {
             let (query, limit) = self.draw(self.model.time(), None).query();
             self.model.check_read(&self.store.view(), &query, limit).map_err(violation)?;
         }
+        Ok(())
+    }
+
+    fn read_history(&mut self) -> Verdict {
+        let Some(mut stream) = self.watching.take() else { return Ok(()) };
+        let (view, mut draw) = (self.store.view(), self.draw(self.model.time(), None));
+        let (query, limit) = draw.mvcc_query();
+        draw.model.check_read(&view, &query, limit).map_err(violation)?;
+        if let Some(head) = view.history().map_err(violation)?.value {
+            if draw.choices.chance("moves", 100) {
+                stream.reconnect(&head);
+            }
+            let served = stream.step(&mut draw, &view, &head);
+            served.map_err(|why| Violation { property: watching::PROPERTY, ..violation(why) })?;
+        }
+        self.watching = Some(stream);
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 use super::*;
 use crate::model::describe;
 use holdfast_consensus::ClusterId;
+use holdfast_fsm::mvcc::{MvccCommand, Op, Put, Retention, Txn};
 use holdfast_fsm::records::TableId;
 use holdfast_fsm::{Command, Once, SessionRef, StoreOptions, Ticket};
 use std::collections::BTreeMap;
@@ -19,6 +20,12 @@ const REACHED: &str = "\
     Common Parts Bytes Reads Ttl Reserved Created Exists Altered SchemaAdded WrongVersion \
     FewerPartitions RecordBytes Label Labels SaidTwice Schema Placed Trimmed NoConsumer Name \
     Retention Events Empty Ack";
+
+/// The same for revision history, without the limits that the model lacks.
+const REACHED_BY_HISTORY: &str = "\
+    Txn Range Put Delete KeyValue Leased Disabled PrefixInUse EmptyKey KeyTooLong ReservedKey \
+    RequestTooLarge TooManyOps DuplicateKey KeyNotFound Compacted FutureRevision ResponseTooLarge \
+    LeaseNotFound LeaseExists TtlTooLarge LeaseChanged LeaseNotDue";
 
 fn fresh(seed: u64) -> Lockstep {
     let options = StoreOptions { group: seed % 2, ..StoreOptions::new(ClusterId(7), 1) };
@@ -72,6 +79,36 @@ fn the_store_conforms_to_the_model_under_generated_commands() {
         assert_eq!(verdict, Ok(()), "seed {seed}");
     }
     assert_eq!(words.missing(REACHED), [""; 0]);
+}
+
+#[test]
+fn revision_history_conforms_to_the_model_under_generated_commands() {
+    let mut words = Words::default();
+    for seed in 0..24 {
+        let mut both = fresh(seed);
+        both.run(1, &mut |_, _| {}).expect("conforms without history");
+        let mut both = both.with_history(true);
+        let verdict = both.run(8, &mut |entry, expected| words.count(entry, expected));
+        assert_eq!(verdict, Ok(()), "seed {seed}");
+    }
+    assert_eq!(words.missing(REACHED_BY_HISTORY), [""; 0]);
+}
+
+#[test]
+fn a_trim_stops_within_a_revision_at_its_limits_and_the_next_one_continues() {
+    for (keys, length) in [(100, 1), (3, 150 << 10)] {
+        let mut both = fresh(0);
+        both.send(0, MvccCommand::Enable.encode(0));
+        let puts = (0..keys).map(|key| Op::Put(Put::new(format!("k{key}"), vec![0; length])));
+        let write = MvccCommand::Txn(Txn { success: puts.collect(), ..Txn::default() });
+        both.repeat(12, |_| write.encode(0)).expect("specified");
+        let rows = [(); 3].map(|()| {
+            both.send(0, MvccCommand::Trim(Retention { age: 0, bytes: 0, grace: 0 }).encode(0));
+            both.settle();
+            both.model.head().expect("enabled").rows - 1
+        });
+        assert!(rows[0] % keys != 0 && rows[2] == keys, "{rows:?}");
+    }
 }
 
 #[test]
