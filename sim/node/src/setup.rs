@@ -32,6 +32,8 @@ pub(crate) struct Setup {
     pub(crate) has_leases: bool,
     /// Clients create users.
     pub(crate) has_users: bool,
+    /// Clients enable revision history and use it.
+    pub(crate) has_history: bool,
     /// The permanent extra latency of the last machine. Only tapes set it.
     pub(crate) distance: Micros,
 }
@@ -69,6 +71,7 @@ impl Setup {
             ),
             has_leases: choices.chance("leases", 300),
             has_users: !choices.chance("no-users", 200),
+            has_history: choices.chance("history", 350),
             distance: choices.choose("distance-micros", (0, SECOND), &[0]),
         };
         choices.leave();

@@ -37,6 +37,18 @@ fn the_tapes_of_past_faults_hold_every_property() {
     }
 }
 
+#[test]
+fn a_large_revision_reaches_a_lagging_node_and_survives_a_recovery() {
+    let text = "holdfast-tape 1\nsetup: history snapshot-entries=5 kept-entries=1\n\
+        op c21 20: kind=enable\nop c21 40: kind=campaign\n\
+        act 1: kind=catch-up\nact 0: kind=recover\n";
+    let run = run(&Source::Tape(Tape::parse(text).expect("a tape")));
+    assert_eq!(run.violation, None);
+    for mark in ["elected-at-once", "revision-watched", "large-value", "recovered"] {
+        assert!(run.marks.contains_key(mark), "{mark} is not in {:?}", run.marks);
+    }
+}
+
 /// These would make runs differ without failing them.
 #[test]
 fn simulated_code_reads_no_real_clock_and_makes_no_unseeded_choice() {

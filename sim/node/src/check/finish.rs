@@ -6,7 +6,7 @@ use crate::clients::broker::{Activity, directory, places};
 use crate::clients::operator::{rules, voters};
 use crate::clients::request::{Request, json};
 use crate::clients::watcher::Watch;
-use crate::clients::{pipeline, streams};
+use crate::clients::{mvcc, pipeline, streams};
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
@@ -62,6 +62,7 @@ pub(crate) async fn run(world: &Rc<World>) {
     for machine in members(world) {
         eventually(world, ("progress", WITHIN), async || serves(world, machine).await).await;
     }
+    mvcc::finish(world).await;
     eventually(world, ("placement", WITHIN), async || is_placed(world)).await;
     eventually(world, ("duties", WITHIN), async || follows_rules(world)).await;
     for machine in members(world) {

@@ -4,7 +4,9 @@ use super::{ensure, membership, placement, records, writes};
 use crate::world::World;
 use bytes::Bytes;
 use holdfast_consensus::{Body, Entry, Membership, Micros};
-use holdfast_sim::model::{Change, Model};
+use holdfast_fsm::command::{Envelope, kind};
+use holdfast_fsm::mvcc::MvccCommand;
+use holdfast_sim::model::{Change, Expected, Model};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -15,8 +17,16 @@ pub(crate) struct Step {
     /// When a replica first knew that it was committed.
     pub(crate) at: Micros,
     pub(crate) changes: Vec<Change>,
+    pub(crate) response: Option<Bytes>,
     /// The state after it.
     pub(crate) model: Model,
+}
+
+impl Step {
+    pub(crate) fn mvcc_command(&self) -> Option<MvccCommand> {
+        let Body::Command(bytes) = &self.entry.body else { return None };
+        MvccCommand::open(&Envelope::open(bytes).ok().filter(|it| it.kind == kind::MVCC)?).ok()
+    }
 }
 
 /// The committed log of one group.
@@ -134,7 +144,8 @@ impl Log {
             return Ok(false);
         }
         let mut model = self.latest().clone();
-        let changes = model.apply(entry).map_err(|why| why.to_string())?.changes;
+        let Expected { changes, response, .. } =
+            model.apply(entry).map_err(|why| why.to_string())?;
         for change in &changes {
             let (key, value) = match change {
                 Change::Put { key, value } => (key, Some(value)),
@@ -152,7 +163,7 @@ impl Log {
         if let Body::Membership(members) = &entry.body {
             self.configurations.push((index, Membership::clone(members)));
         }
-        self.steps.push(Step { entry: entry.clone(), at: now, changes, model });
+        self.steps.push(Step { entry: entry.clone(), at: now, changes, response, model });
         Ok(true)
     }
 }

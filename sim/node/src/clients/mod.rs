@@ -9,6 +9,7 @@ mod keys;
 pub(crate) mod leases;
 mod links;
 pub(crate) mod members;
+pub(crate) mod mvcc;
 pub(crate) mod operator;
 pub(crate) mod pipeline;
 mod probes;
@@ -30,7 +31,7 @@ const PREFIXES: &[&str] = &["a/", "b/", "c/", ""];
 /// Runs until the workload has ended and every client has its last response.
 pub(crate) async fn run(world: Rc<World>) {
     let world = &world;
-    let clients: [Pin<Box<dyn Future<Output = ()>>>; 16] = [
+    let clients: [Pin<Box<dyn Future<Output = ()>>>; 17] = [
         Box::pin(keys::run(world, 0)),
         Box::pin(keys::run(world, 1)),
         Box::pin(reads::run(world, 2)),
@@ -47,6 +48,7 @@ pub(crate) async fn run(world: Rc<World>) {
         Box::pin(leases::run(world, 17)),
         Box::pin(leases::run(world, 18)),
         Box::pin(bursts::run(world, 19)),
+        Box::pin(mvcc::run(world, 20)),
     ];
     join_all(clients).await;
 }

@@ -4,6 +4,7 @@ use super::Drill;
 use crate::check::ensure;
 use crate::check::finish::{self, WITHIN, eventually, members};
 use crate::check::rights::{Level, Right};
+use crate::clients::mvcc::put_large;
 use crate::clients::operator::{Command, voters};
 use crate::clients::request::{Request, inside, json};
 use crate::clients::watcher::Watch;
@@ -179,24 +180,14 @@ pub(super) async fn streams_election(drill: &Drill<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// A node misses writes, one of them larger than a batch of messages. It is not ready before it has them all.
+/// A node misses writes, with history also one larger than a batch of messages. It is not ready before it has them all.
 pub(super) async fn catch_up(drill: &Drill<'_>) -> Result<(), String> {
     let Drill { world, machine, slot, .. } = *drill;
     machine.down_until.set(Micros::MAX);
     world.kill(machine);
     let request = || Request::by_owner(world, drill.other().number, Need::Recent);
     eventually(world, ("progress", WITHIN), async || finish::put(&request()).await.map(drop)).await;
-    let claim = request().claim(Right::key(Level::Write, "large"));
-    let value = world.writes.borrow_mut().begin_padded(claim, Some(3_000), 300 << 10);
-    let put =
-        Put { key: "large".to_owned(), value, condition: Condition::None, ttl_ms: Some(3_000) };
-    if request()
-        .send(async |service: &Service, cx: Context| service.put(&cx, put).await)
-        .await
-        .is_ok()
-    {
-        world.mark("large-value");
-    }
+    world.check("honest-results", put_large(&request()).await);
     let (missed, deadline) = (world.ledger.borrow().metadata.end(), world.now() + WITHIN);
     machine.down_until.set(0);
     let stall = slot.pick("stall", &[0, 300 * MILLISECOND]);

@@ -69,7 +69,7 @@ pub(crate) fn voters(world: &World) -> Vec<usize> {
 }
 
 async fn set_rules(world: &Rc<World>, preferred: usize, slot: &Slot) {
-    let rules = json!({
+    let mut rules = json!({
         "lease_reads_ms": pick(&[None, Some(100), Some(1_000)], slot.variant),
         "prefer_leaders": Vec::from_iter(slot.variant.is_multiple_of(2).then(|| &world.machines[preferred].name)),
         "keep_tombstones_ms": pick(&[1, 1, 1, 1, 604_800_000], slot.variant),
@@ -79,6 +79,9 @@ async fn set_rules(world: &Rc<World>, preferred: usize, slot: &Slot) {
         "rebalance_on_join": slot.machine.is_multiple_of(3),
         "ready_after_sweep": slot.machine.is_multiple_of(5),
     });
+    if world.setup.has_history {
+        rules["keep_history_ms"] = json!(slot.pick("history", &[Some(1_000), Some(1_000), None]));
+    }
     Command::Rules(rules).repeat(world).await;
 }
 
