@@ -1,10 +1,13 @@
 //! The clients: one for each node that speaks HTTP with it and nobody else, and some that speak the binary
-//! protocol with whoever answers, each with a session of its own.
+//! protocol with whoever answers, each with a session of its own. With `--etcd` all of them use etcd's API instead:
+//! one stays with each node, and the others move to the next node after a failure.
 
 use crate::cluster::Endpoints;
+use crate::etcd::Etcd;
 use crate::failure::Failure;
 use crate::gauge::{Gauge, Protocol};
 use crate::http::{Http, Silence};
+use crate::outcome::{Got, Trouble};
 use crate::registers::{Became, Registers, key, text, value};
 use bytes::Bytes;
 use holdfast_client::{Answer, Client, Command, Current, Error, Level, Options, Session};
@@ -16,10 +19,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// Clients that speak the binary protocol.
-const BINARY: usize = 4;
+/// Clients that are not tied to one node.
+const ROAMING: usize = 4;
 /// How long an operation may take.
 const PATIENCE: Duration = Duration::from_secs(2);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// What all clients share.
 pub(crate) struct Shared {
@@ -28,21 +32,21 @@ pub(crate) struct Shared {
     pub(crate) endpoints: Endpoints,
     /// HTTP clients read what their node has, and claim that it is the newest: the judge must find it out.
     pub(crate) lie: bool,
+    /// All clients use etcd's API.
+    pub(crate) etcd: bool,
 }
 
-/// How an operation ended without a result.
-enum Trouble {
-    /// It is certain that it had no effect; the code says why.
-    Refused(String),
-    Unknown,
+impl Shared {
+    /// The protocols that the clients use.
+    pub(crate) fn protocols(&self) -> &'static [Protocol] {
+        if self.etcd { &[Protocol::Etcd] } else { &[Protocol::Http, Protocol::Binary] }
+    }
 }
-
-/// What a client got: the value that it read, or found in the place of the one that it expected.
-type Got = Result<Option<Value>, Trouble>;
 
 enum Speaker {
     Http { link: Http, node: usize, lie: bool, endpoints: Endpoints },
     Binary { client: Client, session: Session, urls: Vec<String> },
+    Etcd { link: Etcd, node: usize, roams: bool, shared: Arc<Shared> },
 }
 
 /// The clients of a run.
@@ -60,10 +64,16 @@ impl Clients {
         seed: u64,
     ) -> Result<Self, Failure> {
         let (stop, mut workers) = (watch::Sender::new(false), JoinSet::new());
-        let count = u32::try_from(nodes + BINARY).unwrap_or(u32::MAX);
+        let count = u32::try_from(nodes + ROAMING).unwrap_or(u32::MAX);
         let pace = Duration::from_secs(1) * count / rate.max(1);
-        for number in 0..nodes + BINARY {
+        for number in 0..nodes + ROAMING {
             let speaker = match number.checked_sub(nodes) {
+                _ if shared.etcd => Speaker::Etcd {
+                    link: Etcd::default(),
+                    node: number % nodes,
+                    roams: number >= nodes,
+                    shared: Arc::clone(shared),
+                },
                 None => {
                     let endpoints = shared.endpoints.clone();
                     Speaker::Http {
@@ -120,6 +130,7 @@ impl Worker {
         let expected = self.seen.get(&register).copied().unwrap_or(NOTHING);
         let action = match self.rng.between(0, 10) {
             0..4 => Action::Read(NOTHING),
+            4 if shared.etcd => Action::Write(NOTHING),
             4..7 => Action::Write(shared.registers.fresh()),
             _ => Action::Cas { expected, value: shared.registers.fresh() },
         };
@@ -176,6 +187,7 @@ impl Speaker {
         match self {
             Self::Http { .. } => Protocol::Http,
             Self::Binary { .. } => Protocol::Binary,
+            Self::Etcd { .. } => Protocol::Etcd,
         }
     }
 
@@ -186,7 +198,16 @@ impl Speaker {
                 let got = over_http(link, at, (register, action), *lie).await;
                 // A node that is down is not asked again at once.
                 if matches!(&got, Err(Trouble::Refused(code)) if code == "unreachable") {
-                    tokio::time::sleep(Duration::from_millis(50)).await;
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                got
+            }
+            Self::Etcd { link, node, roams, shared } => {
+                let at = shared.endpoints.of(*node);
+                let got = link.carry_out(at, (register, action), shared.lie).await;
+                if got.is_err() {
+                    *node = (*node + usize::from(*roams)) % shared.endpoints.urls().len();
+                    tokio::time::sleep(RETRY_PAUSE).await;
                 }
                 got
             }
@@ -194,7 +215,7 @@ impl Speaker {
                 over_binary(client, session, register, action).await.map_err(|error| match error {
                     Error::Unknown(_) => Trouble::Unknown,
                     Error::Refused { code, .. } => Trouble::Refused(code),
-                    Error::Unreachable(_) => Trouble::Refused("unreachable".to_owned()),
+                    Error::Unreachable(_) => Trouble::unreachable(),
                     Error::Invalid(_) => Trouble::Refused("invalid".to_owned()),
                 })
             }
@@ -248,7 +269,7 @@ async fn over_http(
     };
     let answer = match link.ask(at, (method, &path), body, PATIENCE).await {
         Ok(answer) => answer,
-        Err(Silence::Before) => return Err(Trouble::Refused("unreachable".to_owned())),
+        Err(Silence::Before) => return Err(Trouble::unreachable()),
         Err(Silence::After) => return Err(Trouble::Unknown),
     };
     let reads = matches!(action, Action::Read(_));

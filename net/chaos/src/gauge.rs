@@ -24,6 +24,7 @@ pub(crate) struct Window {
 pub(crate) enum Protocol {
     Http,
     Binary,
+    Etcd,
 }
 
 struct Inner {
@@ -73,8 +74,8 @@ impl Gauge {
     }
 
     /// From now on each protocol owes an acknowledged write: clients that get nowhere prove nothing.
-    pub(crate) fn demand_writes(&self) {
-        self.inner().owed = vec![Protocol::Http, Protocol::Binary];
+    pub(crate) fn demand_writes(&self, protocols: &[Protocol]) {
+        self.inner().owed = protocols.to_vec();
     }
 
     /// A protocol that still owes it.
@@ -113,7 +114,7 @@ mod tests {
     fn writes_over_one_protocol_do_not_hide_that_the_other_is_silent() {
         let gauge = Gauge::default();
         gauge.wrote(Protocol::Binary);
-        gauge.demand_writes();
+        gauge.demand_writes(&[Protocol::Http, Protocol::Binary]);
         gauge.wrote(Protocol::Http);
         assert_eq!(gauge.owed(), Some(Protocol::Binary));
         gauge.wrote(Protocol::Binary);

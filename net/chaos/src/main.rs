@@ -19,12 +19,14 @@ mod choice;
 mod clients;
 mod cluster;
 mod disk;
+mod etcd;
 mod failure;
 mod faults;
 mod gauge;
 mod http;
 mod lies;
 mod network;
+mod outcome;
 mod plan;
 mod registers;
 mod report;
@@ -84,6 +86,9 @@ struct Common {
     /// Enable lease reads with this duration, such as 200ms
     #[arg(long, value_name = "DURATION")]
     lease_reads: Option<String>,
+    /// Enable revision history, and make all clients use etcd's API over gRPC
+    #[arg(long)]
+    etcd: bool,
     /// Print one JSON object to standard output
     #[arg(long)]
     json: bool,
@@ -109,7 +114,7 @@ struct RunArgs {
     #[arg(long, value_enum, value_delimiter = ',')]
     faults: Vec<Kind>,
     /// Start with this older build and perform a rolling upgrade
-    #[arg(long, value_name = "PATH", conflicts_with = "lease_reads")]
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["lease_reads", "etcd"])]
     older: Option<PathBuf>,
     /// Inject incorrect behaviour to test the checker: the exit status must be 1
     #[arg(long, value_enum)]
@@ -261,7 +266,7 @@ async fn run(command: &Command, dir: &Path) -> Result<(), Failure> {
         with: common.with.clone(),
         lease: common.lease_reads.clone(),
     };
-    let mut load = Load { rate: command.rate(), seed: 1, lie: false };
+    let mut load = Load { rate: command.rate(), seed: 1, lie: false, etcd: common.etcd };
     let mut members = 1;
     match command {
         Command::Run(args) => {

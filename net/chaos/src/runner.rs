@@ -29,6 +29,8 @@ pub(crate) struct Load {
     pub(crate) seed: u64,
     /// HTTP clients pass off old values as new ones.
     pub(crate) lie: bool,
+    /// The clients use etcd's API.
+    pub(crate) etcd: bool,
 }
 
 /// A run.
@@ -73,11 +75,15 @@ impl Runner {
         if let Some(length) = &cluster.setup.lease {
             cluster.order(0, &["rules", "--lease-reads", length]).await?;
         }
+        if load.etcd {
+            cluster.order(0, &["etcd"]).await?;
+        }
         let shared = Arc::new(Shared {
             registers: Registers::default(),
             gauge: Gauge::default(),
             endpoints: cluster.endpoints.clone(),
             lie: load.lie,
+            etcd: load.etcd,
         });
         let clients = Clients::start(&shared, cluster.setup.nodes, load.rate, load.seed)?;
         let world = World { cluster, network };
@@ -98,10 +104,10 @@ impl Runner {
         eprintln!("{:>7.1} s  {what}", self.elapsed().as_secs_f64());
     }
 
-    /// Waits until writes are acknowledged over both protocols.
+    /// Waits until writes are acknowledged over each protocol in use.
     async fn flows(&mut self) -> Result<(), Failure> {
         let until = Instant::now() + PATIENCE;
-        self.shared.gauge.demand_writes();
+        self.shared.gauge.demand_writes(self.shared.protocols());
         while let Some(protocol) = self.shared.gauge.owed() {
             self.world.cluster.all_run()?;
             if Instant::now() > until {
