@@ -95,7 +95,7 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
 ];
 /// Packages with a workspace of their own: their sources keep the rules, their manifests cannot
 /// inherit anything.
-const APART: [&str; 3] = ["book/compare", "log/adapters", "sim/mixed"];
+const APART: [&str; 4] = ["book/compare", "log/adapters", "net/scripts/etcd", "sim/mixed"];
 /// Lint groups that nobody may switch off, not even with a reason.
 const GROUPS: [&str; 9] = [
     "warnings",
