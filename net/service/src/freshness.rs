@@ -120,7 +120,7 @@ pub(super) async fn identify(
         Err(why) if why.code == "unauthorized" => why,
         decided => return decided,
     };
-    if !matches!(shown, Shown::Token(_) | Shown::Password { .. }) {
+    if !matches!(shown, Shown::Token(_) | Shown::Password { .. } | Shown::Certificate(_)) {
         return Err(rejected);
     }
     if let Err(why) = Box::pin(barrier(node, BARRIER_TIMEOUT)).await {

@@ -3,6 +3,7 @@
 //! Invariant: every change requires [`Need::Current`], because [`change`] decides on the local replica.
 
 pub mod change;
+mod login;
 pub mod responses;
 
 pub use change::{NewUser, unique};

@@ -54,6 +54,22 @@ pub struct TlsTable {
     )]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_certs: Option<ClientCerts>,
+    /// Treat the common name of a client certificate as the name of a user [default: false]
+    #[cfg_attr(
+        feature = "clap",
+        arg(
+            id = "tls_cert_users",
+            long = "tls-cert-users",
+            env = "HOLDFAST_TLS_CERT_USERS",
+            value_name = "BOOL",
+            num_args = 0..=1,
+            default_missing_value = "true",
+            require_equals = true,
+            value_parser = clap::builder::BoolishValueParser::new()
+        )
+    )]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cert_users: Option<bool>,
     /// Which ports use TLS [default: all]
     #[cfg_attr(
         feature = "clap",

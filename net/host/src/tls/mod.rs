@@ -3,6 +3,7 @@
 //! Invariants: a reload affects only new connections, and it changes nothing if the new files are unusable or
 //! would make peers reject this node.
 
+mod client;
 mod door;
 mod expiry;
 mod own;
@@ -10,6 +11,8 @@ mod plan;
 mod verifier;
 mod watch;
 
+#[doc(hidden)]
+pub use client::Certified;
 #[doc(hidden)]
 pub use door::{Entered, HANDSHAKE, NoTls};
 #[doc(hidden)]

@@ -14,6 +14,7 @@ pub struct Plan {
     /// Further authorities of clients.
     pub(super) clients: Files,
     pub(super) client_certs: ClientCerts,
+    pub(super) cert_users: bool,
     /// Whether connections without TLS are served as well.
     pub plaintext: Plaintext,
     pub(super) ports: Ports,
@@ -50,6 +51,7 @@ impl Plan {
             files,
             clients,
             client_certs: table.client_certs.unwrap_or_default(),
+            cert_users: table.cert_users.unwrap_or_default(),
             plaintext: table.plaintext.unwrap_or_default(),
             ports: table.ports.unwrap_or_default(),
         };
@@ -64,6 +66,11 @@ impl Plan {
                        certificates";
             return Err(wrong("tls.client_ca", why));
         }
+        if plan.cert_users && (plan.client_certs == ClientCerts::None || !plan.http()) {
+            let why = "needs client certificates on the HTTP port; set tls.client_certs to \"optional\" or \
+                       \"required\", and tls.ports to \"all\" or \"http\"";
+            return Err(wrong("tls.cert_users", why));
+        }
         Ok(Some(plan))
     }
 
@@ -75,6 +82,7 @@ impl Plan {
             ca: self.files.ca.clone(),
             client_ca: self.clients.ca.clone(),
             client_certs: Some(self.client_certs),
+            cert_users: Some(self.cert_users),
             ports: Some(self.ports),
             plaintext: Some(self.plaintext),
         }

@@ -14,7 +14,7 @@ use std::net::IpAddr;
 pub enum Who {
     /// Not at all: the cluster asks nobody like this caller.
     Anybody,
-    /// By a password, or else by a token.
+    /// By a password, or else by a token or a certificate.
     User { name: String, id: String, by_password: bool },
     /// By the secret in the data directory of this node.
     Owner,

@@ -23,9 +23,10 @@ use door::{Door, Policy};
 use holdfast_fsm::View;
 use holdfast_host::clock;
 use holdfast_host::metrics::Metrics;
+use holdfast_host::tls::Certified;
 use password::{Known, Passwords, Unproved};
 use records::{Held, Role, State, Strangers, Token, Unread, User};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
@@ -38,6 +39,12 @@ const WORD_WITHIN: Duration = Duration::from_secs(60);
 /// A cluster with so many entries is an older one.
 const YOUNG: u64 = 100;
 
+/// How the error starts for a caller from another host while the cluster has no users.
+pub const NO_ADMINISTRATOR: &str = "this cluster has no administrator yet";
+
+/// By user id, the token that this node hands to repeated logins, and when it was issued in Unix milliseconds.
+pub type Logins = tokio::sync::Mutex<BTreeMap<String, (String, u64)>>;
+
 /// What a caller shows.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Shown {
@@ -47,6 +54,8 @@ pub enum Shown {
         name: String,
         password: String,
     },
+    /// The certificate of the connection, for a request without other credentials.
+    Certificate(Arc<Certified>),
     /// Something that is neither; only who asks for credentials minds.
     Unreadable,
     /// The word of another member, for one request.
@@ -73,6 +82,7 @@ pub struct Auth {
     /// Of the secret in the data directory.
     owner: [u8; 32],
     passwords: Passwords,
+    logins: Logins,
     audit: Audit,
     book: RwLock<Arc<Book>>,
     /// When the state could be read first.
@@ -131,6 +141,7 @@ impl Auth {
             owner: token::digest(&door.note.secret),
             door: Mutex::new(door),
             passwords: Passwords::new()?,
+            logins: Logins::default(),
             audit: Audit::new(&config.name, &config.data_dir)?,
             book: RwLock::default(),
             read_at: Mutex::default(),
@@ -139,6 +150,10 @@ impl Auth {
 
     pub fn door(&self) -> MutexGuard<'_, Door> {
         self.door.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub const fn logins(&self) -> &Logins {
+        &self.logins
     }
 
     /// Hashes a new password.
@@ -262,7 +277,7 @@ impl Auth {
     pub(crate) fn no_administrator(&self) -> Error {
         let dir = self.door().dir().display().to_string();
         unknown(format!(
-            "this cluster has no administrator yet, so it only serves callers on a member's own machine. On a \
+            "{NO_ADMINISTRATOR}, so it only serves callers on a member's own machine. On a \
              member, run `holdfast user add NAME --admin --data-dir {dir}`. To give every caller full access \
               instead, run `holdfast cluster open --data-dir {dir}`"
         ))
@@ -277,6 +292,7 @@ impl Auth {
         let view = node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
         match shown {
             Shown::Token(token) => self.holder(view, token).await,
+            Shown::Certificate(subject) => self.certified(view, subject).await,
             Shown::Password { name, password } => {
                 let found = reading(view, {
                     let name = name.clone();
@@ -310,6 +326,28 @@ impl Auth {
                  the header `Authorization: Bearer TOKEN`",
             )),
         }
+    }
+
+    /// The user that a verified certificate names.
+    async fn certified(&self, view: &View, subject: &Certified) -> Result<Arc<Caller>, Error> {
+        let Certified { name, expires_ms } = subject;
+        if clock::wall_millis() > *expires_ms {
+            return Err(unknown("the client certificate has expired; reconnect with a new one"));
+        }
+        let (book, digest) = (self.book(view).await?, token::digest_of_name(name));
+        if let Some(caller) = book.caller(&digest) {
+            return Ok(caller);
+        }
+        let wanted = name.clone();
+        let Some((user, grants)) = reading(view, move |view| user(view, &wanted)).await?? else {
+            return Err(unknown(format!(
+                "the client certificate names {name:?}, which is not a user; create it with `holdfast user add`"
+            )));
+        };
+        let who = Who::User { name: name.clone(), id: user.id, by_password: false };
+        let caller = Arc::new(Caller { who, grants });
+        book.remember(digest, Holder { caller: Arc::clone(&caller), expires_ms: None });
+        Ok(caller)
     }
 
     /// Whose token this is.

@@ -25,6 +25,11 @@ pub fn digest(token: &str) -> [u8; 32] {
     Sha256::digest(token.as_bytes()).into()
 }
 
+/// The cache key of a user that a certificate names. No token has this digest, because its input is not UTF-8.
+pub(super) fn digest_of_name(name: &str) -> [u8; 32] {
+    Sha256::new().chain_update([0xff]).chain_update(name).finalize().into()
+}
+
 fn mac(key: &[u8], parts: &[&[u8]]) -> Hmac<Sha256> {
     let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes a key of any length");
     for part in parts {

@@ -196,7 +196,7 @@ macro_rules! tables {
 }
 
 tables!(
-    tls: cert key ca client_ca client_certs ports plaintext;
+    tls: cert key ca client_ca client_certs cert_users ports plaintext;
     traces: endpoint one_in;
     upgrade: entry_types;
     ready: lag_entries lag_ms;

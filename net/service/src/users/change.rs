@@ -32,6 +32,8 @@ const PAGE: usize = 1000;
 const SWEPT: usize = 32;
 /// How often a change is tried again because somebody else was quicker.
 const TRIES: usize = 20;
+/// The note on a token that stands in for a password. A new password revokes it.
+pub(super) const LOGIN_NOTE: &str = "etcd Authenticate";
 
 fn conflict(code: &'static str, why: impl Into<String>) -> Error {
     Error::new(Kind::Conflict, code, why)
@@ -241,6 +243,11 @@ pub(crate) async fn set_password(
 ) -> Result<Named, Error> {
     let hash = hashed(node, Some(password)).await?;
     change_user(node, name, |user| user.password.clone_from(&hash)).await?;
+    for (hash, token) in all::<Token>(node, token_key("")).await? {
+        if token.user == name && token.note == LOGIN_NOTE {
+            remove(node, token_key(&hash)).await?;
+        }
+    }
     Ok(Named { name: name.to_owned() })
 }
 
@@ -345,6 +352,11 @@ pub async fn add_token(
         ));
     }
     Ok(Made { expires_ms, id: id(&hash).to_owned(), token: shown, user: name.to_owned() })
+}
+
+/// True unless the token was revoked.
+pub(super) async fn has_token(node: &Node, shown: &str) -> Result<bool, Error> {
+    Ok(find::<Token>(node, &token_key(&token::hex(&token::digest(shown)))).await?.is_some())
 }
 
 /// Removes some of the tokens that have expired: as many as new ones come, wherever these stand.
