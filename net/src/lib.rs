@@ -8,6 +8,7 @@
 //!
 //! All are on by default. Without one, a request or setting that needs it is rejected.
 //!
+//! - `etcd`: etcd's v3 API, over gRPC and JSON.
 //! - `schemas`: JSON Schemas of topics.
 //! - `traces`: OpenTelemetry traces.
 //! - `dev-tls`: certificate generation for `holdfast dev --tls`. TLS with your own certificates needs no feature.

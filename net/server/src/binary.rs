@@ -4,6 +4,7 @@
 //! frame.
 
 use crate::connection::{Pulse, READ_WITHIN, Socket};
+use crate::remote::Remote;
 use crate::sending::budget::{BUDGET, SMALL};
 use crate::sending::over_budget;
 use bytes::{Bytes, BytesMut};
@@ -16,7 +17,6 @@ use holdfast_consensus::ClusterId;
 use holdfast_consensus::wire::{FrameError, FrameKind};
 use holdfast_host::clock;
 use holdfast_node::auth::Shown;
-use holdfast_node::auth::caller::Origin;
 use holdfast_service::pipeline::{Completions, Pipeline, Responses, rejection, weight};
 use holdfast_service::{Credentials, Service};
 use std::io::{self, Cursor};
@@ -58,11 +58,11 @@ type Incoming = BufReader<Chain<Cursor<Bytes>, ReadHalf>>;
 /// Serves one connection until it ends, or `stop` changes and everything is answered.
 pub(crate) async fn serve(
     socket: Socket,
+    from: Remote,
     service: Service,
     pulse: Arc<Pulse>,
     stop: watch::Receiver<()>,
 ) -> io::Result<()> {
-    let from = Origin::of(socket.stream.socket());
     let (reading, writing) = socket.stream.into_split();
     let reading = Cursor::new(socket.begun).chain(reading);
     let reading = BufReader::with_capacity(READ_BUFFER, reading);
@@ -76,14 +76,14 @@ pub(crate) async fn serve(
 async fn converse(
     mut reading: Incoming,
     mut writing: WriteHalf,
-    (service, from): (Service, Origin),
+    (service, from): (Service, Remote),
     pulse: Arc<Pulse>,
     mut stop: watch::Receiver<()>,
 ) -> Result<(), FrameFault> {
     let greeted = greet(&mut reading, &mut writing, &service).await?;
     let Some((by, shown)) = greeted else { return Ok(()) };
     let connection = Connection {
-        pipeline: service.pipeline(Credentials::new(shown, from)),
+        pipeline: service.pipeline(Credentials::new(from.or_certificate(shown), from.origin)),
         service,
         pulse,
         under_way: Semaphore::new(UNDER_WAY),

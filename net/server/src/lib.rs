@@ -1,5 +1,5 @@
-//! The client protocols of a node: HTTP and the binary protocol, on one port. They decode a request, call
-//! `holdfast-service` and encode its result.
+//! The client protocols of a node: HTTP, the binary protocol and etcd's API, on one port. They decode a request,
+//! call `holdfast-service` and encode its result.
 //!
 //! This crate is a part of `holdfast-net`, which re-exports its stable interface.
 #![forbid(unsafe_code)]
@@ -7,11 +7,14 @@
 mod binary;
 mod connection;
 mod error;
+#[cfg_attr(not(feature = "etcd"), path = "etcd/disabled.rs")]
+mod etcd;
 mod event_source;
 #[cfg(test)]
 mod guard_tests;
 pub mod http;
 mod listener;
+mod remote;
 mod sending;
 
 pub use listener::Server;

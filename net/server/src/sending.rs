@@ -1,10 +1,10 @@
 //! The path of every response from its handler to the connection.
 //!
 //! Both HTTP versions send responses through [`Asked::prepare`], so a new route gets the [memory budget](budget)
-//! without any code of its own.
+//! without any code of its own. etcd's API has its own errors and trailers, and uses the budget directly.
 
 pub(crate) mod budget;
-mod metered;
+pub(crate) mod metered;
 
 use crate::connection::{Phase, Pulse};
 use crate::error::ApiError;
@@ -21,7 +21,7 @@ use holdfast_node::error::{Error, Kind};
 use hyper::body::{Body as _, Frame, SizeHint};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 /// The properties of a request that decide how its response is sent.
 pub(crate) struct Asked {
@@ -96,10 +96,11 @@ impl hyper::body::Body for Sending {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        // The client has taken what was there.
-        self.pulse.enter(Phase::Sending, &[Phase::Sending]);
-        Poll::Ready(frame)
+        let polled = Pin::new(&mut self.body).poll_frame(cx);
+        // The client has taken what was there. It is not stalled while a quiet stream has nothing more to send.
+        let phase = if polled.is_ready() { Phase::Sending } else { Phase::Busy };
+        self.pulse.enter(phase, &[Phase::Sending, Phase::Busy]);
+        polled
     }
 
     fn is_end_stream(&self) -> bool {
@@ -113,7 +114,7 @@ impl hyper::body::Body for Sending {
 
 impl Drop for Sending {
     fn drop(&mut self) {
-        self.pulse.enter(Phase::Idle, &[Phase::Sending]);
+        self.pulse.enter(Phase::Idle, &[Phase::Sending, Phase::Busy]);
     }
 }
 

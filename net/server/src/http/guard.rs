@@ -10,6 +10,7 @@ mod freshness;
 use super::ApiError;
 use super::intake::unescaped;
 use super::routes::{Right, Route};
+use crate::remote::Remote;
 use axum::extract::{FromRequestParts, Request};
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
 use axum::http::request::Parts;
@@ -18,7 +19,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use base64ct::{Base64, Encoding};
 use holdfast_node::auth::Shown;
-use holdfast_node::auth::caller::{Caller, Origin, Who};
+use holdfast_node::auth::caller::{Caller, Who};
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::auth::members::heard;
 use holdfast_node::error::Error;
@@ -26,10 +27,7 @@ use holdfast_node::traces;
 use holdfast_service::{Context, Credentials, Need, Service, confirm};
 use std::net::IpAddr;
 
-/// Headers by which a proxy says that somebody else calls.
-const FORWARDED: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
-
-const REFUSED: &str = "holdfast_http_unauthorized_total";
+pub(crate) const REFUSED: &str = "holdfast_http_unauthorized_total";
 
 tokio::task_local! {
     /// The context of the request whose handler is running.
@@ -109,11 +107,11 @@ async fn admit<F: Future<Output = Response>>(
     let right = route.right;
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let path = uri.path();
-    let (from, query) = (origin(&request), request.uri().query().unwrap_or_default());
+    let query = uri.query().unwrap_or_default();
     let (need, within) =
         (freshness::need_of(route, query), freshness::timeout(service, route, query));
-    let known = match credentials(&request, from) {
-        Ok(shown) => service.authenticate(Credentials::new(shown, from), need, within).await,
+    let known = match credentials(&request) {
+        Ok(credentials) => service.authenticate(credentials, need, within).await,
         Err(why) => Err(why),
     };
     let mut cx = match known {
@@ -160,27 +158,27 @@ fn is_noted(right: Right, method: &Method) -> bool {
     }
 }
 
-fn origin(request: &Request) -> Origin {
-    let origin = request.extensions().get::<Origin>().copied().unwrap_or_default();
-    // A proxy on this machine is none of its callers.
-    let is_forwarded = request.headers().keys().any(|name| FORWARDED.contains(&name.as_str()));
-    Origin { is_here: origin.is_here && !is_forwarded, ..origin }
+fn credentials(request: &Request) -> Result<Credentials, Error> {
+    let (headers, remote) = (request.headers(), request.extensions().get::<Remote>());
+    let remote = remote.map(|remote| remote.for_request(headers)).unwrap_or_default();
+    let path = request.uri().path_and_query().map_or("", |path| path.as_str());
+    let shown = remote.or_certificate(shown(headers, request.method(), path));
+    reject_cross_site(request, &shown, &remote)?;
+    Ok(Credentials::new(shown, remote.origin))
 }
 
-/// What a request shows of its caller.
-fn credentials(request: &Request, from: Origin) -> Result<Shown, Error> {
-    let path = request.uri().path_and_query().map_or("", |path| path.as_str());
-    let shown = shown(request.headers(), request.method(), path);
-    // A browser sends a password along whoever made the page that asks, and asks this machine for any page.
-    let by_browser = match shown {
-        Shown::Password { .. } => true,
-        Shown::Nothing | Shown::Unreadable => from.is_here,
-        Shown::Token(_) | Shown::Member { .. } => false,
+/// A browser adds its password, its certificate and its place on this machine to the requests of any page.
+pub(crate) fn reject_cross_site(
+    request: &Request,
+    shown: &Shown,
+    remote: &Remote,
+) -> Result<(), Error> {
+    let (by_browser, is_local) = match shown {
+        Shown::Password { .. } | Shown::Certificate(_) => (true, false),
+        Shown::Nothing | Shown::Unreadable => (remote.origin.is_here, true),
+        Shown::Token(_) | Shown::Member { .. } => (false, true),
     };
-    let (host, is_local) = (
-        request.uri().authority().map(Authority::as_str),
-        !matches!(shown, Shown::Password { .. }),
-    );
+    let host = request.uri().authority().map(Authority::as_str);
     if by_browser
         && !request.method().is_safe()
         && is_of_another_site(request.headers(), host, is_local)
@@ -189,7 +187,7 @@ fn credentials(request: &Request, from: Origin) -> Result<Shown, Error> {
             "cross-site request rejected; a program that sends an Origin header must use a token";
         return Err(Error::forbidden(why));
     }
-    Ok(shown)
+    Ok(())
 }
 
 /// True if a page asks that did not come from `host`, which HTTP/2 names in the URI. Where being on this machine
@@ -210,7 +208,7 @@ fn is_address(host: &[u8]) -> bool {
 }
 
 /// What the headers show.
-fn shown(headers: &HeaderMap, method: &Method, path: &str) -> Shown {
+pub(crate) fn shown(headers: &HeaderMap, method: &Method, path: &str) -> Shown {
     let Some(header) = headers.get(AUTHORIZATION) else { return Shown::Nothing };
     let read = || {
         let text = header.to_str().ok()?;

@@ -1,5 +1,6 @@
 //! Hands a connection to the protocol that it speaks, and serves HTTP/1.1.
 
+use super::app::App;
 use super::entry::refuse_tls;
 use super::http2;
 use crate::binary;
@@ -7,7 +8,7 @@ use crate::connection::{
     HEAD_MAX, HEAD_WITHIN, Phase, Pulse, READ_WITHIN, Socket, Spoken, has_changed, last_words,
     linger, note,
 };
-use crate::http::dispatch::Dispatch;
+use crate::remote::Remote;
 use crate::sending::{Asked, keeps_busy};
 use axum::body::Body;
 use axum::extract::Request;
@@ -15,9 +16,8 @@ use axum::http::header::CONNECTION;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
+use futures_util::FutureExt;
 use holdfast_client::stream::Stream;
-use holdfast_node::auth::caller::Origin;
-use holdfast_node::node::Node;
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use hyper::server::conn::http1;
 use hyper::service::Service;
@@ -29,18 +29,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use tokio::io::AsyncWriteExt;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
-
-/// Who answers the requests of a connection.
-#[derive(Clone)]
-pub(super) struct App {
-    pub(super) dispatch: Arc<Dispatch>,
-    /// Answers the binary protocol, if anybody does.
-    pub(super) node: Option<Arc<Node>>,
-    /// Requests of HTTP/2, of which a connection may have many: together no more than connections.
-    pub(super) requests: Arc<Semaphore>,
-}
 
 /// The body of a request, which notes whether all of it was read.
 struct Watched {
@@ -74,9 +64,9 @@ impl hyper::body::Body for Watched {
 
 /// Answers the requests of one connection.
 struct Requests {
-    app: Arc<Dispatch>,
+    app: App,
     pulse: Arc<Pulse>,
-    from: Origin,
+    from: Remote,
 }
 
 impl Service<Request<Incoming>> for Requests {
@@ -91,11 +81,8 @@ impl Service<Request<Incoming>> for Requests {
             Some(whole) => Body::new(Watched { body, whole: Arc::clone(whole) }),
             None => Body::empty(),
         });
-        request.extensions_mut().insert(self.from);
-        let asked = Asked::of(&request);
-        let (app, pulse) = (Arc::clone(&self.app), Arc::clone(&self.pulse));
-        Box::pin(async move {
-            let mut answer = asked.prepare(app.respond(request).await).await;
+        let pulse = Arc::clone(&self.pulse);
+        let finish = move |mut answer: Response| {
             if left.is_none_or(|whole| whole.load(Ordering::Relaxed)) {
                 let (kept, is_long) = keeps_busy(answer, &pulse);
                 answer = kept;
@@ -107,7 +94,13 @@ impl Service<Request<Incoming>> for Requests {
                 answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
             Ok(answer)
-        })
+        };
+        if let Some(etcd) = self.app.etcd.as_ref().filter(|etcd| etcd.serves(&request)) {
+            return Box::pin(etcd.respond(request, &self.from).map(finish));
+        }
+        request.extensions_mut().insert(self.from.clone());
+        let (asked, app) = (Asked::of(&request), Arc::clone(&self.app.dispatch));
+        Box::pin(async move { finish(asked.prepare(app.respond(request).await).await) })
     }
 }
 
@@ -115,10 +108,11 @@ impl Service<Request<Incoming>> for Requests {
 /// answered.
 pub(super) async fn serve(
     stream: Stream,
-    App { dispatch, node, requests }: App,
+    app: App,
     pulse: Arc<Pulse>,
     stop: watch::Receiver<()>,
 ) -> io::Result<()> {
+    let from = Remote::of(&stream, app.node.as_ref().and_then(|node| node.security()));
     let mut socket = Socket::new(stream, Arc::clone(&pulse));
     // Whoever is to close before that is told in HTTP/1.1, which finds the same reason again.
     let spoken = tokio::select! {
@@ -126,24 +120,24 @@ pub(super) async fn serve(
         _ = pulse.overdue() => Spoken::One,
         _ = has_changed(stop.clone()) => Spoken::One,
     };
-    match (spoken, node) {
-        (Spoken::Two, _) => http2::serve(socket, dispatch, pulse, requests, stop).await,
+    match (spoken, app.node.clone()) {
+        (Spoken::Two, _) => http2::serve(socket, from, app, pulse, stop).await,
         (Spoken::Tls, _) => refuse_tls(&mut socket.stream).await,
         (Spoken::Binary, Some(node)) => {
-            binary::serve(socket, holdfast_service::Service::new(node), pulse, stop).await
+            binary::serve(socket, from, holdfast_service::Service::new(node), pulse, stop).await
         }
-        _ => serve_one(socket, dispatch, pulse, stop).await,
+        _ => serve_one(socket, from, app, pulse, stop).await,
     }
 }
 
 /// Serves a connection that speaks HTTP/1.1.
 async fn serve_one(
     socket: Socket,
-    app: Arc<Dispatch>,
+    from: Remote,
+    app: App,
     pulse: Arc<Pulse>,
     mut stop: watch::Receiver<()>,
 ) -> io::Result<()> {
-    let from = Origin::of(socket.stream.socket());
     let requests = Requests { app, pulse: Arc::clone(&pulse), from };
     let mut connection = http1::Builder::new()
         // The time between requests is not the time of a head: `Pulse` tells them apart.

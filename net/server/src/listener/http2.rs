@@ -2,21 +2,23 @@
 //! other.
 //!
 //! What hyper and h2 see to by themselves: a head that is too large is answered with 431; a client that
-//! keeps opening and resetting requests before they are taken (20 at a time), or that breaks the protocol
+//! keeps opening and resetting requests before they are taken, or that breaks the protocol
 //! (1024 times), loses its connection; and so does one whose frames carry next to nothing.
 
+use super::app::App;
+use super::multiplex::Multiplexer;
 use crate::connection::{
     HEAD_MAX, HEAD_WITHIN, LINGER, Phase, Pulse, READ_WITHIN, SILENT, Socket, linger, note,
 };
 use crate::error::ApiError;
-use crate::http::dispatch::Dispatch;
+use crate::remote::Remote;
 use crate::sending::Asked;
 use crate::sending::sealed;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use holdfast_node::auth::caller::Origin;
+use futures_util::FutureExt;
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use hyper::server::conn::http2;
@@ -30,11 +32,13 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tokio::io::AsyncWriteExt;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
 use tokio::time::timeout;
 
 /// Requests of one connection at once: no fewer than the standard recommends (RFC 9113, section 6.5.2).
 const STREAMS: u32 = 100;
+/// The same with etcd's API on, whose clients keep all their watches and waiting locks on one connection.
+const ETCD_STREAMS: u32 = 2048;
 /// Bytes of bodies that a client may send before a handler reads them: of one request, and of all.
 const REQUEST_WINDOW: u32 = 128 << 10;
 const CONNECTION_WINDOW: u32 = 512 << 10;
@@ -48,8 +52,8 @@ const ASK_EVERY: Duration = Duration::from_secs(10);
 /// waits for the place waits longer.
 const CROSS_WITHIN: Duration = Duration::from_secs(1);
 
-fn builder() -> http2::Builder<TokioExecutor> {
-    let mut builder = http2::Builder::new(TokioExecutor::new());
+fn builder<E>(executor: E) -> http2::Builder<E> {
+    let mut builder = http2::Builder::new(executor);
     builder
         .timer(TokioTimer::new())
         .max_concurrent_streams(STREAMS)
@@ -145,11 +149,10 @@ impl AsRef<[u8]> for Unsent {
 
 /// Answers the requests of one connection.
 struct Requests {
-    app: Arc<Dispatch>,
+    app: App,
     pulse: Arc<Pulse>,
     count: Arc<Mutex<usize>>,
-    places: Arc<Semaphore>,
-    from: Origin,
+    from: Remote,
 }
 
 impl Service<Request<Incoming>> for Requests {
@@ -159,14 +162,23 @@ impl Service<Request<Incoming>> for Requests {
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         let mut request = request.map(|body| Body::new(Received(Some(body))));
-        request.extensions_mut().insert(self.from);
+        if let Some(etcd) = self.app.etcd.as_ref().filter(|etcd| etcd.serves(&request)) {
+            let under_way = UnderWay::new(&self.count, &self.pulse);
+            let hold = move |error| {
+                let _until_the_body_ends = &under_way;
+                error
+            };
+            let response = etcd.respond(request, &self.from);
+            return Box::pin(response.map(|it| Ok(it.map(|body| Body::new(body.map_err(hold))))));
+        }
+        request.extensions_mut().insert(self.from.clone());
         let asked = Asked::of(&request);
-        let Ok(place) = Arc::clone(&self.places).try_acquire_owned() else {
+        let Ok(place) = Arc::clone(&self.app.requests).try_acquire_owned() else {
             let busy = sealed(ApiError::busy().into_response());
             return Box::pin(async move { Ok(asked.prepare(busy).await) });
         };
         let under_way = UnderWay::new(&self.count, &self.pulse);
-        let app = Arc::clone(&self.app);
+        let app = Arc::clone(&self.app.dispatch);
         Box::pin(async move {
             let answer = asked.prepare(app.respond(request).await).await;
             // One whose length nobody knows is under way until its end.
@@ -181,32 +193,38 @@ impl Service<Request<Incoming>> for Requests {
 /// As [`super::http1::serve`].
 pub(super) async fn serve(
     mut socket: Socket,
-    app: Arc<Dispatch>,
+    from: Remote,
+    app: App,
     pulse: Arc<Pulse>,
-    places: Arc<Semaphore>,
     mut stop: watch::Receiver<()>,
 ) -> io::Result<()> {
-    let count = Arc::default();
-    let from = Origin::of(socket.stream.socket());
-    let requests = Requests { app, pulse: Arc::clone(&pulse), count, places, from };
-    let mut connection = builder().serve_connection(TokioIo::new(&mut socket), requests);
-    let ended = tokio::select! {
-        ended = &mut connection => Some(ended),
-        _ = pulse.overdue() => None,
-        _ = stop.changed() => None,
-    };
-    match ended {
-        Some(ended) => note(ended),
-        None => {
-            // The client learns which of its requests will be answered, and sends no more.
-            Pin::new(&mut connection).graceful_shutdown();
-            tokio::select! {
-                ended = &mut connection => note(ended),
-                () = rested(&pulse) => {}
-            }
-        }
+    let multiplexer = Multiplexer::new(&mut socket);
+    let mut builder = builder(multiplexer.executor.clone());
+    if app.etcd.as_ref().is_some_and(|etcd| etcd.is_enabled()) {
+        builder
+            .max_concurrent_streams(ETCD_STREAMS)
+            // A gRPC client resets every call whose deadline has passed, and so many at once after a pause.
+            .max_pending_accept_reset_streams(ETCD_STREAMS as usize)
+            // h2 derives from it how many small frames may be unread, and each stream can have one.
+            .initial_connection_window_size(2 * CONNECTION_WINDOW);
     }
-    drop(connection);
+    let requests = Requests { app, pulse: Arc::clone(&pulse), count: Arc::default(), from };
+    let serving = async {
+        let mut connection = builder.serve_connection(TokioIo::new(&multiplexer), requests);
+        tokio::select! {
+            ended = &mut connection => return note(ended),
+            _ = pulse.overdue() => {}
+            _ = stop.changed() => {}
+        }
+        // The client learns which of its requests will be answered, and sends no more.
+        Pin::new(&mut connection).graceful_shutdown();
+        tokio::select! {
+            ended = &mut connection => note(ended),
+            () = rested(&pulse) => {}
+        }
+    };
+    multiplexer.run(serving).await?;
+    timeout(CROSS_WITHIN, multiplexer.finish()).await??;
     match pulse.state().0 {
         Phase::Closing => socket.stream.shutdown().await,
         _ => linger(&mut socket.stream).await,
@@ -243,7 +261,8 @@ pub(super) async fn refuse(mut socket: Socket, error: ApiError) -> io::Result<()
         let answer = sealed(error.clone().into_response());
         async move { Ok::<_, Infallible>(asked.prepare(answer).await) }
     });
-    let mut connection = builder().serve_connection(TokioIo::new(&mut socket), answer);
+    let mut connection =
+        builder(TokioExecutor::new()).serve_connection(TokioIo::new(&mut socket), answer);
     // A client that is told to go away before it has asked never learns why.
     let ended = tokio::select! {
         ended = &mut connection => Some(ended),

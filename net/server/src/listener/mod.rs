@@ -2,15 +2,20 @@
 //! and each of them by time until a whole request is there. File descriptors that they could take
 //! are those that the log writes with.
 
+mod app;
+mod authority;
 mod entry;
 mod http1;
 mod http2;
+mod multiplex;
 
 use crate::binary;
 use crate::connection::{HEAD_MAX, Pulse, Socket, Spoken, last_words, linger};
 use crate::error::ApiError;
+use crate::etcd;
 use crate::event_source::{EventSource, is_transient};
 use crate::http::dispatch::Dispatch;
+use app::App;
 use axum::Router;
 use axum::http::StatusCode;
 use holdfast_client::stream::Stream;
@@ -19,7 +24,7 @@ use holdfast_host::metrics::Metrics;
 use holdfast_host::tls::Security;
 use holdfast_node::node::Node;
 use holdfast_service::Service;
-use http1::App;
+use rustix::net::sockopt;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -42,6 +47,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 const FEW: usize = 8;
 /// How long an idle connection may take to give its place up.
 const YIELD_WITHIN: Duration = Duration::from_secs(2);
+/// TCP probes a connection that has been silent for this long.
+const PROBE_AFTER: Duration = Duration::from_secs(60);
 /// How the log calls it.
 const SUBJECT: &str = "the HTTP listener";
 
@@ -109,7 +116,9 @@ impl Server {
         let (open, numbers) = (Mutex::default(), AtomicU64::default());
         let security = node.as_ref().and_then(|node| node.security().cloned());
         let security = security.filter(|security| security.plan().http());
-        let (app, said) = (App { dispatch: Arc::new(dispatch), node, requests }, Said::default());
+        let etcd = node.clone().and_then(|node| etcd::api(Service::new(node), allowed));
+        let (app, said) =
+            (App { dispatch: Arc::new(dispatch), node, etcd, requests }, Said::default());
         let shared = Shared { app, security, said, metrics, places, partings, open, numbers };
         Self { listener, shared: Arc::new(shared) }
     }
@@ -143,6 +152,9 @@ impl Server {
         }
         drop((self.listener, stopped));
         stopping.send_replace(());
+        if let Some(etcd) = &self.shared.app.etcd {
+            etcd.stop();
+        }
         // Every connection holds a receiver for as long as it is open.
         stopping.closed().await;
     }
@@ -175,8 +187,8 @@ impl Shared {
         place: OwnedSemaphorePermit,
         stop: watch::Receiver<()>,
     ) {
-        if let Err(e) = stream.set_nodelay(true) {
-            tracing::debug!("failed to set TCP_NODELAY on an HTTP connection: {e}");
+        if let Err(e) = configure(&stream) {
+            tracing::debug!("failed to set the TCP options of an HTTP connection: {e}");
         }
         let from = stream.peer_addr().ok().map(|from| from.ip());
         let pulse = Arc::new(Pulse::new());
@@ -289,6 +301,13 @@ impl Drop for Open {
         self.shared.metrics.http_connections.fetch_sub(1, Ordering::Relaxed);
         self.shared.open.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.number);
     }
+}
+
+fn configure(stream: &TcpStream) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    // A quiet stream over HTTP/1.1 has no other way to notice that its client is gone.
+    sockopt::set_tcp_keepidle(stream, PROBE_AFTER)?;
+    Ok(sockopt::set_socket_keepalive(stream, true)?)
 }
 
 /// True if only the connection that was to be accepted has failed.

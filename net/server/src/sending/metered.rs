@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until};
 type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
 
 /// A body of known length.
-pub(super) fn buffer(unsent: Unsent) -> Body {
+pub(crate) fn buffer(unsent: Unsent) -> Body {
     Body::new(Buffer(unsent))
 }
 
@@ -40,7 +40,7 @@ impl hyper::body::Body for Buffer {
 
 /// A body of unknown length. Its producer is dropped if the client stalls, which releases resources such as a
 /// watcher slot. The connection cannot do that under HTTP/2, where its other streams may be healthy.
-pub(super) fn stream(body: Body) -> Body {
+pub(crate) fn stream(body: Body) -> Body {
     let producer = Producer { body, unsent: None, blocked_since: None };
     let producer = Arc::new(Mutex::new(Some(producer)));
     let mut watchdog = JoinSet::new();

@@ -1,0 +1,242 @@
+//! One call: its metadata, its caller, its request and its response.
+
+use super::api::Api;
+use super::format::{Format, Message};
+use super::pacing;
+use super::receive::{self, Charge, LARGE_MAX};
+use super::status::{
+    Code, INVALID_TOKEN, NO_LEADER, NO_USER, Result, STOPPED, Status, WRONG_PASSWORD,
+};
+use crate::http::guard::{REFUSED, reject_cross_site, shown};
+use crate::remote::Remote;
+use crate::sending::budget::{BUDGET, SMALL};
+use crate::sending::{metered, over_budget};
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::header::AUTHORIZATION;
+use axum::http::{HeaderMap, HeaderName, Method};
+use axum::response::Response;
+use bytes::{Bytes, BytesMut};
+use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
+use holdfast_node::auth::Shown;
+use holdfast_node::auth::caller::Origin;
+use holdfast_node::error::{Error, Kind};
+use holdfast_service::{Context, Credentials, Need};
+use http_body_util::{BodyStream, StreamBody};
+use hyper::body::Frame;
+use std::convert::Infallible;
+use std::mem::take;
+use std::sync::Arc;
+use std::task::{Poll, ready};
+use tokio::sync::OwnedSemaphorePermit;
+
+static TOKEN: HeaderName = HeaderName::from_static("token");
+static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+static HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
+static GATEWAY_HAS_LEADER: HeaderName = HeaderName::from_static("grpc-metadata-hasleader");
+
+pub(super) struct Call {
+    pub(super) api: Arc<Api>,
+    pub(super) format: Format,
+    pub(super) origin: Origin,
+    pub(super) requires_leader: bool,
+    /// The call has no effect, so its response can be replaced by an error.
+    is_read: bool,
+    credentials: Credentials,
+    /// Translates the rejection of these credentials.
+    rejection: fn(Error) -> Status,
+    timeout_ms: Option<u64>,
+    body: Body,
+    charge: Charge,
+    slot: Arc<OwnedSemaphorePermit>,
+}
+
+/// Bytes of a response. Their call keeps its slot until they are sent.
+struct Counted {
+    bytes: Bytes,
+    _slot: Arc<OwnedSemaphorePermit>,
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+fn counted(bytes: Bytes, slot: &Arc<OwnedSemaphorePermit>) -> Bytes {
+    Bytes::from_owner(Counted { bytes, _slot: Arc::clone(slot) })
+}
+
+/// etcd's clients send a token without a scheme.
+fn credentials(headers: &HeaderMap) -> Shown {
+    match headers.get(&TOKEN).or_else(|| headers.get(AUTHORIZATION)).map(|value| value.to_str()) {
+        None | Some(Ok("")) => Shown::Nothing,
+        Some(Ok(token)) if !token.contains(' ') => Shown::Token(token.to_owned()),
+        Some(_) => match shown(headers, &Method::POST, "") {
+            shown @ (Shown::Token(_) | Shown::Password { .. }) => shown,
+            _ => Shown::Unreadable,
+        },
+    }
+}
+
+/// Parses `grpc-timeout`, and rounds it up to milliseconds.
+fn timeout_ms(text: &str) -> Option<u64> {
+    let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    let number = u64::from(number.parse::<u32>().ok()?);
+    Some(match unit {
+        "H" => number * 3_600_000,
+        "M" => number * 60_000,
+        "S" => number * 1000,
+        "m" => number,
+        "u" => number.div_ceil(1000),
+        "n" => number.div_ceil(1_000_000),
+        _ => return None,
+    })
+}
+
+impl Call {
+    pub(super) fn new(
+        api: &Arc<Api>,
+        format: Format,
+        request: Request,
+        remote: &Remote,
+        slot: OwnedSemaphorePermit,
+    ) -> Result<Self> {
+        let headers = request.headers();
+        let remote = remote.for_request(headers);
+        let shown = remote.or_certificate(credentials(headers));
+        reject_cross_site(&request, &shown, &remote)?;
+        let name = if format == Format::Grpc { &HAS_LEADER } else { &GATEWAY_HAS_LEADER };
+        let requires_leader = headers.get(name).is_some_and(|value| value == "true");
+        if requires_leader && api.service.leader().1.0 == 0 {
+            return Err(NO_LEADER);
+        }
+        // A longer deadline would keep the client at a node that has no quorum.
+        let timeout_ms = headers.get(&TIMEOUT).and_then(|value| timeout_ms(value.to_str().ok()?));
+        let timeout_ms =
+            timeout_ms.filter(|ms| u128::from(*ms) < api.service.timeout(None).as_millis());
+        Ok(Self {
+            api: Arc::clone(api),
+            format,
+            origin: remote.origin,
+            requires_leader,
+            is_read: true,
+            rejection: match shown {
+                Shown::Nothing => |why| NO_USER.for_credentials(why),
+                Shown::Password { .. } => |why| WRONG_PASSWORD.for_credentials(why),
+                Shown::Certificate(_) => Status::from,
+                _ => |why| INVALID_TOKEN.for_credentials(why),
+            },
+            credentials: Credentials::new(shown, remote.origin),
+            timeout_ms,
+            body: request.into_body(),
+            charge: Charge::default(),
+            slot: Arc::new(slot),
+        })
+    }
+
+    pub(super) async fn authenticate(&mut self, need: Need) -> Result<Context> {
+        self.is_read = need < Need::Recent;
+        let (service, credentials) = (&self.api.service, self.credentials.clone());
+        match service.authenticate(credentials, need, service.timeout(self.timeout_ms)).await {
+            Ok(cx) => Ok(cx.with_timeout(self.timeout_ms)),
+            Err(why) => Err((self.rejection)(self.note_rejection(why))),
+        }
+    }
+
+    /// Counts the error if it rejects credentials.
+    pub(super) fn note_rejection(&self, why: Error) -> Error {
+        if why.kind == Kind::Unauthenticated {
+            self.api.service.metrics().count(REFUSED, "reason", "credentials");
+        }
+        why
+    }
+
+    /// The encoded request of a unary call.
+    pub(super) async fn read(&mut self, max: usize) -> Result<BytesMut> {
+        receive::one(self.format, take(&mut self.body), max, &mut self.charge).await
+    }
+
+    /// Authenticates the caller, and only then reads its request.
+    pub(super) async fn accept<M: Message>(&mut self, need: Need) -> Result<(Context, M)> {
+        let cx = self.authenticate(need).await?;
+        let bytes = self.read(LARGE_MAX).await?;
+        Ok((cx, self.format.decode(&bytes)?))
+    }
+
+    pub(super) fn requests<M: Message>(
+        &mut self,
+    ) -> impl Stream<Item = Result<M>> + Unpin + use<M> {
+        receive::many(self.format, take(&mut self.body))
+    }
+
+    /// The response of a unary call.
+    pub(super) fn reply<M: Message>(&self, message: M) -> Result<Response> {
+        let bytes = Bytes::from(self.format.encode(&[message], false));
+        let end = self.format.success();
+        if bytes.len() <= SMALL {
+            let bytes = counted(bytes, &self.slot);
+            let Some(end) = end else { return Ok(self.format.respond(bytes.into())) };
+            let frames = stream::iter([Frame::data(bytes), end]).map(Ok::<_, Infallible>);
+            return Ok(self.format.respond(Body::new(StreamBody::new(frames))));
+        }
+        let unsent = if self.is_read { BUDGET.try_hold(bytes) } else { Some(BUDGET.hold(bytes)) };
+        let unsent = unsent.ok_or_else(|| Code::Unavailable.with(over_budget().message))?;
+        Ok(self.send(BodyStream::new(metered::buffer(unsent)).chain(stream::iter(end).map(Ok))))
+    }
+
+    /// The response of a streaming call. Each item holds messages that are sent together.
+    pub(super) async fn reply_stream<M: Message>(
+        self,
+        messages: impl Stream<Item = Result<Vec<M>>> + Send + 'static,
+    ) -> Result<Response> {
+        let format = self.format;
+        let messages = messages.and_then(move |all| pacing::encode(format, all));
+        let (mut messages, mut stopped) = (Box::pin(messages), Box::pin(self.api.stopped()));
+        let mut encoded = stream::poll_fn(move |cx| match stopped.poll_unpin(cx) {
+            Poll::Ready(()) => Poll::Ready(Some(Err(STOPPED))),
+            Poll::Pending => messages.poll_next_unpin(cx),
+        })
+        .fuse();
+        // Clients of the gateway treat one renewal as a unary call, and need its error in the HTTP status.
+        let first = if format == Format::Json { encoded.next().await.transpose()? } else { None };
+        let mut open = Some(stream::iter(first.map(Ok)).chain(encoded));
+        let frames = stream::poll_fn(move |cx| {
+            let Some(encoded) = &mut open else { return Poll::Ready(None) };
+            let last = match ready!(encoded.poll_next_unpin(cx)) {
+                Some(Ok(bytes)) => return Poll::Ready(Some(Frame::data(bytes.into()))),
+                // Clients reopen a stream, with a new token, only if its error is transient.
+                Some(Err(why)) if why.code == Code::Unauthenticated => {
+                    Some(format.failure(&Code::Unavailable.with(why.message)))
+                }
+                Some(Err(why)) => Some(format.failure(&why)),
+                None => format.success(),
+            };
+            open = None;
+            Poll::Ready(last)
+        });
+        let body = Body::new(StreamBody::new(frames.map(Ok::<_, Infallible>)));
+        Ok(self.send(BodyStream::new(metered::stream(body))))
+    }
+
+    fn send(
+        &self,
+        frames: impl Stream<Item = std::result::Result<Frame<Bytes>, axum::Error>> + Send + 'static,
+    ) -> Response {
+        let slot = Arc::clone(&self.slot);
+        let count = move |frame: Frame<Bytes>| frame.map_data(|bytes| counted(bytes, &slot));
+        self.format.respond(Body::new(StreamBody::new(frames.map(move |frame| frame.map(&count)))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timeout_is_rounded_up_and_a_malformed_one_is_ignored() {
+        let parsed = ["1n", "1001u", "7m", "2S", "1M", "1H"].map(timeout_ms);
+        assert_eq!(parsed, [1, 2, 7, 2000, 60_000, 3_600_000].map(Some));
+        assert_eq!(["", "S", "5", "-1S", "99999999999999999H"].map(timeout_ms), [None; 5]);
+    }
+}

@@ -1,0 +1,145 @@
+//! The JSON form of protobuf values: bytes in Base64, 64-bit numbers as strings, and enums by name.
+
+use base64ct::{Base64, Base64Unpadded, Base64UrlUnpadded, Encoding};
+use bytes::Bytes;
+use serde_json::Value;
+
+/// The names of an enum's values, in numeric order. It is empty for other types.
+pub(super) type Names = &'static [&'static str];
+
+pub(super) trait Json: Sized {
+    fn read(value: Value, names: Names) -> Result<Self, String>;
+    fn write(&self, names: Names, out: &mut String);
+}
+
+/// Clients spell a field `range_end` or `rangeEnd`.
+pub(super) fn is_field(given: &str, field: &str) -> bool {
+    fn letters(name: &str) -> impl Iterator<Item = u8> {
+        name.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase())
+    }
+    letters(given).eq(letters(field))
+}
+
+/// Appends a field to an open object, unless it has its default value.
+pub(super) fn write_field<T: Json + Default + PartialEq>(
+    name: &str,
+    value: &T,
+    names: Names,
+    out: &mut String,
+) {
+    if *value != T::default() {
+        out.extend([if out.ends_with('{') { "\"" } else { ",\"" }, name, "\":"]);
+        value.write(names, out);
+    }
+}
+
+macro_rules! integers {
+    ($($type:ty: $from_number:ident),*) => {$(
+        impl Json for $type {
+            fn read(value: Value, _: Names) -> Result<Self, String> {
+                let number = value.$from_number().or_else(|| value.as_str()?.parse().ok());
+                number.ok_or_else(|| "expected a 64-bit integer".to_owned())
+            }
+
+            fn write(&self, _: Names, out: &mut String) {
+                out.extend(["\"", &self.to_string(), "\""]);
+            }
+        }
+    )*};
+}
+
+integers!(i64: as_i64, u64: as_u64);
+
+/// An enum.
+impl Json for i32 {
+    fn read(value: Value, names: Names) -> Result<Self, String> {
+        let found =
+            (0..).zip(names).find(|(number, name): &(Self, _)| value == *number || value == **name);
+        found
+            .map(|(number, _)| number)
+            .ok_or_else(|| format!("expected one of {}", names.join(", ")))
+    }
+
+    fn write(&self, names: Names, out: &mut String) {
+        match usize::try_from(*self).ok().and_then(|number| names.get(number)) {
+            Some(name) => out.extend(["\"", name, "\""]),
+            None => out.push_str(&self.to_string()),
+        }
+    }
+}
+
+impl Json for bool {
+    fn read(value: Value, _: Names) -> Result<Self, String> {
+        value.as_bool().ok_or_else(|| "expected true or false".to_owned())
+    }
+
+    fn write(&self, _: Names, out: &mut String) {
+        out.push_str(if *self { "true" } else { "false" });
+    }
+}
+
+impl Json for String {
+    fn read(value: Value, _: Names) -> Result<Self, String> {
+        value.as_str().map(str::to_owned).ok_or_else(|| "expected a string".to_owned())
+    }
+
+    fn write(&self, _: Names, out: &mut String) {
+        out.push_str(&Value::from(self.as_str()).to_string());
+    }
+}
+
+impl Json for Bytes {
+    fn read(value: Value, _: Names) -> Result<Self, String> {
+        let decode = |text: &str| {
+            // The `base64` command wraps its lines.
+            let text = text.replace(['\r', '\n'], "");
+            let text = text.trim_end_matches('=');
+            Base64Unpadded::decode_vec(text).or_else(|_| Base64UrlUnpadded::decode_vec(text)).ok()
+        };
+        value.as_str().and_then(decode).map(Self::from).ok_or_else(|| "expected Base64".to_owned())
+    }
+
+    fn write(&self, _: Names, out: &mut String) {
+        out.extend(["\"", &Base64::encode_string(self), "\""]);
+    }
+}
+
+impl<T: Json> Json for Option<T> {
+    fn read(value: Value, names: Names) -> Result<Self, String> {
+        T::read(value, names).map(Some)
+    }
+
+    fn write(&self, names: Names, out: &mut String) {
+        match self {
+            Some(value) => value.write(names, out),
+            None => out.push_str("null"),
+        }
+    }
+}
+
+impl<T: Json> Json for Vec<T> {
+    fn read(value: Value, names: Names) -> Result<Self, String> {
+        let Value::Array(items) = value else { return Err("expected an array".to_owned()) };
+        items.into_iter().map(|item| T::read(item, names)).collect()
+    }
+
+    fn write(&self, names: Names, out: &mut String) {
+        out.push('[');
+        for (position, item) in self.iter().enumerate() {
+            out.extend((position > 0).then_some(','));
+            item.write(names, out);
+        }
+        out.push(']');
+    }
+}
+
+/// A message without fields.
+impl Json for () {
+    fn read(value: Value, _: Names) -> Result<Self, String> {
+        value.as_object().map(drop).ok_or_else(|| "expected an object".to_owned())
+    }
+
+    fn write(&self, _: Names, out: &mut String) {
+        out.push_str("{}");
+    }
+}

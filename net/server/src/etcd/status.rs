@@ -1,0 +1,185 @@
+//! gRPC statuses. Clients recognize etcd's errors by their exact text, so those texts are part of the protocol.
+//!
+//! Invariant: a write that may still commit is reported as [`TIMED_OUT`]. It is never `DeadlineExceeded`, `Canceled`
+//! or an authentication error, because the Go client sends a write again after those.
+
+use axum::http::StatusCode;
+use holdfast_node::auth::NO_ADMINISTRATOR;
+use holdfast_node::error::{Error, Kind};
+use holdfast_service::mvcc::{Failure, Rejection};
+use std::borrow::Cow;
+
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(super) enum Code {
+    Unknown = 2,
+    InvalidArgument = 3,
+    NotFound = 5,
+    PermissionDenied = 7,
+    ResourceExhausted = 8,
+    FailedPrecondition = 9,
+    OutOfRange = 11,
+    Unimplemented = 12,
+    Internal = 13,
+    Unavailable = 14,
+    Unauthenticated = 16,
+}
+
+impl Code {
+    pub(super) fn with(self, message: impl Into<Cow<'static, str>>) -> Status {
+        Status { code: self, message: message.into(), detail: None }
+    }
+
+    /// The status of the JSON gateway.
+    pub(super) const fn http(self) -> StatusCode {
+        match self {
+            Self::InvalidArgument | Self::FailedPrecondition | Self::OutOfRange => {
+                StatusCode::BAD_REQUEST
+            }
+            Self::Unknown | Self::Internal => StatusCode::INTERNAL_SERVER_ERROR,
+            Self::NotFound => StatusCode::NOT_FOUND,
+            Self::PermissionDenied => StatusCode::FORBIDDEN,
+            Self::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+            Self::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+            Self::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Unauthenticated => StatusCode::UNAUTHORIZED,
+        }
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Status {
+    pub(super) code: Code,
+    pub(super) message: Cow<'static, str>,
+    /// The explanation that a fixed text has no room for.
+    pub(super) detail: Option<String>,
+}
+
+pub(super) type Result<T> = std::result::Result<T, Status>;
+
+macro_rules! texts {
+    ($($name:ident $code:ident $text:literal)*) => {$(
+        pub(super) const $name: Status = Status { code: Code::$code, message: Cow::Borrowed($text), detail: None };
+    )*};
+}
+
+texts! {
+    EMPTY_KEY         InvalidArgument    "etcdserver: key is not provided"
+    KEY_NOT_FOUND     InvalidArgument    "etcdserver: key not found"
+    VALUE_PROVIDED    InvalidArgument    "etcdserver: value is provided"
+    LEASE_PROVIDED    InvalidArgument    "etcdserver: lease is provided"
+    TOO_MANY_OPS      InvalidArgument    "etcdserver: too many operations in txn request"
+    DUPLICATE_KEY     InvalidArgument    "etcdserver: duplicate key given in txn request"
+    INVALID_SORT      InvalidArgument    "etcdserver: invalid sort option"
+    TOO_LARGE         InvalidArgument    "etcdserver: request is too large"
+    COMPACTED         OutOfRange         "etcdserver: mvcc: required revision has been compacted"
+    FUTURE_REVISION   OutOfRange         "etcdserver: mvcc: required revision is a future revision"
+    NO_SPACE          ResourceExhausted  "etcdserver: mvcc: database space exceeded"
+    TOO_MANY_REQUESTS ResourceExhausted  "etcdserver: too many requests"
+    LEASE_NOT_FOUND   NotFound           "etcdserver: requested lease not found"
+    LEASE_EXISTS      FailedPrecondition "etcdserver: lease already exists"
+    TTL_TOO_LARGE     OutOfRange         "etcdserver: too large lease TTL"
+    NO_USER           InvalidArgument    "etcdserver: user name is empty"
+    WRONG_PASSWORD    InvalidArgument    "etcdserver: authentication failed, invalid user ID or password"
+    AUTH_DISABLED     FailedPrecondition "etcdserver: authentication is not enabled"
+    INVALID_TOKEN     Unauthenticated    "etcdserver: invalid auth token"
+    PERMISSION_DENIED PermissionDenied   "etcdserver: permission denied"
+    NO_LEADER         Unavailable        "etcdserver: no leader"
+    STOPPED           Unavailable        "etcdserver: server stopped"
+    TIMED_OUT         Unavailable        "etcdserver: request timed out"
+    EMPTY_WATCH       Unknown            "mvcc: watcher range is empty"
+    DUPLICATE_WATCH   Unknown            "mvcc: duplicate watch ID provided on the WatchStream"
+    NOT_ELECTED       Unknown            "election: not leader"
+    NO_ELECTED        Unknown            "election: no leader"
+    NO_LEADER_KEY     Unknown            "\"leader\" field must be provided"
+    SESSION_EXPIRED   Unknown            "mutex: session is expired"
+}
+
+impl Status {
+    pub(super) fn because(self, detail: impl Into<String>) -> Self {
+        Self { detail: Some(detail.into()), ..self }
+    }
+
+    /// Uses this text for rejected credentials, unless the cluster has no users that a client could log in as.
+    pub(super) fn for_credentials(self, why: Error) -> Self {
+        match why.kind == Kind::Unauthenticated && !why.message.starts_with(NO_ADMINISTRATOR) {
+            true => self.because(why.message),
+            false => why.into(),
+        }
+    }
+}
+
+impl From<Error> for Status {
+    fn from(why: Error) -> Self {
+        let code = match why.kind {
+            _ if why.is_in_doubt() => return TIMED_OUT.because(why.message),
+            Kind::Forbidden => return PERMISSION_DENIED.because(why.message),
+            Kind::TooLarge => return TOO_LARGE.because(why.message),
+            Kind::Busy => return TOO_MANY_REQUESTS.because(why.message),
+            Kind::DiskFull => return NO_SPACE.because(why.message),
+            Kind::Invalid | Kind::Unprocessable => Code::InvalidArgument,
+            Kind::Unauthenticated => Code::Unauthenticated,
+            Kind::NotFound => Code::NotFound,
+            Kind::Conflict | Kind::PreconditionFailed => Code::FailedPrecondition,
+            Kind::Gone => Code::OutOfRange,
+            Kind::Internal => Code::Internal,
+            Kind::Unavailable => Code::Unavailable,
+        };
+        code.with(why.message)
+    }
+}
+
+impl From<Rejection> for Status {
+    fn from(why: Rejection) -> Self {
+        let text = why.to_string();
+        match why {
+            Rejection::EmptyKey => EMPTY_KEY,
+            Rejection::RequestTooLarge => TOO_LARGE.because(text),
+            Rejection::TooManyOps => TOO_MANY_OPS.because(text),
+            Rejection::DuplicateKey => DUPLICATE_KEY,
+            Rejection::KeyNotFound => KEY_NOT_FOUND,
+            Rejection::Compacted => COMPACTED,
+            Rejection::FutureRevision => FUTURE_REVISION,
+            Rejection::LeaseNotFound => LEASE_NOT_FOUND,
+            Rejection::LeaseExists => LEASE_EXISTS,
+            Rejection::TtlTooLarge => TTL_TOO_LARGE.because(text),
+            Rejection::KeyTooLong | Rejection::ReservedKey => Code::InvalidArgument.with(text),
+            Rejection::Disabled | Rejection::PrefixInUse | Rejection::LeaseNotDue => {
+                Code::FailedPrecondition.with(text)
+            }
+            Rejection::ResponseTooLarge { .. }
+            | Rejection::TooManyReads { .. }
+            | Rejection::TooManyChanges
+            | Rejection::LeaseFull
+            | Rejection::TooManyLeases => Code::ResourceExhausted.with(text),
+            Rejection::LeaseChanged => Code::Unavailable.with(text),
+            Rejection::Undecodable => Code::Internal.with(text),
+        }
+    }
+}
+
+impl From<Failure> for Status {
+    fn from(why: Failure) -> Self {
+        match why {
+            Failure::Rejected(why) => why.into(),
+            Failure::Service(why) => why.into(),
+            Failure::NoLeader => NO_LEADER,
+            Failure::NotElected => NOT_ELECTED,
+            Failure::NoElected => NO_ELECTED,
+            Failure::SessionExpired => SESSION_EXPIRED,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_write_in_doubt_is_reported_as_a_timeout() {
+        for error in [Error::unavailable("no quorum"), Error::busy()] {
+            let in_doubt = Status::from(Error { may_commit: Some(true), ..error.clone() });
+            assert_eq!(in_doubt, TIMED_OUT.because(&error.message));
+            assert_ne!(Status::from(error).message, TIMED_OUT.message);
+        }
+    }
+}
