@@ -28,7 +28,7 @@ fn valid_files() -> (TempDir, Authority) {
     (dir, ca)
 }
 
-fn config_check(dir: &Path, more: &[&str]) -> Output {
+pub(crate) fn config_check(dir: &Path, more: &[&str]) -> Output {
     let [cert, key, ca] = ["n1.crt", "n1.key", "ca.crt"].map(|name| at(dir, name));
     let node = ["--name=n1", "--data-dir=/d", "--initial-members=n1=127.0.0.1:7700"];
     let tls = ["--tls-cert", &cert, "--tls-key", &key, "--tls-ca", &ca];

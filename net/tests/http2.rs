@@ -63,7 +63,7 @@ impl Client {
 }
 
 /// A body that is sent piece by piece, and ends when the sender is dropped.
-fn pieces() -> (mpsc::Sender<Bytes>, Body) {
+pub(crate) fn pieces() -> (mpsc::Sender<Bytes>, Body) {
     let (sender, mut receiver) = mpsc::channel(1);
     let pieces = futures_util::stream::poll_fn(move |cx| {
         receiver
@@ -74,7 +74,7 @@ fn pieces() -> (mpsc::Sender<Bytes>, Body) {
 }
 
 /// A node of its own that serves eight connections.
-fn small(dir: &Path) -> (Process, u16) {
+pub(crate) fn small(dir: &Path) -> (Process, u16) {
     let port = free_ports(2);
     let mut command = binary();
     command.args(["serve", "--name", "n1", "--cluster-state", "new", "--http-connections", "8"]);

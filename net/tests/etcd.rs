@@ -1,0 +1,198 @@
+//! etcd's API beside the native one: keys, watches, locks, elections and the JSON gateway.
+
+use crate::common::{Dev, PATIENCE, http, kill};
+use crate::etcd_client::{Grpc, Pb, everything, number, pb};
+use crate::history::{enable, parsed};
+use crate::history_keys::start;
+use crate::http2::small;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+
+/// The lines of a streamed HTTP/1.1 response.
+pub(crate) fn lines(port: u16, request: &str, body: &str) -> impl Iterator<Item = String> + use<> {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
+    stream.set_read_timeout(Some(PATIENCE)).expect("an open socket");
+    let length = body.len();
+    write!(stream, "{request} HTTP/1.1\r\nhost: x\r\ncontent-length: {length}\r\n\r\n{body}")
+        .expect("sent");
+    BufReader::new(stream).lines().map(|line| line.expect("a line"))
+}
+
+#[tokio::test]
+async fn both_apis_read_and_watch_one_key() {
+    let (_dir, dev) = start();
+    let client = Grpc::connect(dev.http).await;
+    let mut watch = client.watch(pb("shared").with_int(6, 1)).await;
+    let first = client.put("shared", "one").await;
+    assert_eq!(http(dev.http, "GET", "/v1/kv/shared", b"").1, "one");
+    assert_eq!(watch.next().await.revision(), first);
+    let native = lines(dev.http, &format!("GET /v1/watch?from={first}"), "");
+    assert!(native.take(30).any(|line| line.contains("\"shared\"")));
+
+    assert_eq!(http(dev.http, "PUT", "/v1/kv/shared", b"two").0, 200);
+    let record = client.ok("KV/Range", pb("shared")).await.get(2);
+    assert_eq!((record.int(2), record.int(4), &*record.text(5)), (first, 2, "two"));
+    let event = watch.next().await.get(11);
+    assert_eq!((event.get(2), &*event.get(3).text(5)), (record, "one"));
+
+    assert_eq!(http(dev.http, "DELETE", "/v1/kv/shared", b"").0, 200);
+    assert_eq!(watch.next().await.get(11).int(1), 1, "a deletion");
+    assert_eq!(client.ok("KV/Range", pb("shared").with_int(4, first)).await.get(2).text(5), "one");
+}
+
+#[tokio::test]
+async fn without_history_every_call_names_the_command_that_enables_it() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (_node, port) = small(dir.path());
+    let client = Grpc::connect(port).await;
+    for (method, request) in [
+        ("KV/Range", pb("a")),
+        ("KV/Put", pb("a")),
+        ("Watch/Watch", pb(pb("a"))),
+        ("Lease/LeaseGrant", number(5)),
+        ("Lease/LeaseKeepAlive", number(5)),
+        ("Lock/Lock", pb("a")),
+        ("Maintenance/Status", Pb::default()),
+    ] {
+        let error = client.error(method, request).await;
+        assert!(error.starts_with("9 ") && error.contains("`holdfast cluster etcd`"), "{error}");
+    }
+    assert_eq!(http(port, "GET", "/health", b"").0, 503);
+    enable(port);
+    client.put("a", "b").await;
+    assert_eq!(parsed(http(port, "GET", "/health", b""))["health"], "true");
+}
+
+#[tokio::test]
+async fn other_methods_name_their_replacement() {
+    let (_dir, dev) = start();
+    let client = Grpc::connect(dev.http).await;
+    for (method, path, command) in [
+        ("Cluster/MemberAdd", "cluster/member/add", "`holdfast cluster join`"),
+        ("Maintenance/Snapshot", "maintenance/snapshot", "`holdfast export`"),
+        ("Auth/RoleAdd", "auth/role/add", "`holdfast role`"),
+        ("KV/Unknown", "kv/unknown", "`holdfast --help`"),
+    ] {
+        let error = client.error(method, Pb::default()).await;
+        assert!(error.starts_with("12 ") && error.contains(command), "{error}");
+        let (status, body) = http(dev.http, "POST", &format!("/v3/{path}"), b"{}");
+        assert!(status == 501 && body.contains(command), "{status} {body}");
+    }
+}
+
+#[tokio::test]
+async fn a_revision_is_split_only_for_a_watcher_that_asks_for_fragments() {
+    let (_dir, dev) = start();
+    let client = Grpc::connect(dev.http).await;
+    for key in ["a", "b", "c"] {
+        client.put(key, vec![7; 700_000]).await;
+    }
+    let mut whole = client.watch(everything().with_int(6, 1)).await;
+    let mut split = client.watch(everything().with_int(6, 1).with_int(8, 1)).await;
+    client.ok("KV/DeleteRange", everything()).await;
+    let responses = [whole.next().await, split.next().await, split.next().await];
+    assert_eq!(responses.map(|it| (it.all(11).len(), it.int(7))), [(3, 0), (2, 1), (1, 0)]);
+}
+
+#[tokio::test]
+async fn a_lock_passes_to_the_next_waiter_that_has_not_given_up() {
+    let (_dir, dev) = start();
+    let client = Grpc::connect(dev.http).await;
+    let lock = |lease| {
+        let client = client.clone();
+        tokio::spawn(async move { client.call("Lock/Lock", pb("l").with_int(2, lease)).await })
+    };
+    let held = client.ok("Lock/Lock", pb("l")).await;
+    let expiring = client.lease().await;
+    let [impatient, expired, next] = [0, expiring, 0].map(lock);
+    client.until_count(4).await;
+    impatient.abort();
+    client.ok("Lease/LeaseRevoke", number(expiring)).await;
+    assert_eq!(expired.await.expect("no panic"), Err("2 mutex: session is expired".into()));
+    client.until_count(2).await;
+    let released = client.ok("Lock/Unlock", pb(held.get(2))).await.revision();
+    assert!(next.await.expect("no panic").expect("the lock").revision() >= released);
+}
+
+#[tokio::test]
+async fn an_observer_follows_an_election() {
+    let (_dir, dev) = start();
+    let client = Grpc::connect(dev.http).await;
+    assert_eq!(client.error("Election/Leader", pb("e")).await, "2 election: no leader");
+    let mut observer = client.open("Election/Observe", pb("e").framed()).await;
+    let leader = pb(client.ok("Election/Campaign", pb("e").with(3, "one")).await.get(2));
+    assert_eq!(observer.next().await.get(2).text(5), "one");
+    client.ok("Election/Proclaim", leader.clone().with(2, "two")).await;
+    assert_eq!(observer.next().await.get(2).text(5), "two");
+    tokio::join!(client.ok("Election/Campaign", pb("e").with(3, "three")), async {
+        client.until_count(2).await;
+        assert_eq!(client.ok("Election/Leader", pb("e")).await.get(2).text(5), "two");
+        client.ok("Election/Resign", leader.clone()).await
+    });
+    assert_eq!(observer.next().await.get(2).text(5), "three");
+    assert_eq!(client.error("Election/Proclaim", leader).await, "2 election: not leader");
+}
+
+#[tokio::test]
+async fn without_a_quorum_only_serializable_reads_succeed() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dev = Dev::start(dir.path(), 3, &[]);
+    let client = Grpc::connect(dev.http).await;
+    let members = client.ok("Cluster/MemberList", number(1)).await.all(2);
+    let urls: Vec<_> = members.iter().map(|member| member.text(4)).collect();
+    assert_eq!(urls, [0, 1, 2].map(|node| dev.url(node)));
+    let status = client.ok("Maintenance/Status", Pb::default()).await;
+    assert_eq!(status.get(1).int(2), members[0].int(1));
+
+    let strict = client.with("hasleader", "true");
+    let mut watch = strict.watch(pb("a")).await;
+    for member in &dev.status()["members"].as_array().expect("members")[1..] {
+        kill(member["pid"].as_u64().expect("a process id"), Signal::KILL);
+    }
+    assert_eq!(watch.end().await, "14 etcdserver: no leader");
+    assert_eq!(strict.error("KV/Put", pb("a")).await, "14 etcdserver: no leader");
+    let hasty = client.with("grpc-timeout", "100m");
+    for method in ["KV/Range", "KV/Put"] {
+        assert!(hasty.error(method, pb("a")).await.starts_with("14 "));
+    }
+    let serializable = pb("a").with_int(7, 1);
+    client.ok("KV/Txn", Pb::default().with(2, pb(&serializable))).await;
+    client.ok("KV/Range", serializable).await;
+}
+
+#[test]
+fn the_gateway_follows_the_json_mapping_of_protobuf() {
+    let (_dir, dev) = start();
+    let post = |path: &str, body: Value| http(dev.http, "POST", path, body.to_string().as_bytes());
+    assert_eq!(parsed(http(dev.http, "GET", "/version", b"{}"))["etcdserver"], "3.5.13");
+    let stream = |request, body| {
+        let messages = lines(dev.http, request, body).filter(|line| line.starts_with('{'));
+        let mut messages = messages.map(|line| serde_json::from_str::<Value>(&line).expect("JSON"));
+        move || messages.next().expect("a message")
+    };
+    let mut watch =
+        stream("POST /v3/watch", r#"{"create_request":{"key":"+/8=","filters":["NOPUT"]}}"#);
+    assert_eq!(watch()["result"]["created"], true);
+    assert_eq!(parsed(post("/v3beta/lease/grant", json!({ "TTL": 600, "ID": "7" })))["ID"], "7");
+    let txn = json!({
+        "compare": [{ "key": "+/8=", "target": "CREATE", "result": 0, "createRevision": "0" }],
+        "success": [{ "requestPut": { "key": "-_8", "lease": 7, "value": null, "unknown": 1 } }],
+    });
+    let at = parsed(post("/v3/kv/txn", txn))["header"]["revision"].clone();
+    let record = json!({ "key": "+/8=", "create_revision": at, "mod_revision": at, "version": "1", "lease": "7" });
+    assert_eq!(parsed(post("/v3/kv/range", json!({ "key": "+/8=" })))["kvs"], json!([record]));
+
+    let mut renewals = stream("POST /v3/lease/keepalive", r#"{"ID":7} {"ID":8}"#);
+    assert_eq!(renewals()["result"]["TTL"], "600");
+    assert_eq!(renewals()["result"]["TTL"], Value::Null);
+    parsed(post("/v3/kv/lease/revoke", json!({ "ID": 7 })));
+    assert_eq!(watch()["result"]["events"][0]["type"], "DELETE");
+    let text = "etcdserver: requested lease not found";
+    let error = json!({ "code": 5, "error": text, "message": text });
+    let (status, body) = post("/v3/lease/revoke", json!({ "ID": 7 }));
+    assert_eq!((status, serde_json::from_str(&body).ok()), (404, Some(error)));
+    dev.stop();
+    assert_eq!(watch()["error"]["grpc_code"], 14);
+}

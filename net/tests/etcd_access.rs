@@ -1,0 +1,225 @@
+//! Users, grants, reserved keys and client certificates in etcd's API.
+
+use crate::common::{Dev, eventually, holdfast, http_with, metric, stderr};
+use crate::etcd_client::{Grpc, Pb, everything, number, pb};
+use crate::history::{base64, parsed};
+use crate::history_keys::start;
+use crate::tls::{Authority, alone, at, write};
+use crate::users::{done, fed};
+use futures_util::future::join_all;
+use holdfast_client::tls::{Files, Tls};
+use holdfast_client::{Client, Options};
+use rcgen::DnType;
+use std::path::Path;
+use tempfile::TempDir;
+use tokio::net::TcpStream;
+
+const PASSWORD: &str = "correct horse battery";
+const DENIED: &str = "7 etcdserver: permission denied";
+const NO_USER: &str = "3 etcdserver: user name is empty";
+const INVALID_TOKEN: &str = "16 etcdserver: invalid auth token";
+
+/// Runs a command as the owner of a data directory.
+fn administer(data: &Path, command: &str) {
+    eventually("the node accepts its owner", || data.join("access.json").exists().then_some(()));
+    let args: Vec<_> =
+        command.split(' ').chain(["--data-dir", data.to_str().expect("UTF-8")]).collect();
+    done(&fed(data, &args, PASSWORD));
+}
+
+/// `root` is an administrator, and `bob` may write under `app/`.
+fn add_users(data: &Path) {
+    administer(data, "user add root --admin");
+    administer(data, "role set app --grant write:keys:app/*");
+    administer(data, "user add bob --role app");
+}
+
+async fn with_users() -> (TempDir, Dev, Grpc) {
+    let (dir, dev) = start();
+    add_users(&dir.path().join("n1"));
+    let client = Grpc::connect(dev.http).await;
+    (dir, dev, client)
+}
+
+async fn token(client: &Grpc, name: &str) -> String {
+    client.ok("Auth/Authenticate", pb(name).with(2, PASSWORD)).await.text(2)
+}
+
+async fn log_in(client: &Grpc, name: &str) -> Grpc {
+    client.with("token", &token(client, name).await)
+}
+
+#[tokio::test]
+async fn every_method_requires_credentials() {
+    let (_dir, dev, client) = with_users().await;
+    let methods = "KV/Range KV/Put KV/DeleteRange KV/Txn KV/Compact Watch/Watch Lease/LeaseGrant Lease/LeaseRevoke \
+        Lease/LeaseKeepAlive Lease/LeaseTimeToLive Lease/LeaseLeases Lock/Lock Lock/Unlock Election/Campaign \
+        Election/Proclaim Election/Resign Election/Leader Election/Observe Maintenance/Status Maintenance/Alarm \
+        Cluster/MemberList";
+    for method in methods.split(' ') {
+        assert_eq!(client.error(method, Pb::default()).await, NO_USER);
+        assert_eq!(client.with("token", "wrong").error(method, Pb::default()).await, INVALID_TOKEN);
+    }
+    let wrong = client.error("Auth/Authenticate", pb("bob").with(2, "wrong")).await;
+    assert_eq!(wrong, "3 etcdserver: authentication failed, invalid user ID or password");
+    assert!(metric(dev.http, "holdfast_http_unauthorized_total{reason=\"credentials\"}") >= 43);
+}
+
+#[tokio::test]
+async fn one_grant_protects_a_key_in_both_apis() {
+    let (dir, dev, client) = with_users().await;
+    let (bob, root) = (log_in(&client, "bob").await, log_in(&client, "root").await);
+    let token = token(&client, "bob").await;
+    for (key, status) in [("app/a", 200), ("secret", 403)] {
+        let (bearer, bare) =
+            (format!("authorization: Bearer {token}"), format!("authorization: {token}"));
+        assert_eq!(http_with(dev.http, "PUT", &format!("/v1/kv/{key}"), &[&bearer], b"").0, status);
+        let body = format!(r#"{{"key":"{}"}}"#, base64(key));
+        assert_eq!(http_with(dev.http, "POST", "/v3/kv/put", &[&bare], body.as_bytes()).0, status);
+    }
+    assert_eq!(bob.ok("KV/Range", pb("app/").with(2, "app0")).await.int(4), 1);
+    let (lease, none) = (root.lease().await, Pb::default);
+    root.ok("KV/Put", pb("secret").with_int(3, lease)).await;
+    for (method, request) in [
+        ("KV/Range", pb("app/").with(2, "app1")),
+        ("KV/DeleteRange", pb("app/").with(2, [0])),
+        ("KV/Txn", pb(none().with(3, "secret"))),
+        ("KV/Txn", none().with(3, none().with(4, none().with(2, pb(pb("secret")))))),
+        ("KV/Compact", number(1)),
+        ("Lease/LeaseRevoke", number(lease)),
+        ("Lease/LeaseTimeToLive", number(lease).with_int(2, 1)),
+        ("Lock/Lock", pb("secret")),
+        ("Lock/Unlock", pb("secret")),
+        ("Election/Observe", pb("secret")),
+    ] {
+        assert_eq!(bob.error(method, request).await, DENIED, "{method}");
+    }
+    let mut rejected = bob.open("Watch/Watch", pb(everything()).framed()).await;
+    let mut revoked = bob.watch(pb("app/a")).await;
+    administer(&dir.path().join("n1"), "role set app --grant read:keys:other");
+    root.put("app/a", "unseen").await;
+    for response in [rejected.next().await, revoked.next().await] {
+        assert_eq!((response.int(4), response.all(11).len()), (1, 0));
+        assert!(response.text(6).ends_with("permission denied"));
+    }
+}
+
+#[tokio::test]
+async fn reserved_keys_are_invisible_and_survive_a_delete_of_everything() {
+    let (_dir, _dev, client) = with_users().await;
+    let root = log_in(&client, "root").await;
+    let mut watch = root.watch(everything()).await;
+    let bob = log_in(&client, "bob").await;
+    for key in ["A", "z"] {
+        root.put(key, "").await;
+        let keys: Vec<_> = watch.next().await.all(11).iter().map(|it| it.get(2).text(1)).collect();
+        assert_eq!(keys, [key]);
+    }
+    for key in ["_holdfast/access/users/bob", "_holdfast/mvcc/head"] {
+        assert_eq!(root.ok("KV/Range", pb(key)).await.int(4), 0);
+        assert_eq!(root.ok("KV/DeleteRange", pb(key)).await.int(2), 0);
+        assert!(root.error("KV/Put", pb(key)).await.contains("reserved"));
+    }
+    assert_eq!(root.ok("KV/Range", everything()).await.int(4), 2);
+    assert_eq!(root.ok("KV/DeleteRange", everything()).await.int(2), 2);
+    bob.put("app/a", "").await;
+    assert_eq!(client.error("KV/Range", pb("a")).await, NO_USER);
+}
+
+#[tokio::test]
+async fn logins_share_a_token_until_the_password_changes() {
+    let (dir, dev, client) = with_users().await;
+    let tokens = join_all((0..100).map(|_| token(&client, "bob"))).await;
+    let bearer = format!("authorization: Bearer {}", tokens[0]);
+    let stored = parsed(http_with(dev.http, "GET", "/v1/tokens", &[&bearer], b""));
+    assert_eq!(stored["tokens"].as_array().map(Vec::len), Some(1));
+    let bob = client.with("token", &tokens[99]);
+    let mut watch = bob.watch(pb("app/a")).await;
+    administer(&dir.path().join("n1"), "user password bob");
+    assert_eq!(bob.error("KV/Range", pb("app/a")).await, INVALID_TOKEN);
+    log_in(&bob, "bob").await.put("app/a", "unseen").await;
+    assert!(watch.end().await.starts_with("14 "), "clients reopen such a stream");
+}
+
+#[tokio::test]
+async fn an_open_cluster_needs_no_login_but_rejects_pages_of_other_sites() {
+    let (_dir, dev) = start();
+    let client = Grpc::connect(dev.http).await;
+    let error = client.error("Auth/Authenticate", pb("bob").with(2, PASSWORD)).await;
+    assert_eq!(error, "9 etcdserver: authentication is not enabled");
+    let page = ["origin: http://other.example", "content-type: text/plain"];
+    assert_eq!(http_with(dev.http, "POST", "/v3/kv/put", &page, br#"{"key":"YQ=="}"#).0, 403);
+    assert_eq!(client.with("origin", "null").error("KV/Put", pb("a")).await, DENIED);
+}
+
+/// Writes the certificates of the node, of `bob`, of the unknown `eve`, and of `both`, which has two common names.
+fn certificates() -> TempDir {
+    let (dir, ca) = (tempfile::tempdir().expect("a directory"), Authority::new());
+    write(&dir.path().join("ca.crt"), &ca.pem);
+    for (file, name) in [("n1", "n1"), ("bob", "bob"), ("eve", "eve"), ("both", "root")] {
+        ca.issue(dir.path(), file, &["127.0.0.1"], |params| {
+            params.distinguished_name.push(DnType::CommonName, name);
+            if file == "both" {
+                params.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 3]), "bob");
+            }
+        });
+    }
+    dir
+}
+
+fn tls(dir: &Path, name: Option<&str>) -> Tls {
+    let file = |kind| name.map(|name| dir.join(format!("{name}.{kind}")));
+    Tls::new(Files { ca: Some(dir.join("ca.crt")), cert: file("crt"), key: file("key") })
+        .expect("valid files")
+}
+
+async fn connect(dir: &Path, port: u16, name: Option<&str>) -> Grpc {
+    let stream = TcpStream::connect(("127.0.0.1", port)).await.expect("the node listens");
+    Grpc::over(tls(dir, name).connect_to("127.0.0.1", None, stream).await.expect("TLS")).await
+}
+
+#[tokio::test]
+async fn a_certificate_names_a_user_in_every_protocol() {
+    let dir = certificates();
+    let (dir, data) = (dir.path(), dir.path().join("data"));
+    let (_node, port) = alone(dir, &["--tls-client-certs=optional", "--tls-cert-users"]);
+    let [ca, cert, key] = ["ca.crt", "bob.crt", "bob.key"].map(|name| at(dir, name));
+    let url = format!("https://127.0.0.1:{port}");
+    let flags = ["--endpoint", &url, "--ca", &ca, "--cert", &cert, "--key", &key];
+    done(&holdfast(&[&["cluster", "etcd"][..], &flags].concat()));
+    add_users(&data);
+    assert!(done(&holdfast(&[&["whoami"][..], &flags].concat())).contains("bob"));
+    let binary =
+        Client::with_tls([&url], Options::default(), tls(dir, Some("bob"))).expect("a client");
+    binary.put("app/a", "").await.expect("granted");
+    binary.put("secret", "").await.expect_err("not granted");
+
+    let bob = connect(dir, port, Some("bob")).await;
+    bob.put("app/a", vec![7; 1 << 20]).await;
+    assert_eq!(bob.ok("KV/Range", pb("app/a")).await.get(2).get(5).0.len(), 1 << 20);
+    assert_eq!(bob.error("KV/Put", pb("secret")).await, DENIED);
+    for (client, expected) in [
+        (bob.with("token", "bob"), INVALID_TOKEN),
+        (bob.with("x-forwarded-for", "192.0.2.1"), NO_USER),
+        (bob.with("origin", "https://other.example"), DENIED),
+        (connect(dir, port, None).await, NO_USER),
+        (connect(dir, port, Some("both")).await, NO_USER),
+        (connect(dir, port, Some("eve")).await, "16 the client certificate names \"eve\""),
+    ] {
+        let error = client.error("KV/Put", pb("app/a")).await;
+        assert!(error.starts_with(expected), "{expected}: {error}");
+    }
+    administer(&data, "user remove bob");
+    assert!(bob.error("KV/Range", pb("app/a")).await.starts_with("16 "));
+}
+
+#[tokio::test]
+async fn a_certificate_names_nobody_unless_it_is_configured_and_verified() {
+    let dir = certificates();
+    let dir = dir.path();
+    let (_node, port) = alone(dir, &["--tls-client-certs=required"]);
+    add_users(&dir.join("data"));
+    assert_eq!(connect(dir, port, Some("bob")).await.error("KV/Put", pb("app/a")).await, NO_USER);
+    let unverified = crate::certificates::config_check(dir, &["--tls-cert-users"]);
+    assert!(stderr(&unverified).contains("set tls.client_certs"), "{}", stderr(&unverified));
+}
