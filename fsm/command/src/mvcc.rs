@@ -56,7 +56,7 @@ pub const TRIM_BYTES_MAX: u64 = 4 << 20;
 /// What one transaction may read.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct ReadLimits {
-    /// The keys and past versions that it visits.
+    /// The keys and past versions that it visits. Each full KiB of one counts as another.
     pub rows: usize,
     /// The total [size](KeyValue::size) of the records that it returns.
     pub bytes: usize,
@@ -80,7 +80,7 @@ pub struct Retention {
     /// The floor also rises past the oldest revisions while the changes take more than this many bytes.
     pub bytes: u64,
     /// A change below the floor stays until it is this old, unless `bytes` is exceeded. Open watchers can still read it.
-    /// A trim stops at the first change that stays.
+    /// A trim stops at the first change that stays, so this should not exceed `age`.
     pub grace: Micros,
 }
 
@@ -139,13 +139,19 @@ impl MvccCommand {
         }
     }
 
-    /// True if a leader with a full disk still accepts it.
+    /// True if a leader with a full disk still accepts it. A delete copies its values into the history. One of many keys
+    /// could therefore wait for space in front of the trim that would free it.
     #[must_use]
     pub fn adds_no_data(&self) -> bool {
+        let needs_space = |op: &Op| match op {
+            Op::Put(_) | Op::Txn(_) => true,
+            Op::Delete(delete) => delete.keys.end != RangeEnd::Single,
+            Op::Range(_) => false,
+        };
         match self {
-            Self::Enable | Self::Grant { .. } => false,
-            Self::Txn(txn) => !txn.any(&|op| matches!(op, Op::Put(_))),
-            _ => true,
+            Self::Enable | Self::Grant { .. } | Self::Revoke { .. } | Self::Expire(_) => false,
+            Self::Txn(txn) => !txn.ops().any(needs_space),
+            Self::Renew(_) | Self::Compact(_) | Self::Trim(_) => true,
         }
     }
 }

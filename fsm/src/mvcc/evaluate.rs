@@ -151,7 +151,7 @@ impl Evaluator<'_> {
             {
                 let KeyValue { ref key, ref value, created, version: number, lease, .. } = *record;
                 let id = ChangeId { revision: self.index, position: 0 };
-                self.budget.spend()?;
+                self.budget.spend(value)?;
                 offer(key, Version { id, value, created, number, lease })?;
             }
         }

@@ -25,8 +25,8 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    pub(super) fn spend(&mut self) -> Result<(), Rejection> {
-        self.used += 1;
+    pub(super) fn spend(&mut self, row: &[u8]) -> Result<(), Rejection> {
+        self.used += 1 + row.len() / 1024;
         if self.used > self.max { Err(Rejection::TooManyReads { max: self.max }) } else { Ok(()) }
     }
 }
@@ -147,7 +147,7 @@ impl<'a> Source<'a> {
     }
 
     /// The current row of a key.
-    pub(super) fn row(self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
+    pub(crate) fn row(self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
         self.with(&records::key(TableId::Kv, key), <[u8]>::to_vec)
     }
 
@@ -161,7 +161,7 @@ impl<'a> Source<'a> {
         visit: &mut Visitor<'_>,
     ) -> Result<(), Abort> {
         self.visible(&[TableId::Kv as u8], keys, |key, row| {
-            budget.spend()?;
+            budget.spend(row)?;
             let current = Version::decode(row)?;
             match past.filter(|past| *past < current.id.revision) {
                 Some(past) => self.undo(current.id, past, budget, visit),
@@ -170,7 +170,7 @@ impl<'a> Source<'a> {
         })?;
         let Some(past) = past else { return Ok(()) };
         self.visible(&Section::Deleted.prefix(), keys, |_, marker| {
-            budget.spend()?;
+            budget.spend(marker)?;
             self.undo(layout::decode(marker)?, past, budget, visit)
         })
     }
@@ -185,8 +185,8 @@ impl<'a> Source<'a> {
     ) -> Result<(), Abort> {
         let mut next = Some(last);
         while let Some(id) = next.filter(|id| id.revision > past) {
-            budget.spend()?;
             let step = |row: &[u8]| {
+                budget.spend(row)?;
                 let change = Change::decode(row)?;
                 match change.before.map(Version::decode).transpose()? {
                     Some(before) if before.id.revision <= past => {

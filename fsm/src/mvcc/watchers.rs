@@ -16,6 +16,8 @@ use thiserror::Error;
 pub const WATCHERS_MAX: usize = 16_384;
 /// An estimate of the memory that a watcher takes apart from its keys.
 const WATCHER_BYTES: usize = 512;
+/// One call matches about this many events with watchers, which takes a few milliseconds.
+const COMPARISONS_MAX: usize = 1 << 18;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchRequest {
@@ -240,9 +242,11 @@ impl Watchers {
         self.order.first().map(|(next, _)| *next).filter(|next| *next <= head.revision)
     }
 
-    /// Advances cursors to the end of a page, until one of them has events in it.
+    /// Advances cursors to the end of a page, until one of them has events in it or it is time to let other work run.
     pub fn deliver(&mut self, page: &EventPage) -> Option<Notification> {
-        while self.outbox.is_empty() {
+        let mut compared = 0;
+        while self.outbox.is_empty() && compared < COMPARISONS_MAX {
+            compared += page.events.len();
             let is_within = |(next, _): &&(u64, i64)| (page.from..=page.through).contains(next);
             let (next, id) = *self.order.first().filter(is_within)?;
             let cursor = self.cursors.get_mut(&id).expect("the order lists only existing cursors");

@@ -4,8 +4,8 @@ use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_fsm::mvcc::MvccCommand::{Compact, Enable, Grant, Revoke, Trim};
 use holdfast_fsm::mvcc::{
-    CHANGED_BYTES_MAX, CHANGED_KEYS_MAX, DEPTH_MAX, KEY_MAX, MvccCommand, OPS_MAX, Op, Put,
-    REQUEST_BYTES_MAX, Range, ReadLimits, Rejection, Select, TRIM_CHANGES_MAX, Txn,
+    CHANGED_BYTES_MAX, CHANGED_KEYS_MAX, DEPTH_MAX, KEY_MAX, KeyRange, MvccCommand, OPS_MAX, Op,
+    Put, REQUEST_BYTES_MAX, Range, ReadLimits, Rejection, Select, TRIM_CHANGES_MAX, Txn,
 };
 use holdfast_fsm::{Metastore, StoreOptions};
 use holdfast_log::MemDisk;
@@ -100,4 +100,30 @@ fn a_short_entry_that_copies_many_values_waits_for_space_and_leaves_the_store_op
     replica.store.reopen().unwrap();
     replica.commit(&delete(all()));
     assert_eq!(replica.read(None), Ok(Vec::new()));
+}
+
+#[test]
+fn large_values_count_towards_the_read_limit_even_if_they_are_not_returned() {
+    let mut replica = Replica::new();
+    for key in ["a", "b", "c"] {
+        replica.commit(&put(key, vec![0; 1 << 20], 0));
+    }
+    replica.commit(&put("z", "", 0));
+    let last = Op::Range(Range { descending: true, limit: Some(1), ..Range::of(all()) });
+    replica.rejects(
+        &txn(vec![last; OPS_MAX]),
+        Rejection::TooManyReads { max: ReadLimits::WRITING.rows },
+    );
+}
+
+#[test]
+fn a_full_leader_rejects_the_deletes_that_could_block_a_trim() {
+    let frees = |command: MvccCommand| Metastore::<MemDisk>::frees(&command.encode(0).unwrap());
+    let revoke = Revoke { lease: 1, unchanged_since: None };
+    assert_eq!(
+        [delete(all()), revoke, MvccCommand::Expire(1), put("a", "", 0)].map(frees),
+        [false; 4]
+    );
+    let (one, renew) = (delete(KeyRange::single("a")), MvccCommand::Renew(vec![1]));
+    assert_eq!([one, renew, Compact(1), Trim(COMPACTED)].map(frees), [true; 4]);
 }

@@ -99,3 +99,18 @@ fn an_open_watcher_survives_a_compaction_until_the_grace_period_ends() {
     assert_eq!(sent(&replica, &mut slow), ["compacted 3"]);
     assert_eq!(slow.bytes(), 0);
 }
+
+#[test]
+fn matching_many_watchers_with_many_events_is_split_into_steps() {
+    let (mut replica, mut watchers) = (Replica::new(), Watchers::default());
+    for _ in 0..2000 {
+        watchers.create(WatchRequest::of(KeyRange::single("other")), &replica.head());
+        watchers.poll(&replica.head());
+    }
+    for _ in 0..200 {
+        replica.commit(&put("a", "x", 0));
+    }
+    let page = replica.store.view().key_events(2..=u64::MAX, usize::MAX).unwrap().value.unwrap();
+    assert_eq!((watchers.deliver(&page), watchers.wanted(&replica.head())), (None, Some(2)));
+    assert_eq!((watchers.deliver(&page), watchers.wanted(&replica.head())), (None, None));
+}

@@ -99,7 +99,7 @@ pub enum Rejection {
     FutureRevision,
     #[error("the response would exceed {max} bytes; set a limit or use a smaller range")]
     ResponseTooLarge { max: usize },
-    #[error("the request would read more than {max} keys and versions; use a smaller range")]
+    #[error("the request would read more than {max} records or KiB; use a smaller range")]
     TooManyReads { max: usize },
     #[error(
         "a request can replace or delete at most {CHANGED_KEYS_MAX} keys and {CHANGED_BYTES_MAX} bytes; use smaller ranges"

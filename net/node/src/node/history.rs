@@ -190,7 +190,10 @@ impl History {
         let read = async {
             let read = move |view: &View| view.key_events(from..=u64::MAX, EVENT_PAGE_BYTES);
             let page = reading(&self.view, read).await.and_then(|page| Ok(page?));
-            page.map_err(Err)?.value.map_err(Ok)
+            let page = page.map_err(Err)?.value.map_err(Ok)?;
+            let records = page.events.iter().flat_map(|it| it.current.iter().chain(&it.previous));
+            let bytes = records.map(|record| record.size()).sum();
+            Ok((page, bytes))
         };
         match self.events.get(|page| (page.from..=page.through).contains(&from), read).await {
             Ok(page) => Ok(Ok(page)),
@@ -213,7 +216,7 @@ impl History {
         Ok(page.map_err(|_| Missing::Compacted)?.events.into_iter().map(change).collect())
     }
 
-    fn read(&self, from: Index, to: Index) -> Result<Page, Missing> {
+    fn read(&self, from: Index, to: Index) -> Result<(Page, usize), Missing> {
         let entries = self.log.read(from, to, PAGE_BYTES).map_err(|fault| match fault {
             LogFault::Compacted { .. } => Missing::Compacted,
             other => Missing::Now(other.to_string()),
@@ -226,7 +229,7 @@ impl History {
         for entry in &entries {
             let index = entry.id.index;
             if weight >= EVENT_PAGE_BYTES {
-                return Ok(Page { from, through: Index(index.0 - 1), changes });
+                return Ok((Page { from, through: Index(index.0 - 1), changes }, weight));
             }
             if idle.binary_search(&index).is_err() {
                 let of_this = effects.binary_search_by_key(&index, |(index, _)| *index);
@@ -240,7 +243,7 @@ impl History {
                 }
             }
         }
-        Ok(Page { from, through, changes })
+        Ok((Page { from, through, changes }, weight))
     }
 
     /// Subscribes to [`History::readable`]. The channel closes when the node stops.
