@@ -117,6 +117,26 @@ async fn a_lock_passes_to_the_next_waiter_that_has_not_given_up() {
 }
 
 #[tokio::test]
+async fn a_waiter_that_retries_and_then_gives_up_leaves_no_key() {
+    let (_dir, dev) = start();
+    let client = Grpc::connect(dev.http).await;
+    client.ok("Lock/Lock", pb("l")).await;
+    let (lease, mut attempts) = (client.lease().await, Vec::new());
+    let revision = async || client.ok("KV/Range", pb("l")).await.revision();
+    for _ in 0..2 {
+        let (client, before) = (client.clone(), revision().await);
+        let attempt =
+            tokio::spawn(async move { client.call("Lock/Lock", pb("l").with_int(2, lease)).await });
+        while revision().await == before {
+            assert!(!attempt.is_finished(), "it must wait");
+        }
+        attempts.push(attempt);
+    }
+    attempts.iter().for_each(tokio::task::JoinHandle::abort);
+    client.until_count(1).await;
+}
+
+#[tokio::test]
 async fn an_observer_follows_an_election() {
     let (_dir, dev) = start();
     let client = Grpc::connect(dev.http).await;

@@ -59,16 +59,26 @@ fn record(mut result: TxnResult) -> Option<KeyValue> {
 
 /// Deletes a candidate's key when it is dropped, so that a client that gives up does not block the others.
 ///
-/// Invariant: it never deletes a key that a later call has won with. Every call writes the key, and this compares that
-/// revision.
-struct Withdrawal(Option<(Service, Context, KeyValue)>);
+/// Invariant: it never deletes a key that another call has won with. Every call writes the key, so a later one fails the
+/// comparison of revisions. If there was an earlier one, the key is deleted only while it does not lead.
+struct Withdrawal(Option<(Service, Context, Txn)>);
+
+fn withdraw(name: &[u8], own: &KeyValue) -> Txn {
+    let mut op = delete(&own.key);
+    if own.version > 1 {
+        let (keys, operand) =
+            (oldest_candidate(name).keys, Operand::Created(own.created.cast_signed() - 1));
+        let is_oldest = Comparison { keys, relation: Relation::Greater, operand };
+        op = Op::Txn(Txn { compare: vec![is_oldest], success: Vec::new(), failure: vec![op] });
+    }
+    let compare = vec![equals(&own.key, Operand::Modified(own.modified.cast_signed()))];
+    Txn { compare, ..Txn::of(op) }
+}
 
 impl Drop for Withdrawal {
     fn drop(&mut self) {
-        let Some((service, mut cx, own)) = self.0.take() else { return };
+        let Some((service, mut cx, txn)) = self.0.take() else { return };
         holdfast_env::spawn(async move {
-            let compare = vec![equals(&own.key, Operand::Modified(own.modified.cast_signed()))];
-            let txn = Txn { compare, ..Txn::of(delete(&own.key)) };
             let withdraw = async {
                 service.refresh(&mut cx).await?;
                 service.txn(&cx, txn, Consistency::Linearizable).await
@@ -123,8 +133,7 @@ impl Service {
         result.results.pop();
         let own = record(result).ok_or_else(super::unexpected)?;
         let (created, leads) = (own.created, leader.is_some_and(|it| it.key == own.key));
-        // If the key existed, an earlier call may have won with it or may still do so.
-        let withdrawal = Withdrawal((own.version == 1).then_some((self, cx, own)));
+        let withdrawal = Withdrawal(Some((self, cx, withdraw(&name, &own))));
         Ok((created, leads.then_some(revision), withdrawal))
     }
 
