@@ -55,9 +55,17 @@ pub(crate) fn get(rows: &Rows<'_>, key: &[u8]) -> Result<Option<Micros>, StoreFa
     Ok(rows.get::<KvValue>(&key_of(key))?.as_ref().and_then(over_at))
 }
 
+/// False if no key has a TTL. One scan for each transaction of the overlay saves a lookup for each write.
+fn are_used(rows: &mut Rows<'_>) -> Result<bool, StoreFault> {
+    if rows.has_lifetimes.is_none() {
+        rows.has_lifetimes = Some(!rows.first_keys(&key_of(b""), 1)?.is_empty());
+    }
+    Ok(rows.has_lifetimes == Some(true))
+}
+
 /// Lets a key live for good, or forgets one that is gone. Costs nothing before the first time to live.
 pub(crate) fn forget(rows: &mut Rows<'_>, header: &Header, key: &[u8]) -> Result<(), StoreFault> {
-    if header.newest_type < kind::TRANSACTION {
+    if header.newest_type < kind::TRANSACTION || !are_used(rows)? {
         return Ok(());
     }
     let of = key_of(key);

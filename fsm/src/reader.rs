@@ -131,6 +131,18 @@ impl Reader {
         self.scan(Layer::EMPTY, (from, None), Order::Ascending, visit).map(drop)
     }
 
+    /// Like [`Self::walk`], but it does not step over the removals that lie between `end` and the next record.
+    pub(crate) fn walk_until(
+        &self,
+        (from, end): (&[u8], &[u8]),
+        visit: impl FnMut(&[u8], &[u8]) -> Result<Walk, StoreFault>,
+    ) -> Result<(), StoreFault> {
+        if from < end {
+            self.scan(Layer::EMPTY, (from, Some(end)), Order::Ascending, visit)?;
+        }
+        Ok(())
+    }
+
     /// Visits the records in `from..end` as they are with the changes of `newer`. Returns the number of removals that it
     /// stepped over.
     pub(crate) fn scan(

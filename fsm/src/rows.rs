@@ -52,6 +52,8 @@ pub(crate) struct Rows<'txn> {
     /// Why the current entry has no effect, if that is worth reporting.
     pub(crate) notice: Option<Notice>,
     pub(crate) history: Recorder,
+    /// Whether a key may have a TTL, once that is known.
+    pub(crate) has_lifetimes: Option<bool>,
     /// The number of changed rows, except those of the history that are adjacent to each other.
     pub(crate) scattered: usize,
 }
@@ -72,6 +74,7 @@ impl<'txn> Rows<'txn> {
             journal: None,
             notice: None,
             history: Recorder::default(),
+            has_lifetimes: None,
             scattered: 0,
         }
     }
@@ -97,6 +100,9 @@ impl<'txn> Rows<'txn> {
 
     /// Notes a change of a record by its full key.
     fn note(&mut self, key: &[u8]) {
+        if is_lifetime(key) {
+            self.has_lifetimes = Some(true);
+        }
         let value = key.strip_prefix(&[TableId::Kv as u8]);
         self.reserved |= value.is_some_and(|key| key.starts_with(KV_RESERVED)) && !is_lifetime(key);
     }
@@ -160,6 +166,14 @@ impl<'txn> Rows<'txn> {
         self.write(table, key, value)?;
         self.note_change(table, key);
         Ok(())
+    }
+
+    /// Writes a row of the `kv` table whose current content the caller has read. This saves a search.
+    pub(crate) fn replace(&mut self, key: &[u8], old: Option<&[u8]>, new: &[u8]) {
+        self.note(key);
+        self.scattered += usize::from(self.insert(TableId::Kv, key, new).is_none());
+        old.into_iter().for_each(|old| self.subtract(TableId::Kv, measure(TableId::Kv, key, old)));
+        self.note_change(TableId::Kv, key);
     }
 
     /// Returns true if the record is new.

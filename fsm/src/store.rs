@@ -2,6 +2,7 @@
 
 mod file;
 pub(crate) mod flush;
+mod records;
 
 pub(crate) use file::{NoteRows, Transaction};
 

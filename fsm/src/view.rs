@@ -21,6 +21,7 @@ use crate::reader::{Reader, Walk};
 use crate::records::{
     self, Counts, KvValue, Member, Record, Stamp, TableId, Tombstone, Topic, tombstone_key,
 };
+use crate::rows::after_prefix;
 use crate::store::Store;
 pub use crate::versions::Family;
 use crate::versions::Versions;
@@ -501,8 +502,8 @@ fn list<R: Record>(
     let limit = limit.min(LIST_MAX);
     let mut rows = Vec::new();
     let mut bytes = 0usize;
-    reader.walk(from, |key, value| {
-        if rows.len() >= limit || bytes >= LIST_BYTES_MAX || !key.starts_with(&prefix) {
+    reader.walk_until((from, &after_prefix(&prefix)), |key, value| {
+        if rows.len() >= limit || bytes >= LIST_BYTES_MAX {
             return Ok(Walk::Stop);
         }
         if after.as_deref() != Some(key) {

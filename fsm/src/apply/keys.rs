@@ -43,7 +43,7 @@ pub(super) fn put(
     lifetimes::forget(rows, header, key)?;
     rows.touched.by_command(key);
     if rows.history.records(key) {
-        return recorder::put(rows, (key, &value, 0), index);
+        return recorder::put(rows, (key, &value, 0), rows.source().row(key)?, index);
     }
     rows.put(&records::key(TableId::Kv, key), &KvValue { modified: index, value })
 }

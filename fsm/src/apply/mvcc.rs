@@ -63,13 +63,13 @@ fn transact(context: &mut ApplyContext<'_, '_>, txn: &Txn) -> Result<TxnResult, 
     for write in writes {
         match write {
             Write::Delete(key) => drop(keys::delete(rows, header, &key)?),
-            Write::Put { record: KeyValue { key, value, lease, .. }, keeps_ttl } => {
+            Write::Put { record: KeyValue { key, value, lease, .. }, replaced, keeps_ttl } => {
                 let expires_at = if keeps_ttl { lifetimes::get(rows, &key)? } else { None };
                 match expires_at {
                     Some(time) => lifetimes::set(rows, header, (&key, index), time)?,
                     None => lifetimes::forget(rows, header, &key)?,
                 }
-                recorder::put(rows, (&key, &value, lease), index)?;
+                recorder::put(rows, (&key, &value, lease), replaced, index)?;
             }
         }
     }

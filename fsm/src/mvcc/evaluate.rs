@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A change that a transaction makes. No two have the same key.
 pub(crate) enum Write {
-    Put { record: KeyValue, keeps_ttl: bool },
+    Put { record: KeyValue, replaced: Option<Bytes>, keeps_ttl: bool },
     Delete(Bytes),
 }
 
@@ -173,7 +173,7 @@ impl Evaluator<'_> {
         self.pending.count_for_lease(&put.key, next, 1);
         let (key, created, version) = (put.key.clone(), next.created, next.number);
         let record = KeyValue { key, value, created, modified: self.index, version, lease };
-        let write = Write::Put { record, keeps_ttl: put.lease.is_none() };
+        let write = Write::Put { record, replaced: row.clone(), keeps_ttl: put.lease.is_none() };
         self.pending.puts.push(self.pending.writes.len());
         let previous = self.pending.push(write, previous, put.return_previous)?;
         Ok(PutResult { revision: self.index, previous })

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 const ROW_HEAD: usize = 16;
 /// The bytes after the value of a key that was written with history on.
 pub(crate) const TAIL: usize = 28;
+const CHANGE: &str = "change/";
 
 /// A kind of row.
 #[derive(Copy, Clone)]
@@ -36,7 +37,7 @@ impl Section {
     /// The full key of a row. Numbers in keys are big-endian.
     pub(crate) fn key(self, first: &[u8], second: &[u8]) -> Vec<u8> {
         let name = match self {
-            Self::Change => "change/",
+            Self::Change => CHANGE,
             Self::Deleted => "deleted/",
             Self::Due => "due/",
             Self::Head => "head",
@@ -49,6 +50,12 @@ impl Section {
     pub(crate) fn prefix(self) -> Vec<u8> {
         self.key(&[], &[])
     }
+}
+
+/// True for the full key of a change. These rows form a queue, and no scan starts before its front.
+pub(crate) fn is_change(key: &[u8]) -> bool {
+    let name = key.strip_prefix(&[TableId::Kv as u8]).and_then(|key| key.strip_prefix(PREFIX));
+    name.is_some_and(|name| name.starts_with(CHANGE.as_bytes()))
 }
 
 /// The extent of the history.

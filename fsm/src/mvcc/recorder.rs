@@ -9,6 +9,7 @@ use crate::header::Header;
 use crate::records::{self, TableId};
 use crate::rows::Rows;
 use crate::rules::KV_RESERVED;
+use bytes::Bytes;
 use holdfast_command::transaction;
 use holdfast_consensus::Entry;
 use holdfast_consensus::fault::StoreFault;
@@ -25,7 +26,7 @@ pub(crate) struct Recorder {
 
 struct Pending {
     key: Vec<u8>,
-    before: Option<Vec<u8>>,
+    before: Option<Bytes>,
     after: Option<Vec<u8>>,
 }
 
@@ -45,7 +46,7 @@ impl Recorder {
     }
 
     /// The position of a key's change in the current entry. `current` is its row now.
-    fn position(&mut self, key: &[u8], current: Option<Vec<u8>>) -> usize {
+    fn position(&mut self, key: &[u8], current: Option<Bytes>) -> usize {
         // Only a `Transaction` can write a key twice.
         let mut earlier = self.pending.iter().take(transaction::PARTS_MAX);
         earlier.position(|change| change.key == key).unwrap_or_else(|| {
@@ -86,16 +87,18 @@ fn change_id(revision: u64, position: usize) -> ChangeId {
     ChangeId { revision, position: u32::try_from(position).expect("at most CHANGED_KEYS_MAX") }
 }
 
+/// `current` is the key's row before this call.
 pub(crate) fn put(
     rows: &mut Rows<'_>,
     (key, value, lease): (&[u8], &[u8], LeaseId),
+    current: Option<Bytes>,
     index: u64,
 ) -> Result<(), StoreFault> {
-    let position = rows.history.position(key, rows.source().row(key)?);
+    let position = rows.history.position(key, current.clone());
     let before = rows.history.pending[position].before.as_deref();
     let before = before.map(Version::decode).transpose()?;
     let row = Version::after(before, change_id(index, position), (value, lease)).encode();
-    rows.put_raw(TableId::Kv, &records::key(TableId::Kv, key), &row)?;
+    rows.replace(&records::key(TableId::Kv, key), current.as_deref(), &row);
     rows.history.pending[position].after = Some(row);
     Ok(())
 }

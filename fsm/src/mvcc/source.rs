@@ -9,6 +9,7 @@ use crate::reader::{Reader, Walk};
 use crate::records::{self, TableId};
 use crate::rows::after_prefix;
 use crate::rules::KV_RESERVED;
+use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use serde::de::DeserializeOwned;
 
@@ -147,8 +148,8 @@ impl<'a> Source<'a> {
     }
 
     /// The current row of a key.
-    pub(crate) fn row(self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
-        self.with(&records::key(TableId::Kv, key), <[u8]>::to_vec)
+    pub(crate) fn row(self, key: &[u8]) -> Result<Option<Bytes>, StoreFault> {
+        self.with(&records::key(TableId::Kv, key), Bytes::copy_from_slice)
     }
 
     /// Visits the keys of a range as they were at `past`, which must not be below the floor. Without it, visits the

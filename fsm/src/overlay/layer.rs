@@ -3,6 +3,7 @@
 //! Applying an entry is mostly a search here, with cold caches. Each level therefore keeps the leading bytes of its keys
 //! as integers side by side, and a search reads a whole key only to break a tie.
 
+use crate::mvcc::layout::is_change;
 use std::sync::Arc;
 
 /// A leaf is split when it reaches this many rows.
@@ -50,6 +51,10 @@ impl Row {
     /// `None` if the key was removed.
     pub(crate) fn value(&self) -> Option<&[u8]> {
         (!self.is_removed).then(|| &self.bytes[self.key_end as usize..])
+    }
+
+    fn slows_scans(&self) -> bool {
+        self.is_removed && !is_change(self.key())
     }
 
     fn weight(&self) -> usize {
@@ -138,13 +143,13 @@ struct Totals {
 impl Totals {
     fn add(&mut self, row: &Row) {
         self.rows += 1;
-        self.removals += usize::from(row.is_removed);
+        self.removals += usize::from(row.slows_scans());
         self.bytes += row.weight();
     }
 
     fn subtract(&mut self, row: &Row) {
         self.rows -= 1;
-        self.removals -= usize::from(row.is_removed);
+        self.removals -= usize::from(row.slows_scans());
         self.bytes -= row.weight();
     }
 }
@@ -161,6 +166,7 @@ impl Layer {
         self.totals.rows
     }
 
+    /// The number of removals that scans may have to step over.
     pub(crate) const fn removals(&self) -> usize {
         self.totals.removals
     }

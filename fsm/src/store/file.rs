@@ -147,13 +147,7 @@ impl Transaction<'_> {
         let (records, notes) = rows.split_at(rows.partition_point(|row| *row.key() < [NOTES][..]));
         let table = self.gate.run("open the store's map", || self.txn.open_table(ROWS))?;
         let mut table = Contained::new(table);
-        for row in records {
-            let (key, value) = (row.key(), row.value());
-            self.gate.run("write a record", || match value {
-                Some(value) => table.insert(key, value).map(drop),
-                None => table.remove(key).map(drop),
-            })?;
-        }
+        super::records::write(&mut table, self.gate, records)?;
         notes::write(&self.txn, self.gate, notes)
     }
 

@@ -8,7 +8,7 @@ use crate::mvcc::{self, source::Source};
 use crate::reader::{Reader, Walk, decode};
 use crate::records::{self, KvValue, TableId};
 use crate::rows::after_prefix;
-use crate::rules::KV_LIFETIMES;
+use crate::rules::{KV_LIFETIMES, KV_RESERVED};
 use bytes::Bytes;
 use holdfast_command::Expired;
 use holdfast_consensus::fault::StoreFault;
@@ -39,17 +39,15 @@ fn are_used(reader: &Reader) -> bool {
     reader.header.newest_type >= kind::TRANSACTION
 }
 
-/// The prefix that makes this key an internal row, which reads of keys do not return.
-fn internal_prefix(reader: &Reader, key: &[u8]) -> Result<Option<&'static [u8]>, StoreFault> {
-    if key.starts_with(mvcc::PREFIX) {
-        return Ok(Source::of(reader).head(&reader.header)?.map(|_| mvcc::PREFIX));
-    }
-    Ok(key.starts_with(KV_LIFETIMES).then_some(KV_LIFETIMES))
+/// The prefixes of the internal rows, which reads of keys do not return, in order.
+fn internal(reader: &Reader) -> Result<&'static [&'static [u8]], StoreFault> {
+    let has_history = Source::of(reader).head(&reader.header)?.is_some();
+    Ok(if has_history { &[mvcc::PREFIX, KV_LIFETIMES] } else { &[KV_LIFETIMES] })
 }
 
 /// The value of a key, unless it is none of anybody.
 pub(super) fn held(reader: &Reader, key: &[u8]) -> Result<Option<KvValue>, StoreFault> {
-    match internal_prefix(reader, key)?.is_some() {
+    match key.starts_with(KV_RESERVED) && internal(reader)?.iter().any(|it| key.starts_with(it)) {
         true => Ok(None),
         false => reader.get(&records::key(TableId::Kv, key)),
     }
@@ -64,20 +62,18 @@ pub(super) fn keys(
 ) -> Result<Vec<(Bytes, KvValue)>, StoreFault> {
     let (mut found, mut bytes, limit) = (Vec::new(), 0, limit.min(LIST_MAX));
     let first = after.map(|key| [key, &[0]].concat()).unwrap_or_default().max(prefix.to_vec());
-    let (mut next, prefix) = (Some(first), records::key(TableId::Kv, prefix));
-    while let Some(from) = next.take() {
-        reader.walk(&records::key(TableId::Kv, &from), |key, value| {
-            if found.len() >= limit || bytes >= LIST_BYTES_MAX || !key.starts_with(&prefix) {
-                return Ok(Walk::Stop);
-            }
-            if let Some(skipped) = internal_prefix(reader, &key[1..])? {
-                next = Some(after_prefix(skipped));
+    let full = |key: &[u8]| records::key(TableId::Kv, key);
+    let (mut from, end) = (full(&first), after_prefix(&full(prefix)));
+    for skipped in internal(reader)?.iter().map(|prefix| full(prefix)).chain([end.clone()]) {
+        reader.walk_until((&from, (&end).min(&skipped)), |key, value| {
+            if found.len() >= limit || bytes >= LIST_BYTES_MAX {
                 return Ok(Walk::Stop);
             }
             bytes += key.len() + value.len();
             found.push((Bytes::copy_from_slice(&key[1..]), decode(value)?));
             Ok(Walk::On)
         })?;
+        from = from.max(after_prefix(&skipped));
     }
     Ok(found)
 }

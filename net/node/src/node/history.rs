@@ -193,7 +193,7 @@ impl History {
             let page = page.map_err(Err)?.value.map_err(Ok)?;
             let records = page.events.iter().flat_map(|it| it.current.iter().chain(&it.previous));
             let bytes = records.map(|record| record.size()).sum();
-            Ok((page, bytes))
+            Ok::<_, Result<Rejection, Error>>((page, bytes))
         };
         match self.events.get(|page| (page.from..=page.through).contains(&from), read).await {
             Ok(page) => Ok(Ok(page)),
