@@ -105,6 +105,25 @@ async fn one_grant_protects_a_key_in_both_apis() {
 }
 
 #[tokio::test]
+async fn range_deletes_and_denied_requests_are_audited() {
+    let (dir, _dev, client) = with_users().await;
+    let bob = log_in(&client, "bob").await;
+    bob.put("app/a", "").await;
+    bob.ok("KV/DeleteRange", pb("app/").with(2, "app0")).await;
+    assert_eq!(bob.error("KV/Put", pb("secret")).await, DENIED);
+    for (file, expected) in [
+        (
+            "audit.jsonl",
+            r#""did":"delete keys from app/ to app0","detail":"1 deleted","outcome":"done""#,
+        ),
+        ("refused.jsonl", r#""did":"write keys","detail":"bob lacks the right to write the key"#),
+    ] {
+        let read = || std::fs::read_to_string(dir.path().join("n1").join(file)).ok();
+        eventually(expected, || read().filter(|lines| lines.contains(expected)));
+    }
+}
+
+#[tokio::test]
 async fn reserved_keys_are_invisible_and_survive_a_delete_of_everything() {
     let (_dir, _dev, client) = with_users().await;
     let root = log_in(&client, "root").await;

@@ -1,5 +1,6 @@
 //! Keys with revisions, leases, watches and elections: the operations of etcd's v3 API.
 
+mod audit;
 mod cluster;
 mod election;
 mod leases;
@@ -15,6 +16,7 @@ pub use watch::WatchCommand;
 use crate::idempotency::undecodable;
 use crate::{Consistency, Context, Need, Service};
 use holdfast_fsm::{At, ReadError, View};
+use holdfast_node::auth::caller::Caller;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::store::{open_view, reading, scanning, submit};
@@ -112,20 +114,50 @@ impl Service {
     ) -> Result<TxnResult, Failure> {
         txn.validate()?;
         if txn.is_read_only() {
-            rights::must_run(cx.client(Need::LocalRead)?, &txn)?;
+            self.authorize(cx, Need::LocalRead, "read keys", |it| rights::must_run(it, &txn))?;
             let is_short = is_point_read(&txn);
             return self.read_history(cx, consistency, is_short, move |it| it.query(&txn)).await;
         }
-        rights::must_run(cx.client(Need::Recent)?, &txn)?;
-        match self.propose_history(cx, &MvccCommand::Txn(txn)).await? {
-            MvccAnswer::Txn(result) => Ok(result),
-            _ => Err(unexpected()),
+        self.authorize(cx, Need::Recent, "write keys", |it| rights::must_run(it, &txn))?;
+        let ranges = audit::range_deletes(&txn);
+        let action = (!ranges.is_empty()).then(|| format!("delete keys {}", ranges.join(", ")));
+        let record = action.map(|action| Box::new(self.audit_request(&mut cx.clone(), action)));
+        let result = match self.propose_history(cx, &MvccCommand::Txn(txn)).await {
+            Ok(MvccAnswer::Txn(result)) => Ok(result),
+            Ok(_) => Err(unexpected()),
+            Err(why) => Err(why),
+        };
+        match (record, &result) {
+            (None, _) => {}
+            (Some(record), Ok(it)) => {
+                record.finish(format!("{} deleted", audit::deleted(it)), "done".into())
+            }
+            (Some(record), Err(why)) => {
+                record.finish(String::new(), Error::from(why.clone()).code.into())
+            }
         }
+        result
+    }
+
+    /// Checks the caller's rights, and audits a rejection.
+    fn authorize(
+        &self,
+        cx: &Context,
+        need: Need,
+        action: &str,
+        check: impl FnOnce(&Caller) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        check(cx.client(need)?).inspect_err(|why| {
+            let record = self.audit_request(&mut cx.clone(), action.to_owned());
+            record.finish(why.message.clone(), why.code.to_owned());
+        })
     }
 
     /// Discards the revisions before this one. That affects all keys, so it takes the right to write them all.
     pub async fn compact(&self, cx: &Context, revision: u64) -> Result<u64, Failure> {
-        cx.client(Need::Recent)?.must(Access::Write, Subject::Keys(b""))?;
+        self.authorize(cx, Need::Recent, "compact", |it| {
+            it.must(Access::Write, Subject::Keys(b""))
+        })?;
         self.commit_history(cx, &MvccCommand::Compact(revision)).await
     }
 

@@ -65,7 +65,7 @@ methods! {
 const REPLACED: &[(&str, &str, &str)] = &[
     ("Cluster/MemberAdd", "cluster/member/add", "use `holdfast cluster join`"),
     ("Cluster/MemberRemove", "cluster/member/remove", "use `holdfast cluster leave` or `holdfast cluster forget`"),
-    ("Cluster/MemberUpdate", "cluster/member/update", "use `holdfast cluster replace`"),
+    ("Cluster/MemberUpdate", "cluster/member/update", "restart `holdfast serve` with the new address"),
     ("Cluster/MemberPromote", "cluster/member/promote", "use `holdfast cluster promote`"),
     ("Maintenance/MoveLeader", "maintenance/transfer-leadership", "use `holdfast cluster transfer`"),
     ("Maintenance/Snapshot", "maintenance/snapshot", "use `holdfast export`"),
@@ -75,7 +75,7 @@ const REPLACED: &[(&str, &str, &str)] = &[
     ("Auth/User", "auth/user/", "use `holdfast user`"),
     ("Auth/Role", "auth/role/", "use `holdfast role`"),
     ("Auth/AuthStatus", "auth/status", "use `holdfast whoami`"),
-    ("Auth/", "auth/", "`holdfast user add NAME --admin` turns authentication on permanently"),
+    ("Auth/", "auth/", "`holdfast user add NAME --admin --data-dir DIR` turns authentication on permanently"),
 ];
 
 pub(super) fn find(format: Format, path: &str) -> Result<&'static Method> {

@@ -100,7 +100,8 @@ impl Service {
         lease: LeaseId,
         value: Bytes,
     ) -> Result<(u64, Candidate), Failure> {
-        must_access(cx.client(Need::Recent)?, Access::Read, &oldest_candidate(&name).keys)?;
+        let keys = oldest_candidate(&name).keys;
+        self.authorize(&cx, Need::Recent, "campaign", |it| must_access(it, Access::Read, &keys))?;
         let lease =
             if lease == 0 { self.grant_lease(&cx, 0, DEFAULT_TTL).await?.id } else { lease };
         let key = Bytes::from([&name, format!("/{lease:x}").as_bytes()].concat());
@@ -225,7 +226,8 @@ impl Service {
         cx: Context,
         name: Bytes,
     ) -> Result<impl Stream<Item = Result<(u64, KeyValue), Failure>> + use<>, Failure> {
-        must_access(cx.client(Need::LocalRead)?, Access::Read, &oldest_candidate(&name).keys)?;
+        let keys = oldest_candidate(&name).keys;
+        self.authorize(&cx, Need::LocalRead, "observe", |it| must_access(it, Access::Read, &keys))?;
         let observer = Observer { service: self.clone(), cx, name, seen: None, leader: None };
         Ok(unfold(Some(observer), |observer| async move {
             let mut observer = observer?;

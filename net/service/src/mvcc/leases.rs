@@ -11,6 +11,8 @@ use holdfast_node::error::Error;
 
 /// How often a revocation is tried while other clients attach keys to the lease.
 const REVOKE_ATTEMPTS: usize = 8;
+/// What the audit log calls a rejected request.
+const ACTION: &str = "use a lease";
 
 /// A lease that was granted or renewed.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -63,7 +65,7 @@ impl Service {
         command: &MvccCommand,
         ids: &[LeaseId],
     ) -> Result<Vec<Leased>, Failure> {
-        must_use_leases(cx.client(Need::Recent)?, Access::Write)?;
+        self.authorize(cx, Need::Recent, ACTION, |it| must_use_leases(it, Access::Write))?;
         command.validate()?;
         let MvccAnswer::Leased { revision, ttls } = self.propose_history(cx, command).await? else {
             return Err(unexpected());
@@ -73,13 +75,14 @@ impl Service {
 
     /// Invariant: it deletes no key that the caller may not write, even if that is attached concurrently.
     pub async fn revoke_lease(&self, cx: &Context, lease: LeaseId) -> Result<u64, Failure> {
-        let caller = cx.client(Need::Recent)?;
-        must_use_leases(caller, Access::Write)?;
+        self.authorize(cx, Need::Recent, ACTION, |it| must_use_leases(it, Access::Write))?;
         for _ in 0..REVOKE_ATTEMPTS {
             let mut unchanged_since = None;
-            if !caller.may(Access::Write, Subject::Keys(b"")) {
+            if !cx.caller().may(Access::Write, Subject::Keys(b"")) {
                 let status = self.lease_status(cx, lease, true).await?;
-                must_access_leased(caller, Access::Write, &status.keys)?;
+                self.authorize(cx, Need::Recent, ACTION, |it| {
+                    must_access_leased(it, Access::Write, &status.keys)
+                })?;
                 unchanged_since = Some(status.lease.ok_or(Rejection::LeaseNotFound)?.attached);
             }
             match self.commit_history(cx, &MvccCommand::Revoke { lease, unchanged_since }).await {
@@ -97,11 +100,12 @@ impl Service {
         id: LeaseId,
         with_keys: bool,
     ) -> Result<(u64, Option<TimeToLive>), Failure> {
-        let caller = cx.client(Need::LocalRead)?;
-        must_use_leases(caller, Access::Read)?;
+        self.authorize(cx, Need::LocalRead, ACTION, |it| must_use_leases(it, Access::Read))?;
         let LeaseStatus { revision, now, lease, keys } =
             self.lease_status(cx, id, with_keys).await?;
-        must_access_leased(caller, Access::Read, &keys)?;
+        self.authorize(cx, Need::LocalRead, ACTION, |it| {
+            must_access_leased(it, Access::Read, &keys)
+        })?;
         let lease = lease.map(|lease| {
             let remaining = lease.expires_at.saturating_sub(self.node.log_time(now)) / 1_000_000;
             TimeToLive { remaining, granted: lease.ttl, keys }
@@ -111,7 +115,9 @@ impl Service {
 
     /// Knowing its id is enough to renew a lease, so listing them takes the right to read all keys.
     pub async fn leases(&self, cx: &Context) -> Result<(u64, Vec<LeaseId>), Failure> {
-        cx.client(Need::LocalRead)?.must(Access::Read, Subject::Keys(b""))?;
+        self.authorize(cx, Need::LocalRead, ACTION, |it| {
+            it.must(Access::Read, Subject::Keys(b""))
+        })?;
         self.read_history(cx, Consistency::Linearizable, false, View::leases).await
     }
 

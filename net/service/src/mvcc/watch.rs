@@ -138,7 +138,8 @@ impl Session {
         match command {
             WatchCommand::Create(request) => {
                 self.authorize().await?;
-                if !may_read(&self.cx, &request.keys) {
+                let check = |caller: &_| must_access(caller, Access::Read, &request.keys);
+                if self.service.authorize(&self.cx, Need::LocalRead, "watch keys", check).is_err() {
                     self.watchers.reject(WatchRejection::Forbidden, &self.head);
                 } else if let Some(memory) = self.history.reserve(request.bytes()) {
                     self.memory.merge(memory);
