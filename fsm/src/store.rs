@@ -1,4 +1,4 @@
-//! One open store: its file, and the [overlay](crate::overlay) of changes that are not in the file yet.
+//! One open store: its file, and the overlay of changes that are not in the file yet.
 
 mod file;
 pub(crate) mod flush;
