@@ -7,6 +7,7 @@ use bytes::Bytes;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io};
 
 impl RealDisk {
@@ -17,7 +18,7 @@ impl RealDisk {
         Self { root, standing, watch: None, memory: Some(memory) }
     }
 
-    /// The inode number of a regular file, which differs in a copy of the directory.
+    /// The inode number of a regular file. It is reused after the file is removed.
     ///
     /// # Errors
     /// `InvalidData` if the path is not a regular file, or another I/O error.
@@ -29,6 +30,23 @@ impl RealDisk {
         let path = self.path(path)?;
         let about = fs::metadata(&path).map_err(|e| named("stat", &path, &e))?;
         about.is_file().then(|| about.ino()).ok_or_else(|| io::ErrorKind::InvalidData.into())
+    }
+
+    /// When a file was created, since the Unix epoch. `None` if the file system does not record that.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    #[doc(hidden)]
+    pub fn birth_time(&self, path: &str) -> io::Result<Option<Duration>> {
+        if self.memory.is_some() {
+            return Ok(None);
+        }
+        let path = self.path(path)?;
+        match fs::metadata(&path).and_then(|about| about.created()) {
+            Ok(time) => Ok(time.duration_since(UNIX_EPOCH).ok()),
+            Err(e) if e.kind() == io::ErrorKind::Unsupported => Ok(None),
+            Err(e) => Err(named("stat", &path, &e)),
+        }
     }
 
     /// The number of entries in a directory. Unlike [`Disk::list`], this includes names that are not UTF-8.

@@ -4,9 +4,9 @@
 //! The file also stores each member's entry types. Addresses are only hints, because the handshake establishes
 //! identity. A directory without the file opens, and older builds ignore it.
 //!
-//! The file names its own inode. In a copy, addresses and entry types are ignored, so that a copied directory does not
-//! reach the original cluster by surprise. Promises stay valid in a copy, within the cluster and recovery epoch that the
-//! file names.
+//! The file names its own inode and birth time. In a copy, addresses and entry types are ignored, so that a copied
+//! directory does not reach the original cluster by surprise. Promises stay valid in a copy, within the cluster and
+//! recovery epoch that the file names.
 
 use crate::clock;
 use crate::handle::state::Phase;
@@ -18,7 +18,7 @@ use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::testimony::PeerRecord;
 use holdfast_consensus::{LogId, MemberId, Term};
 use holdfast_env as env;
-use holdfast_log::{Disk, DiskFile, Mode, whole};
+use holdfast_log::{Disk, DiskFile, Mode, RealDisk, whole};
 use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
@@ -84,6 +84,30 @@ impl Memory {
     }
 }
 
+/// What distinguishes a file from its copies.
+#[derive(Copy, Clone)]
+struct FileId {
+    /// Not enough alone: a file that is restored in place of a removed one often gets the same number.
+    inode: u64,
+    /// In nanoseconds. `None` if the file system does not record it.
+    born: Option<u128>,
+}
+
+impl FileId {
+    fn of(disk: &RealDisk, name: &str) -> io::Result<Self> {
+        let born = disk.birth_time(name)?.map(|time| time.as_nanos());
+        Ok(Self { inode: disk.inode(name)?, born })
+    }
+
+    /// True if `text` was written to this very file. Earlier builds wrote no birth time.
+    fn is_named_in(self, text: &str) -> bool {
+        let field = |name| text.lines().find_map(|line| line.strip_prefix(name));
+        let births = field("born=").zip(self.born);
+        field("inode=") == Some(&self.inode.to_string())
+            && births.is_none_or(|(named, born)| named == born.to_string())
+    }
+}
+
 /// What a start finds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Found {
@@ -115,14 +139,14 @@ impl Found {
 /// What was remembered.
 pub(super) fn read(dir: &Path) -> Found {
     let path = dir.join(FILE);
-    let read = || -> io::Result<(u64, String)> {
+    let read = || -> io::Result<(FileId, String)> {
         let disk = env::open_disk(dir)?;
-        let inode = disk.inode(FILE)?;
+        let file = FileId::of(&disk, FILE)?;
         let bytes = whole::read(&disk, FILE, BYTES_MAX)?.ok_or(io::ErrorKind::NotFound)?;
-        Ok((inode, String::from_utf8(bytes).map_err(io::Error::other)?))
+        Ok((file, String::from_utf8(bytes).map_err(io::Error::other)?))
     };
     match read() {
-        Ok((inode, text)) => return parse(inode, &text),
+        Ok((file, text)) => return parse(file, &text),
         Err(e) if e.kind() == io::ErrorKind::NotFound => {}
         Err(e) => {
             tracing::warn!(
@@ -134,9 +158,8 @@ pub(super) fn read(dir: &Path) -> Found {
     Found { moved: true, memory: Memory::default() }
 }
 
-fn parse(inode: u64, text: &str) -> Found {
-    let own = format!("inode={inode}");
-    let moved = !text.lines().any(|line| line == own);
+fn parse(file: FileId, text: &str) -> Found {
+    let moved = !file.is_named_in(text);
     if moved {
         tracing::info!(
             "this data directory is a copy; ignoring the peer addresses and versions stored in it"
@@ -198,10 +221,11 @@ fn testimony(line: &str) -> Option<PeerRecord> {
     })
 }
 
-fn render(inode: u64, memory: &Memory) -> String {
+fn render(FileId { inode, born }: FileId, memory: &Memory) -> String {
     let mut text = format!(
         "# Where the other members were last met, and what they had promised. It may be removed.\ninode={inode}\n"
     );
+    text.extend(born.map(|born| format!("born={born}\n")));
     text.extend(memory.history.iter().map(|history| format!("history={history}\n")));
     for PeerAddress { name, address } in &memory.addresses {
         // Writing to a string cannot fail.
@@ -232,7 +256,7 @@ fn write(dir: &Path, memory: &Memory) -> io::Result<()> {
         _ => {}
     }
     let file = disk.open(FRESH, Mode::CreateNew)?;
-    file.write_at(0, render(disk.inode(FRESH)?, memory).as_bytes())?;
+    file.write_at(0, render(FileId::of(&disk, FRESH)?, memory).as_bytes())?;
     file.sync()?;
     disk.rename(FRESH, FILE)?;
     disk.sync_dir("")
@@ -295,6 +319,7 @@ mod tests {
     use super::*;
     use crate::peer::acquaintance;
     use std::fs;
+    use std::os::unix::fs::MetadataExt;
 
     fn known(port: u16) -> Memory {
         let at = |name: &str| PeerAddress { name: name.into(), address: format!("h:{port}") };
@@ -329,6 +354,34 @@ mod tests {
         fs::copy(dir.path().join(FILE), copy.path().join(FILE)).expect("copied");
         let memory = Memory { addresses: Vec::new(), builds: Builds::new(), ..known(2) };
         assert_eq!(read(copy.path()), Found { moved: true, memory });
+    }
+
+    /// ext4 reuses the inode numbers of a removed directory, so a restored file can get its old number.
+    #[test]
+    fn a_copy_with_the_inode_number_of_the_original_is_recognised() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join(FILE);
+        let inode = || format!("inode={}\n", fs::metadata(&path).expect("it exists").ino());
+        write(dir.path(), &known(1)).expect("written");
+        let (backup, original) = (fs::read_to_string(&path).expect("read"), inode());
+        assert!(backup.contains(&original), "{backup}");
+        // Timestamps of files advance only with the kernel's timer tick.
+        std::thread::sleep(Duration::from_millis(30));
+        fs::remove_file(&path).expect("removed");
+        fs::write(&path, "").expect("created");
+        fs::write(&path, backup.replace(&original, &inode())).expect("restored");
+        assert!(read(dir.path()).moved);
+    }
+
+    #[test]
+    fn a_file_without_a_birth_time_is_judged_by_its_inode_number() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join(FILE);
+        write(dir.path(), &known(1)).expect("written");
+        let text = fs::read_to_string(&path).expect("read");
+        let released = text.split_inclusive('\n').filter(|line| !line.starts_with("born="));
+        fs::write(&path, released.collect::<String>()).expect("written");
+        assert_eq!(read(dir.path()), Found { moved: false, memory: known(1) });
     }
 
     #[test]
