@@ -282,6 +282,13 @@ pub trait StateMachine: Send + 'static {
         false
     }
 
+    /// Like [`Self::frees`], for a machine in which that depends on the state. The leader calls it for every proposal,
+    /// so it must be quick.
+    fn frees_in(view: &Self::View, command: &Bytes) -> bool {
+        let _ = view;
+        Self::frees(command)
+    }
+
     /// Answers a query for [`crate::replica::Call::Confirm`]. Returns the response and the applied
     /// index of the read that produced it. It is called on a confirmed leader, from any thread.
     /// `None` means "unknown": the query is malformed, the read failed or the state is not trusted.

@@ -2,6 +2,7 @@
 
 mod batch;
 mod compacting;
+mod freeing;
 mod saving;
 
 use crate::backend::Gate;
@@ -9,7 +10,6 @@ use crate::command::{Envelope, EnvelopeFault, kind};
 use crate::corruption_marker::{DISTRUST_FILE, distrust, distrusted};
 use crate::header::Header;
 use crate::image::Image;
-use crate::mvcc::MvccCommand;
 use crate::notice::{Notice, Observer};
 use crate::records::Counts;
 use crate::reserve::{GiveUp, PROBE, Reserve};
@@ -19,8 +19,6 @@ use crate::view::{Slot, View};
 use batch::{Cost, apply_batch};
 use bytes::Bytes;
 use compacting::Compacting;
-use holdfast_command::streams::StreamCommand;
-use holdfast_command::{Once, Transaction};
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{Applied, StateMachine};
 use holdfast_consensus::{Body, Entries, Index, LogId, SnapshotMeta};
@@ -427,26 +425,11 @@ impl<D: Disk> StateMachine for Metastore<D> {
     }
 
     fn frees(command: &Bytes) -> bool {
-        use kind::{CLOSE_SESSION, DELETE_TOPIC, DETACH_CHILD, EXPIRE, KV_DELETE, REAP};
-        let frees = [DELETE_TOPIC, DETACH_CHILD, CLOSE_SESSION, KV_DELETE, EXPIRE, REAP];
-        // One that is carried out once frees as well: its answer takes less than is always left.
-        let kind = |envelope: Envelope<'_>| match envelope.kind {
-            kind::ONCE => Once::open(&envelope).map_or(kind::ONCE, |(_, command)| command.kind()),
-            kind::TRANSACTION => match Transaction::open(&envelope) {
-                Ok((_, transaction)) if transaction.adds_no_data() => KV_DELETE,
-                _ => kind::TRANSACTION,
-            },
-            kind::STREAM => match StreamCommand::open(&envelope) {
-                Ok((_, command)) if command.frees() => KV_DELETE,
-                _ => kind::STREAM,
-            },
-            kind::MVCC => match MvccCommand::open(&envelope) {
-                Ok(command) if command.adds_no_data() => KV_DELETE,
-                _ => kind::MVCC,
-            },
-            other => other,
-        };
-        Envelope::open(command).is_ok_and(|envelope| frees.contains(&kind(envelope)))
+        freeing::frees(command)
+    }
+
+    fn frees_in(view: &View, command: &Bytes) -> bool {
+        freeing::frees_in(view, command)
     }
 
     fn confirm(view: &View, question: &Bytes) -> Option<(Index, Bytes)> {

@@ -401,7 +401,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         match waiter.state.clone() {
             CallState::AwaitsLeader(command) if leads => {
                 self.calls.advance(id, CallState::Proposed(command.clone()));
-                let (frees, batch) = (M::frees(&command), vec![(ticket(id), command)]);
+                let frees = M::frees_in(&self.view, &command);
+                let batch = vec![(ticket(id), command)];
                 self.feed(if frees { Input::Free { batch } } else { Input::Propose { batch } });
             }
             CallState::AwaitsLeader(command) => {

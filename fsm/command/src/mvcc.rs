@@ -143,15 +143,21 @@ impl MvccCommand {
     /// could therefore wait for space in front of the trim that would free it.
     #[must_use]
     pub fn adds_no_data(&self) -> bool {
-        let needs_space = |op: &Op| match op {
-            Op::Put(_) | Op::Txn(_) => true,
-            Op::Delete(delete) => delete.keys.end != RangeEnd::Single,
-            Op::Range(_) => false,
-        };
         match self {
             Self::Enable | Self::Grant { .. } | Self::Revoke { .. } | Self::Expire(_) => false,
-            Self::Txn(txn) => !txn.ops().any(needs_space),
+            Self::Txn(txn) => deleted_keys(txn).is_some_and(|keys| keys <= 1),
             Self::Renew(_) | Self::Compact(_) | Self::Trim(_) => true,
         }
     }
+}
+
+/// The number of keys that the deletes of all branches name. `None` if there is a put or a range delete.
+fn deleted_keys(txn: &Txn) -> Option<usize> {
+    let keys = |op: &Op| match op {
+        Op::Put(_) => None,
+        Op::Delete(delete) => (delete.keys.end == RangeEnd::Single).then_some(1),
+        Op::Txn(nested) => deleted_keys(nested),
+        Op::Range(_) => Some(0),
+    };
+    txn.ops().map(keys).sum()
 }

@@ -1,12 +1,15 @@
 use super::{COMPACTED, Replica, all, delete, put};
-use crate::common::{fresh, options, restore, snapshot};
+use crate::common::{bytes, fresh, options, restore, snapshot};
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::StateMachine;
+use holdfast_fsm::expire::{Expire, Expired};
 use holdfast_fsm::mvcc::MvccCommand::{Compact, Enable, Grant, Revoke, Trim};
 use holdfast_fsm::mvcc::{
-    CHANGED_BYTES_MAX, CHANGED_KEYS_MAX, DEPTH_MAX, KEY_MAX, KeyRange, MvccCommand, OPS_MAX, Op,
-    Put, REQUEST_BYTES_MAX, Range, ReadLimits, Rejection, Select, TRIM_CHANGES_MAX, Txn,
+    CHANGED_BYTES_MAX, CHANGED_KEYS_MAX, DEPTH_MAX, Delete, KEY_MAX, KeyRange, MvccCommand,
+    OPS_MAX, Op, Put, REQUEST_BYTES_MAX, Range, ReadLimits, Rejection, Select, TRIM_CHANGES_MAX,
+    Txn,
 };
+use holdfast_fsm::transaction::{Operation, Transaction};
 use holdfast_fsm::{Metastore, StoreOptions};
 use holdfast_log::MemDisk;
 
@@ -126,4 +129,26 @@ fn a_full_leader_rejects_the_deletes_that_could_block_a_trim() {
     );
     let (one, renew) = (delete(KeyRange::single("a")), MvccCommand::Renew(vec![1]));
     assert_eq!([one, renew, Compact(1), Trim(COMPACTED)].map(frees), [true; 4]);
+    let single = |key| Op::Delete(Delete { keys: KeyRange::single(key), return_previous: false });
+    let nested = |key| Op::Txn(Txn::of(single(key)));
+    assert!(!frees(txn(vec![single("a"), single("b")])));
+    assert!(!frees(txn(vec![single("a"), nested("b")])));
+    assert!(frees(txn(vec![nested("a")])), "this is how a long key is deleted");
+}
+
+#[test]
+fn with_history_a_full_leader_rejects_native_deletes_of_several_keys() {
+    let commands = |count| {
+        let keys = || ["a", "b"].into_iter().take(count).map(bytes);
+        let then = keys().map(|key| Operation::Delete { key }).collect();
+        let expired = keys().map(|key| Expired { key, modified: 1 }).collect();
+        let transaction = Transaction { then, ..Transaction::default() };
+        [transaction.encode(None, 0).unwrap(), Expire { keys: expired }.encode(0).unwrap()]
+    };
+    let frees = |store: &Metastore<MemDisk>, count| {
+        commands(count).map(|command| Metastore::<MemDisk>::frees_in(&store.view(), &command))
+    };
+    assert_eq!(frees(&fresh(), 2), [true; 2]);
+    assert_eq!(frees(&Replica::new().store, 1), [true; 2]);
+    assert_eq!(frees(&Replica::new().store, 2), [false; 2]);
 }

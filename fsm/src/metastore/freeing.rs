@@ -1,0 +1,49 @@
+//! Which commands a cluster with a full disk still accepts.
+
+use crate::View;
+use crate::command::{Envelope, kind};
+use crate::mvcc::MvccCommand;
+use bytes::Bytes;
+use holdfast_command::streams::StreamCommand;
+use holdfast_command::{Expire, Once, Operation, Transaction};
+
+pub(super) fn frees(command: &Bytes) -> bool {
+    use kind::{CLOSE_SESSION, DELETE_TOPIC, DETACH_CHILD, EXPIRE, KV_DELETE, REAP};
+    let frees = [DELETE_TOPIC, DETACH_CHILD, CLOSE_SESSION, KV_DELETE, EXPIRE, REAP];
+    // One that is carried out once frees as well: its answer takes less than is always left.
+    let kind = |envelope: Envelope<'_>| match envelope.kind {
+        kind::ONCE => Once::open(&envelope).map_or(kind::ONCE, |(_, command)| command.kind()),
+        kind::TRANSACTION => match Transaction::open(&envelope) {
+            Ok((_, transaction)) if transaction.adds_no_data() => KV_DELETE,
+            _ => kind::TRANSACTION,
+        },
+        kind::STREAM => match StreamCommand::open(&envelope) {
+            Ok((_, command)) if command.frees() => KV_DELETE,
+            _ => kind::STREAM,
+        },
+        kind::MVCC => match MvccCommand::open(&envelope) {
+            Ok(command) if command.adds_no_data() => KV_DELETE,
+            _ => kind::MVCC,
+        },
+        other => other,
+    };
+    Envelope::open(command).is_ok_and(|envelope| frees.contains(&kind(envelope)))
+}
+
+/// With history on, a delete copies its values. One of many keys could then wait for space in front of the trim that
+/// would free it.
+pub(super) fn frees_in(view: &View, command: &Bytes) -> bool {
+    let has_history = || view.history().is_ok_and(|head| head.value.is_some());
+    frees(command) && !(deletes_several_keys(command) && has_history())
+}
+
+fn deletes_several_keys(command: &Bytes) -> bool {
+    let is_delete = |operation: &&Operation| matches!(operation, Operation::Delete { .. });
+    let has_several = |branch: &[Operation]| branch.iter().filter(is_delete).count() > 1;
+    Envelope::open(command).is_ok_and(|envelope| match envelope.kind {
+        kind::TRANSACTION => Transaction::open(&envelope)
+            .is_ok_and(|(_, it)| has_several(&it.then) || has_several(&it.otherwise)),
+        kind::EXPIRE => Expire::open(&envelope).is_ok_and(|it| it.keys.len() > 1),
+        _ => false,
+    })
+}
