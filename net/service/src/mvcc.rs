@@ -121,18 +121,17 @@ impl Service {
         self.authorize(cx, Need::Recent, "write keys", |it| rights::must_run(it, &txn))?;
         let ranges = audit::range_deletes(&txn);
         let action = (!ranges.is_empty()).then(|| format!("delete keys {}", ranges.join(", ")));
-        let record = action.map(|action| Box::new(self.audit_request(&mut cx.clone(), action)));
+        let record =
+            action.map(|it| Box::new((self.audit_request(&mut cx.clone(), it), txn.clone())));
         let result = match self.propose_history(cx, &MvccCommand::Txn(txn)).await {
             Ok(MvccAnswer::Txn(result)) => Ok(result),
             Ok(_) => Err(unexpected()),
             Err(why) => Err(why),
         };
-        match (record, &result) {
+        match (record.map(|audited| *audited), &result) {
             (None, _) => {}
-            (Some(record), Ok(it)) => {
-                record.finish(format!("{} deleted", audit::deleted(it)), "done".into())
-            }
-            (Some(record), Err(why)) => {
+            (Some((record, txn)), Ok(it)) => record.finish(audit::deleted(&txn, it), "done".into()),
+            (Some((record, _)), Err(why)) => {
                 record.finish(String::new(), Error::from(why.clone()).code.into())
             }
         }

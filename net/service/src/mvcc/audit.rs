@@ -1,31 +1,50 @@
 //! What the audit log says about transactions. Like other writes of single keys, most of them leave no line.
 
 use holdfast_fsm::mvcc::{Delete, Op, OpResult, RangeEnd, Txn, TxnResult};
+use std::cmp::Reverse;
 
 /// The bytes of a key that are shown.
 const SHOWN_MAX: usize = 128;
 
+/// `None` for a single key.
+fn describe(Delete { keys, .. }: &Delete) -> Option<String> {
+    let show = |key: &[u8]| key[..key.len().min(SHOWN_MAX)].escape_ascii().to_string();
+    match &keys.end {
+        RangeEnd::Single => None,
+        RangeEnd::Before(end) => Some(format!("from {} to {}", show(&keys.start), show(end))),
+        RangeEnd::Unbounded => Some(format!("from {}", show(&keys.start))),
+    }
+}
+
 /// Describes the range deletes of all branches.
 pub(super) fn range_deletes(txn: &Txn) -> Vec<String> {
-    let show = |key: &[u8]| key[..key.len().min(SHOWN_MAX)].escape_ascii().to_string();
-    let describe = |op: &Op| match op {
-        Op::Delete(Delete { keys, .. }) => match &keys.end {
-            RangeEnd::Single => Vec::new(),
-            RangeEnd::Before(end) => vec![format!("from {} to {}", show(&keys.start), show(end))],
-            RangeEnd::Unbounded => vec![format!("from {}", show(&keys.start))],
-        },
+    let ranges = |op: &Op| match op {
+        Op::Delete(delete) => Vec::from_iter(describe(delete)),
         Op::Txn(nested) => range_deletes(nested),
         Op::Range(_) | Op::Put(_) => Vec::new(),
     };
-    txn.ops().flat_map(describe).collect()
+    txn.ops().flat_map(ranges).collect()
 }
 
-/// The number of keys that a transaction deleted.
-pub(super) fn deleted(result: &TxnResult) -> u64 {
-    let count = |result: &OpResult| match result {
-        OpResult::Delete(delete) => delete.deleted,
-        OpResult::Txn(nested) => deleted(nested),
-        OpResult::Range(_) | OpResult::Put(_) => 0,
+/// The deletes that removed keys, each with their number.
+fn effective<'a>(txn: &'a Txn, result: &TxnResult) -> Vec<(u64, &'a Delete)> {
+    let branch = if result.succeeded { &txn.success } else { &txn.failure };
+    let deletes = |(op, result): (&'a Op, &OpResult)| match (op, result) {
+        (Op::Delete(delete), OpResult::Delete(it)) if it.deleted > 0 => vec![(it.deleted, delete)],
+        (Op::Txn(nested), OpResult::Txn(result)) => effective(nested, result),
+        _ => Vec::new(),
     };
-    result.results.iter().map(count).sum()
+    branch.iter().zip(&result.results).flat_map(deletes).collect()
+}
+
+/// Says what a transaction deleted. The log cuts long texts, so the largest range comes first.
+pub(super) fn deleted(txn: &Txn, result: &TxnResult) -> String {
+    let mut deletes = effective(txn, result);
+    deletes.sort_by_key(|(count, _)| Reverse(*count));
+    let total: u64 = deletes.iter().map(|(count, _)| count).sum();
+    let range = |(count, delete): &(u64, &Delete)| Some(format!("{count} {}", describe(delete)?));
+    match deletes.iter().filter_map(range).collect::<Vec<_>>() {
+        ranges if ranges.is_empty() => format!("{total} deleted"),
+        ranges => format!("{total} deleted: {}", ranges.join(", ")),
+    }
 }
