@@ -5,6 +5,7 @@ use crate::etcd_client::{Grpc, Pb, everything, number, pb};
 use crate::history::{enable, parsed};
 use crate::history_keys::start;
 use crate::http2::small;
+use crate::watch_faults::write;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
@@ -167,7 +168,15 @@ async fn without_a_quorum_only_serializable_reads_succeed() {
     assert_eq!(status.get(1).int(2), members[0].int(1));
 
     let strict = client.with("hasleader", "true");
-    let mut watch = strict.watch(pb("a")).await;
+    let mut watch = loop {
+        // A busy machine may be in an election, which this write waits for.
+        write(dev.http, "PUT", "/v1/kv/b", b"");
+        let mut watch = strict.open("Watch/Watch", pb(pb("a")).framed()).await;
+        match watch.try_next().await {
+            Ok(_) => break watch,
+            Err(why) => assert_eq!(why, "14 etcdserver: no leader"),
+        }
+    };
     for member in &dev.status()["members"].as_array().expect("members")[1..] {
         kill(member["pid"].as_u64().expect("a process id"), Signal::KILL);
     }

@@ -110,12 +110,16 @@ async fn range_deletes_and_denied_requests_are_audited() {
     let bob = log_in(&client, "bob").await;
     bob.put("app/a", "").await;
     bob.ok("KV/DeleteRange", pb("app/").with(2, "app0")).await;
+    bob.put("app/b", "").await;
+    // These ranges are empty, and fill the space that a line has for the request.
+    let padding = |end| pb(format!("app/{:x<200}", "")).with(2, format!("app/{end:y<200}"));
+    let ranges = [padding("y"), padding("z"), pb("app/b").with(2, "app/c")];
+    let txn = ranges.iter().fold(Pb::default(), |txn, it| txn.with(2, Pb::default().with(3, it)));
+    bob.ok("KV/Txn", txn).await;
     assert_eq!(bob.error("KV/Put", pb("secret")).await, DENIED);
     for (file, expected) in [
-        (
-            "audit.jsonl",
-            r#""did":"delete keys from app/ to app0","detail":"1 deleted","outcome":"done""#,
-        ),
+        ("audit.jsonl", r#""did":"delete keys from app/ to app0","detail":"1 deleted"#),
+        ("audit.jsonl", r#""detail":"1 deleted: 1 from app/b to app/c","outcome":"done""#),
         ("refused.jsonl", r#""did":"write keys","detail":"bob lacks the right to write the key"#),
     ] {
         let read = || std::fs::read_to_string(dir.path().join("n1").join(file)).ok();
@@ -169,6 +173,31 @@ async fn an_open_cluster_needs_no_login_but_rejects_pages_of_other_sites() {
     let page = ["origin: http://other.example", "content-type: text/plain"];
     assert_eq!(http_with(dev.http, "POST", "/v3/kv/put", &page, br#"{"key":"YQ=="}"#).0, 403);
     assert_eq!(client.with("origin", "null").error("KV/Put", pb("a")).await, DENIED);
+}
+
+/// A page whose name resolves to this machine can set any header, and a cluster without users verifies no credentials.
+#[test]
+fn invented_credentials_do_not_let_a_page_write_after_dns_rebinding() {
+    let (_dir, dev) = start();
+    for (method, path) in [("POST", "/v3/kv/put"), ("PUT", "/v1/kv/a")] {
+        for credentials in ["token: x", "authorization: Bearer x", "authorization: Basic eDp4"] {
+            let send =
+                |headers: &[&str]| http_with(dev.http, method, path, headers, br#"{"key":"YQ=="}"#);
+            // The host header of these requests is `x`.
+            assert_eq!(send(&[credentials, "origin: http://x"]).0, 403, "{path} {credentials}");
+            assert_eq!(send(&[credentials]).0, 200, "{path} {credentials}");
+        }
+        let program = ["authorization: Bearer x", "origin: http://other.example"];
+        assert_eq!(http_with(dev.http, method, path, &program, br#"{"key":"YQ=="}"#).0, 200);
+    }
+}
+
+#[tokio::test]
+async fn a_valid_token_is_accepted_from_any_page() {
+    let (_dir, dev, client) = with_users().await;
+    let bearer = format!("authorization: Bearer {}", token(&client, "bob").await);
+    let headers = [&bearer, "origin: http://x"];
+    assert_eq!(http_with(dev.http, "PUT", "/v1/kv/app/a", &headers, b"").0, 200);
 }
 
 /// Writes the certificates of the node, of `bob`, of the unknown `eve`, and of `both`, which has two common names.

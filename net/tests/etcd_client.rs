@@ -190,7 +190,7 @@ pub(crate) struct Responses {
 }
 
 impl Responses {
-    async fn try_next(&mut self) -> Result<Pb, String> {
+    pub(crate) async fn try_next(&mut self) -> Result<Pb, String> {
         loop {
             if let [0, a, b, c, d, ..] = self.unread[..]
                 && let end = 5 + u32::from_be_bytes([a, b, c, d]) as usize

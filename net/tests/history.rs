@@ -65,7 +65,10 @@ fn the_largest_value_is_forwarded_and_survives_a_snapshot_transfer_and_a_restart
     let revision = put(follower, "k", &old);
     let [old, new] = [old, new].map(base64);
     let request = json!({ "key": base64("k"), "value": new, "prev_kv": true });
-    assert!(call(follower, "kv/put", &request)["prev_kv"]["value"] == old);
+    let previous = call(follower, "kv/put", &request)["prev_kv"].take();
+    // If an attempt timed out but committed, the retry replaced the new value.
+    let is_retry = previous["mod_revision"] != json!(revision.to_string());
+    assert!(previous["value"] == *if is_retry { &new } else { &old });
 
     let written = metric(follower, "holdfast_last_applied_index");
     eventually("the logs are compacted", || {

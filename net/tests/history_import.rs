@@ -1,13 +1,15 @@
 //! `holdfast kv import-etcd`.
 
-use crate::common::{Process, eventually, free_ports, http, listens, stderr, stdout};
-use crate::history::{base64, put, record};
+use crate::common::{Process, binary, eventually, free_ports, http, listens, stderr, stdout};
+use crate::history::{base64, enable, put, record};
 use crate::history_keys::start;
 use crate::prerequisite;
 use crate::users::{done, fed};
+use crate::watch_faults::three;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::{Command, Output};
+use std::time::Duration;
 
 fn import(home: &Path, url: &str, flags: &[&str], dump: &str) -> Output {
     fed(home, &[&["kv", "import-etcd", "--timeout", "60", "--endpoint", url], flags].concat(), dump)
@@ -98,4 +100,26 @@ fn incomplete_input_is_an_error_and_the_import_can_be_repeated() {
     assert!(done(&run(&whole)).starts_with("imported 173 keys\nskipped 127 keys"));
     let overlapping = format!("\u{feff}{}\r\n{}\r\n", page(300..302), page(301..303));
     assert!(done(&run(&overlapping)).starts_with("imported 3 keys\nskipped 1 key "));
+}
+
+#[test]
+fn the_import_waits_for_a_quorum() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = three(dir.path());
+    enable(trio.port);
+    (0..3).for_each(|node| trio.stop(node));
+    trio.start(0, binary(), &["--write-timeout-ms", "500"]);
+    let (port, input) = (trio.port, dump([json!({ "key": base64("a") })]));
+    eventually("it listens", || listens(port).then_some(()));
+    let (status, body) = http(port, "POST", "/v3/kv/put", br#"{"key":"Yg=="}"#);
+    assert!(status == 503 && body.contains(r#""may_commit":false"#), "{status} {body}");
+    std::thread::scope(|scope| {
+        let importing =
+            scope.spawn(|| import(dir.path(), &format!("127.0.0.1:{port}"), &[], &input));
+        // Long enough for the node to reject the first attempt.
+        std::thread::sleep(Duration::from_secs(2));
+        trio.start(1, binary(), &[]);
+        done(&importing.join().expect("it ends"));
+    });
+    assert_eq!(record(port, "a", 0)["key"], base64("a"));
 }

@@ -14,20 +14,29 @@ const FORWARDED: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"
 pub(crate) struct Remote {
     pub(crate) origin: Origin,
     certificate: Option<Arc<Certified>>,
+    /// The permit that the streams of etcd's API on this connection share.
+    #[cfg(feature = "etcd")]
+    pub(crate) streams: Arc<std::sync::Mutex<std::sync::Weak<tokio::sync::OwnedSemaphorePermit>>>,
 }
 
 impl Remote {
     pub(crate) fn of(stream: &Stream, security: Option<&Arc<Security>>) -> Self {
         let certificate = security.and_then(|security| security.certified(stream)).map(Arc::new);
-        Self { origin: Origin::of(stream.socket()), certificate }
+        Self {
+            origin: Origin::of(stream.socket()),
+            certificate,
+            #[cfg(feature = "etcd")]
+            streams: Arc::default(),
+        }
     }
 
     /// What applies to one request. A proxy lends neither its machine nor its certificate to its callers.
     pub(crate) fn for_request(&self, headers: &HeaderMap) -> Self {
-        match headers.keys().any(|name| FORWARDED.contains(&name.as_str())) {
-            true => Self { origin: Origin { is_here: false, ..self.origin }, certificate: None },
-            false => self.clone(),
+        let mut remote = self.clone();
+        if headers.keys().any(|name| FORWARDED.contains(&name.as_str())) {
+            (remote.origin.is_here, remote.certificate) = (false, None);
         }
+        remote
     }
 
     /// The certificate counts only without other credentials, so wrong ones never fall back to it.

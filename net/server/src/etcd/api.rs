@@ -1,43 +1,14 @@
 //! The state that all calls of a node share.
 
 use super::messages::{Done, Header};
-use super::status::{Result, TOO_MANY_REQUESTS};
+use super::slots::Limits;
 use holdfast_service::Service;
-use std::sync::{Arc, OnceLock};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use std::sync::OnceLock;
+use tokio::sync::watch;
 
-/// Limits the calls of one class.
-pub(super) struct Slots {
-    free: Arc<Semaphore>,
-    limit: usize,
-    what: &'static str,
-}
-
-impl Slots {
-    fn new(limit: usize, what: &'static str) -> Self {
-        let limit = limit.min(Semaphore::MAX_PERMITS);
-        Self { free: Arc::new(Semaphore::new(limit)), limit, what }
-    }
-
-    pub(super) fn take(&self) -> Result<OwnedSemaphorePermit> {
-        let Self { free, limit, what } = self;
-        Arc::clone(free).try_acquire_owned().map_err(|_| {
-            TOO_MANY_REQUESTS.because(format!(
-                "this node has reached its limit of {limit} {what}; use another node, or raise http_connections"
-            ))
-        })
-    }
-}
-
-/// The classes have separate limits, so that waiting calls cannot keep out an unlock or the renewal of a lease.
 pub(crate) struct Api {
     pub(super) service: Service,
-    pub(super) requests: Slots,
-    pub(super) logins: Slots,
-    pub(super) renewals: Slots,
-    pub(super) waits: Slots,
-    /// Each of these occupies a whole connection.
-    pub(super) http1_waits: Slots,
+    pub(super) limits: Limits,
     /// Those of the cluster and of this member.
     ids: OnceLock<(u64, u64)>,
     stop: watch::Sender<bool>,
@@ -47,11 +18,7 @@ impl Api {
     pub(crate) fn new(service: Service, connections: usize) -> Self {
         Self {
             service,
-            requests: Slots::new(connections.saturating_mul(4), "requests"),
-            logins: Slots::new(connections, "logins"),
-            renewals: Slots::new(connections.saturating_mul(8), "keep-alive streams"),
-            waits: Slots::new(connections.saturating_mul(8), "watch streams and waiting locks"),
-            http1_waits: Slots::new(connections / 2, "watches and waiting locks over HTTP/1.1"),
+            limits: Limits::new(connections),
             ids: OnceLock::new(),
             stop: watch::Sender::new(false),
         }

@@ -4,10 +4,11 @@ use super::api::Api;
 use super::format::{Format, Message};
 use super::pacing;
 use super::receive::{self, Charge, LARGE_MAX};
+use super::slots::Slot;
 use super::status::{
     Code, INVALID_TOKEN, NO_LEADER, NO_USER, Result, STOPPED, Status, WRONG_PASSWORD,
 };
-use crate::http::guard::{REFUSED, reject_cross_site, shown};
+use crate::http::guard::{Page, REFUSED, shown};
 use crate::remote::Remote;
 use crate::sending::budget::{BUDGET, SMALL};
 use crate::sending::{metered, over_budget};
@@ -28,7 +29,6 @@ use std::convert::Infallible;
 use std::mem::take;
 use std::sync::Arc;
 use std::task::{Poll, ready};
-use tokio::sync::OwnedSemaphorePermit;
 
 static TOKEN: HeaderName = HeaderName::from_static("token");
 static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
@@ -43,18 +43,19 @@ pub(super) struct Call {
     /// The call has no effect, so its response can be replaced by an error.
     is_read: bool,
     credentials: Credentials,
+    page: Page,
     /// Translates the rejection of these credentials.
     rejection: fn(Error) -> Status,
     timeout_ms: Option<u64>,
     body: Body,
     charge: Charge,
-    slot: Arc<OwnedSemaphorePermit>,
+    slot: Arc<Slot>,
 }
 
 /// Bytes of a response. Their call keeps its slot until they are sent.
 struct Counted {
     bytes: Bytes,
-    _slot: Arc<OwnedSemaphorePermit>,
+    _slot: Arc<Slot>,
 }
 
 impl AsRef<[u8]> for Counted {
@@ -63,7 +64,7 @@ impl AsRef<[u8]> for Counted {
     }
 }
 
-fn counted(bytes: Bytes, slot: &Arc<OwnedSemaphorePermit>) -> Bytes {
+fn counted(bytes: Bytes, slot: &Arc<Slot>) -> Bytes {
     Bytes::from_owner(Counted { bytes, _slot: Arc::clone(slot) })
 }
 
@@ -100,12 +101,12 @@ impl Call {
         format: Format,
         request: Request,
         remote: &Remote,
-        slot: OwnedSemaphorePermit,
+        slot: Slot,
     ) -> Result<Self> {
         let headers = request.headers();
         let remote = remote.for_request(headers);
         let shown = remote.or_certificate(credentials(headers));
-        reject_cross_site(&request, &shown, &remote)?;
+        let page = Page::check(&request, &shown, &remote)?;
         let name = if format == Format::Grpc { &HAS_LEADER } else { &GATEWAY_HAS_LEADER };
         let requires_leader = headers.get(name).is_some_and(|value| value == "true");
         if requires_leader && api.service.leader().1.0 == 0 {
@@ -128,6 +129,7 @@ impl Call {
                 _ => |why| INVALID_TOKEN.for_credentials(why),
             },
             credentials: Credentials::new(shown, remote.origin),
+            page,
             timeout_ms,
             body: request.into_body(),
             charge: Charge::default(),
@@ -139,8 +141,8 @@ impl Call {
         self.is_read = need < Need::Recent;
         let (service, credentials) = (&self.api.service, self.credentials.clone());
         match service.authenticate(credentials, need, service.timeout(self.timeout_ms)).await {
-            Ok(cx) => Ok(cx.with_timeout(self.timeout_ms)),
-            Err(why) => Err((self.rejection)(self.note_rejection(why))),
+            Ok(cx) => Ok(self.page.admit(cx)?.with_timeout(self.timeout_ms)),
+            Err(why) => Err((self.rejection)(self.note_rejection(why).not_committed())),
         }
     }
 

@@ -121,6 +121,9 @@ fn described(why: &Status, mut error: Value) -> Value {
     if let Some(detail) = &why.detail {
         error["detail"] = json!(detail);
     }
+    if let Some(may_commit) = why.may_commit {
+        error["may_commit"] = json!(may_commit);
+    }
     error
 }
 

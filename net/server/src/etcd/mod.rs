@@ -16,6 +16,7 @@ mod messages;
 mod methods;
 mod pacing;
 mod receive;
+mod slots;
 mod status;
 mod watch;
 
@@ -32,7 +33,6 @@ use format::Format;
 use futures_util::future::BoxFuture;
 use holdfast_node::traces;
 use holdfast_service::Service;
-use methods::Class;
 use status::{Code, Result};
 use std::future::ready;
 use std::sync::Arc;
@@ -103,15 +103,9 @@ impl Api {
             response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
             return Ok(Box::pin(ready(Ok(response))));
         }
-        let slots = match method.class {
-            Class::Request => &self.requests,
-            Class::Login => &self.logins,
-            Class::Renewal => &self.renewals,
-            Class::Wait if request.version() == Version::HTTP_2 => &self.waits,
-            Class::Wait => &self.http1_waits,
-        };
+        let slot = self.limits.take(method.class, remote)?;
         let trace = traces::follow(&Method::POST, method.path, request.headers());
-        let running = (method.handler)(Call::new(self, format, request, remote, slots.take()?)?);
+        let running = (method.handler)(Call::new(self, format, request, remote, slot)?);
         let status = |result: &Result<Response>| {
             result.as_ref().map_or_else(|why| why.code.http(), Response::status)
         };

@@ -26,7 +26,7 @@ pub(super) enum Code {
 
 impl Code {
     pub(super) fn with(self, message: impl Into<Cow<'static, str>>) -> Status {
-        Status { code: self, message: message.into(), detail: None }
+        Status { code: self, message: message.into(), detail: None, may_commit: None }
     }
 
     /// The status of the JSON gateway.
@@ -52,13 +52,16 @@ pub(super) struct Status {
     pub(super) message: Cow<'static, str>,
     /// The explanation that a fixed text has no room for.
     pub(super) detail: Option<String>,
+    /// Whether a write may still take effect, if that is known. Only the JSON gateway reports it.
+    pub(super) may_commit: Option<bool>,
 }
 
 pub(super) type Result<T> = std::result::Result<T, Status>;
 
 macro_rules! texts {
     ($($name:ident $code:ident $text:literal)*) => {$(
-        pub(super) const $name: Status = Status { code: Code::$code, message: Cow::Borrowed($text), detail: None };
+        pub(super) const $name: Status =
+            Status { code: Code::$code, message: Cow::Borrowed($text), detail: None, may_commit: None };
     )*};
 }
 
@@ -110,21 +113,22 @@ impl Status {
 
 impl From<Error> for Status {
     fn from(why: Error) -> Self {
-        let code = match why.kind {
-            _ if why.is_in_doubt() => return TIMED_OUT.because(why.message),
-            Kind::Forbidden => return PERMISSION_DENIED.because(why.message),
-            Kind::TooLarge => return TOO_LARGE.because(why.message),
-            Kind::Busy => return TOO_MANY_REQUESTS.because(why.message),
-            Kind::DiskFull => return NO_SPACE.because(why.message),
-            Kind::Invalid | Kind::Unprocessable => Code::InvalidArgument,
-            Kind::Unauthenticated => Code::Unauthenticated,
-            Kind::NotFound => Code::NotFound,
-            Kind::Conflict | Kind::PreconditionFailed => Code::FailedPrecondition,
-            Kind::Gone => Code::OutOfRange,
-            Kind::Internal => Code::Internal,
-            Kind::Unavailable => Code::Unavailable,
+        let (is_in_doubt, Error { kind, message, may_commit, .. }) = (why.is_in_doubt(), why);
+        let status = match kind {
+            _ if is_in_doubt => TIMED_OUT.because(message),
+            Kind::Forbidden => PERMISSION_DENIED.because(message),
+            Kind::TooLarge => TOO_LARGE.because(message),
+            Kind::Busy => TOO_MANY_REQUESTS.because(message),
+            Kind::DiskFull => NO_SPACE.because(message),
+            Kind::Invalid | Kind::Unprocessable => Code::InvalidArgument.with(message),
+            Kind::Unauthenticated => Code::Unauthenticated.with(message),
+            Kind::NotFound => Code::NotFound.with(message),
+            Kind::Conflict | Kind::PreconditionFailed => Code::FailedPrecondition.with(message),
+            Kind::Gone => Code::OutOfRange.with(message),
+            Kind::Internal => Code::Internal.with(message),
+            Kind::Unavailable => Code::Unavailable.with(message),
         };
-        code.with(why.message)
+        Self { may_commit, ..status }
     }
 }
 
@@ -178,7 +182,10 @@ mod tests {
     fn only_a_write_in_doubt_is_reported_as_a_timeout() {
         for error in [Error::unavailable("no quorum"), Error::busy()] {
             let in_doubt = Status::from(Error { may_commit: Some(true), ..error.clone() });
-            assert_eq!(in_doubt, TIMED_OUT.because(&error.message));
+            assert_eq!(
+                in_doubt,
+                Status { may_commit: Some(true), ..TIMED_OUT.because(&error.message) }
+            );
             assert_ne!(Status::from(error).message, TIMED_OUT.message);
         }
     }

@@ -6,16 +6,18 @@
 
 mod conditions;
 mod freshness;
+mod page;
+
+pub(crate) use page::Page;
 
 use super::ApiError;
 use super::intake::unescaped;
 use super::routes::{Right, Route};
 use crate::remote::Remote;
 use axum::extract::{FromRequestParts, Request};
-use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
+use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
-use axum::http::uri::Authority;
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use base64ct::{Base64, Encoding};
 use holdfast_node::auth::Shown;
@@ -25,7 +27,6 @@ use holdfast_node::auth::members::heard;
 use holdfast_node::error::Error;
 use holdfast_node::traces;
 use holdfast_service::{Context, Credentials, Need, Service, confirm};
-use std::net::IpAddr;
 
 pub(crate) const REFUSED: &str = "holdfast_http_unauthorized_total";
 
@@ -111,7 +112,9 @@ async fn admit<F: Future<Output = Response>>(
     let (need, within) =
         (freshness::need_of(route, query), freshness::timeout(service, route, query));
     let known = match credentials(&request) {
-        Ok(credentials) => service.authenticate(credentials, need, within).await,
+        Ok((credentials, page)) => {
+            service.authenticate(credentials, need, within).await.and_then(|cx| page.admit(cx))
+        }
         Err(why) => Err(why),
     };
     let mut cx = match known {
@@ -158,53 +161,13 @@ fn is_noted(right: Right, method: &Method) -> bool {
     }
 }
 
-fn credentials(request: &Request) -> Result<Credentials, Error> {
+fn credentials(request: &Request) -> Result<(Credentials, Page), Error> {
     let (headers, remote) = (request.headers(), request.extensions().get::<Remote>());
     let remote = remote.map(|remote| remote.for_request(headers)).unwrap_or_default();
     let path = request.uri().path_and_query().map_or("", |path| path.as_str());
     let shown = remote.or_certificate(shown(headers, request.method(), path));
-    reject_cross_site(request, &shown, &remote)?;
-    Ok(Credentials::new(shown, remote.origin))
-}
-
-/// A browser adds its password, its certificate and its place on this machine to the requests of any page.
-pub(crate) fn reject_cross_site(
-    request: &Request,
-    shown: &Shown,
-    remote: &Remote,
-) -> Result<(), Error> {
-    let (by_browser, is_local) = match shown {
-        Shown::Password { .. } | Shown::Certificate(_) => (true, false),
-        Shown::Nothing | Shown::Unreadable => (remote.origin.is_here, true),
-        Shown::Token(_) | Shown::Member { .. } => (false, true),
-    };
-    let host = request.uri().authority().map(Authority::as_str);
-    if by_browser
-        && !request.method().is_safe()
-        && is_of_another_site(request.headers(), host, is_local)
-    {
-        let why =
-            "cross-site request rejected; a program that sends an Origin header must use a token";
-        return Err(Error::forbidden(why));
-    }
-    Ok(())
-}
-
-/// True if a page asks that did not come from `host`, which HTTP/2 names in the URI. Where being on this machine
-/// is enough, a name does not do: somebody else may have it lead here. An address and `localhost` do.
-fn is_of_another_site(headers: &HeaderMap, host: Option<&str>, is_local: bool) -> bool {
-    let Some(origin) = headers.get(ORIGIN).map(HeaderValue::as_bytes) else { return false };
-    let host = host.map(str::as_bytes).or(headers.get(HOST).map(HeaderValue::as_bytes));
-    let site = origin.windows(3).position(|at| at == b"://").map(|at| &origin[at + 3..]);
-    site.is_none() || site != host || is_local && !host.is_some_and(is_address)
-}
-
-fn is_address(host: &[u8]) -> bool {
-    let authority = std::str::from_utf8(host).ok().and_then(|host| host.parse::<Authority>().ok());
-    authority.is_some_and(|authority| {
-        let host = authority.host().trim_matches(['[', ']']);
-        host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok()
-    })
+    let page = Page::check(request, &shown, &remote)?;
+    Ok((Credentials::new(shown, remote.origin), page))
 }
 
 /// What the headers show.
@@ -268,8 +231,9 @@ pub(crate) fn context() -> Result<Context, ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use axum::http::HeaderValue;
 
-    fn headers(pairs: &[(&'static str, &str)]) -> HeaderMap {
+    pub(super) fn headers(pairs: &[(&'static str, &str)]) -> HeaderMap {
         let header = |(name, value): &(&'static str, &str)| {
             (
                 axum::http::HeaderName::from_static(name),
@@ -290,25 +254,5 @@ mod tests {
         for bad in ["", "abc", "Basic ?", "Basic YWxpY2U=", "Digest abc", "Holdfast-Member n1 xy"] {
             assert!(matches!(of(bad), Shown::Unreadable), "{bad}");
         }
-    }
-
-    #[test]
-    fn a_page_of_another_site_is_told_from_one_of_ours() {
-        let foreign = |host: &str, origin: &str| {
-            is_of_another_site(&headers(&[("origin", origin), ("host", host)]), None, true)
-        };
-        for host in ["127.0.0.1:7600", "localhost:7600", "[::1]:7600"] {
-            assert!(!foreign(host, &format!("http://{host}")), "{host}");
-            for origin in ["http://b:7600", "null", "http://127.0.0.1:7601"] {
-                assert!(foreign(host, origin), "{host} {origin}");
-            }
-        }
-        assert!(foreign("evil:7600", "http://evil:7600"), "its name may lead to any address");
-        let named = headers(&[("origin", "http://a:7600"), ("host", "a:7600")]);
-        assert!(!is_of_another_site(&named, None, false), "a password is kept for its site");
-        assert!(
-            !is_of_another_site(&headers(&[("host", "a:7600")]), None, true),
-            "no browser asks"
-        );
     }
 }
