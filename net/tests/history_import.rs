@@ -54,6 +54,11 @@ fn the_keys_of_a_real_etcd_are_copied() {
         records.map(|it| json!([it["key"], it["value"]])).collect::<Value>()
     };
     assert!(contents(&url) == contents(&dev.url(0)));
+
+    let before = all(&url);
+    let output = import(dir.path(), &url, &["--overwrite"], &before);
+    assert!(stderr(&output).contains("is not a Holdfast node"), "{}", stderr(&output));
+    assert!(!output.status.success() && all(&url) == before, "the source is not written to");
 }
 
 #[test]
@@ -97,7 +102,9 @@ fn incomplete_input_is_an_error_and_the_import_can_be_repeated() {
         assert_eq!(output.status.code(), Some(1), "{input}");
         assert!(stderr(&output).contains(message), "{}", stderr(&output));
     }
-    assert!(done(&run(&whole)).starts_with("imported 173 keys\nskipped 127 keys"));
+    let output = run(&whole);
+    assert!(done(&output).starts_with("imported 173 keys\nskipped 127 keys"));
+    assert!(stderr(&output).contains("--keys-only"), "all values are empty: {}", stderr(&output));
     let overlapping = format!("\u{feff}{}\r\n{}\r\n", page(300..302), page(301..303));
     assert!(done(&run(&overlapping)).starts_with("imported 3 keys\nskipped 1 key "));
 }
@@ -108,7 +115,7 @@ fn the_import_waits_for_a_quorum() {
     let mut trio = three(dir.path());
     enable(trio.port);
     (0..3).for_each(|node| trio.stop(node));
-    trio.start(0, binary(), &["--write-timeout-ms", "500"]);
+    trio.start(0, binary(), &["--write-timeout-ms", "3000"]);
     let (port, input) = (trio.port, dump([json!({ "key": base64("a") })]));
     eventually("it listens", || listens(port).then_some(()));
     let (status, body) = http(port, "POST", "/v3/kv/put", br#"{"key":"Yg=="}"#);
@@ -117,7 +124,7 @@ fn the_import_waits_for_a_quorum() {
         let importing =
             scope.spawn(|| import(dir.path(), &format!("127.0.0.1:{port}"), &[], &input));
         // Long enough for the node to reject the first attempt.
-        std::thread::sleep(Duration::from_secs(2));
+        std::thread::sleep(Duration::from_secs(4));
         trio.start(1, binary(), &[]);
         done(&importing.join().expect("it ends"));
     });

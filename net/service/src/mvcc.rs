@@ -168,7 +168,8 @@ impl Service {
         is_short: bool,
         read: impl FnOnce(&View) -> Result<At<Result<T, Rejection>>, ReadError> + Send + 'static,
     ) -> Result<T, Failure> {
-        let (view, _) = crate::read::view(&self.node, consistency, cx.timeout_ms()).await?;
+        let view = crate::read::view(&self.node, consistency, cx.timeout_ms()).await;
+        let (view, _) = view.map_err(Error::not_committed)?;
         let found = match is_short {
             true => reading(&view, read).await,
             false => scanning(&view, read).await,

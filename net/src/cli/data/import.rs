@@ -1,6 +1,6 @@
 //! `holdfast kv import-etcd`. It writes through etcd's JSON gateway, because `/v1` accepts only smaller keys and values.
 
-use super::super::ask::{Ask, ask, expect_success};
+use super::super::ask::{Ask, ask_identified, expect_success};
 use super::super::{ClientArgs, Failure, print_line};
 use super::etcd_dump::{self, Record};
 use super::values::shown;
@@ -80,11 +80,14 @@ fn summary(counts: &Counts) -> String {
 }
 
 async fn copy(args: &ImportArgs, counts: &mut Counts) -> Result<(), Failure> {
+    // An empty transaction checks the endpoint before anything is written to it.
+    write(args, &[], counts).await?;
     let (file, (sender, mut records)) = (args.file.clone(), mpsc::channel(READ_AHEAD));
     // Unlike a blocking task, a thread that waits for input does not delay the exit after a failed write.
     let reader = std::thread::spawn(move || read(&file, &sender));
-    let (mut batch, mut bytes) = (Vec::<Record>::new(), 0);
+    let (mut batch, mut bytes, mut has_values) = (Vec::<Record>::new(), 0, false);
     while let Some(record) = records.recv().await {
+        has_values |= !record.value.is_empty();
         // A comparison repeats the key.
         let size = record.value.len() + record.key.len() * if args.overwrite { 1 } else { 2 };
         if record.is_leased && !args.include_leased {
@@ -104,7 +107,13 @@ async fn copy(args: &ImportArgs, counts: &mut Counts) -> Result<(), Failure> {
         }
     }
     reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-    write(args, &batch, counts).await
+    write(args, &batch, counts).await?;
+    if counts.imported > 0 && !has_values {
+        say(format_args!(
+            "all values are empty; if etcdctl had --keys-only, run it without, and import with --overwrite"
+        ));
+    }
+    Ok(())
 }
 
 fn read(file: &Path, records: &mpsc::Sender<Record>) -> Result<(), Failure> {
@@ -149,7 +158,14 @@ async fn write(args: &ImportArgs, batch: &[Record], counts: &mut Counts) -> Resu
     };
     let body = json!({ "success": batch.iter().map(operation).collect::<Value>() });
     let request = Ask { method: Method::POST, path: "/v3/kv/txn", body: body.to_string().into() };
-    let response = expect_success(ask(&args.client, request).await?)?.json();
+    let (answer, cluster) = ask_identified(&args.client, request).await?;
+    // etcd accepts the same request.
+    if cluster.is_none() {
+        return Err(Failure::usage(
+            "the endpoint is not a Holdfast node; --endpoint names the target of the import",
+        ));
+    }
+    let response = expect_success(answer)?.json();
     let results = response["responses"].as_array().map_or(&[][..], Vec::as_slice);
     if results.len() != batch.len() {
         return Err(Failure::environment(
