@@ -165,6 +165,22 @@ async fn logins_share_a_token_until_the_password_changes() {
 }
 
 #[tokio::test]
+async fn a_lock_that_fails_while_it_waits_does_not_claim_to_have_had_no_effect() {
+    let (dir, dev, client) = with_users().await;
+    let root = log_in(&client, "root").await;
+    let held = root.ok("Lock/Lock", pb("app/l")).await;
+    let (port, bearer) = (dev.http, format!("token: {}", token(&client, "bob").await));
+    let lock =
+        move || http_with(port, "POST", "/v3/lock/lock", &[&bearer], br#"{"name":"YXBwL2w="}"#);
+    let waiter = tokio::task::spawn_blocking(lock);
+    root.until_count(2).await;
+    administer(&dir.path().join("n1"), "user password bob");
+    root.ok("Lock/Unlock", pb(held.get(2))).await;
+    let (status, body) = waiter.await.expect("no panic");
+    assert!(status == 401 && !body.contains("may_commit"), "{status} {body}");
+}
+
+#[tokio::test]
 async fn an_open_cluster_needs_no_login_but_rejects_pages_of_other_sites() {
     let (_dir, dev) = start();
     let client = Grpc::connect(dev.http).await;

@@ -162,7 +162,7 @@ impl Error {
                 "disk_full",
                 "the disk of the leader, or of a majority of the members, is full, and \
                  nothing was written: free some space (`holdfast status` names the members), \
-                 then try again; deletes are still accepted while there is room for them"
+                 then try again; deletes of single keys are still accepted while there is room for them"
                     .to_owned(),
             ),
             Refusal::TooLarge => (

@@ -91,6 +91,14 @@ impl Drop for Withdrawal {
     }
 }
 
+/// Once a candidate's key may have been written, no error can say that the call had no effect.
+fn key_may_remain(why: Failure) -> Failure {
+    match why {
+        Failure::Service(error) => Error { may_commit: None, ..error }.into(),
+        other => other,
+    }
+}
+
 impl Service {
     /// Waits until the caller leads. Returns the revision at which it did.
     pub async fn campaign(
@@ -108,12 +116,13 @@ impl Service {
         let put = Put { lease: Some(lease), ..Put::new(key.clone(), value) };
         // The task outlives a caller that disconnects, and its dropped result withdraws the candidate.
         let enter = holdfast_env::spawn(self.clone().enter(cx.clone(), name.clone(), put));
-        let stopping = |_| Error::not_ready("this node is stopping; try another node");
+        let stopping =
+            |_| key_may_remain(Error::not_ready("this node is stopping; try another node").into());
         let (created, leads_at, mut withdrawal) = enter.await.map_err(stopping)??;
         let candidate = Candidate { name, key, created, lease };
         let revision = match leads_at {
             Some(revision) => revision,
-            None => self.wait_to_lead(&mut cx, &candidate).await?,
+            None => self.wait_to_lead(&mut cx, &candidate).await.map_err(key_may_remain)?,
         };
         withdrawal.0 = None;
         Ok((revision, candidate))
