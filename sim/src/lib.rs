@@ -70,6 +70,9 @@ pub mod explore;
 pub mod faults;
 #[cfg(feature = "metastore")]
 pub mod flips;
+#[cfg(feature = "metastore")]
+#[doc(hidden)]
+pub mod generator;
 pub mod hash;
 pub mod history;
 pub mod lab;

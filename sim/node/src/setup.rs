@@ -37,6 +37,8 @@ pub(crate) struct Setup {
     /// The permanent extra latency of the last machine. Only tapes set it.
     pub(crate) distance: Micros,
     pub(crate) segment_bytes: u64,
+    /// Requests may be as large as the limits.
+    pub(crate) is_large: bool,
 }
 
 impl Setup {
@@ -75,6 +77,7 @@ impl Setup {
             has_history: choices.chance("history", 350),
             distance: choices.choose("distance-micros", (0, SECOND), &[0]),
             segment_bytes: choices.choose("segment-kib", (64, 1024), &[64, 64, 1024]) << 10,
+            is_large: choices.chance("large", 150),
         };
         choices.leave();
         setup

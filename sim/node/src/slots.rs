@@ -3,10 +3,12 @@
 //! An empty slot is the default, and the slots have fixed times. Removing an operation from a tape therefore leaves the
 //! others where they were.
 
+use crate::check::ledger::Log;
 use crate::world::{World, sleep};
 use holdfast_consensus::Micros;
 use holdfast_consensus::rng::SplitMix64;
-use holdfast_sim::choices::{Actor, Stream};
+use holdfast_sim::choices::{Actor, Choices, Stream};
+use holdfast_sim::generator::{Draw, Workload};
 use holdfast_sim::hash::of_bytes;
 use std::rc::Rc;
 
@@ -21,6 +23,8 @@ pub(crate) struct Slot {
     pub(crate) variant: usize,
     /// The machine that must get the request.
     pub(crate) aim: Option<usize>,
+    /// The arguments may be as large as the limits.
+    pub(crate) is_large: bool,
 }
 
 impl Slot {
@@ -39,6 +43,29 @@ impl Slot {
 
     pub(crate) fn pick<T: Clone>(&self, purpose: &str, items: &[T]) -> T {
         pick(items, self.draw(purpose))
+    }
+
+    /// Draws arguments from the grammar that both simulators share. They refer to the state of this log now, or a
+    /// moment ago.
+    pub(crate) fn generate<T>(
+        &self,
+        log: &Log,
+        names: &'static [&'static str],
+        draw: impl FnOnce(&mut Draw<'_>) -> T,
+    ) -> T {
+        let model = log.model(log.end().saturating_sub(self.pick("age", &[0, 0, 0, 0, 4, 30])));
+        let (choices, mut workload) =
+            (&mut Choices::new(self.draw("arguments") as u64), Workload::default());
+        choices.enter_at(Stream::Op, Actor::World, 1);
+        (workload.names, workload.longest, workload.is_large) = (names, 8, self.is_large);
+        draw(&mut Draw {
+            choices,
+            workload: &workload,
+            model,
+            request: self.number.into(),
+            now: model.time(),
+            deadline: None,
+        })
     }
 
     pub(crate) fn one_in(&self, purpose: &str, count: usize) -> bool {
@@ -119,6 +146,7 @@ pub(crate) fn draw(
         target: choices.pick("target", 60),
         variant: choices.pick("variant", 840),
         aim: None,
+        is_large: world.setup.is_large,
     });
     choices.leave();
     slot

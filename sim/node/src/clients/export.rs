@@ -30,7 +30,7 @@ pub(crate) async fn run(world: Rc<World>, client: usize) -> Option<Backup> {
     );
     let mut last = None;
     while let Some(slot) = slots.next().await {
-        match export(&Request::draw(&world, &slot, Need::Read).with_key(client, &slot)).await {
+        match export(&Request::draw(&world, &slot, Need::Read).with_key(&slot)).await {
             Ok(backup) => last = backup.or(last),
             Err(evidence) => world.fail("backup", evidence),
         }

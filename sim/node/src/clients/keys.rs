@@ -37,7 +37,7 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
     let mut slots = Slots::new(world, (Stream::Op, Actor::Client(client)), 60 * MILLISECOND, KINDS);
     let mut used = BTreeMap::new();
     while let Some(slot) = slots.next().await {
-        let request = Request::draw(world, &slot, Need::Recent).with_key(client, &slot);
+        let request = Request::draw(world, &slot, Need::Recent).with_key(&slot);
         let key = pick(KEYS, slot.target);
         let verdict = match slot.kind {
             "renew" => {
@@ -121,7 +121,7 @@ async fn put(request: Request, slot: &Slot, key: &'static str) -> Result<(), Str
             &service.put(&cx, Put { key: key.to_owned(), value: sent, condition, ttl_ms }).await?,
         ))
     };
-    let stored = (kind == "compare-and-set").then_some("cas_mismatch");
+    let stored: &[_] = if kind == "compare-and-set" { &["cas_mismatch"] } else { &[] };
     let result = request.retry_storing(stored, operation).await.map(|written| index(&written));
     settle(&world, &value, result.as_ref().copied())?;
     let log = &world.ledger.borrow().metadata;
@@ -232,7 +232,7 @@ async fn delete(request: Request, key: &'static str) -> Result<(), String> {
     let (world, floor, claim) =
         (Rc::clone(&request.world), request.floor, request.claim(Right::key(Level::Write, key)));
     let result = request
-        .retry_storing(Some("key_not_found"), async move |service: &Service, cx: Context| {
+        .retry_storing(&["key_not_found"], async move |service: &Service, cx: Context| {
             Ok(json(&service.delete(&cx, key.into()).await?))
         })
         .await;

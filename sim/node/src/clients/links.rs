@@ -17,10 +17,8 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
     let mut slots =
         Slots::new(world, (Stream::Op, Actor::Client(client)), 90 * MILLISECOND, &kinds);
     while let Some(slot) = slots.next().await {
-        let (request, topic) = (
-            Request::draw(world, &slot, Need::Current).with_key(client, &slot),
-            slot.pick("topic", NAMES),
-        );
+        let (request, topic) =
+            (Request::draw(world, &slot, Need::Current).with_key(&slot), slot.pick("topic", NAMES));
         match slot.kind {
             "attach" => world.check("honest-results", attach(&request, &slot, topic).await),
             "detach" => world.check("honest-results", detach(&request, &slot, topic).await),

@@ -3,6 +3,7 @@
 mod access;
 pub(crate) mod broker;
 mod bursts;
+pub(crate) mod calls;
 mod catalog;
 pub(crate) mod export;
 mod keys;
@@ -20,6 +21,7 @@ mod topics;
 pub(crate) mod watcher;
 
 use crate::world::World;
+use calls::Family;
 use futures_util::future::join_all;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -28,10 +30,22 @@ use std::rc::Rc;
 const KEYS: &[&str] = &["a/1", "a/2", "a/3", "b/1", "b/2", "c/1"];
 const PREFIXES: &[&str] = &["a/", "b/", "c/", ""];
 
+/// The generated calls. Each family has one client, whose number on a tape is its position plus [`FIRST_FAMILY`].
+pub(crate) const FAMILIES: &[Family] = &[
+    // Keys and revisions.
+
+    // Topics and streams.
+
+    // Users, brokers and remotes.
+
+    // The cluster.
+];
+const FIRST_FAMILY: usize = 30;
+
 /// Runs until the workload has ended and every client has its last response.
 pub(crate) async fn run(world: Rc<World>) {
     let world = &world;
-    let clients: [Pin<Box<dyn Future<Output = ()>>>; 17] = [
+    let clients: [Pin<Box<dyn Future<Output = ()>>>; _] = [
         Box::pin(keys::run(world, 0)),
         Box::pin(keys::run(world, 1)),
         Box::pin(reads::run(world, 2)),
@@ -50,5 +64,6 @@ pub(crate) async fn run(world: Rc<World>) {
         Box::pin(bursts::run(world, 19)),
         Box::pin(mvcc::run(world, 20)),
     ];
-    join_all(clients).await;
+    let generated = (FIRST_FAMILY..).zip(FAMILIES).map(|(client, it)| it.run(world, client));
+    tokio::join!(join_all(clients), join_all(generated));
 }

@@ -11,7 +11,7 @@ use holdfast_node::auth::caller::Origin;
 use holdfast_node::auth::{PresentedCredentials, members};
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::Node;
-use holdfast_service::{Context, Credentials, Need, Service};
+use holdfast_service::{Consistency, Context, Credentials, Need, Service};
 use hyper::Method;
 use serde::Serialize;
 use serde_json::Value;
@@ -97,6 +97,8 @@ pub(crate) struct Request {
     pub(crate) machine: usize,
     pub(crate) caller: Caller,
     pub(crate) need: Need,
+    /// The consistency level, if it is a read.
+    pub(crate) level: Consistency,
     pub(crate) key: Option<String>,
     /// The idempotency key may have been used for another request.
     pub(crate) reuses_key: bool,
@@ -119,6 +121,7 @@ impl Request {
             machine,
             caller: Caller::Owner,
             need,
+            level: Consistency::Linearizable,
             key: None,
             reuses_key: false,
             duplicate_after: None,
@@ -134,7 +137,11 @@ impl Request {
     /// sixth to a node that believes that it leads.
     pub(crate) fn draw(world: &Rc<World>, slot: &Slot, need: Need) -> Self {
         let enabled: Vec<_> = world.machines.iter().filter(|it| it.is_enabled.get()).collect();
-        let mut callers = vec![Caller::Owner, Caller::Owner, Caller::Anonymous];
+        let mut callers = vec![Caller::Owner; 3];
+        callers.push(slot.pick(
+            "stranger",
+            &[Caller::Anonymous, Caller::Anonymous, Caller::Member, Caller::Forger],
+        ));
         callers.extend(world.tokens.borrow().iter().rev().take(4).cloned().map(Caller::Token));
         let running = enabled.iter().copied().filter(|it| it.node().is_some());
         let aimed = match slot.machine {
@@ -145,24 +152,25 @@ impl Request {
         let machine = slot.aim.unwrap_or(aimed.unwrap_or(pick(&enabled, slot.machine)).number);
         Self {
             caller: slot.pick("caller", &callers),
-            timeout_ms: slot.pick("timeout", &[2_000, 2_000, 400]),
+            level: match slot.draw("level") % 5 {
+                0 | 1 => Consistency::Linearizable,
+                2 => Consistency::Local,
+                _ => Consistency::MaxAgeMs(slot.pick("maximum age", &[0, 1, 40, 300, 2_000])),
+            },
+            timeout_ms: slot.pick("timeout", &[2_000, 2_000, 2_000, 900, 400, 400, 60, 3]),
             ..Self::by_owner(world, machine, need)
         }
     }
 
-    /// Prepares a write. Few users have the right to it, so the owner sends more of them. Two thirds get an
-    /// idempotency key, and half of those are duplicated.
-    pub(crate) fn with_key(mut self, client: usize, slot: &Slot) -> Self {
-        if slot.one_in("by the owner", 3) {
-            self.caller = Caller::Owner;
-        }
+    /// Prepares a write. Two thirds get an idempotency key, and half of those are duplicated.
+    pub(crate) fn with_key(self, slot: &Slot) -> Self {
         // A node that has not learned of the first administrator files the key under another user.
         let log = || self.world.ledger.borrow();
         let mut nodes = self.world.machines.iter().filter(|it| it.node().is_some());
         let is_known = !matches!(self.caller, Caller::Token(_))
             || nodes.all(|it| has_administrator(&log().metadata, it.applied()));
-        let key =
-            (is_known && !slot.one_in("key", 3)).then(|| format!("c{client}-{}", slot.number));
+        let key = (is_known && !slot.one_in("key", 3))
+            .then(|| format!("k{}", self.world.executor.new_id()));
         let delay = slot.pick("duplicate", &[None, None, Some(0), Some(600 * MILLISECOND)]);
         Self { duplicate_after: delay.filter(|_| key.is_some()), key, ..self }
     }
@@ -182,7 +190,12 @@ impl Request {
     }
 
     /// Requires that the caller was served only with the right since the index `oldest`, and rejected only without it.
-    pub(crate) fn check_right<T>(&self, right: Right, oldest: u64, result: &Result<T, Error>) {
+    pub(crate) fn is_authorized<T>(
+        &self,
+        right: Right,
+        oldest: u64,
+        result: &Result<T, Error>,
+    ) -> Result<(), String> {
         let (world, claim) = (&self.world, self.claim(right));
         let log = &world.ledger.borrow().metadata;
         match result {
@@ -193,13 +206,17 @@ impl Request {
                 let first = if is_unknown && is_token { self.floor } else { self.applied };
                 let is_certain =
                     self.caller != Caller::Member && claim.is_certain(world, log, first);
-                if is_certain && (!is_unknown || has_administrator(log, self.applied)) {
-                    world.fail("authorization", format!("{claim:?} was denied: {}", error.message));
-                }
+                let is_wrong = is_certain && (!is_unknown || has_administrator(log, self.applied));
+                ensure!(!is_wrong, "{claim:?} was denied: {}", error.message);
+                Ok(())
             }
-            Err(error) if !is_verdict(error) => {}
-            _ => world.check("authorization", claim.since(world, log, oldest)),
+            Err(error) if !is_verdict(error) => Ok(()),
+            _ => claim.since(world, log, oldest),
         }
+    }
+
+    pub(crate) fn check_right<T>(&self, right: Right, oldest: u64, result: &Result<T, Error>) {
+        self.world.check("authorization", self.is_authorized(right, oldest, result));
     }
 
     /// Sends the request once.
@@ -262,13 +279,13 @@ impl Request {
         self,
         operation: impl AsyncFnOnce(&Service, Context) -> Result<Value, Error> + Clone + 'static,
     ) -> Result<Value, Error> {
-        self.retry_storing(None, operation).await
+        self.retry_storing(&[], operation).await
     }
 
-    /// Like [`Self::retry`], for a write whose rejection with the code `stored` is as final as its success.
+    /// Like [`Self::retry`], for a write whose rejection with a code in `stored` is as final as its success.
     pub(crate) async fn retry_storing(
         self,
-        stored: Option<&'static str>,
+        stored: &'static [&'static str],
         operation: impl AsyncFnOnce(&Service, Context) -> Result<Value, Error> + Clone + 'static,
     ) -> Result<Value, Error> {
         let attempt = move |request: Self| -> LocalBoxFuture<'static, _> {
@@ -286,11 +303,11 @@ impl Request {
 
     async fn attempts(
         mut self,
-        stored: Option<&'static str>,
+        stored: &'static [&'static str],
         attempt: Box<dyn Fn(Self) -> LocalBoxFuture<'static, Result<Value, Error>>>,
     ) -> Result<Value, Error> {
         let is_final = move |result: &Result<Value, Error>| {
-            result.as_ref().err().is_none_or(|error| Some(error.code) == stored)
+            result.as_ref().err().is_none_or(|error| stored.contains(&error.code))
         };
         let mut result = attempt(self.clone()).await;
         for _ in 0..if self.key.is_some() { 3 } else { 0 } {

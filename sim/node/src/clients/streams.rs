@@ -40,13 +40,10 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
             "read-events" | "describe-stream" => start_read(world, slot),
             "append" => {
                 let options = Options::draw(world, &slot, name);
-                let appended = append_with(request.with_key(client, &slot), name, options).await;
+                let appended = append_with(request.with_key(&slot), name, options).await;
                 world.check("honest-results", appended.map(drop));
             }
-            _ => world.check(
-                "honest-results",
-                change(request.with_key(client, &slot), &slot, name).await,
-            ),
+            _ => world.check("honest-results", change(request.with_key(&slot), &slot, name).await),
         }
     }
 }

@@ -37,7 +37,7 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
     let mut slots =
         Slots::new(world, (Stream::Op, Actor::Client(client)), 80 * MILLISECOND, &kinds);
     while let Some(slot) = slots.next().await {
-        let request = Request::draw(world, &slot, Need::Recent).with_key(client, &slot);
+        let request = Request::draw(world, &slot, Need::Recent).with_key(&slot);
         let write = Write::draw(&request, &slot);
         let sent = write.clone();
         let operation = async move |service: &Service, cx: Context| sent.send(service, &cx).await;

@@ -128,7 +128,7 @@ impl Executor {
         self.processes.borrow()[self.current.get().0].machine
     }
 
-    pub(super) fn new_id(&self) -> u64 {
+    pub(crate) fn new_id(&self) -> u64 {
         self.next_id.replace(self.next_id.get() + 1)
     }
 

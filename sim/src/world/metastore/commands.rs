@@ -3,15 +3,8 @@
 //! [reference replica](crate::check::reference) check the results.
 
 mod builds;
-mod draw;
 mod history;
-mod keys;
 mod lockstep;
-mod mvcc;
-mod placements;
-mod queries;
-mod streams;
-mod topics;
 mod watching;
 
 pub use history::HISTORY_MARKS;
@@ -19,10 +12,10 @@ pub use history::HISTORY_MARKS;
 use crate::check::reference::Reference;
 use crate::check::{Verdict, Violation, reads};
 use crate::choices::{Actor, Stream};
+use crate::generator::{Draw, Drawn, Family, Workload};
 use crate::model::Query;
 use crate::world::metastore::Timer;
 use crate::world::{Event, Phase, World};
-use draw::{Draw, Drawn, Family, Workload};
 use holdfast_consensus::job::{Call, ReplicaInput};
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::{Index, Micros, Ticket};

@@ -4,10 +4,10 @@
 //! the exact microsecond of a deadline, even one that is days away, and commands can be as large as
 //! the limits allow.
 
-use super::draw::{Deadline, Draw, Family, Workload};
 use super::watching::{self, Watching};
 use crate::check::{Verdict, Violation, conformance};
 use crate::choices::{Actor, Choices, Stream};
+use crate::generator::{Deadline, Draw, Family, Workload};
 use crate::model::{
     Expected, Mismatch, Model, Origin, REPORT_TIMEOUT, RESPONSE_TTL, SESSION_TTL, SWEEP_INTERVAL,
 };

@@ -1,6 +1,6 @@
 //! Serves a client's watchers from the store of any replica, with the product's [`Watchers`].
 
-use super::draw::Draw;
+use crate::generator::Draw;
 use crate::model::{Mismatch, WatchClient};
 use holdfast_fsm::View;
 use holdfast_fsm::mvcc::{Head, Notification, Watchers};

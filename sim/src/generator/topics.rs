@@ -1,6 +1,6 @@
 //! Draws commands about topics and their schemas.
 
-use super::draw::{Draw, Drawn};
+use super::{Draw, Drawn};
 use bytes::Bytes;
 use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::topics::{
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 impl Draw<'_> {
     /// A command of this kind. If the topic does not exist, it is usually created instead.
-    pub(super) fn topic_command(&mut self, kind: &str) -> Drawn {
+    pub fn topic_command(&mut self, kind: &str) -> Drawn {
         let mut name = self.name();
         // Staying with one topic lets a partition move several times.
         if kind == "place" && self.choices.chance("same-topic", 600) {
@@ -48,20 +48,20 @@ impl Draw<'_> {
         command.encode(self.maybe_ticket(), self.request)
     }
 
-    pub(super) fn incarnation(&mut self, topic: &str) -> u64 {
+    pub fn incarnation(&mut self, topic: &str) -> u64 {
         let current = self.model.topics.get(topic).map_or(0, |it| it.incarnation);
         // Most commands have further conditions, so this one holds more often than those.
         if self.choices.chance("doubts", 500) { self.near("incarnation", current) } else { current }
     }
 
-    pub(super) fn delete_topic(&mut self, name: Option<String>) -> Command {
+    pub fn delete_topic(&mut self, name: Option<String>) -> Command {
         let name = name.unwrap_or_else(|| self.name());
         let current = self.model.topics.get(&name).map_or(0, |it| it.incarnation);
         let incarnation = self.maybe("pinned", 700, |draw| draw.around("incarnation", current));
         Command::DeleteTopic(DeleteTopic { name, incarnation })
     }
 
-    pub(super) fn new_topic(&mut self, name: Option<String>) -> CreateTopic {
+    pub fn new_topic(&mut self, name: Option<String>) -> CreateTopic {
         CreateTopic {
             name: name.unwrap_or_else(|| self.name()),
             partitions: self.partitions(2),
@@ -70,7 +70,7 @@ impl Draw<'_> {
         }
     }
 
-    fn create(&mut self, name: String) -> Drawn {
+    pub fn create(&mut self, name: String) -> Drawn {
         let topic = self.new_topic(Some(name));
         if self.choices.chance("plain", 300) {
             return self.plain(|_| Command::CreateTopic(topic));
@@ -96,14 +96,14 @@ impl Draw<'_> {
             .encode(self.maybe_ticket(), self.request)
     }
 
-    fn partitions(&mut self, about: u32) -> u32 {
+    pub fn partitions(&mut self, about: u32) -> u32 {
         match self.rarely("odd-partitions") {
             true => self.one_of("partition-limit", &[0, 100_000, 100_001]),
             false => self.one_of("partitions", &[about, about + 1, about - 1]),
         }
     }
 
-    fn retention(&mut self) -> Option<u64> {
+    pub fn retention(&mut self) -> Option<u64> {
         if self.rarely("no-retention") {
             Some(0)
         } else {
@@ -111,7 +111,7 @@ impl Draw<'_> {
         }
     }
 
-    fn schema(&mut self) -> Bytes {
+    pub fn schema(&mut self) -> Bytes {
         match self.rarely_large("large-schema") {
             true => vec![b' '; self.edge(128 << 10)].into(),
             false => self.value(),
@@ -119,7 +119,7 @@ impl Draw<'_> {
     }
 
     /// A change of the settings other than partitions and retention. It often changes nothing.
-    fn details(&mut self) -> TopicChange {
+    pub fn details(&mut self) -> TopicChange {
         let record_bytes = |draw: &mut Self| match draw.choices.chance("odd-record", 150) {
             true => Some(draw.one_of("record-limit", &[0, 1 << 30, (1 << 30) + 1])),
             false => draw.one_of("record-bytes", &[None, Some(1), Some(2)]),
@@ -138,7 +138,7 @@ impl Draw<'_> {
         }
     }
 
-    fn labels(&mut self) -> BTreeMap<String, Option<String>> {
+    pub fn labels(&mut self) -> BTreeMap<String, Option<String>> {
         if self.choices.chance("many-labels", 80) {
             let set = self.one_of("labels-set", &[62, 63, 64, 65, 0]);
             let named = self.one_of("labels-named", &[65, 65, 128, 129]);

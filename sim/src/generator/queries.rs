@@ -1,12 +1,12 @@
 //! Draws reads of every kind.
 
-use super::draw::Draw;
+use super::Draw;
 use crate::model::Query;
 use holdfast_fsm::view::Position;
 
 impl Draw<'_> {
     /// A query with its page size.
-    pub(super) fn query(&mut self) -> (Query, usize) {
+    pub fn query(&mut self) -> (Query, usize) {
         let (name, limit) = (self.name(), self.one_of("page", &[8, 1, 2, 3, 0]));
         let after = self.choices.chance("after", 500).then(|| name.clone());
         let query = match self.choices.between("query", 0, 17) {

@@ -1,6 +1,6 @@
 //! Draws commands about keys: plain writes, transactions and expiry.
 
-use super::draw::{Draw, Drawn, NAMES};
+use super::{Draw, Drawn};
 use bytes::Bytes;
 use holdfast_fsm::Command;
 use holdfast_fsm::expire::{Expire, Expired};
@@ -10,18 +10,20 @@ use holdfast_fsm::transaction::{Compare, IdempotencyTicket, Operation, TTL_MAX_M
 const USER: &str = "_holdfast/access/users/x";
 
 impl Draw<'_> {
-    pub(super) fn key(&mut self) -> Bytes {
+    pub fn key(&mut self) -> Bytes {
         match self.rarely("odd-key") {
             true => vec![b'x'; self.one_of("length", &[0, 1, 256, 257])].into(),
-            false => NAMES
-                .get(self.choices.pick("key", NAMES.len() + 1))
+            false => self
+                .workload
+                .names
+                .get(self.choices.pick("key", self.workload.names.len() + 1))
                 .map_or(USER, |name| name)
                 .into(),
         }
     }
 
     /// Usually the key's value. Otherwise one that differs in its last byte or its length.
-    pub(super) fn expected(&mut self, key: &Bytes) -> Option<Bytes> {
+    pub fn expected(&mut self, key: &Bytes) -> Option<Bytes> {
         let current = self.model.keys.get(key).map(|it| it.value.clone());
         let mut other = current.as_deref().unwrap_or_default().to_vec();
         match self.choices.between("expected", 0, 9) {
@@ -35,7 +37,7 @@ impl Draw<'_> {
         Some(other.into())
     }
 
-    pub(super) fn key_command(&mut self) -> Command {
+    pub fn key_command(&mut self) -> Command {
         let key = self.key();
         match self.choices.between("write", 0, 6) {
             0 | 1 => Command::KvPut { key, value: self.value() },
@@ -44,7 +46,7 @@ impl Draw<'_> {
         }
     }
 
-    fn compare(&mut self) -> Compare {
+    pub fn compare(&mut self) -> Compare {
         let key = self.key();
         match self.choices.between("compare", 0, 8) {
             0..=2 => {
@@ -62,14 +64,14 @@ impl Draw<'_> {
         }
     }
 
-    fn ttl(&mut self) -> u64 {
+    pub fn ttl(&mut self) -> u64 {
         match self.rarely("odd-ttl") {
             true => self.one_of("ttl-limit", &[0, 1, TTL_MAX_MS, TTL_MAX_MS + 1]),
             false => self.choices.between("ttl", 1, 1500),
         }
     }
 
-    fn operations(&mut self) -> Vec<Operation> {
+    pub fn operations(&mut self) -> Vec<Operation> {
         let count = self.choices.between("operations", 0, 5);
         let one = |_| {
             let key = self.key();
@@ -85,8 +87,9 @@ impl Draw<'_> {
     }
 
     /// A transaction on the limit of its parts, its size or its reads, or just above it.
-    fn extreme_transaction(&mut self) -> Transaction {
-        let (key, small) = (Bytes::from(NAMES[0]), Bytes::from(NAMES[1]));
+    pub fn extreme_transaction(&mut self) -> Transaction {
+        let (key, small) =
+            (Bytes::from(self.workload.names[0]), Bytes::from(self.workload.names[1]));
         let put = |key: &Bytes, length| Operation::Put {
             key: key.clone(),
             value: vec![b'.'; length].into(),
@@ -119,7 +122,7 @@ impl Draw<'_> {
         it
     }
 
-    pub(super) fn transaction(&mut self) -> Drawn {
+    pub fn transaction(&mut self) -> Drawn {
         let mut it = if self.rarely_large("extreme-transaction") {
             self.extreme_transaction()
         } else {
@@ -136,7 +139,7 @@ impl Draw<'_> {
     }
 
     /// Lists keys whether or not they have expired, or have a TTL at all.
-    pub(super) fn expire(&mut self) -> Drawn {
+    pub fn expire(&mut self) -> Drawn {
         let own = self.model.keys.iter().filter(|(key, _)| key.starts_with(b"x") || **key == USER);
         let listed = own.map(|(key, it)| Expired {
             key: key.clone(),

@@ -1,11 +1,11 @@
 //! Draws commands about streams.
 
-use super::draw::{Draw, Drawn};
+use super::{Draw, Drawn};
 use bytes::Bytes;
 use holdfast_fsm::streams::{Ack, Append, Change, Settings, StreamCommand, StreamOperation};
 
 impl Draw<'_> {
-    pub(super) fn stream_command(&mut self) -> Drawn {
+    pub fn stream_command(&mut self) -> Drawn {
         let (name, streams) = (self.name(), &self.model.streams);
         let stream = streams.live.get(&name);
         let command = if self.deadline.is_some() || self.choices.chance("trims", 100) {
@@ -26,7 +26,7 @@ impl Draw<'_> {
     }
 
     /// A size limit is often about the size of the stream without its oldest event.
-    fn stream_change(&mut self, name: &str) -> Change {
+    pub fn stream_change(&mut self, name: &str) -> Change {
         let events = self.model.streams.live.get(name).into_iter().flat_map(|it| &it.events);
         let newer: u64 = events.skip(1).map(|event| event.value.len() as u64).sum();
         let age = |draw: &mut Self| match draw.rarely("odd-age") {
@@ -44,7 +44,7 @@ impl Draw<'_> {
         }
     }
 
-    fn stream_operation(&mut self, name: &str) -> StreamOperation {
+    pub fn stream_operation(&mut self, name: &str) -> StreamOperation {
         let stream = self.model.streams.live.get(name);
         let (version, retained) = stream.map_or((0, 0), |it| (it.version, it.events.len()));
         // A long stream is soon altered or deleted, which takes more than one trim to finish.
@@ -71,7 +71,7 @@ impl Draw<'_> {
         }
     }
 
-    fn events(&mut self, retained: usize) -> Vec<Bytes> {
+    pub fn events(&mut self, retained: usize) -> Vec<Bytes> {
         let per_mille = if retained >= 100 { 800 } else { 150 };
         if self.workload.is_large && self.choices.chance("many-events", per_mille) {
             let count = self.one_of("event-count", &[128, 128, 127, 129, 0]);

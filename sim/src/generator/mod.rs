@@ -1,7 +1,14 @@
-//! Draws a command of any type from a state of the model.
+//! Draws a command of any type from a state of the model. Both simulators take their requests from here.
 //!
 //! There are few names, so commands collide. Most conditions in a command match the state exactly,
 //! and the others miss it by one. Sizes and ages lie on the limits, or next to them.
+
+mod keys;
+mod mvcc;
+mod placements;
+mod queries;
+mod streams;
+mod topics;
 
 use crate::choices::Choices;
 use crate::model::{Model, Origin};
@@ -13,13 +20,13 @@ use holdfast_fsm::{Command, Once, PutMember, SessionRef, Ticket};
 
 /// The names of keys, topics, streams, consumers and nodes. The clients use none of them. One is a
 /// prefix of another.
-pub(super) const NAMES: [&str; 4] = ["x0", "x1", "x10", "x2"];
+const NAMES: &[&str] = &["x0", "x1", "x10", "x2"];
 /// The number of idempotency keys.
 const TICKETS: u64 = 12;
 
 /// A group of commands that work on the same part of the state.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(super) enum Family {
+pub enum Family {
     Keys,
     Topics,
     Placements,
@@ -29,7 +36,7 @@ pub(super) enum Family {
 }
 
 impl Family {
-    pub(super) const ALL: [Self; 6] = [
+    pub const ALL: [Self; 6] = [
         Self::Keys,
         Self::Topics,
         Self::Placements,
@@ -59,7 +66,7 @@ const KINDS: [(&str, u64, Family); 14] = [
 
 /// A deadline that log time has just reached, or is about to. The next command tests it.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(super) enum Deadline {
+pub enum Deadline {
     Key,
     Event,
     Tombstone,
@@ -68,43 +75,52 @@ pub(super) enum Deadline {
     Lease(LeaseId),
 }
 
-pub(super) type Drawn = Result<Bytes, CodecError>;
+pub type Drawn = Result<Bytes, CodecError>;
 
 /// What persists from one command to the next.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Workload {
-    pub(super) origin: Origin,
+#[derive(Clone, Debug)]
+pub struct Workload {
+    /// At least two names, of which requests use few others.
+    pub names: &'static [&'static str],
+    pub origin: Origin,
     /// The family whose commands are most frequent.
-    pub(super) focus: Option<Family>,
+    pub focus: Option<Family>,
     /// The length of the longest ordinary value.
-    pub(super) longest: u64,
+    pub longest: u64,
     /// Whether commands may be as large as the store's limits.
-    pub(super) is_large: bool,
+    pub is_large: bool,
     /// The latest sessions that this workload has registered, live or not.
     sessions: Vec<u64>,
 }
 
+impl Default for Workload {
+    fn default() -> Self {
+        let (origin, sessions) = Default::default();
+        Self { names: NAMES, origin, focus: None, longest: 0, is_large: false, sessions }
+    }
+}
+
 impl Workload {
-    pub(super) fn on_session(&mut self, id: u64) {
+    pub fn on_session(&mut self, id: u64) {
         self.sessions.insert(0, id);
         self.sessions.truncate(3);
     }
 }
 
 /// The inputs of one command or query.
-pub(super) struct Draw<'a> {
-    pub(super) choices: &'a mut Choices,
-    pub(super) workload: &'a Workload,
-    pub(super) model: &'a Model,
+pub struct Draw<'a> {
+    pub choices: &'a mut Choices,
+    pub workload: &'a Workload,
+    pub model: &'a Model,
     /// The request id, which makes the command unique.
-    pub(super) request: u128,
+    pub request: u128,
     /// The log time that the entry is expected to have.
-    pub(super) now: Micros,
-    pub(super) deadline: Option<Deadline>,
+    pub now: Micros,
+    pub deadline: Option<Deadline>,
 }
 
 impl Draw<'_> {
-    pub(super) fn command(&mut self) -> Drawn {
+    pub fn command(&mut self) -> Drawn {
         let kinds = KINDS.map(|(name, weight, family)| {
             (name, if self.workload.focus == Some(family) { 6 * weight } else { weight })
         });
@@ -133,12 +149,12 @@ impl Draw<'_> {
     }
 
     /// A trailing byte makes the payload undecodable.
-    pub(super) fn rarely_garbled(&mut self, command: Bytes) -> Bytes {
+    pub fn rarely_garbled(&mut self, command: Bytes) -> Bytes {
         if self.rarely("garbled") { [&command[..], &[0]].concat().into() } else { command }
     }
 
     /// Encodes a plain command, sometimes as part of a session.
-    pub(super) fn plain(&mut self, draw: impl FnOnce(&mut Self) -> Command) -> Drawn {
+    pub fn plain(&mut self, draw: impl FnOnce(&mut Self) -> Command) -> Drawn {
         let command = draw(self);
         let is_due = matches!(self.deadline, Some(Deadline::Session(_)));
         let has_one = !self.workload.sessions.is_empty();
@@ -152,7 +168,7 @@ impl Draw<'_> {
     }
 
     /// One of the workload's sessions, or a number that no client's session can have.
-    fn session(&mut self) -> u64 {
+    pub fn session(&mut self) -> u64 {
         match self.deadline {
             Some(Deadline::Session(id)) => id,
             // Stored responses share the table, under numbers with the highest bit set.
@@ -163,14 +179,14 @@ impl Draw<'_> {
         }
     }
 
-    fn session_command(&mut self) -> Command {
+    pub fn session_command(&mut self) -> Command {
         match self.deadline.is_some() || self.choices.chance("closes", 400) {
             true => Command::CloseSession { client: self.session() },
             false => Command::RegisterSession,
         }
     }
 
-    fn member(&mut self) -> Command {
+    pub fn member(&mut self) -> Command {
         Command::PutMember(PutMember {
             member: MemberId(self.choices.between("member", 0, 4)),
             name: self.text("member-name", 255),
@@ -180,7 +196,7 @@ impl Draw<'_> {
         })
     }
 
-    fn once(&mut self) -> Drawn {
+    pub fn once(&mut self) -> Drawn {
         let command = match self.choices.between("once", 0, 6) {
             0 => Command::CreateTopic(self.new_topic(None)),
             1 => self.delete_topic(None),
@@ -192,7 +208,7 @@ impl Draw<'_> {
 
     /// An idempotency key. It is sometimes reused for another request, or differs only in the bits
     /// that are ignored.
-    pub(super) fn ticket(&mut self) -> Ticket {
+    pub fn ticket(&mut self) -> Ticket {
         let key = match self.deadline {
             Some(Deadline::Response(key)) => key,
             _ if self.choices.chance("fresh-ticket", 400) => self.model.applied().0 + TICKETS,
@@ -205,11 +221,11 @@ impl Draw<'_> {
         Ticket { key: key | ignored, request: self.choices.chance("other", 100).into() }
     }
 
-    pub(super) fn maybe_ticket(&mut self) -> Option<Ticket> {
+    pub fn maybe_ticket(&mut self) -> Option<Ticket> {
         self.maybe("repeated", 200, Self::ticket)
     }
 
-    pub(super) fn maybe<T>(
+    pub fn maybe<T>(
         &mut self,
         name: &'static str,
         per_mille: u64,
@@ -218,22 +234,22 @@ impl Draw<'_> {
         self.choices.chance(name, per_mille).then(|| draw(self))
     }
 
-    pub(super) fn rarely(&mut self, name: &'static str) -> bool {
+    pub fn rarely(&mut self, name: &'static str) -> bool {
         self.choices.chance(name, 15)
     }
 
     /// Like [`Draw::rarely`], for a command that is too large for a simulated cluster.
-    pub(super) fn rarely_large(&mut self, name: &'static str) -> bool {
+    pub fn rarely_large(&mut self, name: &'static str) -> bool {
         self.workload.is_large && self.choices.chance(name, 30)
     }
 
     /// One element of a list that is not empty.
-    pub(super) fn one_of<T: Clone>(&mut self, name: &'static str, all: &[T]) -> T {
+    pub fn one_of<T: Clone>(&mut self, name: &'static str, all: &[T]) -> T {
         all[self.choices.pick(name, all.len())].clone()
     }
 
     /// Usually the exact number. Otherwise one less, one more, or any smaller one.
-    pub(super) fn near(&mut self, name: &'static str, exact: u64) -> u64 {
+    pub fn near(&mut self, name: &'static str, exact: u64) -> u64 {
         match self.choices.between(name, 0, 20) {
             15 | 16 => exact.saturating_sub(1),
             17 | 18 => exact.saturating_add(1),
@@ -243,27 +259,27 @@ impl Draw<'_> {
     }
 
     /// The number, one less or one more, equally often.
-    pub(super) fn around(&mut self, name: &'static str, exact: u64) -> u64 {
+    pub fn around(&mut self, name: &'static str, exact: u64) -> u64 {
         self.one_of(name, &[exact, exact.saturating_sub(1), exact.saturating_add(1)])
     }
 
     /// A size on its limit, or one above it.
-    pub(super) fn edge(&mut self, limit: usize) -> usize {
+    pub fn edge(&mut self, limit: usize) -> usize {
         limit + self.choices.pick("above", 2)
     }
 
     /// A short text, or rarely one that is empty or on the limit of its length.
-    pub(super) fn text(&mut self, name: &'static str, longest: usize) -> String {
+    pub fn text(&mut self, name: &'static str, longest: usize) -> String {
         match self.rarely(name) {
             true => "x".repeat(self.one_of("length", &[0, 1, longest, longest + 1])),
-            false => self.one_of("text", &NAMES[..2]).to_owned(),
+            false => self.one_of("text", &self.workload.names[..2]).to_owned(),
         }
     }
 
     /// The name of a topic, stream or consumer, which is rarely invalid.
-    pub(super) fn name(&mut self) -> String {
+    pub fn name(&mut self) -> String {
         if !self.rarely("odd-name") {
-            return self.one_of("name", &NAMES).to_owned();
+            return self.one_of("name", self.workload.names).to_owned();
         }
         let long = "x".repeat(self.edge(249));
         self.one_of("odd", &[&long, &long, "", ".", "..", "x y", "x/0", "x._-Z"]).to_owned()
@@ -271,7 +287,7 @@ impl Draw<'_> {
 
     /// A value that starts with the request id. Its length is sometimes on a limit of what responses
     /// contain.
-    pub(super) fn value(&mut self) -> Bytes {
+    pub fn value(&mut self) -> Bytes {
         let mut value = format!("{:04}", self.request).into_bytes();
         let length = match self.choices.between("size", 0, 16) {
             12 => self.edge(256),

@@ -1,6 +1,6 @@
 //! Draws commands about placements, links and tombstones.
 
-use super::draw::{Deadline, Draw, Drawn};
+use super::{Deadline, Draw, Drawn};
 use crate::model::Resource;
 use holdfast_consensus::{ClusterId, Index, MemberId};
 use holdfast_fsm::Command;
@@ -15,13 +15,13 @@ use holdfast_fsm::records::{Owner, Stamp, VolumeId};
 const TAILS_MAX: u64 = 16;
 
 impl Draw<'_> {
-    pub(super) fn owner(&mut self) -> Owner {
+    pub fn owner(&mut self) -> Owner {
         let volume = if self.rarely("no-volume") { 0 } else { self.one_of("volume", &[1, 2]) };
         Owner { node: self.text("node", 255), volume: VolumeId(volume) }
     }
 
     /// Usually the next step in the life of a partition, and otherwise any step.
-    pub(super) fn place(&mut self, topic: String) -> Command {
+    pub fn place(&mut self, topic: String) -> Command {
         let count = self.model.topics.get(&topic).map_or(1, |it| it.settings.partitions);
         let partition = self.one_of("partition", &[0, 0, 0, 0, 0, 1, count - 1, count]);
         let row = self.model.placements.owners().get(&(topic.clone(), partition));
@@ -51,7 +51,7 @@ impl Draw<'_> {
     }
 
     /// An assignment that names a member, whose id or name is sometimes wrong.
-    pub(super) fn assign_to_member(&mut self, topic: String) -> Drawn {
+    pub fn assign_to_member(&mut self, topic: String) -> Drawn {
         let mut members: Vec<_> = self.model.membership.names.clone().into_iter().collect();
         members.push((MemberId(1), "x0".to_owned()));
         let (member, node) = self.one_of("member", &members);
@@ -62,7 +62,7 @@ impl Draw<'_> {
         AssignToMember { assign: AssignPartition { to, owner }, member }.encode(self.request)
     }
 
-    pub(super) fn link(&mut self, child: String) -> Command {
+    pub fn link(&mut self, child: String) -> Command {
         let current = self.model.placements.links().get(&child).map(|it| it.incarnation);
         if self.choices.chance("detaches", if current.is_some() { 600 } else { 80 }) {
             let current = current.unwrap_or(0);
@@ -94,7 +94,7 @@ impl Draw<'_> {
     }
 
     /// A member reports that it needs no tombstones up to the last entry, or up to about one of them.
-    pub(super) fn report(&mut self) -> Command {
+    pub fn report(&mut self) -> Command {
         let members = self.model.membership.names.keys();
         let member = members.clone().nth(self.choices.pick("member", members.len().max(1)));
         let member = member.copied().unwrap_or(MemberId(1));
@@ -109,7 +109,7 @@ impl Draw<'_> {
     }
 
     /// A retention that is short, or about the age of some tombstone.
-    pub(super) fn keep_ms(&mut self) -> u64 {
+    pub fn keep_ms(&mut self) -> u64 {
         match self.tombstone().filter(|_| self.choices.chance("of-age", 500)) {
             Some(of) => {
                 let age = self.now.saturating_sub(self.model.tombstones[&of].time);
@@ -120,7 +120,7 @@ impl Draw<'_> {
     }
 
     /// Lists tombstones whether or not they may be removed, some with a stamp that is slightly wrong.
-    pub(super) fn reap(&mut self) -> Drawn {
+    pub fn reap(&mut self) -> Drawn {
         let is_due = self.deadline == Some(Deadline::Tombstone);
         let keep_ms = if is_due { 0 } else { self.keep_ms() };
         let listed = self.model.tombstones.keys().take(32).filter_map(|of| {

@@ -1,6 +1,6 @@
 //! Draws commands and reads of revision history and leases.
 
-use super::draw::{Deadline, Draw, Drawn, NAMES};
+use super::{Deadline, Draw, Drawn};
 use crate::model::Query;
 use bytes::Bytes;
 use holdfast_fsm::Command;
@@ -29,7 +29,7 @@ const KINDS: [(&str, u64); 10] = [
 ];
 
 impl Draw<'_> {
-    pub(super) fn mvcc_command(&mut self) -> Drawn {
+    pub fn mvcc_command(&mut self) -> Drawn {
         let is_off = self.model.history.is_none();
         let kind = match self.deadline {
             Some(Deadline::Lease(_)) => self.one_of("when-due", &["expire", "expire", "renew"]),
@@ -63,7 +63,7 @@ impl Draw<'_> {
         Ok(self.rarely_garbled(command.encode(self.request)?))
     }
 
-    pub(super) fn mvcc_query(&mut self) -> (Query, usize) {
+    pub fn mvcc_query(&mut self) -> (Query, usize) {
         let query = match self.choices.between("history-query", 0, 8) {
             0..4 => Query::Txn(Txn::of(Op::Range(self.range(800)))),
             4 | 5 => Query::Txn(self.txn(2, false)),
@@ -73,7 +73,7 @@ impl Draw<'_> {
         (query, self.one_of("page", &[8, 1, 2]))
     }
 
-    pub(super) fn watch_request(&mut self) -> WatchRequest {
+    pub fn watch_request(&mut self) -> WatchRequest {
         let start = match self.choices.between("start", 0, 6) {
             0 | 1 => None,
             2 => Some(self.model.applied().0 + self.choices.between("ahead", 1, 12)),
@@ -91,7 +91,7 @@ impl Draw<'_> {
     }
 
     /// An older entry type names a row of the history. That is valid only while history is off.
-    fn intrude(&mut self) -> Drawn {
+    pub fn intrude(&mut self) -> Drawn {
         let key = Bytes::from(HEAD);
         if self.model.keys.contains_key(&key) || self.choices.chance("by-transaction", 400) {
             let then = vec![Operation::Delete { key }];
@@ -100,12 +100,16 @@ impl Draw<'_> {
         self.plain(|it| Command::KvPut { key, value: it.value() })
     }
 
-    fn several<T>(&mut self, name: &'static str, mut draw: impl FnMut(&mut Self) -> T) -> Vec<T> {
+    pub fn several<T>(
+        &mut self,
+        name: &'static str,
+        mut draw: impl FnMut(&mut Self) -> T,
+    ) -> Vec<T> {
         (0..self.one_of(name, &[1, 1, 1, 0, 2, 2, 3])).map(|_| draw(self)).collect()
     }
 
     /// Usually a lease that exists.
-    fn lease(&mut self) -> LeaseId {
+    pub fn lease(&mut self) -> LeaseId {
         let live = self.model.leases();
         match self.deadline {
             Some(Deadline::Lease(id)) => id,
@@ -116,7 +120,7 @@ impl Draw<'_> {
         }
     }
 
-    fn revoke(&mut self) -> MvccCommand {
+    pub fn revoke(&mut self) -> MvccCommand {
         let lease = self.lease();
         let grown = self.model.history.as_ref().and_then(|it| Some(it.leases.get(&lease)?.grown));
         let unchanged_since = self.maybe("checked", 600, |it| it.around("at", grown.unwrap_or(0)));
@@ -124,7 +128,7 @@ impl Draw<'_> {
     }
 
     /// A readable revision, or one that is next to a bound of the history.
-    fn revision(&mut self) -> u64 {
+    pub fn revision(&mut self) -> u64 {
         let Some(history) = &self.model.history else { return 1 };
         match self.choices.between("revision", 0, 8) {
             0 => self.around("latest", history.latest().number),
@@ -135,7 +139,7 @@ impl Draw<'_> {
     }
 
     /// Each bound is absent, or on the age or the size of the history from some revision on.
-    fn history_retention(&mut self) -> Retention {
+    pub fn history_retention(&mut self) -> Retention {
         let history = self.model.history.as_ref();
         let age = |it: &mut Self| {
             let from = it.revision();
@@ -154,9 +158,9 @@ impl Draw<'_> {
         }
     }
 
-    fn mvcc_key(&mut self) -> Bytes {
+    pub fn mvcc_key(&mut self) -> Bytes {
         match self.choices.between("history-key", 0, 100) {
-            0..65 => self.one_of("name", &NAMES).into(),
+            0..65 => self.one_of("name", self.workload.names).into(),
             65..94 => self.one_of("edge-key", &EDGE_KEYS).into(),
             94 if self.workload.is_large => vec![b'x'; self.edge(4096)].into(),
             95 => self.one_of("invalid-key", &["", HEAD]).into(),
@@ -164,7 +168,7 @@ impl Draw<'_> {
         }
     }
 
-    fn key_range(&mut self) -> KeyRange {
+    pub fn key_range(&mut self) -> KeyRange {
         match self.choices.between("range", 0, 10) {
             0..4 => KeyRange::single(self.mvcc_key()),
             4..8 => {
@@ -175,12 +179,12 @@ impl Draw<'_> {
         }
     }
 
-    fn revision_bounds(&mut self) -> RangeInclusive<u64> {
+    pub fn revision_bounds(&mut self) -> RangeInclusive<u64> {
         let least = self.maybe("at-least", 100, Self::revision).unwrap_or(0);
         least..=self.maybe("at-most", 100, Self::revision).unwrap_or(u64::MAX)
     }
 
-    fn range(&mut self, past_per_mille: u64) -> Range {
+    pub fn range(&mut self, past_per_mille: u64) -> Range {
         use SortBy::{Created, Key, Modified, Value, Version};
         let selections = [Select::Records, Select::Records, Select::Keys, Select::Count];
         Range {
@@ -195,7 +199,7 @@ impl Draw<'_> {
         }
     }
 
-    fn put(&mut self) -> Put {
+    pub fn put(&mut self) -> Put {
         let lease = self.maybe("leased", 500, Self::lease).unwrap_or(0);
         Put {
             key: self.mvcc_key(),
@@ -205,7 +209,7 @@ impl Draw<'_> {
         }
     }
 
-    fn delete_range(&mut self) -> Delete {
+    pub fn delete_range(&mut self) -> Delete {
         let mut keys = self.key_range();
         // In a cluster, the history of the clients' keys must contain every write to them.
         if !self.workload.is_large && keys.contains(b"k") {
@@ -214,7 +218,7 @@ impl Draw<'_> {
         Delete { keys, return_previous: self.choices.chance("previous", 500) }
     }
 
-    fn comparison(&mut self) -> Comparison {
+    pub fn comparison(&mut self) -> Comparison {
         use Relation::{Equal, Greater, Less, NotEqual};
         let keys = self.key_range();
         let first = self.model.visible_keys().into_values().find(|it| keys.contains(&it.key));
@@ -230,7 +234,7 @@ impl Draw<'_> {
         Comparison { keys, relation, operand }
     }
 
-    fn txn(&mut self, nesting: u32, writes: bool) -> Txn {
+    pub fn txn(&mut self, nesting: u32, writes: bool) -> Txn {
         let op = |it: &mut Self| match it.choices.between("op", 0, 10) {
             0..4 if writes => Op::Put(it.put()),
             4 | 5 if writes => Op::Delete(it.delete_range()),
@@ -246,8 +250,8 @@ impl Draw<'_> {
 
     /// A transaction on the limit of its depth, its lists, its parts, its size or its response, or
     /// just above it.
-    fn extreme_txn(&mut self) -> Txn {
-        let key = NAMES[0];
+    pub fn extreme_txn(&mut self) -> Txn {
+        let key = self.workload.names[0];
         let get = Op::Range(Range::of(KeyRange::single(key)));
         let put = |length: usize| Op::Put(Put::new(key, vec![b'.'; length - key.len()]));
         let unused = |failure| Txn { failure, ..Txn::default() };

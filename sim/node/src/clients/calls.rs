@@ -1,0 +1,100 @@
+//! Generates service calls. The node, the caller, the consistency level, the timeout, the idempotency key and the
+//! arguments of a call are drawn independently of each other.
+
+use super::request::Request;
+use crate::check::rights::Right;
+use crate::slots::{Slot, Slots};
+use crate::world::World;
+use futures_util::future::LocalBoxFuture;
+use futures_util::{StreamExt, stream};
+use holdfast_consensus::Micros;
+use holdfast_node::error::Error;
+use holdfast_service::{Consistency, Context, Need, Service};
+use holdfast_sim::choices::{Actor, Stream};
+use serde_json::Value;
+use std::fmt::Debug;
+use std::rc::Rc;
+
+/// The arguments of one call to a family of service methods.
+pub(crate) trait Call: Clone + Debug + 'static {
+    /// The names of the methods of [`Service`], with their weights.
+    const METHODS: &[(&str, u64)];
+
+    /// Draws the arguments for the method `slot.kind`.
+    fn draw(request: &Request, slot: &Slot) -> Self;
+
+    /// The freshness that the protocols ask for. [`Need::Read`] stands for that of the request's level.
+    fn need(&self) -> Need;
+
+    /// The specification of the right that the call needs. It is evaluated after the response.
+    fn right(&self, request: &Request) -> Right;
+
+    /// `None` if the method ignores idempotency keys. Otherwise the codes of the rejections that a key makes final.
+    fn final_rejections(&self) -> Option<&'static [&'static str]> {
+        None
+    }
+
+    async fn send(self, service: &Service, cx: Context) -> Result<Value, Error>;
+
+    /// Compares the response with the ledger.
+    fn check(&self, request: &Request, result: &Result<Value, Error>) -> Result<(), String>;
+}
+
+/// A [`Call`] without its type.
+#[derive(Copy, Clone)]
+pub(crate) struct Family {
+    pub(crate) methods: &'static [(&'static str, u64)],
+    /// The usual time between two calls of one client.
+    pub(crate) period: Micros,
+    pub(crate) call: fn(Rc<World>, Slot) -> LocalBoxFuture<'static, ()>,
+}
+
+impl Family {
+    pub(crate) const fn of<C: Call>(period: Micros) -> Self {
+        Self {
+            methods: C::METHODS,
+            period,
+            call: |world, slot| Box::pin(generate::<C>(world, slot)),
+        }
+    }
+
+    /// Makes calls until the workload ends. A slow node does not keep the client from calling the others.
+    pub(crate) async fn run(self, world: &Rc<World>, client: usize) {
+        let slots =
+            Slots::new(world, (Stream::Op, Actor::Client(client)), self.period, self.methods);
+        let slots = stream::unfold(slots, async |mut slots| Some((slots.next().await?, slots)));
+        slots.for_each_concurrent(None, |slot| (self.call)(Rc::clone(world), slot)).await;
+    }
+}
+
+async fn generate<C: Call>(world: Rc<World>, slot: Slot) {
+    let request = Request::draw(&world, &slot, Need::Recent);
+    let call = C::draw(&request, &slot);
+    let request = if call.final_rejections().is_some() { request.with_key(&slot) } else { request };
+    // The result is checked, and nothing else depends on it.
+    drop(execute(request, call).await);
+}
+
+/// Sends a call, and checks the caller's right and the response.
+pub(crate) async fn execute<C: Call>(request: Request, call: C) -> Result<Value, Error> {
+    let need = match (call.need(), request.level) {
+        (Need::Read, Consistency::Local) => Need::LocalRead,
+        (need, _) => need,
+    };
+    let (request, sent) = (Request { need, ..request }, call.clone());
+    let send = async move |service: &Service, cx: Context| sent.send(service, cx).await;
+    let result =
+        request.clone().retry_storing(call.final_rejections().unwrap_or_default(), send).await;
+    if !request.world.ledger.borrow().is_closed {
+        let describe = |why| format!("{why}; the call was {:.600}", format!("{call:?}"));
+        request.world.check(
+            "authorization",
+            request
+                .is_authorized(call.right(&request), request.oldest(), &result)
+                .map_err(describe),
+        );
+        let property = if need <= Need::Read { "reads" } else { "honest-results" };
+        request.world.check(property, call.check(&request, &result).map_err(describe));
+    }
+    result
+}
