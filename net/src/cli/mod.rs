@@ -52,6 +52,7 @@ use holdfast_node::stderr::{Lines, say, speak_json, speaks_json};
 use std::fmt;
 use std::io::Write;
 use std::path::PathBuf;
+use std::pin::{Pin, pin};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -450,36 +451,36 @@ fn run(command: Command) -> Result<(), Failure> {
         credentials::load(client.token_file.as_deref(), &client.endpoints, &client.tls)?;
     }
     match command {
-        Command::Dev(args) => runtime(2)?.block_on(dev::run(args)),
+        Command::Dev(args) => block_on(2, pin!(dev::run(args))),
         Command::Serve(args) => serve::run(*args),
         Command::Config(command) => config::run(&command),
-        Command::Status(args) => runtime(1)?.block_on(show::status(args)),
-        Command::Health(args) => runtime(1)?.block_on(health::run(args)),
-        Command::Cluster(command) => runtime(1)?.block_on(cluster::cluster(command)),
-        Command::Topic(command) => runtime(1)?.block_on(data::topic(command)),
-        Command::Partition(command) => runtime(1)?.block_on(partition::partition(command)),
-        Command::Node(command) => runtime(1)?.block_on(node::node(command)),
-        Command::Schema(command) => runtime(1)?.block_on(schema::schema(command)),
-        Command::Link(command) => runtime(1)?.block_on(link::link(command)),
-        Command::Remote(command) => runtime(1)?.block_on(remote::remote(command)),
-        Command::Broker(command) => runtime(1)?.block_on(broker::broker(command)),
-        Command::Stream(command) => runtime(1)?.block_on(stream::stream(command)),
-        Command::Kv(command) => runtime(1)?.block_on(data::kv(command)),
-        Command::Lock(args) => runtime(1)?.block_on(lock::lock(args)),
-        Command::User(command) => runtime(1)?.block_on(users::user(command)),
-        Command::Role(command) => runtime(1)?.block_on(users::role(command)),
-        Command::Token(command) => runtime(1)?.block_on(users::token(command)),
-        Command::Login(args) => runtime(1)?.block_on(login::login(args)),
-        Command::Whoami(args) => runtime(1)?.block_on(login::whoami(args)),
-        Command::Logout(args) => runtime(1)?.block_on(login::logout(args)),
-        Command::Export(args) => runtime(1)?.block_on(image::export(args)),
+        Command::Status(args) => block_on(1, pin!(show::status(args))),
+        Command::Health(args) => block_on(1, pin!(health::run(args))),
+        Command::Cluster(command) => block_on(1, pin!(cluster::cluster(command))),
+        Command::Topic(command) => block_on(1, pin!(data::topic(command))),
+        Command::Partition(command) => block_on(1, pin!(partition::partition(command))),
+        Command::Node(command) => block_on(1, pin!(node::node(command))),
+        Command::Schema(command) => block_on(1, pin!(schema::schema(command))),
+        Command::Link(command) => block_on(1, pin!(link::link(command))),
+        Command::Remote(command) => block_on(1, pin!(remote::remote(command))),
+        Command::Broker(command) => block_on(1, pin!(broker::broker(command))),
+        Command::Stream(command) => block_on(1, pin!(stream::stream(command))),
+        Command::Kv(command) => block_on(1, pin!(data::kv(command))),
+        Command::Lock(args) => block_on(1, pin!(lock::lock(args))),
+        Command::User(command) => block_on(1, pin!(users::user(command))),
+        Command::Role(command) => block_on(1, pin!(users::role(command))),
+        Command::Token(command) => block_on(1, pin!(users::token(command))),
+        Command::Login(args) => block_on(1, pin!(login::login(args))),
+        Command::Whoami(args) => block_on(1, pin!(login::whoami(args))),
+        Command::Logout(args) => block_on(1, pin!(login::logout(args))),
+        Command::Export(args) => block_on(1, pin!(image::export(args))),
         Command::Verify(args) => image::verify(&args),
         Command::Import(args) => image::import(&args),
         Command::Recover(args) => recover::run(&args),
         Command::Log(command) => logs::run(command),
         Command::Snapshot(command) => states::run(&command),
         Command::ExplainRestart(args) => explain::run(&args),
-        Command::Bench(args) => runtime(2)?.block_on(bench::run(args)),
+        Command::Bench(args) => block_on(2, pin!(bench::run(args))),
         Command::Completion(args) => {
             manual::completion(&args, syntax::command());
             Ok(())
@@ -488,13 +489,18 @@ fn run(command: Command) -> Result<(), Failure> {
     }
 }
 
-fn runtime(threads: usize) -> Result<tokio::runtime::Runtime, Failure> {
+/// Runs a command on a new runtime. It takes a trait object, so that the runtime is compiled only once.
+fn block_on(
+    threads: usize,
+    command: Pin<&mut dyn Future<Output = Result<(), Failure>>>,
+) -> Result<(), Failure> {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(threads)
         .thread_name("holdfast-io")
         .enable_all()
         .build()
-        .map_err(|e| Failure::environment(format!("cannot start the I/O threads: {e}")))
+        .map_err(|e| Failure::environment(format!("cannot start the I/O threads: {e}")))?
+        .block_on(command)
 }
 
 /// Prints progress or a warning to standard error, without the `holdfast:` prefix that marks errors.

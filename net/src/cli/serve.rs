@@ -2,7 +2,7 @@
 
 use super::config::Sources;
 use super::listen::{self, Listeners};
-use super::{Failure, runtime, signals};
+use super::{Failure, block_on, signals};
 use crate::supervisor::Supervisor;
 use clap::Args;
 use holdfast_fsm::distrust;
@@ -57,7 +57,7 @@ fn start(args: ServeArgs, supervisor: &Supervisor) -> Result<(), Failure> {
             false => tracing::info!("{}", note.text),
         }
     }
-    runtime(IO_THREADS)?.block_on(serve(checked, args.stop_with_stdin, supervisor))
+    block_on(IO_THREADS, std::pin::pin!(serve(checked, args.stop_with_stdin, supervisor)))
 }
 
 fn start_logging(config: &Config) -> Result<(), Failure> {

@@ -8,13 +8,15 @@ use super::{
     probes, remotes, schemas, status, streams, topics, txn, users, watch,
 };
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::handler::Handler;
 use axum::http::Method;
 use axum::middleware::{Next, from_fn_with_state};
-use axum::routing::{MethodFilter, MethodRouter, on};
+use axum::response::Response;
+use axum::routing::{MethodFilter, on};
 pub(crate) use holdfast_node::auth::grants::Access;
 use holdfast_service::Service;
+use std::pin::Pin;
 
 /// The right that a route requires of its caller.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -39,7 +41,20 @@ pub(crate) enum Right {
     Administrator,
 }
 
-type Serve = fn(MethodFilter) -> MethodRouter<Service>;
+type Responding = Pin<Box<dyn Future<Output = Response> + Send>>;
+type Serve = fn(Request, Service) -> Responding;
+
+/// One type for all handlers. Otherwise axum's routing is compiled again for each of them.
+#[derive(Copy, Clone)]
+struct AnyHandler(Serve);
+
+impl Handler<(), Service> for AnyHandler {
+    type Future = Responding;
+
+    fn call(self, request: Request, service: Service) -> Responding {
+        self.0(request, service)
+    }
+}
 
 /// One method of one path.
 pub(crate) struct Route {
@@ -85,107 +100,102 @@ pub(crate) const ROUTES: &[Route] = {
     use Access::{Admin, Read, Write};
     use Right::{Administrator, Cluster, Export, Key, Named, Open, Topic, User};
     &[
-        route(Method::GET, TOPICS, Named, "List topics by name", |m| on(m, topics::list)),
-        route(Method::POST, TOPICS, Named, "Create a topic", |m| on(m, topics::create)),
-        route(Method::GET, TOPIC, Topic(Read), "Describe a topic and the owners of its partitions", |m| on(m, topics::describe)),
-        route(Method::PATCH, TOPIC, Topic(Admin), "Alter a topic", |m| on(m, topics::alter)),
-        route(Method::DELETE, TOPIC, Topic(Admin), "Delete a topic", |m| on(m, topics::delete)),
-        route(Method::GET, SCHEMAS, Topic(Read), "List the schemas of a topic", |m| on(m, schemas::list)),
-        route(Method::POST, SCHEMAS, Topic(Write), "Add a schema to a topic", |m| on(m, schemas::add)),
-        route(Method::GET, SCHEMA, Topic(Read), "Read a schema of a topic", |m| on(m, schemas::read)),
-        route(Method::POST, CHECK, Topic(Read), "Validate a document against a schema", |m| on(m, schemas::check)),
-        route(Method::GET, "/v1/links", Named, "List the links between topics", |m| on(m, links::list)),
-        route(Method::GET, LINK, Named, "Show the parent topic that feeds this topic", |m| on(m, links::read)),
-        route(Method::PUT, LINK, Cluster(Admin), "Link a topic to a parent that feeds it", |m| on(m, links::attach)),
-        route(Method::DELETE, LINK, Cluster(Admin), "Remove a topic's link to its parent", |m| on(m, links::detach)),
-        route(Method::GET, "/v1/remotes", Named, "List remote clusters and their feeds", |m| on(m, remotes::list)),
-        route(Method::PUT, REMOTE, Cluster(Admin), "Create a remote and encrypt its credential", |m| on(m, remotes::create)),
-        route(Method::PATCH, REMOTE, Cluster(Admin), "Change a remote", |m| on(m, remotes::change)),
-        route(Method::DELETE, REMOTE, Cluster(Admin), "Remove a remote", |m| on(m, remotes::remove)),
-        route(Method::GET, "/v1/remotes/{name}/credential", Cluster(Admin), "Read the credential of a remote", |m| on(m, remotes::credential)),
-        route(Method::PUT, FEED, Cluster(Admin), "Feed a topic to a topic on a remote", |m| on(m, remotes::attach)),
-        route(Method::PATCH, FEED, Cluster(Admin), "Pause or resume a feed, or skip records", |m| on(m, remotes::steer)),
-        route(Method::DELETE, FEED, Cluster(Admin), "Remove a feed", |m| on(m, remotes::detach)),
-        route(Method::POST, "/v1/reseal", Cluster(Admin), "Re-encrypt all credentials with the first key in the key file", |m| on(m, remotes::reseal)),
-        route(Method::GET, "/v1/streams", Named, "List event streams by name", |m| on(m, streams::list)),
-        route(Method::PUT, STREAM, Named, "Create a stream", |m| on(m, streams::create)),
-        route(Method::GET, STREAM, Named, "Describe a stream and its consumers' cursors", |m| on(m, streams::describe)),
-        route(Method::PATCH, STREAM, Named, "Alter a stream", |m| on(m, streams::alter)),
-        route(Method::POST, EVENTS, Named, "Append events, if the stream has the expected version", |m| on(m, streams::events::append)),
-        route(Method::GET, EVENTS, Named, "Read or wait for events after a version or cursor", |m| on(m, streams::events::read)),
-        route(Method::POST, CONSUMER, Named, "Acknowledge a consumer's events up to a version", |m| on(m, streams::events::acknowledge)),
-        route(Method::DELETE, CONSUMER, Named, "Remove a consumer", |m| on(m, streams::events::forget)),
-        route(Method::DELETE, STREAM, Named, "Delete a stream with its events", |m| on(m, streams::delete)),
-        route(Method::DELETE, "/v1/streams", Cluster(Admin), "Abandon all streams and start again in a new group", |m| on(m, streams::abandon)),
-        route(Method::GET, KEYS, Named, "List keys in order", |m| on(m, kv::list)),
-        route(Method::DELETE, KEYS, Named, "Delete up to 128 keys of a prefix atomically", |m| on(m, kv::delete_prefix)),
-        route(Method::GET, KEY, Key(Read), "Read the value of a key", |m| on(m, kv::read)),
-        route(Method::PUT, KEY, Key(Write), "Store a value, optionally with a condition", |m| on(m, kv::put)),
-        route(Method::DELETE, KEY, Key(Write), "Delete a key", |m| on(m, kv::delete)),
-        route(Method::POST, "/v1/batch", Named, "Run a batch of writes, each with its own outcome", |m| on(m, batch::batch)),
-        route(Method::POST, "/v1/txn", Named, "Compare and change several keys atomically", |m| on(m, txn::txn)),
-        route(Method::POST, "/v1/confirm", Named, "Confirm whether an incarnation exists or was deleted", |m| on(m, confirm::confirm)),
-        route(Method::GET, "/v1/watch", Named, "Watch changes to keys and topics", |m| on(m, watch::watch)),
-        route(Method::GET, "/v1/export", Export, "Export the whole state", |m| on(m, export::export)),
-        route(Method::GET, "/v1/status", Cluster(Read), "Show every member, its role and its health", |m| on(m, status::status)),
-        route(Method::GET, "/v1/members", Cluster(Read), "List voters, learners and empty nodes waiting to join", |m| on(m, members::list)),
-        route(Method::POST, "/v1/members/{name}/{verb}", Cluster(Admin), "Change a member: join, promote, leave, forget, replace or lead", |m| on(m, members::change)),
-        route(Method::POST, "/v1/cluster/etcd", Cluster(Admin), "Permanently enable revision history and etcd's API", |m| on(m, cluster::enable_etcd)),
-        route(Method::GET, "/v1/partitions", Named, "List partitions with their owners and moves", |m| on(m, partitions::list)),
-        route(Method::POST, "/v1/partitions/{name}/{partition}/move", Cluster(Admin), "Move a partition to another node", |m| on(m, partitions::change)),
-        route(Method::POST, "/v1/partitions/{name}/{partition}/complete", Named, "Complete a move once the new owner has all records", |m| on(m, partitions::complete)),
-        route(Method::POST, "/v1/partitions/{name}/{partition}/abort", Named, "Abort a partition move", |m| on(m, partitions::abort)),
-        route(Method::GET, "/v1/nodes", Cluster(Read), "List nodes with their partition counts and drain status", |m| on(m, nodes::list)),
-        route(Method::GET, "/v1/nodes/{name}/drain", Cluster(Read), "Preview draining a node", |m| on(m, nodes::drain_plan)),
-        route(Method::POST, "/v1/nodes/{name}/drain", Cluster(Admin), "Drain a node: move its partitions away and assign it no new ones", |m| on(m, nodes::drain)),
-        route(Method::POST, "/v1/nodes/{name}/resume", Cluster(Admin), "Stop draining a node", |m| on(m, nodes::resume)),
-        route(Method::GET, "/v1/rebalance", Cluster(Read), "Preview a rebalance", |m| on(m, nodes::rebalance_plan)),
-        route(Method::POST, "/v1/rebalance", Cluster(Admin), "Rebalance partitions evenly across the nodes", |m| on(m, nodes::rebalance)),
-        route(Method::GET, "/v1/brokers", Named, "List brokers and whether they are alive", |m| on(m, brokers::list)),
-        route(Method::PUT, BROKER, Named, "Register a node's broker and acquire its lease", |m| on(m, brokers::register)),
-        route(Method::POST, "/v1/brokers/{name}/heartbeat", Named, "Renew the lease of a broker", |m| on(m, brokers::heartbeat)),
-        route(Method::POST, "/v1/brokers/{name}/release", Named, "Release a broker's lease", |m| on(m, brokers::release)),
-        route(Method::DELETE, BROKER, Cluster(Admin), "Forget a dead broker", |m| on(m, brokers::forget)),
-        route(Method::GET, "/v1/openapi.json", Open, "Describe this API in OpenAPI", |m| on(m, openapi::document)),
-        route(Method::GET, "/v1/whoami", Named, "Show the caller's user and grants", |m| on(m, users::whoami)),
-        route(Method::GET, "/v1/users", Administrator, "List users with their roles", |m| on(m, users::list)),
-        route(Method::PUT, "/v1/users/{name}", Administrator, "Create a user", |m| on(m, users::add)),
-        route(Method::DELETE, "/v1/users/{name}", Administrator, "Remove a user with its tokens", |m| on(m, users::remove)),
-        route(Method::PUT, "/v1/users/{name}/password", User, "Set a password", |m| on(m, users::password)),
-        route(Method::PUT, "/v1/users/{name}/roles", Administrator, "Replace a user's roles", |m| on(m, users::roles_of)),
-        route(Method::GET, "/v1/roles", Administrator, "List roles with their grants", |m| on(m, users::roles)),
-        route(Method::PUT, "/v1/roles/{name}", Administrator, "Create a role or replace its grants", |m| on(m, users::set_role)),
-        route(Method::DELETE, "/v1/roles/{name}", Administrator, "Remove a role that no user has", |m| on(m, users::remove_role)),
-        route(Method::GET, "/v1/tokens", User, "List your own tokens, or all tokens as an administrator", |m| on(m, users::tokens)),
-        route(Method::POST, "/v1/tokens", User, "Create a token", |m| on(m, users::add_token)),
-        route(Method::DELETE, "/v1/tokens/{id}", User, "Revoke a token", |m| on(m, users::remove_token)),
-        route(Method::PUT, "/v1/access", Administrator, "Set whether unauthenticated callers have full access while there is no administrator", |m| on(m, users::access)),
-        route(Method::GET, "/metrics", Open, "Metrics for Prometheus", |m| on(m, probes::metrics)),
-        // Some load balancers probe with OPTIONS by default.
-        route(Method::GET, "/livez", Open, "Check that the process is alive", |m| probe(m, probes::live)),
-        route(Method::GET, "/readyz", Open, "Check that the node is ready for requests", |m| probe(m, probes::ready)),
-        route(Method::GET, "/", Cluster(Read), "The status page", |m| on(m, page::page)),
-        route(Method::GET, "/status.css", Open, "The status page's stylesheet", |m| on(m, page::style)),
-        route(Method::GET, "/status.js", Open, "The status page's script", |m| on(m, page::script)),
+        route(Method::GET, TOPICS, Named, "List topics by name", |r, s| Handler::call(topics::list, r, s)),
+        route(Method::POST, TOPICS, Named, "Create a topic", |r, s| Handler::call(topics::create, r, s)),
+        route(Method::GET, TOPIC, Topic(Read), "Describe a topic and the owners of its partitions", |r, s| Handler::call(topics::describe, r, s)),
+        route(Method::PATCH, TOPIC, Topic(Admin), "Alter a topic", |r, s| Handler::call(topics::alter, r, s)),
+        route(Method::DELETE, TOPIC, Topic(Admin), "Delete a topic", |r, s| Handler::call(topics::delete, r, s)),
+        route(Method::GET, SCHEMAS, Topic(Read), "List the schemas of a topic", |r, s| Handler::call(schemas::list, r, s)),
+        route(Method::POST, SCHEMAS, Topic(Write), "Add a schema to a topic", |r, s| Handler::call(schemas::add, r, s)),
+        route(Method::GET, SCHEMA, Topic(Read), "Read a schema of a topic", |r, s| Handler::call(schemas::read, r, s)),
+        route(Method::POST, CHECK, Topic(Read), "Validate a document against a schema", |r, s| Handler::call(schemas::check, r, s)),
+        route(Method::GET, "/v1/links", Named, "List the links between topics", |r, s| Handler::call(links::list, r, s)),
+        route(Method::GET, LINK, Named, "Show the parent topic that feeds this topic", |r, s| Handler::call(links::read, r, s)),
+        route(Method::PUT, LINK, Cluster(Admin), "Link a topic to a parent that feeds it", |r, s| Handler::call(links::attach, r, s)),
+        route(Method::DELETE, LINK, Cluster(Admin), "Remove a topic's link to its parent", |r, s| Handler::call(links::detach, r, s)),
+        route(Method::GET, "/v1/remotes", Named, "List remote clusters and their feeds", |r, s| Handler::call(remotes::list, r, s)),
+        route(Method::PUT, REMOTE, Cluster(Admin), "Create a remote and encrypt its credential", |r, s| Handler::call(remotes::create, r, s)),
+        route(Method::PATCH, REMOTE, Cluster(Admin), "Change a remote", |r, s| Handler::call(remotes::change, r, s)),
+        route(Method::DELETE, REMOTE, Cluster(Admin), "Remove a remote", |r, s| Handler::call(remotes::remove, r, s)),
+        route(Method::GET, "/v1/remotes/{name}/credential", Cluster(Admin), "Read the credential of a remote", |r, s| Handler::call(remotes::credential, r, s)),
+        route(Method::PUT, FEED, Cluster(Admin), "Feed a topic to a topic on a remote", |r, s| Handler::call(remotes::attach, r, s)),
+        route(Method::PATCH, FEED, Cluster(Admin), "Pause or resume a feed, or skip records", |r, s| Handler::call(remotes::steer, r, s)),
+        route(Method::DELETE, FEED, Cluster(Admin), "Remove a feed", |r, s| Handler::call(remotes::detach, r, s)),
+        route(Method::POST, "/v1/reseal", Cluster(Admin), "Re-encrypt all credentials with the first key in the key file", |r, s| Handler::call(remotes::reseal, r, s)),
+        route(Method::GET, "/v1/streams", Named, "List event streams by name", |r, s| Handler::call(streams::list, r, s)),
+        route(Method::PUT, STREAM, Named, "Create a stream", |r, s| Handler::call(streams::create, r, s)),
+        route(Method::GET, STREAM, Named, "Describe a stream and its consumers' cursors", |r, s| Handler::call(streams::describe, r, s)),
+        route(Method::PATCH, STREAM, Named, "Alter a stream", |r, s| Handler::call(streams::alter, r, s)),
+        route(Method::POST, EVENTS, Named, "Append events, if the stream has the expected version", |r, s| Handler::call(streams::events::append, r, s)),
+        route(Method::GET, EVENTS, Named, "Read or wait for events after a version or cursor", |r, s| Handler::call(streams::events::read, r, s)),
+        route(Method::POST, CONSUMER, Named, "Acknowledge a consumer's events up to a version", |r, s| Handler::call(streams::events::acknowledge, r, s)),
+        route(Method::DELETE, CONSUMER, Named, "Remove a consumer", |r, s| Handler::call(streams::events::forget, r, s)),
+        route(Method::DELETE, STREAM, Named, "Delete a stream with its events", |r, s| Handler::call(streams::delete, r, s)),
+        route(Method::DELETE, "/v1/streams", Cluster(Admin), "Abandon all streams and start again in a new group", |r, s| Handler::call(streams::abandon, r, s)),
+        route(Method::GET, KEYS, Named, "List keys in order", |r, s| Handler::call(kv::list, r, s)),
+        route(Method::DELETE, KEYS, Named, "Delete up to 128 keys of a prefix atomically", |r, s| Handler::call(kv::delete_prefix, r, s)),
+        route(Method::GET, KEY, Key(Read), "Read the value of a key", |r, s| Handler::call(kv::read, r, s)),
+        route(Method::PUT, KEY, Key(Write), "Store a value, optionally with a condition", |r, s| Handler::call(kv::put, r, s)),
+        route(Method::DELETE, KEY, Key(Write), "Delete a key", |r, s| Handler::call(kv::delete, r, s)),
+        route(Method::POST, "/v1/batch", Named, "Run a batch of writes, each with its own outcome", |r, s| Handler::call(batch::batch, r, s)),
+        route(Method::POST, "/v1/txn", Named, "Compare and change several keys atomically", |r, s| Handler::call(txn::txn, r, s)),
+        route(Method::POST, "/v1/confirm", Named, "Confirm whether an incarnation exists or was deleted", |r, s| Handler::call(confirm::confirm, r, s)),
+        route(Method::GET, "/v1/watch", Named, "Watch changes to keys and topics", |r, s| Handler::call(watch::watch, r, s)),
+        route(Method::GET, "/v1/export", Export, "Export the whole state", |r, s| Handler::call(export::export, r, s)),
+        route(Method::GET, "/v1/status", Cluster(Read), "Show every member, its role and its health", |r, s| Handler::call(status::status, r, s)),
+        route(Method::GET, "/v1/members", Cluster(Read), "List voters, learners and empty nodes waiting to join", |r, s| Handler::call(members::list, r, s)),
+        route(Method::POST, "/v1/members/{name}/{verb}", Cluster(Admin), "Change a member: join, promote, leave, forget, replace or lead", |r, s| Handler::call(members::change, r, s)),
+        route(Method::POST, "/v1/cluster/etcd", Cluster(Admin), "Permanently enable revision history and etcd's API", |r, s| Handler::call(cluster::enable_etcd, r, s)),
+        route(Method::GET, "/v1/partitions", Named, "List partitions with their owners and moves", |r, s| Handler::call(partitions::list, r, s)),
+        route(Method::POST, "/v1/partitions/{name}/{partition}/move", Cluster(Admin), "Move a partition to another node", |r, s| Handler::call(partitions::change, r, s)),
+        route(Method::POST, "/v1/partitions/{name}/{partition}/complete", Named, "Complete a move once the new owner has all records", |r, s| Handler::call(partitions::complete, r, s)),
+        route(Method::POST, "/v1/partitions/{name}/{partition}/abort", Named, "Abort a partition move", |r, s| Handler::call(partitions::abort, r, s)),
+        route(Method::GET, "/v1/nodes", Cluster(Read), "List nodes with their partition counts and drain status", |r, s| Handler::call(nodes::list, r, s)),
+        route(Method::GET, "/v1/nodes/{name}/drain", Cluster(Read), "Preview draining a node", |r, s| Handler::call(nodes::drain_plan, r, s)),
+        route(Method::POST, "/v1/nodes/{name}/drain", Cluster(Admin), "Drain a node: move its partitions away and assign it no new ones", |r, s| Handler::call(nodes::drain, r, s)),
+        route(Method::POST, "/v1/nodes/{name}/resume", Cluster(Admin), "Stop draining a node", |r, s| Handler::call(nodes::resume, r, s)),
+        route(Method::GET, "/v1/rebalance", Cluster(Read), "Preview a rebalance", |r, s| Handler::call(nodes::rebalance_plan, r, s)),
+        route(Method::POST, "/v1/rebalance", Cluster(Admin), "Rebalance partitions evenly across the nodes", |r, s| Handler::call(nodes::rebalance, r, s)),
+        route(Method::GET, "/v1/brokers", Named, "List brokers and whether they are alive", |r, s| Handler::call(brokers::list, r, s)),
+        route(Method::PUT, BROKER, Named, "Register a node's broker and acquire its lease", |r, s| Handler::call(brokers::register, r, s)),
+        route(Method::POST, "/v1/brokers/{name}/heartbeat", Named, "Renew the lease of a broker", |r, s| Handler::call(brokers::heartbeat, r, s)),
+        route(Method::POST, "/v1/brokers/{name}/release", Named, "Release a broker's lease", |r, s| Handler::call(brokers::release, r, s)),
+        route(Method::DELETE, BROKER, Cluster(Admin), "Forget a dead broker", |r, s| Handler::call(brokers::forget, r, s)),
+        route(Method::GET, "/v1/openapi.json", Open, "Describe this API in OpenAPI", |r, s| Handler::call(openapi::document, r, s)),
+        route(Method::GET, "/v1/whoami", Named, "Show the caller's user and grants", |r, s| Handler::call(users::whoami, r, s)),
+        route(Method::GET, "/v1/users", Administrator, "List users with their roles", |r, s| Handler::call(users::list, r, s)),
+        route(Method::PUT, "/v1/users/{name}", Administrator, "Create a user", |r, s| Handler::call(users::add, r, s)),
+        route(Method::DELETE, "/v1/users/{name}", Administrator, "Remove a user with its tokens", |r, s| Handler::call(users::remove, r, s)),
+        route(Method::PUT, "/v1/users/{name}/password", User, "Set a password", |r, s| Handler::call(users::password, r, s)),
+        route(Method::PUT, "/v1/users/{name}/roles", Administrator, "Replace a user's roles", |r, s| Handler::call(users::roles_of, r, s)),
+        route(Method::GET, "/v1/roles", Administrator, "List roles with their grants", |r, s| Handler::call(users::roles, r, s)),
+        route(Method::PUT, "/v1/roles/{name}", Administrator, "Create a role or replace its grants", |r, s| Handler::call(users::set_role, r, s)),
+        route(Method::DELETE, "/v1/roles/{name}", Administrator, "Remove a role that no user has", |r, s| Handler::call(users::remove_role, r, s)),
+        route(Method::GET, "/v1/tokens", User, "List your own tokens, or all tokens as an administrator", |r, s| Handler::call(users::tokens, r, s)),
+        route(Method::POST, "/v1/tokens", User, "Create a token", |r, s| Handler::call(users::add_token, r, s)),
+        route(Method::DELETE, "/v1/tokens/{id}", User, "Revoke a token", |r, s| Handler::call(users::remove_token, r, s)),
+        route(Method::PUT, "/v1/access", Administrator, "Set whether unauthenticated callers have full access while there is no administrator", |r, s| Handler::call(users::access, r, s)),
+        route(Method::GET, "/metrics", Open, "Metrics for Prometheus", |r, s| Handler::call(probes::metrics, r, s)),
+        route(Method::GET, "/livez", Open, "Check that the process is alive", |r, s| Handler::call(probes::live, r, s)),
+        route(Method::GET, "/readyz", Open, "Check that the node is ready for requests", |r, s| Handler::call(probes::ready, r, s)),
+        route(Method::GET, "/", Cluster(Read), "The status page", |r, s| Handler::call(page::page, r, s)),
+        route(Method::GET, "/status.css", Open, "The status page's stylesheet", |r, s| Handler::call(page::style, r, s)),
+        route(Method::GET, "/status.js", Open, "The status page's script", |r, s| Handler::call(page::script, r, s)),
     ]
 };
-
-fn probe<T: 'static, H: Handler<T, Service>>(
-    method: MethodFilter,
-    handler: H,
-) -> MethodRouter<Service> {
-    on(method.or(MethodFilter::OPTIONS), handler)
-}
 
 /// Builds a router with all routes, each wrapped in its guard.
 pub(super) fn routes(service: &Service) -> Router<Service> {
     ROUTES.iter().fold(Router::new(), |router, route| {
         let method = MethodFilter::try_from(route.method.clone())
             .expect("the table has standard methods alone");
+        // Some load balancers probe with OPTIONS by default.
+        let is_probe = matches!(route.path, "/livez" | "/readyz");
+        let method = if is_probe { method.or(MethodFilter::OPTIONS) } else { method };
         let guarded = move |State(service): State<Service>, request, next: Next| async move {
             guard(&service, route, request, |request| next.run(request)).await
         };
         let guard = from_fn_with_state(service.clone(), guarded);
-        router.route(route.path, (route.serve)(method).route_layer(guard))
+        router.route(route.path, on(method, AnyHandler(route.serve)).route_layer(guard))
     })
 }
