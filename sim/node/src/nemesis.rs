@@ -33,7 +33,7 @@ const FAULTS: &[(&str, u64)] = &[
     ("disk-error", 1),
 ];
 
-/// What may strike the same node while a fault lasts.
+/// What may strike the same node or another one while a fault lasts.
 const SEQUELS: &[&str] = &["restart", "restart", "kill", "power-loss", "isolate", "stall-log"];
 
 /// When a fault strikes, and whom. An event strikes the node on which it occurs.
@@ -52,15 +52,20 @@ const AIMS: &[&str] = &[
     "adopt",
 ];
 
-/// Milliseconds for which a fault lasts: less than an election, a few elections, and beyond the bounds on staleness.
-const DURATIONS: &[Micros] = &[50, 400, 400, 900, 1_500, 4_000, 7_000];
+/// Milliseconds for which a fault lasts: from less than an election to beyond the bounds on staleness.
+const DURATIONS: (u64, u64) = (40, 10_000);
 
 /// The faults that wait for an event.
 #[derive(Default)]
 pub(crate) struct Triggers(Vec<(&'static str, oneshot::Sender<usize>)>);
 
 pub(crate) async fn run(world: Rc<World>) {
-    let mut slots = Slots::new(&world, (Stream::Nemesis, Actor::World), 600 * MILLISECOND, FAULTS);
+    let mut slots = Slots::with_share(
+        &world,
+        (Stream::Nemesis, Actor::World),
+        (600 * MILLISECOND, 1000),
+        FAULTS,
+    );
     while let Some(slot) = slots.next().await {
         if world.now() >= world.setup.calm_until {
             world.spawn(fault(Rc::clone(&world), slot));
@@ -119,9 +124,15 @@ async fn fault(world: Rc<World>, slot: Slot) {
     let Some(victim) = victim(&world, &slot).await else { return };
     let sequel = async {
         if slot.one_in("has a sequel", 4) {
-            sleep(slot.pick("pause", &[20, 100, 300]) * MILLISECOND).await;
+            sleep(slot.duration("pause", (10, 800))).await;
             let (kind, variant) = (slot.pick("sequel", SEQUELS), slot.draw("duration"));
-            strike(&world, victim, Slot { kind, variant, ..slot }).await;
+            let next = &world.machines[(victim.number + 1) % world.setup.nodes];
+            strike(
+                &world,
+                slot.pick("victim", &[victim, victim, next]),
+                Slot { kind, variant, ..slot },
+            )
+            .await;
         }
     };
     tokio::join!(strike(&world, victim, slot), sequel);
@@ -132,8 +143,7 @@ async fn strike(world: &World, victim: &Machine, slot: Slot) {
     if !world.is_turbulent() {
         return;
     }
-    let lasts =
-        (pick(DURATIONS, slot.variant) * MILLISECOND).min(world.setup.duration - world.now());
+    let lasts = slot.duration("lasts", DURATIONS).min(world.setup.duration - world.now());
     let until = world.now() + lasts;
     tracing::info!("FAULT {} {} for {} ms", slot.kind, victim.name, lasts / MILLISECOND);
     let keep_down = |machine: &Machine| machine.down_until.set(machine.down_until.get().max(until));

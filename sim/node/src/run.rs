@@ -72,15 +72,31 @@ async fn script(world: Rc<World>) {
             _ = both => sleep(world.setup.duration.saturating_sub(world.now())).await,
         }
     };
-    let ((), (), (), backup) = tokio::join!(
-        clients::run(shared()),
-        watchers,
-        operator::run(shared(), 10),
-        export::run(shared(), 11)
-    );
+    let workload = async {
+        tokio::join!(
+            clients::run(shared()),
+            watchers,
+            operator::run(shared(), 10),
+            export::run(shared(), 11)
+        )
+        .3
+    };
+    let doom = async {
+        sleep(world.setup.duration - SECOND / 10).await;
+        // Without a committed entry there is nothing to lose.
+        world.ledger.borrow().metadata.end() > 0
+    };
+    let backup = tokio::select! {
+        biased;
+        true = doom, if world.setup.is_doomed => None,
+        (backup, ()) = async { tokio::join!(workload, sleep(world.setup.duration)) } => backup,
+    };
+    if world.is_turbulent() {
+        return drills::disaster(world, backup).await;
+    }
     tracing::info!("the workload has ended");
     finish::run(world).await;
-    drills::run(world, backup).await;
+    drills::run(world).await;
 }
 
 /// The virtual time and the node whose task is running, for log lines.

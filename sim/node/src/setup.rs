@@ -1,7 +1,9 @@
 //! The parameters of a run, which vary by seed.
 
-use crate::world::SECOND;
+use crate::world::{MILLISECOND, SECOND};
 use holdfast_consensus::Micros;
+use holdfast_consensus::replica::{Lag, SnapshotPolicy};
+use holdfast_host::config::Timing;
 use holdfast_sim::choices::{Actor, Choices, Stream};
 
 const LAGS: &[(&str, u64)] =
@@ -34,11 +36,20 @@ pub(crate) struct Setup {
     pub(crate) has_users: bool,
     /// Clients enable revision history and use it.
     pub(crate) has_history: bool,
-    /// The permanent extra latency of the last machine. Only tapes set it.
+    /// The permanent extra latency of the last machine.
     pub(crate) distance: Micros,
     pub(crate) segment_bytes: u64,
     /// Requests may be as large as the limits.
     pub(crate) is_large: bool,
+    /// The share of the clients that are active, in thousandths. With few clients there are also few kinds of fault.
+    pub(crate) actors: u64,
+    pub(crate) timing: Timing,
+    pub(crate) write_timeout_ms: u64,
+    pub(crate) scrub_mib_per_s: u64,
+    pub(crate) ready_lag: Lag,
+    pub(crate) snapshot_policy: SnapshotPolicy,
+    /// The whole cluster is lost just before the workload ends, while the faults last.
+    pub(crate) is_doomed: bool,
 }
 
 impl Setup {
@@ -46,11 +57,24 @@ impl Setup {
         choices.enter_at(Stream::Setup, Actor::World, 0);
         let nodes = choices.choose("nodes", (1, 5), &[3, 3, 3, 3, 3, 3, 1, 2, 4, 5]);
         let nodes = usize::try_from(nodes).expect("it is at most five");
+        let actors = choices.choose("actors", (0, 1000), &[1000, 400, 400, 150, 150]);
+        let seconds: &[_] = if actors < 400 { &[6, 3, 9, 14, 20] } else { &[6, 4, 6, 9] };
+        let snapshot_entries =
+            choices.choose("snapshot-entries", (5, 8192), &[8192, 8192, 12, 30, 100]);
+        let kept_entries = choices.choose("kept-entries", (1, 8192), &[8192, 1, 5, 40]);
+        let mut snapshot_policy = SnapshotPolicy::for_counts(snapshot_entries, kept_entries);
+        snapshot_policy.min_log_bytes =
+            choices.choose("log-kib", (1, 32 << 10), &[32 << 10, 8, 200]) << 10;
+        let distances: &[_] = if nodes < 3 {
+            &[0]
+        } else {
+            &[0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 40_000, 110_000]
+        };
         let setup = Self {
             seed: choices.bits("seed"),
             nodes,
             machines: nodes.max(3) + 1,
-            duration: SECOND * choices.choose("seconds", (1, 600), &[6, 4, 6, 9, 12]),
+            duration: SECOND * choices.choose("seconds", (1, 600), seconds),
             calm_until: SECOND * choices.choose("calm-seconds", (0, 5), &[0, 2, 2]),
             network_latency: choices.choose(
                 "network-micros",
@@ -62,8 +86,8 @@ impl Setup {
                 (8, 50_000),
                 &[400, 400, 2_000, 2_000, 8_000],
             ),
-            snapshot_entries: choices.choose("snapshot-entries", (5, 8192), &[8192, 30, 100]),
-            kept_entries: choices.choose("kept-entries", (1, 8192), &[8192, 5, 40]),
+            snapshot_entries,
+            kept_entries,
             has_peer_token: choices.chance("peer-token", 300),
             upgrade_at: SECOND
                 * choices.choose("upgrade-second", (0, 5), &[0, 0, 0, 0, 0, 0, 2, 4]),
@@ -73,13 +97,48 @@ impl Setup {
                 choices.choose("lag-micros", (0, SECOND), &[30_000, 80_000, 150_000]),
             ),
             has_leases: choices.chance("leases", 300),
-            has_users: !choices.chance("no-users", 200),
+            has_users: !choices.chance("no-users", 700 - actors / 2),
             has_history: choices.chance("history", 350),
-            distance: choices.choose("distance-micros", (0, SECOND), &[0]),
-            segment_bytes: choices.choose("segment-kib", (64, 1024), &[64, 64, 1024]) << 10,
+            distance: choices.choose("distance-micros", (0, SECOND), distances),
+            segment_bytes: choices.choose("segment-kib", (64, 1024), &[64, 64, 256, 1024, 1024])
+                << 10,
             is_large: choices.chance("large", 150),
+            actors,
+            timing: timing(choices),
+            write_timeout_ms: choices.choose(
+                "write-timeout-ms",
+                (100, 60_000),
+                &[3_000, 1_500, 5_000],
+            ),
+            scrub_mib_per_s: choices.choose("scrub-mib", (0, 1024), &[4, 0, 1, 64]),
+            ready_lag: Lag {
+                entries: choices.choose(
+                    "ready-entries",
+                    (1, 1 << 20),
+                    &[Lag::default().entries, 30],
+                ),
+                time: choices.choose(
+                    "ready-micros",
+                    (1, 60 * SECOND),
+                    &[Lag::default().time, SECOND],
+                ),
+            },
+            snapshot_policy,
+            is_doomed: choices.chance("doomed", 200),
         };
         choices.leave();
         setup
     }
+
+    /// The longest time for which a follower waits for its leader.
+    pub(crate) const fn election(&self) -> Micros {
+        self.timing.election_max_ms * MILLISECOND
+    }
+}
+
+fn timing(choices: &mut Choices) -> Timing {
+    let heartbeat = choices.choose("heartbeat-ms", (10, 1_000), &[50, 50, 35, 80, 110]);
+    let min = (heartbeat * choices.choose("election-heartbeats", (2, 10), &[3, 3, 4])).max(150);
+    let max = min * choices.choose("election-percent", (110, 400), &[200, 200, 160]) / 100;
+    Timing::new(Some(heartbeat), Some(min), Some(max)).expect("the timers are in order")
 }

@@ -4,7 +4,7 @@
 //! others where they were.
 
 use crate::check::ledger::Log;
-use crate::world::{World, sleep};
+use crate::world::{MILLISECOND, World, sleep};
 use holdfast_consensus::Micros;
 use holdfast_consensus::rng::SplitMix64;
 use holdfast_sim::choices::{Actor, Choices, Stream};
@@ -68,6 +68,13 @@ impl Slot {
         })
     }
 
+    /// A duration within these milliseconds. Short ones are as likely as long ones, on a logarithmic scale.
+    pub(crate) fn duration(&self, purpose: &str, (least, most): (u64, u64)) -> Micros {
+        let mut rng = SplitMix64::new(self.draw(purpose) as u64);
+        let high = most >> rng.between(0, (most / least).ilog2().into());
+        rng.between(if high < 4 * least { least } else { high / 2 }, high + 1) * MILLISECOND
+    }
+
     pub(crate) fn one_in(&self, purpose: &str, count: usize) -> bool {
         self.draw(purpose).is_multiple_of(count)
     }
@@ -94,10 +101,27 @@ impl Slots {
         period: Micros,
         kinds: &[(&'static str, u64)],
     ) -> Self {
-        let mut choices = world.choices.borrow_mut();
+        Self::with_share(world, place, (period, world.setup.actors), kinds)
+    }
+
+    /// The actor is active in `share` thousandths of the runs. In a small run it has few kinds, and may act more often.
+    pub(crate) fn with_share(
+        world: &Rc<World>,
+        place: (Stream, Actor),
+        (period, share): (Micros, u64),
+        kinds: &[(&'static str, u64)],
+    ) -> Self {
+        let (mut choices, is_small) = (world.choices.borrow_mut(), world.setup.actors < 400);
         choices.enter_at(place.0, place.1, 0);
-        let mut vary = |(kind, weight): &(&'static str, u64)| {
-            (*kind, weight * choices.choose(*kind, (0, 4), &[1, 1, 1, 0, 4]))
+        let is_active = !choices.chance("off", 1000 - share);
+        let period =
+            period / choices.choose("pace", (1, 8), if is_small { &[1, 1, 2, 3] } else { &[1] });
+        let only = (is_small && place.0 == Stream::Nemesis)
+            .then(|| [(); 2].map(|()| kinds[choices.among("only", kinds)].0));
+        let mut vary = |(kind, weight): &(&'static str, u64)| match only {
+            Some(only) => (*kind, weight * u64::from(only.contains(kind))),
+            None if is_active => (*kind, weight * choices.choose(*kind, (0, 4), &[1, 1, 1, 0, 4])),
+            None => (*kind, 0),
         };
         let mut kinds: Vec<_> = kinds.iter().map(&mut vary).collect();
         let idle = kinds.iter().map(|(_, weight)| weight).sum::<u64>()

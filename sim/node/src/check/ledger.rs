@@ -132,7 +132,7 @@ impl Log {
     }
 
     /// Returns true if the entry is new.
-    fn append(&mut self, entry: &Entry, now: Micros) -> Result<bool, String> {
+    pub(crate) fn append(&mut self, entry: &Entry, now: Micros) -> Result<bool, String> {
         let index = entry.id.index.0;
         if let Some(known) = self.step(index) {
             ensure!(

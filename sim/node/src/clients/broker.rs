@@ -1,6 +1,8 @@
 //! A broker in the process of each node. It writes records into the partitions that the node owns, and copies them when
 //! a partition moves. A partition's records are one file, which holds their number.
 
+use super::calls::execute;
+use super::operator::{Command, Operation};
 use super::request::Request;
 use crate::check::ensure;
 use crate::check::finish::members;
@@ -11,7 +13,7 @@ use holdfast_log::{Disk, MemDisk, whole};
 use holdfast_node::node::copy::wanted;
 use holdfast_node::node::{Node, Partitions};
 use holdfast_partitions::plane::Place;
-use holdfast_service::{Context, Need, Service};
+use holdfast_service::Need;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -125,25 +127,12 @@ fn take_over(world: &Rc<World>, machine: usize, me: &Owner, row: &Assignment) ->
     Ok(())
 }
 
-/// Reports that the move `of` is complete. If the cluster agrees, that move must have given the partition an owner.
+/// Reports that the move `of` is complete.
 pub(crate) async fn complete(request: Request, partition: (String, u32), of: u64, length: u64) {
-    let (topic, number) = partition.clone();
-    let complete = async move |service: &Service, cx: Context| {
-        service.complete_move(&cx, (&topic, number), of, length, false).await
-    };
-    if request.send(complete).await.is_err() {
-        return;
-    }
-    let world = &request.world;
-    world.mark("records-moved");
-    let log = &world.ledger.borrow().metadata;
-    let mut rows = (of..=log.end()).rev().flat_map(|index| log.model(index).assignments());
-    if !rows.any(|row| row.stamp.incarnation == of && (row.topic.name, row.partition) == partition)
-    {
-        world.fail(
-            "placement",
-            format!("the move {of} of {partition:?} was reported complete, but is not"),
-        );
+    let (world, command) =
+        (Rc::clone(&request.world), Command::Complete { partition, of, length, forced: false });
+    if execute(request, Operation::new(&world, command, false)).await.is_ok() {
+        world.mark("records-moved");
     }
 }
 

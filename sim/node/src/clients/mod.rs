@@ -39,6 +39,9 @@ pub(crate) const FAMILIES: &[Family] = &[
     // Users, brokers and remotes.
 
     // The cluster.
+
+    // The operator.
+    Family::of::<operator::Operation>(200 * crate::world::MILLISECOND),
 ];
 const FIRST_FAMILY: usize = 30;
 

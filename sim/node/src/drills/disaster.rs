@@ -1,17 +1,20 @@
-//! The loss of the cluster, followed by an import or a recovery.
+//! The loss of the cluster under load and during faults, followed by an import or a recovery.
 
 use super::Drill;
+use super::survivor::{Survivor, replay};
 use crate::check::ensure;
-use crate::check::finish::{self, eventually, is_ready, members};
+use crate::check::finish::{self, WITHIN, eventually, is_ready, members};
+use crate::check::ledger::Log;
+use crate::clients::broker::{Activity, directory, machine_of};
 use crate::clients::export::Backup;
-use crate::clients::operator::{self, start_empty};
+use crate::clients::operator::{self, Command, start_empty, voters};
 use crate::clients::request::{Request, json};
 use crate::clients::streams;
 use crate::clients::watcher::Watch;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{SECOND, World, sleep};
 use holdfast_client::watch::Position;
-use holdfast_consensus::ClusterId;
+use holdfast_consensus::{ClusterId, LogId, Micros};
 use holdfast_host::MembershipRequest;
 use holdfast_node::restore::recover::{Consent, recover};
 use holdfast_node::restore::{History, restore};
@@ -22,7 +25,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 /// The history that a disaster has ended.
-struct Lost {
+pub(super) struct Lost {
     position: Position,
     state_epoch: Option<u64>,
     /// The highest index that a client may have seen.
@@ -38,14 +41,25 @@ fn state_epoch(machine: &Machine) -> Option<u64> {
 }
 
 /// Every machine loses power.
-fn lose_cluster(world: &World) -> Lost {
-    let history = members(world).find_map(Machine::node).map(|node| node.history_id());
+pub(super) async fn lose_cluster(world: &World) -> Lost {
+    let history = members(world)
+        .filter(|it| it.applied() > 0)
+        .find_map(Machine::node)
+        .map(|node| node.history_id());
     let state_epoch = members(world).find_map(state_epoch);
     let applied = members(world).filter_map(applied).max();
     world.ledger.borrow_mut().is_closed = true;
+    world.brokers.set(Activity::Copying);
+    for machine in &world.machines {
+        machine.down_until.set(Micros::MAX);
+        world.cut_power(machine);
+    }
+    // The faults and the clients' retries end meanwhile.
+    sleep(20 * SECOND).await;
     for machine in &world.machines {
         machine.is_enabled.set(false);
-        world.cut_power(machine);
+        machine.down_until.set(0);
+        world.network.borrow_mut().set_extra_latency(machine.number, 0);
     }
     Lost { position: Position { index: 1, history }, state_epoch, applied }
 }
@@ -67,10 +81,15 @@ async fn import_on(world: &World, machine: &Machine, image: Vec<u8>) {
     machine.bootstraps.set(false);
 }
 
-pub(super) async fn import(drill: &Drill<'_>, backup: Backup) {
-    let (world, old) = (drill.world, lose_cluster(drill.world));
+pub(super) async fn import(drill: &Drill<'_>, backup: Backup, old: Lost) {
+    let world = drill.world;
+    let expected = {
+        let ledger = world.ledger.borrow();
+        [(&ledger.metadata, backup.metadata), (&ledger.streams, backup.streams)]
+            .map(|(log, end)| replay(log, &[], end).expect("an export has only committed entries"))
+    };
     import_on(world, drill.machine, backup.image.clone()).await;
-    continue_from(drill, (backup.metadata, backup.streams), old).await;
+    continue_from(drill, &expected, old).await;
     world.mark("imported");
     // A second import would be a second writable cluster.
     if let Some(rival) = world.machines.iter().find(|it| !it.is_enabled.get()) {
@@ -87,53 +106,83 @@ pub(super) async fn import(drill: &Drill<'_>, backup: Backup) {
     }
 }
 
+/// The voter with the longest log, which the manual tells operators to recover. It must have every committed entry.
+fn best_voter(world: &World) -> Result<&Machine, String> {
+    let log = &world.ledger.borrow().metadata;
+    let ends =
+        voters(world).into_iter().map(|it| Ok((Survivor::read(&world.machines[it], 0)?.last, it)));
+    let (last, best) =
+        ends.collect::<Result<Vec<_>, String>>()?.into_iter().max().unwrap_or_default();
+    let committed = log.step(log.end()).map(|it| it.entry.id);
+    ensure!(
+        Some(last) >= committed,
+        "{committed:?} was committed, but the longest log ends at {last}"
+    );
+    Ok(&world.machines[best])
+}
+
 /// Recovers one member. Its machine loses power again and again, at any disk operation of the command.
-pub(super) async fn recover_from(drill: &Drill<'_>) {
-    let Drill { world, machine, .. } = *drill;
-    // Let the last entries become durable here.
-    sleep(SECOND / 2).await;
-    let ends = |time| {
-        let ledger = world.ledger.borrow();
-        (ledger.metadata.end_at(time), ledger.streams.end_at(time))
-    };
-    let (indexes, old) = (ends(world.now() - SECOND / 2), lose_cluster(world));
-    let consent = Consent { others_are_lost: true, accept_loss: false };
-    // Nothing is recovered without consent, and streams are not dropped without it either.
-    let (files, lacks_streams) =
-        (machine.disk().files(), drill.slot.one_in("lacks streams", 2) && indexes.1 > 0);
-    if lacks_streams {
-        let mut rest = files.clone();
+pub(super) async fn recover_from(drill: Drill<'_>, old: Lost) -> Result<(), String> {
+    let (world, best) = (drill.world, best_voter(drill.world)?);
+    let is_usable = Survivor::read(drill.machine, 0)?.last.index.0 > 1;
+    let machine = if is_usable && drill.slot.one_in("any voter", 2) { drill.machine } else { best };
+    if drill.slot.one_in("lacks streams", 6) {
+        let mut rest = machine.disk().files();
         rest.retain(|path, _| !path.starts_with(&format!("{DATA_DIR}/groups/")));
         world.replace_files(machine, rest);
     }
-    let unconfirmed = Consent { others_are_lost: lacks_streams, ..consent };
-    let attempt = move || recover(Path::new(DATA_DIR), unconfirmed, &mut |_, _| {}).is_ok();
-    if world.run_command(machine, attempt).await == Some(true) {
-        world.fail("backup", "a recovery ran without consent");
-    }
-    if lacks_streams {
-        world.replace_files(machine, files);
-    }
-    for interruptions in (0..machine.random() % 4).rev().chain([0]) {
-        machine.disk().set_fuse((interruptions > 0).then(|| 1 + machine.random() % 150));
-        let command = move || recover(Path::new(DATA_DIR), consent, &mut |_, _| {}).map(drop);
-        if let Some(result) = world.run_command(machine, command).await {
-            world.check("backup", result.map_err(|why| format!("the recovery fails: {why}")));
-            break;
+    let [metadata, streams] = [Survivor::read(machine, 0)?, Survivor::read(machine, 1000)?];
+    let mut consent =
+        Consent { others_are_lost: false, accept_loss: drill.slot.one_in("accepts", 4) };
+    let record = loop {
+        let is_interrupted = consent.others_are_lost && machine.random().is_multiple_of(2);
+        machine.disk().set_fuse(is_interrupted.then(|| 1 + machine.random() % 150));
+        let command = move || {
+            recover(Path::new(DATA_DIR), consent, &mut |_, _| {}).map_err(|why| why.to_string())
+        };
+        match world.run_command(machine, command).await {
+            Some(Ok((record, _))) => break record,
+            Some(Err(_)) if !consent.others_are_lost => consent.others_are_lost = true,
+            Some(Err(why)) if !consent.accept_loss && why.contains("--accept-loss") => {
+                consent.accept_loss = true
+            }
+            Some(Err(why)) => return Err(format!("the recovery fails: {why}")),
+            None => world.mark("recovery-interrupted"),
         }
-        world.mark("recovery-interrupted");
-    }
+    };
+    ensure!(consent.others_are_lost, "a recovery ran without consent");
     world.cut_power(machine);
-    continue_from(drill, indexes, old).await;
+    let expected = {
+        let (ledger, id) = (world.ledger.borrow(), |(term, index)| LogId::new(term, index));
+        // An attempt that was interrupted at its very end has already started a new history.
+        let is_repeated = record.old_epoch != 0;
+        let through = if is_repeated { metadata.last } else { id(record.through) };
+        let events = match record.streams.map(|it| it.through) {
+            Some(Some(_)) if is_repeated => streams.history(&ledger.streams, streams.last)?,
+            Some(Some(through)) => streams.history(&ledger.streams, id(through))?,
+            lost => {
+                let is_told = consent.accept_loss || lost.is_none();
+                ensure!(
+                    is_told && streams.last.index.0 <= 1,
+                    "a recovery dropped the streams through {}",
+                    streams.last
+                );
+                Log::default()
+            }
+        };
+        [metadata.history(&ledger.metadata, through)?, events]
+    };
+    continue_from(&Drill { machine, ..drill }, &expected, old).await;
     world.mark("recovered");
+    Ok(())
 }
 
-/// Starts the restored node and adds a second one. Both must have the state at these indexes of the old history.
-async fn continue_from(drill: &Drill<'_>, indexes: (u64, u64), old: Lost) {
+/// Starts the restored node and adds a second one. Both must have the state of these logs of metadata and streams.
+async fn continue_from(drill: &Drill<'_>, expected: &[Log; 2], old: Lost) {
     let Drill { world, machine: first, .. } = *drill;
     first.bootstraps.set(false);
     first.is_enabled.set(true);
-    eventually(world, ("backup", 20 * SECOND), async || has_state(world, first, indexes).await)
+    eventually(world, ("backup", 20 * SECOND), async || has_state(world, first, expected).await)
         .await;
     // Otherwise a tombstone of the old history would permit deletions in the new one.
     if state_epoch(first) <= old.state_epoch {
@@ -144,16 +193,23 @@ async fn continue_from(drill: &Drill<'_>, indexes: (u64, u64), old: Lost) {
     }
     let request = Request::by_owner(world, first.number, Need::Read);
     let watch = Watch::of_all(request, Some(old.position));
-    if !watch.follow(0).await.is_err_and(|error| error.code == "history_changed") {
+    if old.position.history.is_some()
+        && !watch.follow(0).await.is_err_and(|error| error.code == "history_changed")
+    {
         world.fail("watch", "a watch continues from a position of the old history");
     }
+    world
+        .machines
+        .iter()
+        .filter(|it| it.number != first.number)
+        .for_each(|it| drop(it.owner.take()));
     let second = &world.machines[(first.number + 1) % world.machines.len()];
     if drill.slot.one_in("an old member returns", 2) && !second.disk().files().is_empty() {
         second.may_fail.set(true);
         second.is_enabled.set(true);
         sleep(SECOND).await;
-        world.check("backup", has_state(world, first, indexes).await);
-        if drill.voters > 1 && is_ready(second).is_ok() {
+        world.check("backup", has_state(world, first, expected).await);
+        if drill.voters > 2 && is_ready(second).is_ok() {
             world.fail("backup", format!("{} serves with its old directory", second.name));
         }
     }
@@ -164,18 +220,53 @@ async fn continue_from(drill: &Drill<'_>, indexes: (u64, u64), old: Lost) {
         MembershipRequest::Join { name: second.name.clone(), votes: true },
     )
     .await;
-    eventually(world, ("backup", 20 * SECOND), async || has_state(world, second, indexes).await)
+    eventually(world, ("backup", 20 * SECOND), async || has_state(world, second, expected).await)
         .await;
     let request = || Request::by_owner(world, second.number, Need::Recent);
     eventually(world, ("progress", 10 * SECOND), async || finish::put(&request()).await.map(drop))
         .await;
+    if drill.slot.one_in("places partitions", 2) {
+        eventually(world, ("placement", WITHIN), async || place_partitions(world, first).await)
+            .await;
+    }
+}
+
+/// Declares the old volumes lost. Every partition must then get a directory on a new one.
+async fn place_partitions(world: &Rc<World>, machine: &Machine) -> Result<(), String> {
+    let rows = machine.node().and_then(|node| node.view()?.placements(None, 1000).ok());
+    for row in rows.ok_or("the placements cannot be read")?.value {
+        let partition = (row.topic.name.clone(), row.partition);
+        if machine_of(world, &row.owner).is_none() {
+            let to = row
+                .target
+                .as_ref()
+                .and_then(|it| machine_of(world, &it.owner))
+                .unwrap_or(machine)
+                .name
+                .clone();
+            Command::Resume(to.clone()).repeat(world).await;
+            Command::Abort(partition.clone(), None).repeat(world).await;
+            let moved = Command::Move { partition: partition.clone(), to, lost: true }
+                .attempt(world, 1, 1_000)
+                .await;
+            moved.map_err(|error| {
+                format!("{partition:?} stays on a lost volume: {}", error.message)
+            })?;
+        }
+        ensure!(
+            directory(world, &row, &row.owner).is_some(),
+            "{partition:?} has no directory at {:?}",
+            row.owner
+        );
+    }
+    Ok(())
 }
 
 /// Keys with a TTL are left out, because they may have expired since.
 async fn has_state(
     world: &Rc<World>,
     machine: &Machine,
-    (metadata, events): (u64, u64),
+    [metadata, events]: &[Log; 2],
 ) -> Result<(), String> {
     is_ready(machine)?;
     let request = Request::by_owner(world, machine.number, Need::Read);
@@ -191,13 +282,21 @@ async fn has_state(
         .into_iter()
         .map(|(key, it)| (key, it.value))
         .collect();
-    let expected = world.ledger.borrow().metadata.scan("", metadata);
+    let expected = metadata.scan("", metadata.end());
     let [found, expected] = [found, expected].map(|mut keys| {
         keys.retain(|(_, value)| world.writes.borrow().0[value].ttl_ms.is_none());
         keys
     });
     ensure!(found == expected, "{} has the keys {found:?} instead of {expected:?}", machine.name);
-    let expected = world.ledger.borrow().streams.model(events).events(streams::NAMES[0]);
+    let found = machine.node().and_then(|node| node.view()?.whole_topics(None, 1000).ok());
+    let [found, expected] =
+        [found.ok_or("the topics cannot be read")?.value, metadata.latest().topics()].map(|all| {
+            Vec::from_iter(
+                all.into_iter().map(|it| (it.topic.stamp.name, it.topic.partitions, it.details)),
+            )
+        });
+    ensure!(found == expected, "{} has the topics {found:?} instead of {expected:?}", machine.name);
+    let expected = events.latest().events(streams::NAMES[0]);
     if !expected.is_empty() {
         let read = async |service: &Service, cx: Context| {
             service.read_events(&cx, streams::NAMES[0].to_owned(), streams::from_start()).await

@@ -10,6 +10,7 @@ mod members;
 mod partitions;
 mod rollback;
 mod serving;
+mod survivor;
 
 use crate::check::finish;
 use crate::clients::export::Backup;
@@ -23,7 +24,7 @@ use std::rc::Rc;
 
 /// The cluster is healthy again after each of these. The weights reflect the virtual time that they take.
 const DRILLS: &[(&str, u64)] = &[
-    ("none", 25),
+    ("none", 110),
     ("false-alarm", 12),
     ("lost-volume", 7),
     ("aborted-move", 6),
@@ -46,8 +47,7 @@ const DRILLS: &[(&str, u64)] = &[
 ];
 
 /// These end the run.
-const DISASTERS: &[(&str, u64)] =
-    &[("none", 4), ("rollback", 3), ("rollback-of-streams", 2), ("import", 2), ("recover", 2)];
+const ROLLBACKS: &[(&str, u64)] = &[("none", 12), ("rollback", 3), ("rollback-of-streams", 2)];
 
 /// One drill, with the voter that it concerns.
 struct Drill<'a> {
@@ -85,8 +85,23 @@ async fn insist(world: &Rc<World>, command: &Command, duration: Micros) {
     }
 }
 
-/// `backup` was exported during the run.
-pub(crate) async fn run(world: &Rc<World>, backup: Option<Backup>) {
+/// Ends the cluster at once, whatever it is doing, and continues from a member's disk or from the last export.
+pub(crate) async fn disaster(world: &Rc<World>, backup: Option<Backup>) {
+    let Some(drill) = Drill::draw(world, 0, &[("none", 0), ("import", 1), ("recover", 1)]) else {
+        return;
+    };
+    let lost = disaster::lose_cluster(world).await;
+    match backup.filter(|_| drill.slot.kind == "import") {
+        Some(backup) => disaster::import(&drill, backup, lost).await,
+        None => world.check("backup", disaster::recover_from(drill, lost).await),
+    }
+}
+
+pub(crate) async fn run(world: &Rc<World>) {
+    // The timers are too short for a quorum that needs the distant machine.
+    if world.setup.distance > 0 {
+        return;
+    }
     for number in 1..=2 {
         let Some(mut drill) = Drill::draw(world, number, DRILLS) else { continue };
         // Most drills take a voter away.
@@ -119,11 +134,7 @@ pub(crate) async fn run(world: &Rc<World>, backup: Option<Backup>) {
         world.check(property, verdict);
         finish::settle(world).await;
     }
-    let Some(drill) = Drill::draw(world, 0, DISASTERS) else { return };
-    match (drill.slot.kind, backup) {
-        ("import", Some(backup)) => disaster::import(&drill, backup).await,
-        ("import" | "recover", _) => disaster::recover_from(&drill).await,
-        _ if drill.voters >= 3 => rollback::run(&drill).await,
-        _ => {}
+    if let Some(drill) = Drill::draw(world, 0, ROLLBACKS).filter(|it| it.voters >= 3) {
+        rollback::run(&drill).await;
     }
 }

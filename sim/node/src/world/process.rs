@@ -6,7 +6,6 @@ use crate::check::shutdown;
 use crate::clients::broker;
 use holdfast_fsm::command::kind;
 use holdfast_fsm::levels::TYPE_OF_FIRST_RELEASE;
-use holdfast_host::config::Timing;
 use holdfast_host::internal::Listener;
 use holdfast_host::peer::auth::Token;
 use holdfast_log::MemDisk;
@@ -60,12 +59,12 @@ impl World {
                 .peer_token
                 .get()
                 .map(|digit| Token::parse(&digit.to_string().repeat(32)).expect("it is valid")),
-            timing: Timing::new(None, None, None).expect("the defaults are valid"),
+            timing: setup.timing,
             snapshot_entries: setup.snapshot_entries,
             kept_entries: setup.kept_entries,
             segment_bytes: setup.segment_bytes,
-            scrub_mib_per_s: 4,
-            write_timeout: Duration::from_secs(3),
+            scrub_mib_per_s: setup.scrub_mib_per_s,
+            write_timeout: Duration::from_millis(setup.write_timeout_ms),
             http_connections: 64,
             log_format: LogFormat::Text,
             log: String::new(),
@@ -90,7 +89,10 @@ impl World {
             let newest =
                 if machine.outdated_until.get() > 0 { TYPE_OF_FIRST_RELEASE } else { kind::NEWEST };
             let listener = Listener::Simulated(super::network::listen(&world, number));
-            let end = match Node::builder(config).newest_entry_type(newest).start_on(listener) {
+            let builder = Node::builder(config)
+                .ready_lag(world.setup.ready_lag)
+                .snapshot_policy(world.setup.snapshot_policy);
+            let end = match builder.newest_entry_type(newest).start_on(listener) {
                 Ok(running) => {
                     machine.node.replace(Some(Arc::clone(&running.node)));
                     let broker = broker::run(Rc::clone(&world), number, Arc::clone(&running.node));

@@ -1,5 +1,7 @@
 //! The operator's commands. Any node takes them, and relays them to the leader.
 
+use super::Operation;
+use crate::clients::calls::execute;
 use crate::clients::request::{Request, json};
 use crate::slots::pick;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
@@ -9,7 +11,8 @@ use holdfast_node::error::{Error, Kind};
 use holdfast_service::keys::{Condition, Put};
 use holdfast_service::leader::{Progress, Relay, Routed};
 use holdfast_service::{Context, Need, Service};
-use serde_json::Value;
+use serde::Serialize;
+use serde_json::{Value, json};
 use std::rc::Rc;
 
 /// Once the faults have ended, a command must be done within this time.
@@ -34,26 +37,56 @@ pub(crate) enum Command {
     },
     /// Aborts this move of a partition, or any.
     Abort((String, u32), Option<u64>),
+    /// Completes the move with this number, perhaps by force.
+    Complete {
+        partition: (String, u32),
+        of: u64,
+        length: u64,
+        forced: bool,
+    },
+    /// Abandons the streams in the group with this number.
+    Abandon(u64),
     Rules(Value),
 }
 
-/// Fails unless the command is done.
-fn done<T, W: serde::Serialize>(response: Routed<Progress<T, W>>) -> Result<(), Error> {
+/// A relayed response says only whether the command is done.
+fn routed<T>(response: Routed<T>, encode: impl FnOnce(T) -> Value) -> Result<Value, Error> {
     match response {
-        Routed::Local(Progress::Done(_)) => Ok(()),
-        Routed::Local(Progress::Pending(why)) => Err(Error::unavailable(json(&why).to_string())),
+        Routed::Local(local) => Ok(encode(local)),
         Routed::Relayed(answer) => {
             crate::world::world().mark("relayed");
-            let why = || Error::unavailable(String::from_utf8_lossy(&answer.body));
-            answer.status.is_success().then_some(()).ok_or_else(why)
+            let why = String::from_utf8_lossy(&answer.body);
+            Ok(if answer.status.is_success() {
+                Value::Null
+            } else {
+                json!({ "done": false, "waits_for": why })
+            })
         }
     }
+}
+
+fn progress<T: Serialize, W: Serialize>(response: Routed<Progress<T, W>>) -> Result<Value, Error> {
+    routed(response, |progress| match progress {
+        Progress::Done(done) => json(&done),
+        Progress::Pending(why) => json(&why),
+    })
+}
+
+/// Fails unless the command is done.
+fn done(response: &Value) -> Result<(), Error> {
+    (response["done"] != false)
+        .then_some(())
+        .ok_or_else(|| Error::unavailable(response.to_string()))
 }
 
 impl Command {
     pub(crate) const fn need(&self) -> Need {
         match self {
-            Self::Change(..) | Self::Lead(_) | Self::Abort(..) | Self::Rules(_) => Need::Recent,
+            Self::Change(..)
+            | Self::Lead(_)
+            | Self::Abort(..)
+            | Self::Complete { .. }
+            | Self::Rules(_) => Need::Recent,
             _ => Need::Current,
         }
     }
@@ -64,41 +97,37 @@ impl Command {
         cx: &Context,
         relay: &Relay,
     ) -> Result<(), Error> {
+        done(&self.respond(service, cx, relay).await?)
+    }
+
+    pub(super) async fn respond(
+        self,
+        service: &Service,
+        cx: &Context,
+        relay: &Relay,
+    ) -> Result<Value, Error> {
         match self {
             Self::Change(name, request) => {
-                done(service.change_member(cx, relay, &name, Some(request)).await?)
+                progress(service.change_member(cx, relay, &name, Some(request)).await?)
             }
-            Self::Lead(name) => done(service.change_member(cx, relay, &name, None).await?),
-            Self::Drain { node, lost } => match service.drain(cx, relay, &node, lost).await {
-                // No volume with partitions is silent.
-                Err(error) if lost && error.kind == Kind::Conflict => {
-                    done(service.drain(cx, &Relay(None), &node, false).await?)
-                }
-                // A node that has left and owns nothing is unknown.
-                Err(error) if lost && error.kind == Kind::NotFound => Ok(()),
-                response => done(response?),
-            },
-            Self::Resume(node) => match service.resume(cx, relay, &node).await? {
-                Routed::Local(_) => Ok(()),
-                Routed::Relayed(answer) => done::<(), ()>(Routed::Relayed(answer)),
-            },
-            Self::Rebalance => done(service.rebalance(cx, relay).await?),
+            Self::Lead(name) => progress(service.change_member(cx, relay, &name, None).await?),
+            Self::Drain { node, lost } => progress(service.drain(cx, relay, &node, lost).await?),
+            Self::Resume(node) => routed(service.resume(cx, relay, &node).await?, |it| json(&it)),
+            Self::Rebalance => progress(service.rebalance(cx, relay).await?),
             Self::Move { partition: (topic, number), to, lost } => {
-                done(service.move_partition(cx, relay, (&topic, number), &to, lost).await?)
+                progress(service.move_partition(cx, relay, (&topic, number), &to, lost).await?)
             }
-            Self::Abort((topic, number), of) => match service
-                .abort_move(cx, (&topic, number), of)
-                .await
-            {
-                Err(error) if !matches!(error.kind, Kind::NotFound | Kind::Conflict) => Err(error),
-                _ => Ok(()),
-            },
+            Self::Abort((topic, number), of) => {
+                Ok(json(&service.abort_move(cx, (&topic, number), of).await?))
+            }
+            Self::Complete { partition: (topic, number), of, length, forced } => {
+                Ok(json(&service.complete_move(cx, (&topic, number), of, length, forced).await?))
+            }
+            Self::Abandon(group) => Ok(json(&service.abandon_streams(cx, group).await?)),
             Self::Rules(rules) => {
                 let (key, value) = ("_holdfast/members".to_owned(), rules.to_string().into());
-                service
-                    .put(cx, Put { key, value, condition: Condition::None, ttl_ms: None })
-                    .await
-                    .map(drop)
+                let put = Put { key, value, condition: Condition::None, ttl_ms: None };
+                Ok(json(&service.put(cx, put).await?))
             }
         }
     }
@@ -149,14 +178,18 @@ impl Command {
             timeout_ms,
             ..Request::by_owner(world, pick(&nodes, attempt / 3), self.need())
         };
-        let relay = Relay(may_relay.then(|| format!("/relayed/{}", world.commands.borrow().len())));
-        world.commands.borrow_mut().push(self.clone());
-        let command = self.clone();
-        request
-            .send(async move |service: &Service, cx: Context| {
-                command.execute(service, &cx, &relay).await
-            })
-            .await?;
+        let result = execute(request.clone(), Operation::new(world, self.clone(), may_relay)).await;
+        match (self, result.as_ref().map_err(|error| error.kind)) {
+            // No volume with partitions is silent.
+            (Self::Drain { node, lost: true }, Err(Kind::Conflict)) => {
+                let drain = Self::Drain { node: node.clone(), lost: false };
+                return Box::pin(drain.attempt(world, attempt, timeout_ms)).await;
+            }
+            // A node that has left and owns nothing is unknown.
+            (Self::Drain { lost: true, .. }, Err(Kind::NotFound))
+            | (Self::Abort(..), Err(Kind::NotFound | Kind::Conflict)) => {}
+            _ => done(&result?)?,
+        }
         Ok(request)
     }
 
@@ -167,7 +200,10 @@ impl Command {
         loop {
             let attempt =
                 world.commands.borrow().len() + usize::try_from(world.now() / SECOND).unwrap_or(0);
-            match self.attempt(world, attempt, 1_000).await {
+            match self
+                .attempt(world, attempt, pick(&[1_000, 150, 2_500, 1_000, 600], attempt))
+                .await
+            {
                 Ok(request) => return request,
                 Err(why) if world.now() > deadline => {
                     world.fail("progress", format!("{self:?} is never done: {}", why.message));

@@ -1,9 +1,11 @@
 //! The operator. It repeats each command until the cluster reports that it is done, and then relies on that.
 
+mod call;
 mod command;
 mod membership;
 mod partitions;
 
+pub(crate) use call::Operation;
 pub(crate) use command::Command;
 pub(crate) use membership::{change, join, leave, start_empty};
 pub(crate) use partitions::{drain, resume};
@@ -26,8 +28,12 @@ const KINDS: &[(&str, u64)] = &[
 ];
 
 pub(crate) async fn run(world: Rc<World>, client: usize) {
-    let mut slots =
-        Slots::new(&world, (Stream::Op, Actor::Client(client)), 500 * MILLISECOND, KINDS);
+    let mut slots = Slots::with_share(
+        &world,
+        (Stream::Op, Actor::Client(client)),
+        (500 * MILLISECOND, world.setup.actors.max(600)),
+        KINDS,
+    );
     while let Some(slot) = slots.next().await {
         let voters = voters(&world);
         // The ledger knows the members once the cluster has bootstrapped.
@@ -38,6 +44,8 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
         tracing::info!("OPERATOR {} {}", slot.kind, world.machines[voter].name);
         match slot.kind {
             "join" => membership::join(&world, &slot).await,
+            // The timers are too short for a quorum that needs the distant machine.
+            _ if world.setup.distance > 0 => {}
             "leave" if voters.len() > 2 && slot.one_in("lost", 4) => {
                 membership::lose(&world, voter).await
             }

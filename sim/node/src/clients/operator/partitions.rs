@@ -10,25 +10,12 @@ use std::rc::Rc;
 /// With `lost`, the partitions of the node's earlier volume move without their records.
 pub(crate) async fn drain(world: &Rc<World>, machine: usize, lost: bool) {
     let name = &world.machines[machine].name;
-    let last = Command::Drain { node: name.clone(), lost }.repeat(world).await;
-    let log = &world.ledger.borrow().metadata;
-    let owns = |index| log.model(index).assignments().iter().any(|row| row.owner.node == *name);
-    if (last.floor..=log.end()).all(owns) {
-        world.fail(
-            "drain",
-            format!("{name} is drained, but owns partitions since index {}", last.floor),
-        );
-    }
+    Command::Drain { node: name.clone(), lost }.repeat(world).await;
     world.mark("drained");
 }
 
 pub(crate) async fn resume(world: &Rc<World>, machine: usize) {
-    let name = &world.machines[machine].name;
-    let last = Command::Resume(name.clone()).repeat(world).await;
-    let log = &world.ledger.borrow().metadata;
-    if log.records("partitions", last.floor).all(|goals| goals["draining"][name].is_object()) {
-        world.fail("drain", format!("{name} was resumed, but still drains"));
-    }
+    Command::Resume(world.machines[machine].name.clone()).repeat(world).await;
 }
 
 /// Starts a move without waiting for long, and sometimes aborts it.
@@ -43,14 +30,7 @@ pub(super) async fn move_one(world: &Rc<World>, to: usize, slot: &Slot) {
     let command = Command::Move { partition: partition.clone(), to: to.clone(), lost: false };
     command.intend(world);
     match command.attempt(world, slot.machine, 100 + slot.variant as u64).await {
-        Ok(request) => {
-            world.mark("partition-moved");
-            let log = &world.ledger.borrow().metadata;
-            let mut rows = (request.floor..=log.end()).flat_map(|at| log.model(at).assignments());
-            if !rows.any(|it| it.owner.node == *to && (it.topic.name, it.partition) == partition) {
-                world.fail("placement", format!("{command:?} is done, but {to} is not the owner"));
-            }
-        }
+        Ok(_) => world.mark("partition-moved"),
         Err(_) => {
             // An abort that names an earlier move has no effect.
             let of = slot.pick("abort", &[None, Some(row.stamp.incarnation), Some(1), Some(1)]);

@@ -1,0 +1,195 @@
+//! The specification of the operator's commands, and a generator of those that do not disturb the operator's plans.
+
+use super::Command;
+use crate::check::ensure;
+use crate::check::ledger::Log;
+use crate::check::rights::{Level, Right};
+use crate::clients::calls::Call;
+use crate::clients::request::{Request, number};
+use crate::slots::Slot;
+use crate::world::World;
+use holdfast_fsm::records::Assignment;
+use holdfast_host::MembershipRequest::{self, Join, Leave, Promote, Replace};
+use holdfast_node::error::{Error, Kind};
+use holdfast_service::leader::Relay;
+use holdfast_service::{Context, Need, Service};
+use serde_json::Value;
+
+/// A command, and the path under which a follower may relay it.
+#[derive(Clone, Debug)]
+pub(crate) struct Operation(Command, Option<String>);
+
+impl Operation {
+    pub(crate) fn new(world: &World, command: Command, may_relay: bool) -> Self {
+        let mut commands = world.commands.borrow_mut();
+        commands.push(command.clone());
+        Self(command, may_relay.then(|| format!("/relayed/{}", commands.len() - 1)))
+    }
+}
+
+impl Call for Operation {
+    const METHODS: &[(&str, u64)] = &[
+        ("change_member", 6),
+        ("drain", 2),
+        ("resume", 1),
+        ("rebalance", 1),
+        ("move_partition", 2),
+        ("abort_move", 2),
+        ("complete_move", 2),
+        ("abandon_streams", 1),
+    ];
+
+    fn draw(request: &Request, slot: &Slot) -> Self {
+        let (world, flag) = (&request.world, slot.one_in("flag", 2));
+        let name = slot.pick("name", &["n9", "n9", "n", "N1", "", "n 1"]).to_owned();
+        let mut rows = vec![(("data-none".to_owned(), 0), 1)];
+        let placed = world.ledger.borrow().metadata.latest().assignments().into_iter();
+        rows.extend(placed.map(|it| ((it.topic.name, it.partition), it.stamp.incarnation)));
+        let (partition, of) = slot.pick("partition", &rows);
+        let of = slot.pick("move", &[of, of, 0, u64::MAX]);
+        let command = match slot.kind {
+            "change_member" if slot.one_in("leads", 6) => Command::Lead(name),
+            "change_member" => Command::Change(
+                name.clone(),
+                match slot.draw("change") % 4 {
+                    0 => Join { name, votes: flag },
+                    1 => Promote { name },
+                    2 => Leave { name, lost: flag },
+                    _ => Replace { by: name.clone(), name },
+                },
+            ),
+            "drain" => Command::Drain { node: name, lost: flag },
+            "resume" => Command::Resume(name),
+            "rebalance" => Command::Rebalance,
+            "move_partition" => Command::Move { partition, to: name, lost: flag },
+            "abort_move" => Command::Abort(partition, Some(of)),
+            "complete_move" => Command::Complete { partition, of, length: 0, forced: flag },
+            _ => Command::Abandon(slot.pick("group", &[0, 999, 1001])),
+        };
+        world.intents.borrow_mut().rebalance |= slot.kind == "rebalance";
+        Self::new(world, command, !slot.one_in("is relayed", 4))
+    }
+
+    fn need(&self) -> Need {
+        self.0.need()
+    }
+
+    fn right(&self, _: &Request) -> Right {
+        match &self.0 {
+            Command::Abort((topic, _), _)
+            | Command::Complete { partition: (topic, _), forced: false, .. } => {
+                Right::topic(Level::Write, topic)
+            }
+            Command::Complete { .. } | Command::Abandon(_) | Command::Rules(_) => Right::Operate,
+            // Members relay these to the leader.
+            _ => Right::Operate.or(Right::Member),
+        }
+    }
+
+    async fn send(self, service: &Service, cx: Context) -> Result<Value, Error> {
+        self.0.respond(service, &cx, &Relay(self.1)).await
+    }
+
+    fn check(&self, request: &Request, result: &Result<Value, Error>) -> Result<(), String> {
+        let log = &request.world.ledger.borrow().metadata;
+        let is_true = (request.floor..=log.end()).any(|at| match result {
+            Ok(response) => response["done"] == false || self.is_done(log, (request, at), response),
+            Err(error) => error.kind != Kind::NotFound || self.is_missing(log, at),
+        });
+        ensure!(is_true, "no state since index {} explains {result:?}", request.floor);
+        Ok(())
+    }
+}
+
+fn row(log: &Log, at: u64, (topic, partition): &(String, u32)) -> Option<Assignment> {
+    log.model(at)
+        .assignments()
+        .into_iter()
+        .find(|it| it.topic.name == *topic && it.partition == *partition)
+}
+
+fn owns(log: &Log, at: u64, node: &str) -> bool {
+    log.model(at).assignments().iter().any(|row| row.owner.node == node)
+}
+
+fn is_member(log: &Log, at: u64, name: &str) -> bool {
+    log.configurations(at..=at).any(|it| it.names.values().any(|it| it == name))
+}
+
+impl Operation {
+    /// True if the state at this index is what the command asks for, and agrees with the response.
+    fn is_done(&self, log: &Log, (request, at): (&Request, u64), response: &Value) -> bool {
+        let says = |field: &str, value: Value| response.is_null() || response[field] == value;
+        // Whether something was there to change is decided on an earlier state.
+        let has_changed = |was_due: &dyn Fn(u64) -> bool| {
+            (request.floor..=at).any(|it| says("changed", was_due(it).into()))
+        };
+        match &self.0 {
+            Command::Change(name, change) => is_changed(log, at, (name, change), response),
+            Command::Lead(name) => is_member(log, at, name) && says("leader", name.clone().into()),
+            Command::Drain { node, .. } => {
+                !owns(log, at, node) && (0..=at).any(|it| is_member(log, it, node))
+            }
+            Command::Resume(node) => {
+                let drains = |at| log.record("partitions", at)["draining"][node].is_object();
+                !drains(at) && (response["changed"] != true || has_changed(&drains))
+            }
+            Command::Rebalance => {
+                log.record("partitions", at)["rebalance"] != true
+                    && log.model(at).assignments().iter().all(|it| it.target.is_none())
+            }
+            Command::Move { partition, to, .. } => row(log, at, partition)
+                .is_some_and(|it| it.owner.node == *to && it.target.is_none()),
+            Command::Abort(partition, of) => {
+                let runs = |at| {
+                    row(log, at, partition)
+                        .and_then(|it| it.target)
+                        .is_some_and(|it| of.is_none_or(|of| of == it.stamp.incarnation))
+                };
+                let is_kept = |it: Assignment| {
+                    *of != Some(it.stamp.incarnation) && says("node", it.owner.node.into())
+                };
+                !runs(at) && has_changed(&runs) && row(log, at, partition).is_some_and(is_kept)
+            }
+            Command::Complete { partition, of, .. } => {
+                let is_due =
+                    |at| row(log, at, partition).is_none_or(|it| it.stamp.incarnation != *of);
+                !is_due(at) && has_changed(&is_due) && says("move", (*of).into())
+            }
+            Command::Abandon(_) => false,
+            Command::Rules(rules) => {
+                number(response, "index") == at && log.record("members", at) == rules
+            }
+        }
+    }
+
+    fn is_missing(&self, log: &Log, at: u64) -> bool {
+        match &self.0 {
+            // A node already acts on a configuration that is not committed.
+            Command::Lead(_) => true,
+            Command::Drain { node, .. } => !owns(log, at, node),
+            Command::Move { partition, .. }
+            | Command::Abort(partition, _)
+            | Command::Complete { partition, .. } => row(log, at, partition).is_none(),
+            _ => false,
+        }
+    }
+}
+
+/// The operator checks the configurations of both groups. This adds what the response says about the name.
+fn is_changed(
+    log: &Log,
+    at: u64,
+    (name, change): (&str, &MembershipRequest),
+    response: &Value,
+) -> bool {
+    let was_member = (0..=at).any(|it| is_member(log, it, name));
+    match change {
+        Leave { .. } => {
+            was_member
+                || response.is_null()
+                || response["unknown_member"] == true && response["changed"] == false
+        }
+        _ => is_member(log, at, name) && response["unknown_member"].is_null(),
+    }
+}
