@@ -290,10 +290,29 @@ fn intercept_reply(world: &mut World) -> (Ticket, usize, usize, Ticket, Confirma
 }
 
 #[test]
+fn replies_slower_than_retransmission_complete_reads_and_queries() {
+    let mut world = cluster(3);
+    let follower = other_than(world.leader().expect("a leader"));
+    world.intercept =
+        Some(|it| matches!(it, Message::ConfirmReply { .. } | Message::ReadIndexReply { .. }));
+    let [read, confirm] = [Call::Barrier, query(7)].map(|call| world.call(follower, call));
+    advance(&mut world, 50 * MS);
+    let slow = std::mem::take(&mut world.intercepted);
+    advance(&mut world, 500 * MS);
+    assert!(world.intercepted.len() >= 2, "the requests were sent again");
+    slow.into_iter().for_each(|(from, to, reply)| world.deliver(from, to, reply));
+    advance(&mut world, 10 * MS);
+    assert!(matches!(world.outcomes.get(&read), Some(Outcome::Ready { .. })), "the read is served");
+    assert_confirmed(&world, confirm, false);
+}
+
+#[test]
 fn reply_to_old_attempt_is_dropped() {
     let mut world = cluster(3);
     let (ticket, from, to, attempt, confirmation) = intercept_reply(&mut world);
-    // The follower retries with a new ticket before the first reply arrives.
+    // A rejection makes the follower retry with a new ticket before the first reply arrives.
+    let result = Err(Refusal::NotLeader { hint: None });
+    world.deliver(from, to, Message::ConfirmReply { ticket: attempt, result });
     advance(&mut world, 300 * MS);
     let late = Message::ConfirmReply { ticket: attempt, result: Ok(confirmation) };
     world.deliver(from, to, late);

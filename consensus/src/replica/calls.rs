@@ -80,6 +80,15 @@ enum IndexedBy {
 }
 
 impl CallState {
+    /// The member whose response a read or a query is waiting for.
+    const fn asked_leader(&self) -> Option<MemberId> {
+        match self {
+            Self::ReadForwarded { to, .. }
+            | Self::Confirm(Query { step: QueryStep::Forwarded { to, .. }, .. }) => Some(*to),
+            _ => None,
+        }
+    }
+
     /// True if the call may have taken effect, or still may.
     const fn in_doubt(&self) -> bool {
         matches!(
@@ -252,10 +261,22 @@ impl Calls {
         Some(self.insert(waiter))
     }
 
-    /// Changes the state of a waiter whose command goes to this replica's own core, and keeps its id.
+    /// Records that a read or a query is sent to a leader, and returns its id.
     ///
-    /// Invariant: no response to this id can arrive late. It was never sent to a peer, and the core responds to a
-    /// proposal once, within the step.
+    /// A retransmission to the same leader keeps the id, like a duplicate in the network. With a new
+    /// id, a response that takes longer than the retransmission interval would never be accepted.
+    pub(super) fn set_forwarded(&mut self, id: u64, state: CallState) -> Option<u64> {
+        if self.get(id)?.state.asked_leader() != state.asked_leader() {
+            return self.set_state(id, state);
+        }
+        self.advance(id, state);
+        Some(id)
+    }
+
+    /// Changes the state of a waiter, and keeps its id.
+    ///
+    /// Invariant: every response to this id is valid in the new state. The local core responds to a proposal once,
+    /// within the step, and every transmission of a read was sent after the read began.
     fn advance(&mut self, id: u64, state: CallState) {
         let Some(waiter) = self.waiters.get_mut(&id) else { return };
         let before = waiter.indexed_by();

@@ -161,7 +161,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let Some(query) = self.query(id) else { return };
         let question = query.question.clone();
         let state = query.with_step(QueryStep::Forwarded { to, sent: self.now });
-        let Some(id) = self.calls.set_state(id, state) else { return };
+        let Some(id) = self.calls.set_forwarded(id, state) else { return };
         let Some(waiter) = self.calls.get(id) else { return };
         let within = waiter.deadline.saturating_sub(self.now);
         let message = Message::Confirm { ticket: ticket(id), within, question };

@@ -66,7 +66,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// Asks the leader for a read index.
     pub(super) fn forward_read(&mut self, id: u64, to: MemberId) {
         let state = CallState::ReadForwarded { to, sent: self.now };
-        let Some(id) = self.calls.set_state(id, state) else { return };
+        let Some(id) = self.calls.set_forwarded(id, state) else { return };
         let Some(waiter) = self.calls.get(id) else { return };
         let within = waiter.deadline.saturating_sub(self.now);
         self.send(to, Message::ReadIndex { ticket: ticket(id), within }, SendLane::Urgent);
