@@ -431,6 +431,28 @@ fn missing_newest_segment_fences_the_member() {
 }
 
 #[test]
+fn zeroed_newest_segments_fence_the_member() {
+    let disk = MemDisk::new();
+    drop(long(&disk));
+    let mut files = disk.files();
+    for segment in segments(&files).iter().rev() {
+        files.get_mut(segment).unwrap().fill(0);
+        let why = assert_fenced(&MemDisk::from_files(files.clone()));
+        assert!(why.contains("S11"), "{why}");
+    }
+}
+
+#[test]
+fn missing_newest_segment_is_noticed_before_an_empty_file() {
+    let disk = MemDisk::new();
+    drop(long(&disk));
+    let mut files = disk.files();
+    files.remove(&segments(&files).pop().unwrap());
+    files.insert("log/00000000000000000200-0000000099".to_owned(), vec![0; 32 << 10]);
+    assert!(assert_fenced(&MemDisk::from_files(files)).contains("S13"));
+}
+
+#[test]
 fn compacted_log_recovers() {
     let disk = MemDisk::new();
     let mut log = long(&disk);

@@ -76,14 +76,21 @@ impl Chain {
     /// Builds the chain backwards from the newest segment whose id is less than `below`.
     pub(crate) fn below<F: DiskFile>(files: &Inventory<F>, below: u64) -> Result<Self, LogFault> {
         let mut chain = Self::default();
-        let last = files.segments.last_key_value().map_or(0, |(unique, _)| *unique);
-        if files.newest > last {
+        // The marker may be stale, but only a segment with a header can have succeeded the one that it names.
+        let mut from_marked = files.segments.range(files.newest..);
+        let is_present = from_marked.any(|(id, file)| *id == files.newest || file.header.is_ok());
+        if files.newest > 0 && !is_present {
             let row = rules::for_segment(facts(HeaderState::NoFile, Age::Newest, Length::Full));
             let why = format!("the newest segment, {}, is missing: {}", files.newest, row.why);
             chain.fence(fence_reason(crate::format::position::LOG_DIR, 0, row.name, &why));
         }
         for (unique, loaded) in files.segments.range(..below).rev() {
-            let row = rule_for_newest(*unique, loaded, KnownSynced::No)?;
+            // The marker is written after the header is synced, so this segment was never blank.
+            let known_synced = match loaded.header_state {
+                HeaderState::Zero if *unique == files.newest => KnownSynced::Yes,
+                _ => KnownSynced::No,
+            };
+            let row = rule_for_newest(*unique, loaded, known_synced)?;
             match row.verdict {
                 SegmentVerdict::RemoveEmpty => chain.unwritten.push(*unique),
                 SegmentVerdict::Read | SegmentVerdict::ReadWithOneHeader => {}

@@ -175,7 +175,7 @@ pub(crate) enum HasRecords {
     No,
 }
 
-/// Whether D is in this segment or in a later one. If so, the segment contained synced data.
+/// Whether it contained synced data: D is in it or in a later one, or it is blank and `log/newest` names it.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(crate) enum KnownSynced {
     Yes,

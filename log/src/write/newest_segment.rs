@@ -1,5 +1,5 @@
 //! A marker file with the id of the newest segment. Without it, a log that lost its newest segment
-//! would look like a valid, shorter log. With it, recovery fences the member (row S13).
+//! would look like a valid, shorter log. With it, recovery fences the member (rows S11, S13).
 //!
 //! The file `newest` has two blocks that are written alternately, so one survives a torn write.
 //! Each contains: magic 8, version u32, CRC-32C u32 of the segment id, segment id u64.
