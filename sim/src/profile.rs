@@ -376,6 +376,8 @@ impl Setup {
         let nodes: &[u64] = if load { &[5] } else { &[3, 3, 3, 3, 3, 1, 2, 4, 5, 5, 5, 6, 7] };
         let nodes = choices.choose("nodes", (1, 7), nodes);
         let wan = choices.chance("wan", 250);
+        let pauses: &[_] = if choices.plays_everything() { &[0, 0, 400_000] } else { &[0] };
+        let scrub = choices.choose("scrub", (0, 60_000_000), pauses);
         let mut between = |name, low, high| choices.between(name, low, high);
         Self {
             nodes: usize::try_from(nodes).unwrap_or(3),
@@ -395,7 +397,7 @@ impl Setup {
             checkpoint_bytes: between("checkpoint-bytes", 500, 40_000),
             checkpoint_after: between("checkpoint-after", 50_000, 6_000_000),
             segment_bytes: between("segment-pages", 8, 24) * 4096,
-            scrub: 0,
+            scrub,
             delay: if wan { between("delay", 2_000, 15_000) } else { between("delay", 20, 400) },
             jitter: if wan { between("jitter", 100, 10_000) } else { between("jitter", 10, 600) },
             disk_latency: choices.choose("disk-latency", (1, 1_000), &[100, 100, 100, 20, 300]),

@@ -1,7 +1,7 @@
 //! Corruption of synced log data (bit rot).
 //!
 //! # Injected faults
-//! While a process is down, a few bits are flipped or a block is zeroed below the log's durable
+//! While a process is down, a few bits are flipped or a block or a segment is zeroed below the log's durable
 //! position. This can hit records, the side index, headers and padding. Startup reads every byte,
 //! so it finds the corruption.
 //!
@@ -128,7 +128,7 @@ impl<S: Subject> WorldOf<S> {
         both.iter().try_for_each(|(file, at)| self.flip(node, file, *at, 3))
     }
 
-    /// A block of a log reads as zeros, which is also how the unwritten rest of a segment looks.
+    /// A block or a file of a log reads as zeros, which is also how the unwritten rest of a segment looks.
     fn zero_block(&mut self, node: usize, places: &[(String, u64)]) -> Verdict {
         let blocks: Vec<_> = places
             .iter()
@@ -138,13 +138,18 @@ impl<S: Subject> WorldOf<S> {
             return Ok(());
         }
         let (file, start) = blocks[self.choices.pick("rot-block", blocks.len())];
+        let per_mille = if self.choices.plays_everything() { 400 } else { 0 };
         let n = &mut self.nodes[node];
-        n.disk.zero(file, start..start + BLOCK).map_err(|e| {
+        let (start, end) = match self.choices.chance("rot-whole-file", per_mille) {
+            true => (0, n.disk.files()[file].len() as u64),
+            false => (start, start + BLOCK),
+        };
+        n.disk.zero(file, start..end).map_err(|e| {
             Violation::new("plot", format!("{} {file} offset {start}: {e}", n.name))
         })?;
         (n.damaged, n.sick) = (true, true);
         self.faults.count(Fault::Rotten);
-        let text = format!("the block at byte {start} of {file} is zeroed");
+        let text = format!("the bytes {start} to {end} of {file} are zeroed");
         self.note(Some(node), || What::fault("rot", text));
         Ok(())
     }
