@@ -60,7 +60,10 @@ fn first_length(format: Format, bytes: &[u8], max: usize) -> Result<Option<usize
         }
         (Format::Grpc, _) => PREFIX,
         (Format::Json, _) => {
-            let mut values = serde_json::Deserializer::from_slice(bytes).into_iter::<IgnoredAny>();
+            // A chunk may end within a number, which `serde_json` would report as invalid and not as incomplete.
+            let unfinished = bytes.iter().rev().take_while(|byte| b"+-.eE".contains(byte)).count();
+            let text = &bytes[..bytes.len() - unfinished];
+            let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
             match values.next() {
                 Some(Ok(_)) => values.byte_offset(),
                 Some(Err(e)) if !e.is_eof() => return Err(malformed(e)),
