@@ -226,6 +226,10 @@ fn parse_header(payload: &[u8]) -> Result<Header, String> {
         let (found, known) = (header.newest_type, kind::NEWEST);
         return Err(format!("it {}", HeaderFault::NewerType { found, known }));
     }
+    // No log gets this far, and one that continued from here could overflow.
+    if header.last.index.0.max(header.last.term.0) > u64::MAX / 2 {
+        return Err(format!("its last entry, {}, is out of range", header.last));
+    }
     Ok(header)
 }
 

@@ -99,7 +99,8 @@ impl EditPlanner {
             let invalid = |e: StoreFault| BackupError::Image(e.to_string());
             let mut head: Head = layout::decode(&head).map_err(invalid)?;
             let gaps = self.gaps.as_deref().map(layout::decode::<Gaps>);
-            head.rows += u64::from(gaps.is_none());
+            let rows = head.rows.checked_add(gaps.is_none().into());
+            head.rows = rows.ok_or_else(|| BackupError::Image("its row count overflows".into()))?;
             head.revision = index;
             let mut gaps = gaps.transpose().map_err(invalid)?.unwrap_or_default();
             gaps.0.push(old.last.index.0.saturating_add(1)..index);
