@@ -101,7 +101,7 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
             "sim",
         ],
     ),
-    ("fuzz", &["consensus", "log", "fsm"]),
+    ("fuzz", &["consensus", "log", "fsm", "client", "server"]),
 ];
 /// Packages with their own workspace. The rules apply to their sources, but not to their manifests,
 /// which cannot inherit from the root.

@@ -1,25 +1,30 @@
 //! Target `commands`: two replicas apply arbitrary log entries in different ways.
 //!
-//! Each input entry is a control byte, a length byte and a command. One replica applies all entries
-//! in one batch. The other applies them individually, with restarts and snapshot restores. Neither
-//! may panic or fail, their responses and states must be equal, and every cache must be correct.
+//! Each input entry is a control byte, a length byte and a command. The length 255 stands for the
+//! rest of the input. One replica applies all entries in one batch. The other applies them
+//! individually, with restarts and snapshot restores. Neither may panic or fail, their responses and
+//! states must be equal, and every cache must be correct.
 
+mod history;
 mod seeds;
 
 pub use seeds::seeds;
 
 use bytes::Bytes;
 use holdfast_consensus::traits::{SnapshotSink, SnapshotSource, StateMachine};
-use holdfast_consensus::{Body, ClusterId, Entries, Entry, Index, LogId, Micros};
-use holdfast_fsm::command::{Envelope, EnvelopeFault};
+use holdfast_consensus::{
+    Body, ClusterId, Entries, Entry, Index, LogId, MemberId, Membership, Micros,
+};
+use holdfast_fsm::command::{Envelope, EnvelopeFault, kind};
 use holdfast_fsm::view::{Cache, Family, LIST_MAX, Position};
 use holdfast_fsm::{Metastore, ReadError, StoreOptions, View};
+use holdfast_fsm::{assign::AssignToMember, child::CreateChild, mvcc::MvccCommand};
 use holdfast_log::MemDisk;
 
 type Machine = Metastore<MemDisk>;
-type Failed = Box<dyn std::error::Error>;
+pub(crate) type Failed = Box<dyn std::error::Error>;
 
-const OPTIONS: StoreOptions = StoreOptions::small(ClusterId(7), 1);
+pub(crate) const OPTIONS: StoreOptions = StoreOptions::small(ClusterId(7), 1);
 const ENTRIES_MAX: usize = 48;
 /// The log time before an entry, selected by the control byte's two lowest bits. The longest pause
 /// expires a session.
@@ -27,6 +32,8 @@ const PAUSES: [Micros; 4] = [0, 1000, 3_600_000_000, 90_000_000_000];
 /// Actions in the control byte's other bits. Both are slow, so few values select them.
 const RESTART: u8 = 0x80;
 const SNAPSHOT: u8 = 0x40;
+/// Replaces the command by a configuration, whose only member is `n1`.
+const CONFIGURE: u8 = 0xc0;
 /// The names that are read through caches: those of the seeds.
 const NAMES: [&str; 2] = ["a", "b"];
 
@@ -40,24 +47,49 @@ pub fn check(data: &[u8]) {
     }
 }
 
-fn entries(mut data: &[u8]) -> Vec<(u8, Entry)> {
+/// The entries of an input, each with the action that precedes it.
+#[must_use]
+pub fn entries(mut data: &[u8]) -> Vec<(u8, Entry)> {
     let (mut all, mut time) = (Vec::new(), 0);
     while let [before, length, rest @ ..] = data
         && all.len() < ENTRIES_MAX
     {
+        let length = if *length == u8::MAX { rest.len() } else { usize::from(*length) };
         let command;
-        (command, data) = rest.split_at(rest.len().min(usize::from(*length)));
+        (command, data) = rest.split_at(rest.len().min(length));
         // An unknown entry type deliberately stops a replica, and no leader writes one.
         if !matches!(Envelope::open(command), Err(EnvelopeFault::Unknown { .. })) {
             time += PAUSES[usize::from(before & 3)];
             let (id, command) = (LogId::new(1, all.len() as u64 + 1), command.to_vec());
-            all.push((before & !3, Entry { id, time, body: Body::Command(command.into()) }));
+            let body = match before & !3 {
+                CONFIGURE => {
+                    Body::Membership(Membership::of_voters([(MemberId(1), "n1".to_owned())]).into())
+                }
+                _ => Body::Command(command.into()),
+            };
+            all.push((before & !3, Entry { id, time, body }));
         }
     }
     all
 }
 
-fn apply(
+/// Decodes and encodes a command of one of the types in [`kind::ADDED`].
+fn encode_again(command: &[u8]) -> Option<Bytes> {
+    let envelope = Envelope::open(command).ok().filter(|it| it.session.is_none())?;
+    let request = envelope.request?;
+    let again = match envelope.kind {
+        kind::ASSIGN_TO_MEMBER => AssignToMember::open(&envelope).ok()?.encode(request),
+        kind::CREATE_CHILD => {
+            let (ticket, child) = CreateChild::open(&envelope).ok()?;
+            child.encode(ticket, request)
+        }
+        kind::MVCC => MvccCommand::open(&envelope).ok()?.encode(request),
+        _ => return None,
+    };
+    Some(again.expect("a decoded value fits the limits"))
+}
+
+pub(crate) fn apply(
     machine: &mut Machine,
     entries: Vec<Entry>,
     responses: &mut Vec<(Index, Bytes)>,
@@ -138,12 +170,21 @@ fn compare_replicas(entries: &[(u8, Entry)]) -> Result<(), Failed> {
     let (mut batched, mut responses) = (in_memory()?, Vec::new());
     apply(&mut batched, entries.iter().map(|(_, entry)| entry.clone()).collect(), &mut responses)?;
     let (other, other_responses) = one_by_one(entries)?;
-    assert_eq!((responses.len(), &responses), (entries.len(), &other_responses));
+    let mut commands = Vec::new();
+    for (_, entry) in entries {
+        if let Body::Command(command) = &entry.body {
+            assert!(encode_again(command).is_none_or(|again| again == command), "{}", entry.id);
+            commands.push(entry.id.index);
+        }
+    }
+    assert_eq!(responses.iter().map(|(index, _)| *index).collect::<Vec<_>>(), commands);
+    assert_eq!(responses, other_responses);
     let view = other.view();
     assert_eq!(view.applied()?, batched.view().applied()?);
     view.verify_digest()?;
     view.kv_expiring(LIST_MAX)?;
     view.trim_due()?;
+    history::check(&view)?;
     view.events(NAMES[0], &Position::Of(NAMES[1].to_owned()), LIST_MAX)?;
     // A deleted topic leaves no placements or links.
     let live = view.whole_topics(None, LIST_MAX)?.value;

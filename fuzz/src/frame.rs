@@ -1,15 +1,20 @@
-//! Target `frame`: bytes from an untrusted peer.
+//! Target `frame`: bytes from an untrusted peer, client or node.
 //!
 //! The input is a frame header and body. Decoding must not panic, and a decoded value must encode
-//! to exactly the same bytes.
+//! to exactly the same bytes. Where a decoder skips unknown parts, the value must survive a round
+//! trip instead.
+
+mod client;
 
 use bytes::Bytes;
+use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::codec;
 use holdfast_consensus::entries::Entries;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::handshake::{Hello, PROTOCOL_VERSION};
 use holdfast_consensus::message::{Confirmation, Message, Outcome, TransferState};
-use holdfast_consensus::wire::{self, FRAME_HEADER, Frame, FrameKind};
+use holdfast_consensus::testimony::PeerRecord;
+use holdfast_consensus::wire::{self, FRAME_HEADER, Frame, FrameKind, Introduction};
 use holdfast_consensus::{
     Body, ClusterId, CorruptEntry, Entry, Identity, Index, LogId, MemberId, Membership,
     SnapshotMeta, Term, Ticket, TransferId,
@@ -21,6 +26,9 @@ use holdfast_consensus::{
 /// If something decodes and does not encode to the bytes it came from.
 pub fn check(data: &[u8]) {
     let Some((header, rest)) = data.split_first_chunk::<FRAME_HEADER>() else { return };
+    // These ignore the header, so that the fuzzer can change the length of the body.
+    check_introduction(rest);
+    client::check(rest);
     let Ok(len) = wire::body_len(header) else { return };
     // A reader would wait for the rest of the body; here there is no more.
     let Some(body) = rest.get(..len) else { return };
@@ -41,6 +49,35 @@ pub fn check(data: &[u8]) {
     }
 }
 
+/// Decodes a hello of protocol 2.
+fn check_introduction(body: &[u8]) {
+    let Ok((hello, intro)) = wire::decode_introduction(2, body) else { return };
+    assert!(body.starts_with(&codec::encode("hello", &hello).expect("it was decoded")));
+    assert!(intro.addresses.len() <= wire::ADDRESSES_MAX);
+    assert!(intro.others.len().max(intro.testimonies.len()) <= wire::OTHERS_MAX);
+    assert!(intro.in_groups.len() <= Introduction::IN_GROUPS_MAX);
+    let hints = intro.others.iter().flat_map(|(name, at)| [name, at]).chain(&intro.addresses);
+    assert!(hints.flat_map(|hint| hint.bytes()).all(|byte| byte.is_ascii_graphic()));
+    let hello = Hello { protocol: 2, ..hello };
+    let again = wire::encode_introduction(&hello, &intro).expect("a decoded value fits the limits");
+    assert_eq!(wire::decode_introduction(2, &again), Ok((hello, intro)));
+}
+
+fn introduction() -> Vec<u8> {
+    let (of, acked) = (MemberId(2), LogId::new(3, 9));
+    let record = || PeerRecord { of, boot: 1, term: Term(3), voted_for: of, acked };
+    let intro = Introduction {
+        understands: Capabilities::THIS_BUILD,
+        addresses: vec!["n1:7601".into(); wire::ADDRESSES_MAX],
+        others: vec![("n2".into(), "[::1]:7601".into())],
+        settled: Index(1),
+        testimonies: vec![record()],
+        process: 5,
+        in_groups: vec![(1000, record())],
+    };
+    wire::encode_introduction(&Hello { protocol: 2, ..hello() }, &intro).expect("a small value")
+}
+
 /// Real encodings to start from, by file name.
 ///
 /// # Panics
@@ -58,6 +95,10 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
     let hello = codec::encode("hello", &hello()).expect("a small value");
     let hello = wire::encode_frame(&frame(FrameKind::Hello), &hello).expect("a small body");
     let mut seeds = vec![("hello".to_owned(), hello.to_vec())];
+    let hello =
+        wire::encode_frame(&frame(FrameKind::Hello), &introduction()).expect("a small body");
+    seeds.push(("hello_2".to_owned(), hello.to_vec()));
+    seeds.extend(client::seeds());
     for (name, message) in messages() {
         let body = wire::encode_message(&message).expect("a small message");
         let whole = wire::encode_frame(&frame(FrameKind::Message), &body).expect("a small body");

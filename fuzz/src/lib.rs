@@ -6,5 +6,12 @@ pub mod commands;
 pub mod dump;
 pub mod frame;
 pub mod header;
+pub mod image;
 pub mod record;
 pub mod recovery;
+
+// Instrumented code needs the fuzzer's runtime, even in a test.
+#[cfg(fuzzing)]
+use libfuzzer_sys as _;
+
+pub use holdfast_server::fuzz as etcd;

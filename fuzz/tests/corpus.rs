@@ -51,6 +51,16 @@ fn dump_corpus_passes() {
 }
 
 #[test]
+fn etcd_corpus_passes() {
+    replay("etcd", holdfast_fuzz::etcd::seeds(), holdfast_fuzz::etcd::check);
+}
+
+#[test]
+fn image_corpus_passes() {
+    replay("image", holdfast_fuzz::image::seeds(), holdfast_fuzz::image::check);
+}
+
+#[test]
 fn commands_corpus_passes() {
     replay("commands", holdfast_fuzz::commands::seeds(), holdfast_fuzz::commands::check);
 }
@@ -58,12 +68,10 @@ fn commands_corpus_passes() {
 #[test]
 fn command_seeds_cover_every_entry_type() {
     use holdfast_fsm::command::{Envelope, kind};
-    let mut missing = [&kind::KNOWN[..], &kind::LATER].concat();
+    let mut missing = [&kind::KNOWN[..], &kind::LATER, kind::ADDED].concat();
     for (_, seed) in holdfast_fuzz::commands::seeds() {
-        let mut rest = &seed[..];
-        while let [_, length, more @ ..] = rest {
-            let command;
-            (command, rest) = more.split_at(usize::from(*length));
+        for (_, entry) in holdfast_fuzz::commands::entries(&seed) {
+            let holdfast_consensus::Body::Command(command) = &entry.body else { continue };
             missing.retain(|kind| *kind != Envelope::open(command).expect("a command").kind);
         }
     }

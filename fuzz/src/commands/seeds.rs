@@ -1,14 +1,20 @@
 //! Seed histories that cover every entry type. A resource's incarnation is the index of the entry
 //! that created it.
 
-use super::{OPTIONS, RESTART, SNAPSHOT};
+use super::{CONFIGURE, OPTIONS, RESTART, SNAPSHOT};
 use bytes::Bytes;
 use holdfast_consensus::MemberId;
 use holdfast_consensus::codec::CodecError;
+use holdfast_fsm::assign::AssignToMember;
+use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::command::{
     AbortMove, AssignPartition, AttachChild, CompleteMove, DetachChild, PartitionRef, SetTarget,
 };
 use holdfast_fsm::expire::{Expire, Expired};
+use holdfast_fsm::mvcc::{
+    Comparison, DEPTH_MAX, Delete, KeyRange, MvccCommand, Op, Operand, Put, Range, Relation,
+    Retention, Txn,
+};
 use holdfast_fsm::reap::Reap;
 use holdfast_fsm::records::{Owner, ResourceKind, Stamp, TOPICS_PREFIX, VolumeId};
 use holdfast_fsm::streams::{Append, Change, Settings, StreamCommand, StreamOperation};
@@ -147,21 +153,82 @@ fn repetitions() -> Vec<Encoded> {
     ]
 }
 
+fn children() -> Vec<Encoded> {
+    let child = CreateWhole { topic: topic("b"), with: TopicChange::default(), schema: None };
+    let (parent, tails) = ("a".to_owned(), Some(vec![3, 4]));
+    let child = CreateChild { child, parent, parent_incarnation: Some(1), delay_ms: 5, tails };
+    let to = PartitionRef { topic: "b".to_owned(), incarnation: 2, partition: 1 };
+    let assign =
+        AssignPartition { to, owner: Owner { node: "n1".to_owned(), volume: VolumeId(1) } };
+    vec![
+        Command::CreateTopic(topic("a")).encode(None),
+        child.encode(Some(TICKET), 1),
+        // The configuration takes this place.
+        Ok(Bytes::new()),
+        AssignToMember { assign, member: MemberId(1) }.encode(2),
+    ]
+}
+
+fn history() -> Vec<Encoded> {
+    let keys = || KeyRange::prefix("a");
+    let leased =
+        |key: &'static str, lease| Op::Put(Put { lease: Some(lease), ..Put::new(key, "v") });
+    let txn = Txn {
+        compare: vec![Comparison {
+            keys: keys(),
+            relation: Relation::Less,
+            operand: Operand::Version(9),
+        }],
+        success: vec![leased("b", 2)],
+        failure: vec![Op::Delete(Delete { keys: keys(), return_previous: true })],
+    };
+    let all = [
+        MvccCommand::Enable,
+        MvccCommand::Grant { lease: 1, ttl: 2 },
+        MvccCommand::Grant { lease: 2, ttl: 60 },
+        MvccCommand::Txn(Txn::of(leased("a", 1))),
+        MvccCommand::Txn(txn),
+        MvccCommand::Txn(Txn::of(Op::Range(Range { revision: Some(5), ..Range::of(keys()) }))),
+        MvccCommand::Renew(vec![1, 2]),
+        MvccCommand::Expire(1),
+        MvccCommand::Revoke { lease: 2, unchanged_since: Some(9) },
+        MvccCommand::Compact(5),
+        MvccCommand::Trim(Retention { age: 1 << 20, bytes: 1 << 12, grace: 1 }),
+    ];
+    let native = |key| [put(key, b"1").encode(None)];
+    native("a").into_iter().chain(all.map(|it| it.encode(1))).chain(native("b")).collect()
+}
+
+fn nested() -> Vec<Encoded> {
+    let op = (1..DEPTH_MAX).fold(Op::Put(Put::new("a", "v")), |op, _| Op::Txn(Txn::of(op)));
+    vec![MvccCommand::Enable.encode(1), MvccCommand::Txn(Txn::of(op)).encode(2)]
+}
+
 /// Inputs that reach every type of entry, by file name.
 ///
 /// # Panics
-/// If one of the commands is too long for an input.
+/// If one of the commands cannot be encoded.
 #[must_use]
 pub fn seeds() -> Vec<(String, Vec<u8>)> {
     let input = |(commands, third): (Vec<Encoded>, u8)| {
         let befores = [1, 1, third | 1].into_iter().chain(std::iter::repeat(1));
         let entry = |(before, command): (u8, Encoded)| {
             let command = command.expect("it is within every limit");
-            [&[before, u8::try_from(command.len()).expect("it is short")], &command[..]].concat()
+            [&[before, u8::try_from(command.len()).unwrap_or(u8::MAX)], &command[..]].concat()
         };
         befores.zip(commands).flat_map(entry).collect()
     };
-    let names = ["placements", "topics", "keys", "repetitions", "tombstones", "streams"];
+    let names = [
+        "placements",
+        "topics",
+        "keys",
+        "repetitions",
+        "tombstones",
+        "streams",
+        "children",
+        "history",
+        "nested",
+    ];
     let all = [
         (placements(), 0),
         (topics(), 0),
@@ -169,6 +236,9 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         (repetitions(), RESTART),
         (tombstones(), 3),
         (streams(), 0),
+        (children(), CONFIGURE),
+        (history(), 0),
+        (nested(), 0),
     ];
     names.map(str::to_owned).into_iter().zip(all.map(input)).collect()
 }

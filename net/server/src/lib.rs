@@ -18,4 +18,7 @@ mod listener;
 mod remote;
 mod sending;
 
+#[cfg(feature = "fuzz")]
+#[doc(hidden)]
+pub use etcd::fuzz;
 pub use listener::Server;

@@ -9,6 +9,8 @@ mod cluster;
 mod declare;
 mod election;
 mod format;
+#[cfg(feature = "fuzz")]
+pub mod fuzz;
 mod health;
 mod json;
 mod kv;

@@ -1,0 +1,11 @@
+//! Fuzzes exported images. See [`holdfast_fuzz::image`].
+#![forbid(unsafe_code)]
+#![cfg_attr(fuzzing, no_main)]
+
+#[cfg(fuzzing)]
+libfuzzer_sys::fuzz_target!(|data: &[u8]| holdfast_fuzz::image::check(data));
+
+#[cfg(not(fuzzing))]
+fn main() -> Result<(), &'static str> {
+    Err("run this target with `cargo +nightly fuzz run image`")
+}
