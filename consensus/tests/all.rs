@@ -3,14 +3,12 @@
 
 mod comparison_cases;
 mod confirm_cases;
-mod core_cluster;
 mod corruption_cases;
 mod marks;
 mod memory_conforms;
 mod own_machine;
 mod paper;
 mod replica_cases;
-mod replica_world;
 mod runs;
 mod scenario;
 mod wire_capabilities;

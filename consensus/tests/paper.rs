@@ -2,7 +2,7 @@
 //! implementations have had.
 //!
 //! Each test drives a single core and checks its exact effects. Invariants are checked after every
-//! step. The cluster-wide properties are in `core_cluster.rs`.
+//! step. The simulator checks the cluster-wide properties.
 
 #[path = "scenario/paper_corruption.rs"]
 mod corruption;

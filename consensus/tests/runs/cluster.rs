@@ -229,7 +229,7 @@ impl Cluster {
                 return Ok(Some(Input::Persisted { through }));
             }
             Effect::Reset { seq, meta, last } => {
-                self.node(id)?.stable.apply(&Write::Reset { seq, meta, last });
+                self.node(id)?.stable.apply(&Write::Reset { meta, last });
                 return Ok(Some(Input::Persisted { through: seq }));
             }
             Effect::Ship { transfer, to, term, meta } => {

@@ -14,7 +14,6 @@ pub(crate) struct SafetyChecker {
     /// Every committed entry, with the lowest term in which it was seen committed.
     committed: BTreeMap<Index, (LogId, Term)>,
     reads: BTreeMap<Ticket, Index>,
-    pub(crate) served: u64,
 }
 
 impl SafetyChecker {
@@ -75,7 +74,6 @@ impl SafetyChecker {
 
     /// A read must include every entry that was committed anywhere before it started.
     pub(crate) fn read_at(&mut self, ticket: Ticket, index: Index) -> Result<(), String> {
-        self.served += 1;
         match self.reads.remove(&ticket) {
             Some(floor) if index < floor => Err(format!("read {ticket} at {index} misses {floor}")),
             Some(_) => Ok(()),

@@ -9,16 +9,7 @@ use holdfast_consensus::types::*;
 #[derive(Clone, Debug)]
 pub(crate) enum Write {
     Persist(Persist),
-    Reset { seq: Seq, meta: SnapshotMeta, last: LogId },
-}
-
-impl Write {
-    pub(crate) fn seq(&self) -> Seq {
-        match self {
-            Self::Persist(persist) => persist.seq,
-            Self::Reset { seq, .. } => *seq,
-        }
-    }
+    Reset { meta: SnapshotMeta, last: LogId },
 }
 
 /// Stable storage.
@@ -66,12 +57,6 @@ impl Stable {
         self.entries.iter().find(|e| e.id.index == index).map(|e| e.id)
     }
 
-    /// True if the entry is on this disk, in the log or in what its base or snapshot covers.
-    pub(crate) fn holds(&self, id: LogId) -> bool {
-        let covered = self.snapshot.as_ref().is_some_and(|s| s.last.index >= id.index);
-        id.index < self.base.index || covered || self.id_at(id.index) == Some(id)
-    }
-
     pub(crate) fn apply(&mut self, write: &Write) {
         match write {
             Write::Persist(persist) => {
@@ -88,7 +73,7 @@ impl Stable {
                     self.hard = hard;
                 }
             }
-            Write::Reset { meta, last, .. } => {
+            Write::Reset { meta, last } => {
                 self.reset(meta);
                 assert_eq!(self.last(), *last, "core and log agree on the suffix");
             }

@@ -29,7 +29,7 @@ impl World {
         let (ticket, now) = (Ticket(self.next_ticket), self.now);
         let deadline = now + timeout;
         let (value, queried, acked_before) = (None, None, self.acked.len() as u64);
-        let pending = PendingCall { node, at: now, deadline, value, queried, acked_before };
+        let pending = PendingCall { at: now, deadline, value, queried, acked_before };
         let mut out = Vec::new();
         let process = self.members[node].process.as_mut().expect("it runs");
         let started = process.replica.change(now, ticket, &change(to), deadline, &mut out);

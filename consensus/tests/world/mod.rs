@@ -1,8 +1,6 @@
 //! A deterministic cluster of in-memory replicas on virtual time. Jobs finish after a delay, the
 //! network drops and duplicates messages, and processes can crash with jobs in flight.
 
-#![allow(dead_code, reason = "each test uses a part of the world")]
-
 mod changes;
 
 pub(crate) use changes::members_of;
@@ -33,9 +31,8 @@ pub(crate) struct Faults {
     /// The rates of message loss and duplication, in per mille.
     pub(crate) loss: u64,
     pub(crate) repeat: u64,
-    /// Longest delay of a message and of a job.
-    pub(crate) delay: Micros,
-    pub(crate) job: Micros,
+    /// The delay that is added to every message.
+    pub(crate) latency: Micros,
 }
 
 pub(crate) struct Process {
@@ -66,7 +63,6 @@ enum Due {
 /// A client's pending call.
 #[derive(Clone, Debug)]
 pub(crate) struct PendingCall {
-    pub(crate) node: usize,
     pub(crate) at: Micros,
     pub(crate) deadline: Micros,
     /// The value to push; `None` for a barrier.
@@ -80,7 +76,6 @@ pub(crate) struct PendingCall {
 #[derive(Debug, Default)]
 pub(crate) struct Stats {
     pub(crate) counts: BTreeMap<&'static str, u64>,
-    pub(crate) skipped: u64,
     pub(crate) jobs: u64,
     pub(crate) log_jobs: u64,
     pub(crate) messages: u64,
@@ -144,7 +139,7 @@ impl World {
 
     /// Like [`World::new`], with additional empty nodes that are not members yet.
     pub(crate) fn with_spares(seed: u64, size: u64, spares: u64, config: ReplicaConfig) -> Self {
-        let faults = Faults { loss: 0, repeat: 0, delay: 2 * MS, job: 2 * MS };
+        let faults = Faults::default();
         let mut world = Self {
             now: 1,
             rng: SplitMix64::new(seed),
@@ -292,7 +287,7 @@ impl World {
                 self.stats.jobs += 1;
                 self.stats.log_jobs += u64::from(lane == Lane::Log);
                 let start = self.members[node].start;
-                let after = self.rng.between(20, self.faults.job.max(21));
+                let after = self.rng.between(20, 2 * MS);
                 let Some(process) = &mut self.members[node].process else { return };
                 let other = process.jobs.insert(lane, job);
                 assert!(other.is_none(), "two jobs are in flight on {lane:?} of n{}", node + 1);
@@ -319,7 +314,7 @@ impl World {
         }
         let copies = 1 + u64::from(self.rng.chance(self.faults.repeat));
         for _ in 0..copies {
-            let after = self.rng.between(100, self.faults.delay.max(101));
+            let after = self.faults.latency + self.rng.between(100, 2 * MS);
             self.schedule(after, Due::Deliver { from, to, message: message.clone() });
         }
     }
@@ -380,8 +375,7 @@ impl World {
 
     fn observe(&mut self, node: usize, event: &Event) {
         match event {
-            Event::Applied { through, digest, skipped } => {
-                self.stats.skipped += skipped;
+            Event::Applied { through, digest, .. } => {
                 if self.members[node].altered {
                     return;
                 }
@@ -422,8 +416,7 @@ impl World {
         let ticket = Ticket(self.next_ticket);
         let deadline = self.now + timeout;
         let acked_before = self.acked.len() as u64;
-        let pending =
-            PendingCall { node, at: self.now, deadline, value, queried: None, acked_before };
+        let pending = PendingCall { at: self.now, deadline, value, queried: None, acked_before };
         self.pending.insert((node, ticket), pending);
         let call = match value {
             Some(value) => {
@@ -453,8 +446,7 @@ impl World {
             Call::Confirm { question } => question.as_ref().try_into().ok().map(u64::from_le_bytes),
             _ => None,
         };
-        let pending =
-            PendingCall { node, at: self.now, deadline, value: None, queried, acked_before };
+        let pending = PendingCall { at: self.now, deadline, value: None, queried, acked_before };
         self.pending.insert((node, ticket), pending);
         self.step(node, ReplicaInput::Call { ticket, call, deadline });
         ticket
@@ -535,7 +527,7 @@ impl World {
 
     /// Clears all faults and restarts every crashed or stopped member.
     pub(crate) fn heal(&mut self) {
-        self.faults = Faults { loss: 0, repeat: 0, delay: 2 * MS, job: 2 * MS };
+        self.faults = Faults::default();
         self.cuts.clear();
         for node in 0..self.members.len() {
             self.members[node].log.set_full(false);
