@@ -1,6 +1,7 @@
 //! Monotonic watermarks (Raft figure 2). Within one process, the term, commit index and applied
 //! index never decrease, except that a reopened store may go back. A truncation never
-//! removes a committed or applied entry.
+//! removes a committed or applied entry. A process applies only entries up to its commit index,
+//! although a store that it opens or installs may be ahead of that index.
 
 use super::{Verdict, Violation};
 use holdfast_consensus::{Index, LogId, Term};
@@ -14,6 +15,8 @@ pub struct Watermarks {
     term: Term,
     commit: Index,
     applied: Index,
+    /// The last entry of the newest installed snapshot.
+    pub(crate) installed: Index,
 }
 
 impl Watermarks {
@@ -61,6 +64,15 @@ impl Watermarks {
             return Err(decreased(who, "applied index", self.applied.0, through.index.0));
         }
         self.applied = through.index;
+        Ok(())
+    }
+
+    /// Checks a new applied index against the commit index, before it is recorded.
+    pub(crate) fn check_committed(&self, who: &str, applied: Index) -> Verdict {
+        if applied > self.commit.max(self.applied).max(self.installed) {
+            let what = format!("{who} applies {applied}, but its commit index is {}", self.commit);
+            return Err(Violation::new(PROPERTY, what));
+        }
         Ok(())
     }
 
@@ -120,10 +132,11 @@ mod tests {
     }
 
     #[test]
-    fn truncation_of_committed_entries_is_detected() {
+    fn commit_index_bounds_truncating_and_applying() {
         let mut marks = Watermarks::default();
         marks.on_commit("a", LogId::new(1, 5)).expect("rises");
         assert!(marks.on_truncated("a", Index(5)).is_err());
         assert_eq!(marks.on_truncated("a", Index(6)), Ok(()));
+        assert_eq!([5, 6].map(|at| marks.check_committed("a", Index(at)).is_ok()), [true, false]);
     }
 }

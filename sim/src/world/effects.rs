@@ -323,6 +323,7 @@ impl<S: Subject> WorldOf<S> {
             ReplicaEvent::Truncated { from, why, .. } => self.on_truncated(node, *from, *why),
             ReplicaEvent::Applied { through, digest, skipped } => {
                 let before = n.marks.applied();
+                n.marks.check_committed(&n.name, through.index)?;
                 n.marks.on_applied(&n.name, *through)?;
                 let again = through.index.min(n.applied_ever);
                 self.summary.replayed += again.0.saturating_sub(before.0) + skipped;
@@ -338,6 +339,7 @@ impl<S: Subject> WorldOf<S> {
             }
             ReplicaEvent::Installed { last } => {
                 self.summary.snapshots[1] += 1;
+                n.marks.installed = last.index;
                 n.applied_ever = n.applied_ever.max(last.index);
                 Ok(())
             }
