@@ -4,13 +4,28 @@
 //! entry that its acknowledgement names, and has the model's response. That entry follows everything
 //! that was committed or acknowledged before the call began, and a barrier covers all of that.
 
-use super::model::Model;
-use super::{Verdict, Violation, linearizable, reads, results};
+use super::{RESULTS, Verdict, Violation, linearizable};
 use bytes::Bytes;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
-use holdfast_consensus::{Body, Index, LogId, Ticket};
+use holdfast_consensus::{Index, LogId, Ticket};
 use std::collections::BTreeMap;
+use std::marker::PhantomData;
+
+/// The committed entries, against which calls are checked.
+#[doc(hidden)]
+pub trait CommittedLog {
+    /// The property that a stale barrier violates.
+    const STALE_BARRIER: &str;
+    /// The index of the last entry.
+    fn last(&self) -> Index;
+    /// Checks a command's response. Returns `None` unless the command is committed at `at`.
+    fn check(&self, at: LogId, command: &Bytes, response: &Bytes) -> Option<Result<(), String>>;
+}
+
+/// The calls to the metadata store.
+#[cfg(feature = "metastore")]
+pub type Calls = CallOrder<super::model::Model>;
 
 #[derive(Debug)]
 struct PendingCall {
@@ -30,7 +45,8 @@ struct Acknowledged {
 
 /// The proposals and barriers of a run.
 #[derive(Debug, Default)]
-pub struct Calls {
+pub struct CallOrder<L> {
+    log: PhantomData<L>,
     open: BTreeMap<Ticket, PendingCall>,
     /// The highest index in any acknowledgement.
     acknowledged: Index,
@@ -38,29 +54,27 @@ pub struct Calls {
     ahead: Vec<Acknowledged>,
 }
 
-impl Calls {
+impl<L: CommittedLog> CallOrder<L> {
+    /// The command of an open proposal.
+    pub(crate) fn command(&self, ticket: Ticket) -> Option<&Bytes> {
+        self.open.get(&ticket)?.command.as_ref()
+    }
+
     /// A call reaches a node.
-    pub fn on_call(&mut self, ticket: Ticket, call: &Call, model: &Model) {
+    pub fn on_call(&mut self, ticket: Ticket, call: &Call, log: &L) {
         let command = match call {
             Call::Propose { command } | Call::ProposeUnique { command } => Some(command.clone()),
             Call::Barrier => None,
             Call::Transfer { .. } | Call::Confirm { .. } => return,
         };
-        self.open
-            .insert(ticket, PendingCall { command, floor: self.acknowledged.max(model.applied()) });
+        self.open.insert(ticket, PendingCall { command, floor: self.acknowledged.max(log.last()) });
     }
 
     /// A node responds to a call.
     ///
     /// # Errors
     /// The outcome contradicts real time, the committed log or the model.
-    pub fn on_outcome(
-        &mut self,
-        who: &str,
-        ticket: Ticket,
-        outcome: &Outcome,
-        model: &Model,
-    ) -> Verdict {
+    pub fn on_outcome(&mut self, who: &str, ticket: Ticket, outcome: &Outcome, log: &L) -> Verdict {
         let Some(PendingCall { command, floor }) = self.open.remove(&ticket) else { return Ok(()) };
         let too_early = |property, what: String| {
             let why = format!("{who} {what}, but {floor} had taken effect before the call began");
@@ -68,7 +82,7 @@ impl Calls {
         };
         match (outcome, command) {
             (Outcome::Ready { applied, .. }, None) if *applied < floor => {
-                too_early(reads::PROPERTY, format!("completes a barrier at {applied}"))
+                too_early(L::STALE_BARRIER, format!("completes a barrier at {applied}"))
             }
             (Outcome::Committed { at, .. }, Some(_)) if at.index <= floor => {
                 too_early(linearizable::PROPERTY, format!("acknowledges a command at {at}"))
@@ -77,8 +91,8 @@ impl Calls {
                 self.acknowledged = self.acknowledged.max(at.index);
                 let (who, response) = (who.to_owned(), result.clone());
                 self.ahead.push(Acknowledged { who, at: *at, command, response });
-                let reached = self.ahead.extract_if(.., |it| it.at.index <= model.applied());
-                reached.into_iter().try_for_each(|it| it.check(model))
+                let reached = self.ahead.extract_if(.., |it| it.at.index <= log.last());
+                reached.into_iter().try_for_each(|it| it.check(log))
             }
             _ => Ok(()),
         }
@@ -88,28 +102,40 @@ impl Calls {
     ///
     /// # Errors
     /// One of them is not in the committed log.
-    pub fn finish(&self, model: &Model) -> Verdict {
-        self.ahead.iter().try_for_each(|it| it.check(model))
+    pub fn finish(&self, log: &L) -> Verdict {
+        self.ahead.iter().try_for_each(|it| it.check(log))
+    }
+}
+
+#[cfg(feature = "metastore")]
+impl CommittedLog for super::model::Model {
+    const STALE_BARRIER: &str = super::READS;
+
+    fn last(&self) -> Index {
+        self.applied()
+    }
+
+    fn check(&self, at: LogId, command: &Bytes, response: &Bytes) -> Option<Result<(), String>> {
+        let (entry, expected) = self.entry_at(at.index)?;
+        (entry.id == at && entry.body == holdfast_consensus::Body::Command(command.clone()))
+            .then(|| expected.check_response(entry, response).map_err(|why| why.to_string()))
     }
 }
 
 impl Acknowledged {
-    fn check(&self, model: &Model) -> Verdict {
+    fn check(&self, log: &impl CommittedLog) -> Verdict {
         let Self { who, at, command, response } = self;
-        let wrong =
-            |why: String| Violation::new(results::PROPERTY, format!("{who} at {at}: {why}"));
-        let (entry, expected) = model
-            .entry_at(at.index)
-            .filter(|(entry, _)| entry.id == *at && entry.body == Body::Command(command.clone()))
-            .ok_or_else(|| wrong("the acknowledged command is not committed there".to_owned()))?;
-        expected.check_response(entry, response).map_err(|why| wrong(why.to_string()))
+        log.check(*at, command, response)
+            .unwrap_or_else(|| Err("the acknowledged command is not committed there".to_owned()))
+            .map_err(|why| Violation::new(RESULTS, format!("{who} at {at}: {why}")))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_consensus::Entry;
+    use crate::check::{model::Model, reads, results};
+    use holdfast_consensus::{Body, Entry};
     use holdfast_fsm::{Answer, Command};
 
     fn put(key: &'static str) -> Bytes {

@@ -4,7 +4,6 @@
 //! maintains its own model of the expected behaviour.
 
 pub(crate) mod budget;
-#[cfg(feature = "metastore")]
 pub mod calls;
 pub mod commit_rule;
 pub mod commit_safety;

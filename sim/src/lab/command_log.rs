@@ -1,9 +1,7 @@
-//! Checks that calls are linearizable.
-//!
-//! The committed log is the candidate order, so no search is needed. An acknowledged command is the
-//! entry that its acknowledgement names, and that entry follows everything that had taken effect
-//! when the call began. [`Oracle`](super::oracle::Oracle) checks the replies.
+//! Checks that calls are linearizable, and that a command commits at most once for each call that
+//! was not rejected. [`Oracle`](super::oracle::Oracle) checks the replies.
 
+use crate::check::calls::{CallOrder, CommittedLog};
 use crate::check::{RESULTS, Verdict, Violation, linearizable};
 use bytes::Bytes;
 use holdfast_consensus::job::Call;
@@ -11,95 +9,76 @@ use holdfast_consensus::message::Outcome;
 use holdfast_consensus::{Body, Entry, Index, LogId, Ticket};
 use std::collections::BTreeMap;
 
+#[derive(Default)]
+struct Committed {
+    commands: BTreeMap<LogId, Bytes>,
+    last: Index,
+}
+
+impl CommittedLog for Committed {
+    const STALE_BARRIER: &str = linearizable::PROPERTY;
+
+    fn last(&self) -> Index {
+        self.last
+    }
+
+    fn check(&self, at: LogId, command: &Bytes, _: &Bytes) -> Option<Result<(), String>> {
+        (self.commands.get(&at) == Some(command)).then_some(Ok(()))
+    }
+}
+
 /// The calls of a run, and the commands that it has committed.
 #[derive(Default)]
 pub(super) struct CommandLog {
-    /// Each open call's command, or `None` for a barrier, and the index that had taken effect.
-    open: BTreeMap<Ticket, (Option<Bytes>, Index)>,
+    calls: CallOrder<Committed>,
+    committed: Committed,
     /// How often each command may still commit. Commands without a request id can be equal.
     credit: BTreeMap<Bytes, u64>,
-    committed: BTreeMap<LogId, Bytes>,
-    /// Acknowledgements of entries that no replica has reported as committed yet.
-    ahead: Vec<(LogId, Bytes)>,
-    last: Index,
-    acknowledged: Index,
 }
 
 impl CommandLog {
     pub(super) fn on_call(&mut self, ticket: Ticket, call: &Call) {
-        let command = match call {
-            Call::Propose { command } | Call::ProposeUnique { command } => Some(command.clone()),
-            Call::Barrier => None,
-            Call::Transfer { .. } | Call::Confirm { .. } => return,
-        };
-        if let Some(command) = &command {
+        self.calls.on_call(ticket, call, &self.committed);
+        if let Some(command) = self.calls.command(ticket) {
             *self.credit.entry(command.clone()).or_default() += 1;
         }
-        self.open.insert(ticket, (command, self.last.max(self.acknowledged)));
     }
 
     /// True if this open call is a proposal.
     pub(super) fn is_command(&self, ticket: Ticket) -> bool {
-        self.open.get(&ticket).is_some_and(|(command, _)| command.is_some())
+        self.calls.command(ticket).is_some()
     }
 
     pub(super) fn on_commit(&mut self, entry: &Entry) -> Verdict {
-        self.last = entry.id.index;
+        self.committed.last = entry.id.index;
         if let Body::Command(command) = &entry.body {
-            self.committed.insert(entry.id, command.clone());
+            self.committed.commands.insert(entry.id, command.clone());
             if !self.spend(command) {
                 let what = format!("the command at {} was rejected or already committed", entry.id);
                 return Err(Violation::new(RESULTS, what));
             }
         }
-        self.check_acknowledged(self.last)
+        Ok(())
     }
 
     pub(super) fn on_outcome(&mut self, who: &str, ticket: Ticket, outcome: &Outcome) -> Verdict {
-        let Some((command, floor)) = self.open.remove(&ticket) else { return Ok(()) };
-        let stale = |what: String| {
-            let why = format!("{who} {what}, but {floor} had taken effect before the call began");
-            Err(Violation::new(linearizable::PROPERTY, why))
-        };
-        match (outcome, command) {
-            (Outcome::Ready { applied, .. }, None) if *applied < floor => {
-                stale(format!("serves a read at {applied}"))
-            }
-            (Outcome::Committed { at, .. }, Some(_)) if at.index <= floor => {
-                stale(format!("orders a command at {at}"))
-            }
-            (Outcome::Committed { at, .. }, Some(command)) => {
-                self.acknowledged = self.acknowledged.max(at.index);
-                self.ahead.push((*at, command));
-                self.check_acknowledged(self.last)
-            }
+        match (outcome, self.calls.command(ticket).cloned()) {
             (Outcome::NotCommitted(why), Some(command)) if !self.spend(&command) => {
                 Err(Violation::new(RESULTS, format!("{who} rejects a committed command: {why}")))
             }
-            _ => Ok(()),
+            _ => self.calls.on_outcome(who, ticket, outcome, &self.committed),
         }
     }
 
     /// At the end of a run, the log has every acknowledged command.
-    pub(super) fn finish(&mut self) -> Verdict {
-        self.check_acknowledged(Index(u64::MAX))
+    pub(super) fn finish(&self) -> Verdict {
+        self.calls.finish(&self.committed)
     }
 
     /// Uses up one call of this command. Returns false if none is left.
     fn spend(&mut self, command: &Bytes) -> bool {
         let credit = self.credit.get_mut(command).filter(|credit| **credit > 0);
         credit.map(|credit| *credit -= 1).is_some()
-    }
-
-    fn check_acknowledged(&mut self, through: Index) -> Verdict {
-        for (at, command) in self.ahead.extract_if(.., |(at, _)| at.index <= through) {
-            if self.committed.get(&at) != Some(&command) {
-                let what =
-                    format!("a command was acknowledged at {at}, but is not committed there");
-                return Err(Violation::new(RESULTS, what));
-            }
-        }
-        Ok(())
     }
 }
 
