@@ -108,8 +108,7 @@ fn discarded(driver: &mut ScenarioDriver, through: usize) -> Verdict {
 
 /// Three nodes.
 pub(super) fn budget(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(M)?;
+    driver.open_led_by(M)?;
     driver.create(M, "orders", &[R])?;
     driver.create(M, "retry", &[R])?;
     anchor(driver, M, "retry", "orders")?;

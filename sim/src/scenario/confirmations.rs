@@ -51,8 +51,7 @@ pub(super) fn minority_self(driver: &mut ScenarioDriver) -> Verdict {
 
 fn minority(driver: &mut ScenarioDriver, off: &[usize]) -> Verdict {
     let leader = off[off.len() - 1];
-    driver.open()?;
-    driver.lead(leader)?;
+    driver.open_led_by(leader)?;
     let moving = copied_to(driver, R, M)?;
     for node in off {
         driver.world.clock_at(*node, TRUE_RATE / 50);
@@ -95,9 +94,7 @@ pub(super) fn unanswered(driver: &mut ScenarioDriver) -> Verdict {
     driver.open()?;
     driver.create(L, "audit", &[L])?;
     freeze_checkpoint(driver)?;
-    driver.create(L, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 20)?;
+    driver.create_orders(L, R, 20)?;
     driver.tell("orders is created, and n1 stores its 20 records");
     driver.power_cut(R);
     advance_cluster(driver)?;
@@ -118,8 +115,7 @@ pub(super) fn unanswered(driver: &mut ScenarioDriver) -> Verdict {
 /// A cursor's parent is recreated while its node is down. The new parent's offsets start at 0, but
 /// the cursor file has an offset in the old one.
 pub(super) fn parent_recreated(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(L)?;
+    driver.open_led_by(L)?;
     driver.create(L, "orders", &[R])?;
     driver.create(L, "retry", &[R])?;
     let old = driver.attach(L, "retry", "orders", SECOND)?;
@@ -146,15 +142,12 @@ pub(super) fn parent_recreated(driver: &mut ScenarioDriver) -> Verdict {
 /// The cluster is restored from an export that predates a topic. The leader correctly reports that
 /// the topic does not exist, but its data is still on disk.
 pub(super) fn older_cluster(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(L)?;
+    driver.open_led_by(L)?;
     driver.create(L, "audit", &[L])?;
     driver.until_current(R)?;
     driver.world.run_for(2 * SECOND)?;
     let past = driver.world.backup(L)?;
-    driver.create(L, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 20)?;
+    driver.create_orders(L, R, 20)?;
     driver.tell("orders is created, and n1 stores its 20 records");
     driver.world.run_for(SECOND)?;
     driver.world.put_back(&past)?;
@@ -168,11 +161,8 @@ pub(super) fn older_cluster(driver: &mut ScenarioDriver) -> Verdict {
 /// All nodes lose their logs and stores and bootstrap a new cluster, which correctly reports that
 /// it has no topics.
 pub(super) fn rival_cluster(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(L)?;
-    driver.create(L, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 20)?;
+    driver.open_led_by(L)?;
+    driver.create_orders(L, R, 20)?;
     driver.tell("n1 stores the 20 records of orders");
     driver.world.run_for(SECOND)?;
     driver.world.put_back(&ClusterBackup::default())?;
@@ -196,11 +186,8 @@ fn serve_again(driver: &mut ScenarioDriver) -> Verdict {
 
 /// An orchestrator presumes that a hung process is dead, and starts another on its directory.
 pub(super) fn two_processes(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(L)?;
-    driver.create(L, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 20)?;
+    driver.open_led_by(L)?;
+    driver.create_orders(L, R, 20)?;
     driver.world.pause(R);
     driver.tell_of(R, "hangs and is presumed dead");
     driver.world.run_for(3 * SECOND)?;
@@ -218,11 +205,8 @@ pub(super) fn two_processes(driver: &mut ScenarioDriver) -> Verdict {
 /// `n1` owned it. Both attempts are rejected: an owned partition cannot be assigned again, and a
 /// move must name the current placement.
 pub(super) fn dead_mark(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(L)?;
-    let incarnation = driver.create(L, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 20)?;
+    driver.open_led_by(L)?;
+    let incarnation = driver.create_orders(L, R, 20)?;
     driver.tell("n2 presumes that n1 is dead and that the partition has no owner yet");
     let to = PartitionRef { topic: "orders".to_owned(), incarnation, partition: 0 };
     let owner = driver.owner(M);

@@ -22,8 +22,7 @@ const TIMEOUT: u64 = 15 * SECOND;
 
 /// Commits twenty writes and waits until every log's watermark covers them.
 fn set_up(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     write(driver, A, 20)?;
     driver.world.run_for(2 * SECOND)
 }

@@ -16,11 +16,8 @@ const M: usize = 2;
 
 /// Deletes a topic and waits until R decides to remove its copy. R acts only after `delay`.
 fn decided(driver: &mut ScenarioDriver, delay: u64) -> Verdict {
-    driver.open()?;
-    driver.lead(L)?;
-    let first = driver.create(L, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 3)?;
+    driver.open_led_by(L)?;
+    let first = driver.create_orders(L, R, 3)?;
     driver.world.delay_acts(R, delay);
     driver.delete(L, "orders")?;
     let seconds = delay / SECOND;
@@ -31,9 +28,7 @@ fn decided(driver: &mut ScenarioDriver, delay: u64) -> Verdict {
 
 /// Recreates `orders` on R, which accepts 20 records.
 fn recreate_orders(driver: &mut ScenarioDriver) -> Verdict {
-    let second = driver.create(L, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 20)?;
+    let second = driver.create_orders(L, R, 20)?;
     driver.tell(format!("orders is recreated ({second}), and 20 records are acknowledged"));
     Ok(())
 }
@@ -55,8 +50,7 @@ pub(super) fn paused_permit(driver: &mut ScenarioDriver) -> Verdict {
 /// A sweep checks all copies once, and removes the last one much later.
 pub(super) fn long_sweep(driver: &mut ScenarioDriver) -> Verdict {
     const OLD: [&str; 4] = ["first", "second", "third", "fourth"];
-    driver.open()?;
-    driver.lead(L)?;
+    driver.open_led_by(L)?;
     for name in OLD {
         driver.create(L, name, &[R])?;
     }
@@ -175,8 +169,7 @@ impl PendingMove {
 /// A node is suspended for a minute. Its last heartbeat seems recent unless its clock counts the
 /// suspended time.
 pub(super) fn suspended(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(L)?;
+    driver.open_led_by(L)?;
     let moving = copied_to(driver, R, M)?;
     driver.world.pause(R);
     driver.tell("n1 has copied the partition for a nearly complete move from n3, and is suspended");
@@ -194,12 +187,9 @@ pub(super) fn suspended(driver: &mut ScenarioDriver) -> Verdict {
 /// A node removes a copy and crashes. Its state reverts to a time when it still owned the
 /// partition.
 pub(super) fn verdict_then_older(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(L)?;
-    let incarnation = driver.create(L, "orders", &[R])?;
+    driver.open_led_by(L)?;
+    let incarnation = driver.create_orders(L, R, 20)?;
     let place = orders(incarnation);
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 20)?;
     freeze_checkpoint(driver)?;
     driver.move_partition(L, &place, Some(R), M)?;
     until_copy_removed(driver, R, &place)?;
@@ -221,12 +211,9 @@ pub(super) fn verdict_then_older(driver: &mut ScenarioDriver) -> Verdict {
 /// A partition moves away during a write. The writer keeps the log open and acknowledges its
 /// records, even if the file has been moved.
 pub(super) fn open_handle(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(L)?;
-    let incarnation = driver.create(L, "orders", &[R])?;
+    driver.open_led_by(L)?;
+    let incarnation = driver.create_orders(L, R, 20)?;
     let place = orders(incarnation);
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 20)?;
     driver.world.run_for(SECOND)?;
     driver.world.begin_write(R, &place)?;
     driver.tell("n1 has 20 records and starts to write 10 more");
@@ -241,11 +228,8 @@ pub(super) fn open_handle(driver: &mut ScenarioDriver) -> Verdict {
 
 /// A peer's purge notification arrives after the topic's name has been reused.
 pub(super) fn late_purge(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(L)?;
-    let first = driver.create(L, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 3)?;
+    driver.open_led_by(L)?;
+    let first = driver.create_orders(L, R, 3)?;
     driver.delete(L, "orders")?;
     driver.world.tell_purge(L, R, "orders", 2 * SECOND);
     driver.tell(format!("orders ({first}) is deleted; n2 notifies n1, but the message is delayed"));

@@ -13,8 +13,7 @@ const TIMEOUT: u64 = 15 * SECOND;
 
 /// One row of one store is modified. The replica must stop and recover.
 pub(super) fn altered(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     write(driver, A, 20)?;
     driver.world.run_for(SECOND)?;
     driver.power_cut(B);

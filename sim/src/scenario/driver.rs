@@ -102,6 +102,24 @@ impl ScenarioDriver {
         self.world.run_for(300 * MILLI)
     }
 
+    /// Opens the scenario with this node as the leader.
+    pub(super) fn open_led_by(&mut self, leader: usize) -> Verdict {
+        self.open()?;
+        self.lead(leader)
+    }
+
+    /// Creates the topic `orders` through a node, fills it at its owner, and returns its incarnation.
+    pub(super) fn create_orders(
+        &mut self,
+        via: usize,
+        owner: usize,
+        records: u64,
+    ) -> Result<u64, Violation> {
+        let incarnation = self.create(via, "orders", &[owner])?;
+        self.until_current(owner)?;
+        self.produce_all(owner, "orders", records).map(|_| incarnation)
+    }
+
     /// Disables checkpoints in processes that start later. After a crash, their stores revert to
     /// their state at startup.
     pub fn no_more_checkpoints(&mut self) {

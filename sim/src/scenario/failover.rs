@@ -63,8 +63,7 @@ pub(super) fn same_evidence(driver: &mut ScenarioDriver) -> Verdict {
 /// still trusts the leader and rejects it. The other notices 10 ms later, and cannot win. The
 /// election must finish without waiting for a timeout.
 pub(super) fn late_evidence(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     for round in 0..10 {
         // The last entries reach one of the two.
         driver.world.cut(A, C);
@@ -92,8 +91,7 @@ pub(super) fn late_evidence(driver: &mut ScenarioDriver) -> Verdict {
 /// The leader's large messages are lost, as in a tunnel with a smaller MTU. Its heartbeats succeed,
 /// but it commits nothing. It must transfer leadership and must not take it back.
 pub(super) fn narrow_link(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     write(driver, A, 5)?;
     for other in [B, C] {
         driver.world.narrow(A, other, 130);

@@ -19,8 +19,7 @@ const M: usize = 2;
 
 /// Creates `orders` with 20 durable records on `owner`.
 fn set_up(driver: &mut ScenarioDriver, owner: usize) -> Result<u64, Violation> {
-    driver.open()?;
-    driver.lead(L)?;
+    driver.open_led_by(L)?;
     let incarnation = driver.create(L, "orders", &[owner])?;
     driver.until_current(owner)?;
     driver.produce_all(owner, "orders", 20)?;
@@ -109,11 +108,8 @@ pub(super) fn copy_ahead(driver: &mut ScenarioDriver) -> Verdict {
 /// Power is lost right after the first records of a new topic were acknowledged. The directory, its
 /// stamp and its name were durable before the first of them.
 pub(super) fn fresh_copy(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(L)?;
-    driver.create(L, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 5)?;
+    driver.open_led_by(L)?;
+    driver.create_orders(L, R, 5)?;
     driver.tell("orders is created, and n1 has acknowledged its first 5 records");
     driver.power_cut(R);
     driver.world.run_for(SECOND)?;

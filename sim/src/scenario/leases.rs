@@ -197,8 +197,7 @@ pub(super) fn old_leader(driver: &mut ScenarioDriver) -> Verdict {
 pub(super) fn slow_clock(driver: &mut ScenarioDriver) -> Verdict {
     const OLD: usize = 0;
     driver.world.set_leases(LEASE);
-    driver.open()?;
-    driver.lead(OLD)?;
+    driver.open_led_by(OLD)?;
     let written = write(driver, OLD, 2)?;
     driver.world.clock_at(OLD, TRUE_RATE / 2);
     driver.world.run_for(200 * MILLI)?;

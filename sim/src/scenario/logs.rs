@@ -46,8 +46,7 @@ fn require(
 /// openraft a48a3282, term and index were compared together, and neither member won.
 pub(super) fn longer_older_log(driver: &mut ScenarioDriver) -> Verdict {
     const A: usize = 0;
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     write(driver, A, 3)?;
     write_alone(driver, A, 12)?;
     let leader = driver.world.leader().ok_or_else(|| off_plot("there is no leader"))?;
@@ -75,8 +74,7 @@ pub(super) fn longer_older_log(driver: &mut ScenarioDriver) -> Verdict {
 /// index forever (openraft 6d53aa12, yugabyte-db #32876).
 pub(super) fn divergent_tail(driver: &mut ScenarioDriver) -> Verdict {
     const A: usize = 0;
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     write(driver, A, 3)?;
     write_alone(driver, A, 30)?;
     let leader = driver.world.leader().ok_or_else(|| off_plot("there is no leader"))?;
@@ -103,8 +101,7 @@ pub(super) fn two_cohorts(driver: &mut ScenarioDriver) -> Verdict {
         world.status(node).map_or(0, |status| status.hard.term.0)
     };
     driver.replace_nodes(&["n1", "n2", "n3", "n4", "n5"]);
-    driver.open()?;
-    driver.lead(GONE)?;
+    driver.open_led_by(GONE)?;
     write(driver, GONE, 3)?;
     driver.until_current(HIGH[0])?;
     let before = term(&driver.world, GONE);

@@ -115,8 +115,7 @@ pub(super) fn founder_lost(driver: &mut ScenarioDriver) -> Verdict {
 /// Two nodes commit entries that the third never receives. One of the two is then rolled back
 /// within the same term. With the third, it would form a majority that lacks those entries.
 fn rolled_back(driver: &mut ScenarioDriver, victim: usize) -> Verdict {
-    driver.open()?;
-    driver.lead(0)?;
+    driver.open_led_by(0)?;
     write(driver, 0, 3)?;
     driver.until_current(2)?;
     driver.world.back_up(victim);

@@ -27,8 +27,7 @@ fn broken(why: impl Into<String>) -> Violation {
 /// deletions work. No node stops, and a node can restart without free space. The cluster recovers
 /// automatically once space is freed.
 pub(super) fn full_for_long(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     write(driver, A, 5)?;
     driver.world.run_for(2 * SECOND)?;
     for node in ALL {
@@ -84,8 +83,7 @@ pub(super) fn quota(driver: &mut ScenarioDriver) -> Verdict {
 /// space is freed.
 pub(super) fn starved(driver: &mut ScenarioDriver) -> Verdict {
     driver.world.set_snapshots(8, 0);
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     write(driver, A, 4)?;
     driver.power_cut(C);
     write(driver, A, 40)?;
@@ -116,8 +114,7 @@ pub(super) fn starved(driver: &mut ScenarioDriver) -> Verdict {
 /// The leader's store stalls for seconds, as when it grows on a slow disk. The leader stays in
 /// office, because its log is healthy and heartbeats do not wait for the store.
 pub(super) fn slow_growth(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     write(driver, A, 5)?;
     let term = |driver: &ScenarioDriver| driver.world.status(A).map(|status| status.hard.term);
     let before = term(driver);
@@ -141,8 +138,7 @@ pub(super) fn slow_growth(driver: &mut ScenarioDriver) -> Verdict {
 /// A member whose disk has long been full buffers no entries that it cannot write. When the leader
 /// dies, nothing blocks its vote for a candidate whose disk is also full.
 pub(super) fn full_one_by_one(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     write(driver, A, 5)?;
     driver.world.run_for(2 * SECOND)?;
     for node in [2, 1] {
@@ -172,8 +168,7 @@ pub(super) fn full_one_by_one(driver: &mut ScenarioDriver) -> Verdict {
 pub(super) fn full_leader_changes(driver: &mut ScenarioDriver) -> Verdict {
     // Leave just enough room for the writes until the leader is replaced.
     driver.world.set_segments(96 << 10);
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     write(driver, A, 5)?;
     driver.world.run_for(2 * SECOND)?;
     fill_disk(driver, C);
@@ -249,8 +244,7 @@ fn check_read_and_delete(driver: &mut ScenarioDriver) -> Verdict {
 /// a real page cache (Rebello and others, ATC 2020). Then all nodes lose power. The sync fails on
 /// the leader and on a follower, so that a majority could lose acknowledged entries.
 pub(super) fn failed_sync(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     write(driver, A, 5)?;
     for round in 0..4 {
         let leader = driver.world.leader().unwrap_or(A);

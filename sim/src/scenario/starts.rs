@@ -70,8 +70,7 @@ fn invalid_directories(
 }
 
 pub(super) fn refused(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(B)?;
+    driver.open_led_by(B)?;
     write(driver, B, 10)?;
     driver.until_current(A)?;
     driver.world.run_for(SECOND)?;

@@ -60,8 +60,7 @@ pub(super) fn try_to_write(
 /// it.
 pub(super) fn snapshot_restore(driver: &mut ScenarioDriver) -> Verdict {
     driver.world.set_snapshots(8, 0);
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     write(driver, A, 4)?;
     driver.power_cut(C);
     write(driver, A, 40)?;
@@ -94,8 +93,7 @@ pub(super) fn snapshot_restore(driver: &mut ScenarioDriver) -> Verdict {
 
 /// A leader is paused while its successor commits, and resumes with pending reads.
 pub(super) fn stale_leader(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     write(driver, A, 5)?;
     for round in 0..3 {
         // Pause the leader with a heartbeat round in flight, so that the responses wait for it.
@@ -160,8 +158,7 @@ fn free(driver: &mut ScenarioDriver, node: usize) {
 
 /// The leader's disk fills up under writes, and has space again.
 pub(super) fn full_leader(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     write(driver, A, 5)?;
     fill(driver, A);
     // Each write through n1 waits until its deadline for n1's stalled store.
@@ -174,8 +171,7 @@ pub(super) fn full_leader(driver: &mut ScenarioDriver) -> Verdict {
 
 /// Two of three disks fill up.
 pub(super) fn full_majority(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     write(driver, A, 5)?;
     fill(driver, A);
     fill(driver, B);
@@ -190,8 +186,7 @@ pub(super) fn full_majority(driver: &mut ScenarioDriver) -> Verdict {
 /// Disks fill up while snapshots are taken and sent.
 pub(super) fn full_snapshot(driver: &mut ScenarioDriver) -> Verdict {
     driver.world.set_snapshots(6, 0);
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     write(driver, A, 4)?;
     driver.power_cut(C);
     write(driver, A, 30)?;
@@ -207,8 +202,7 @@ pub(super) fn full_snapshot(driver: &mut ScenarioDriver) -> Verdict {
 
 /// The followers have no free space when they must persist a vote.
 pub(super) fn full_vote(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     write(driver, A, 5)?;
     for node in [B, C] {
         let disk = driver.world.disk(node);
@@ -234,8 +228,7 @@ pub(super) fn full_vote(driver: &mut ScenarioDriver) -> Verdict {
 
 /// A node restarts while its disk is full to the last byte.
 pub(super) fn full_restart(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     write(driver, A, 20)?;
     for node in [A, B, C] {
         driver.power_cut(node);
@@ -263,8 +256,7 @@ pub(super) fn full_restart(driver: &mut ScenarioDriver) -> Verdict {
 
 /// A node's store stalls while its log continues, and then catches up.
 pub(super) fn slow_store(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(A)?;
+    driver.open_led_by(A)?;
     driver.world.stall_lane(B, Lane::Apply);
     write(driver, A, 20)?;
     let applied = driver.world.status(B).map_or(Index(0), |status| status.applied.last.index);

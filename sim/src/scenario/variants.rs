@@ -18,11 +18,8 @@ pub(super) fn orders(incarnation: u64) -> Place {
 
 /// Deletes a topic and waits until n1 has queried n2 about it. The response is delayed.
 fn deleted_while_asking(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(L)?;
-    let first = driver.create(L, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 3)?;
+    driver.open_led_by(L)?;
+    let first = driver.create_orders(L, R, 3)?;
     driver.world.slow_notes(L, R, SECOND);
     driver.delete(L, "orders")?;
     driver.tell(format!("orders ({first}) is deleted; responses from n2 to n1 take a second"));
@@ -33,9 +30,7 @@ fn deleted_while_asking(driver: &mut ScenarioDriver) -> Verdict {
 /// correct when sent, but outdated when it arrives.
 pub(super) fn recreated(driver: &mut ScenarioDriver) -> Verdict {
     deleted_while_asking(driver)?;
-    let second = driver.create(L, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 20)?;
+    let second = driver.create_orders(L, R, 20)?;
     driver.tell(format!("orders is recreated ({second}), and 20 records are acknowledged"));
     driver.world.run_for(4 * SECOND)?;
     driver.finish(3 * SECOND)
@@ -45,14 +40,10 @@ pub(super) fn recreated(driver: &mut ScenarioDriver) -> Verdict {
 /// whose data is on disk. Only a tombstone of the exact incarnation proves a deletion.
 pub(super) fn recreated_behind(driver: &mut ScenarioDriver) -> Verdict {
     driver.open()?;
-    let first = driver.create(L, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 3)?;
+    let first = driver.create_orders(L, R, 3)?;
     driver.delete(L, "orders")?;
     freeze_checkpoint(driver)?;
-    let second = driver.create(L, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 20)?;
+    let second = driver.create_orders(L, R, 20)?;
     driver
         .tell(format!("orders ({first}) was deleted, and is recreated ({second}) with 20 records"));
     driver.power_cut(R);
@@ -98,11 +89,8 @@ pub(super) fn fresh_responder(driver: &mut ScenarioDriver) -> Verdict {
 
 /// The store of a node is closed after a fault, and its reads fail.
 pub(super) fn read_error(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(L)?;
-    driver.create(L, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 20)?;
+    driver.open_led_by(L)?;
+    driver.create_orders(L, R, 20)?;
     driver.world.stall_lane(R, Lane::Apply);
     driver.world.disk(R).fail_next(Op::Write, "store/");
     driver.create(L, "audit", &[L])?;
@@ -119,11 +107,8 @@ pub(super) fn read_error(driver: &mut ScenarioDriver) -> Verdict {
 
 /// One node's volume is mounted on another node, which owns none of its partitions.
 pub(super) fn wrong_volume(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(L)?;
-    driver.create(L, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 20)?;
+    driver.open_led_by(L)?;
+    driver.create_orders(L, R, 20)?;
     driver.world.run_for(SECOND)?;
     driver.power_cut(R);
     driver.power_cut(M);
@@ -137,11 +122,8 @@ pub(super) fn wrong_volume(driver: &mut ScenarioDriver) -> Verdict {
 
 /// A partition is reassigned by force. The old owner returns with the only copy of its records.
 pub(super) fn forced_move(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(L)?;
-    let incarnation = driver.create(L, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 20)?;
+    driver.open_led_by(L)?;
+    let incarnation = driver.create_orders(L, R, 20)?;
     driver.world.run_for(SECOND)?;
     driver.power_cut(R);
     driver.tell(
@@ -157,11 +139,8 @@ pub(super) fn forced_move(driver: &mut ScenarioDriver) -> Verdict {
 
 /// A partition moves away and back between the query and the action.
 pub(super) fn flip_back(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(L)?;
-    let incarnation = driver.create(L, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 20)?;
+    driver.open_led_by(L)?;
+    let incarnation = driver.create_orders(L, R, 20)?;
     driver.world.run_for(SECOND)?;
     driver.world.slow_notes(L, R, SECOND);
     driver.move_partition(L, &orders(incarnation), Some(R), M)?;
@@ -183,9 +162,7 @@ pub(super) fn flip_back(driver: &mut ScenarioDriver) -> Verdict {
 pub(super) fn deposed_leader(driver: &mut ScenarioDriver) -> Verdict {
     deleted_while_asking(driver)?;
     driver.lead(M)?;
-    let second = driver.create(M, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 20)?;
+    let second = driver.create_orders(M, R, 20)?;
     driver.tell(format!("n3 is now the leader; orders is recreated ({second}) with 20 records"));
     driver.world.run_for(4 * SECOND)?;
     driver.finish(3 * SECOND)
@@ -193,15 +170,12 @@ pub(super) fn deposed_leader(driver: &mut ScenarioDriver) -> Verdict {
 
 /// A node's store is restored from a backup that is older than its log and data.
 pub(super) fn store_from_backup(driver: &mut ScenarioDriver) -> Verdict {
-    driver.open()?;
-    driver.lead(L)?;
+    driver.open_led_by(L)?;
     driver.create(L, "audit", &[L])?;
     driver.until_current(R)?;
     driver.world.run_for(2 * SECOND)?;
     let backup = driver.world.image(R);
-    let incarnation = driver.create(L, "orders", &[R])?;
-    driver.until_current(R)?;
-    driver.produce_all(R, "orders", 20)?;
+    let incarnation = driver.create_orders(L, R, 20)?;
     driver.tell(format!("orders is created at index {incarnation}; n1 stores its 20 records"));
     driver.power_cut(R);
     driver.world.restore(R, &backup, Part::Store);
