@@ -1,5 +1,7 @@
 //! Campaigns: many independent runs, one per seed.
 
+#[doc(hidden)]
+pub mod driver;
 mod steering;
 
 use crate::check::{Verdict, Violation};
@@ -19,8 +21,6 @@ use holdfast_consensus::Micros;
 use holdfast_consensus::marks::MARKS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use steering::{GENERATION, Steering};
 
 /// Name of the property that a seed always produces the same run.
@@ -236,83 +236,46 @@ impl Campaign {
 
     /// Like [`Campaign::run`], but `wrap` receives each seed with the function that runs it.
     pub fn run_wrapped(&self, progress: &(dyn Fn(u64, u64) + Sync), wrap: &Wrap<'_>) -> Totals {
-        let (done, failed) = (AtomicU64::new(0), AtomicU64::new(0));
-        let finished = |run: &Run| {
-            let failure = u64::from(run.violation.is_some());
-            let failed = failed.fetch_add(failure, Ordering::Relaxed) + failure;
-            progress(done.fetch_add(1, Ordering::Relaxed) + 1, failed);
-        };
-        let size = if self.steered { GENERATION } else { BATCH };
-        let (mut runs, mut steering) = (Vec::new(), Steering::default());
-        let mut from = self.seeds.start;
-        while from < self.seeds.end && !(self.fail_fast && failed.load(Ordering::Relaxed) > 0) {
-            let to = from.saturating_add(size).min(self.seeds.end);
-            let seeds: Vec<u64> = (from..to).map(|seed| steering.steer(seed)).collect();
-            let batch = self.run_batch(&seeds, wrap, &finished);
-            if self.steered {
-                batch.iter().for_each(|run| steering.learn(run));
-            }
-            runs.extend(batch);
-            from = to;
-        }
-        total(runs)
-    }
-
-    /// Runs seeds in parallel, and returns the runs in the order of the seeds.
-    fn run_batch(
-        &self,
-        seeds: &[u64],
-        wrap: &Wrap<'_>,
-        finished: &(dyn Fn(&Run) + Sync),
-    ) -> Vec<Run> {
-        let one = |seed| {
+        let once = |seed| {
             wrap(seed, &|| match self.groups {
                 None => run_seed(seed, self.profile, false),
                 Some(groups) => run_seed_groups(seed, self.profile, groups),
             })
         };
-        let (next, end) = (AtomicUsize::new(0), AtomicUsize::new(seeds.len()));
-        let runs = Mutex::new(BTreeMap::new());
-        let work = || {
-            loop {
-                let at = next.fetch_add(1, Ordering::Relaxed);
-                if at >= end.load(Ordering::Relaxed) {
-                    return;
-                }
-                let mut run = one(seeds[at]);
-                if runs_twice(run.seed) {
-                    check_determinism(&mut run, &one);
-                }
-                if self.fail_fast && run.violation.is_some() {
-                    end.fetch_min(at + 1, Ordering::Relaxed);
-                }
-                finished(&run);
-                runs.lock().unwrap_or_else(PoisonError::into_inner).insert(at, run);
+        let checked = |seed| {
+            let mut run = once(seed);
+            if runs_twice(seed) && run.violation.is_none() {
+                run.violation = driver::nondeterminism(run.summary.hash, once(seed).summary.hash);
             }
+            run
         };
-        std::thread::scope(|scope| {
-            for _ in 0..self.jobs.max(1) {
-                scope.spawn(work);
-            }
-        });
-        let runs = runs.into_inner().unwrap_or_else(PoisonError::into_inner);
-        runs.into_values().take(end.into_inner()).collect()
+        let size = if self.steered { GENERATION } else { BATCH };
+        let (mut runs, mut steering) = (Vec::new(), Steering::default());
+        let (mut from, mut failed) = (self.seeds.start, 0);
+        let continues = |failed| !self.fail_fast || failed == 0;
+        while from < self.seeds.end && continues(failed) {
+            let to = from.saturating_add(size).min(self.seeds.end);
+            let seeds: Vec<u64> = (from..to).map(|seed| steering.steer(seed)).collect();
+            let collect = |run: Run| {
+                if self.steered {
+                    steering.learn(&run);
+                }
+                failed += u64::from(run.violation.is_some());
+                runs.push(run);
+                progress(runs.len() as u64, failed);
+                continues(failed)
+            };
+            driver::run_seeds(seeds.into_iter(), self.jobs, checked, collect)
+                .expect("the system can start the requested threads");
+            from = to;
+        }
+        total(runs)
     }
 }
 
 /// One seed in a hundred runs twice.
 const fn runs_twice(seed: u64) -> bool {
     seed.is_multiple_of(100)
-}
-
-/// Runs a seed again in the same process, and checks that the hash is equal.
-fn check_determinism(run: &mut Run, one: &dyn Fn(u64) -> Run) {
-    let second = one(run.seed);
-    let (one, two) = (run.summary.hash, second.summary.hash);
-    if one != two && run.violation.is_none() {
-        let what = format!("the first run has hash {one:016x}, the second {two:016x}");
-        run.violation = Some(Violation::new(DETERMINISM, what));
-    }
 }
 
 fn total(runs: Vec<Run>) -> Totals {
@@ -323,28 +286,17 @@ fn total(runs: Vec<Run>) -> Totals {
         let (sum, of) = (&mut totals.sum, &run.summary);
         totals.seeds += 1;
         totals.twice += u64::from(runs_twice(run.seed));
-        sum.events += of.events;
-        sum.acked += of.acked;
-        sum.reads += of.reads;
-        sum.operations += of.operations;
+        sum.add_counts(of);
         sum.nodes = sum.nodes.max(of.nodes);
         for mark in &of.marks {
             *totals.marks.entry(mark).or_default() += 1;
         }
         hashes.insert(of.hash);
         sum.virtual_micros += of.virtual_micros;
-        sum.replayed += of.replayed;
         add(&mut sum.log, of.log);
         add(&mut sum.store, of.store);
-        for (total, one) in sum.snapshots.iter_mut().zip(of.snapshots) {
-            *total += one;
-        }
         Faults::add(&mut sum.faults, &of.faults);
         hash.fold(of.hash);
-        sum.excused += of.excused;
-        for (worst, one) in sum.slowest.iter_mut().zip(of.slowest) {
-            *worst = one.max(*worst);
-        }
         if of.idle {
             totals.idle += 1;
         } else {
@@ -389,12 +341,10 @@ mod tests {
 
     #[test]
     fn nondeterminism_is_a_violation() {
-        let mut run = one(4);
-        check_determinism(&mut run, &one);
-        assert_eq!(run.violation, None);
-        run.summary.hash ^= 1;
-        check_determinism(&mut run, &one);
-        assert_eq!(run.violation.map(|v| v.property), Some(DETERMINISM));
+        let calls = std::sync::Mutex::new(0..);
+        let wrap: &Wrap<'_> = &|_, _| one(calls.lock().unwrap().next().unwrap());
+        let totals = Campaign::new(0..2, Profile::Calm).run_wrapped(&|_, _| {}, wrap);
+        assert!(matches!(&totals.failed[..], [(0, it)] if it.property == DETERMINISM));
     }
 
     #[test]

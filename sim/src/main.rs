@@ -61,7 +61,7 @@ enum Verb {
 
 fn main() -> ExitCode {
     campaign::catch_panics();
-    match Arguments::parse().command {
+    let exit = match Arguments::parse().command {
         Verb::Run(command) => command.execute(),
         Verb::Replay(command) => command.execute(),
         Verb::Shrink(command) => command.execute(),
@@ -75,5 +75,6 @@ fn main() -> ExitCode {
         Verb::CheckHistory(command) => command.execute(),
         Verb::Tla(command) => command.execute(),
         Verb::Evidence(command) => command.execute(),
-    }
+    };
+    exit.err().unwrap_or(ExitCode::SUCCESS)
 }

@@ -2,26 +2,22 @@
 #![expect(
     clippy::disallowed_methods,
     clippy::disallowed_types,
-    reason = "the command line reads files and the clock, and starts threads"
+    reason = "the command line reads files and the clock"
 )]
 
+use holdfast_sim::campaign::driver::{nondeterminism, parse_seeds, run_seeds};
 use holdfast_sim::tape::Tape;
 use holdfast_sim_node::{MARKS, Run, Source, log_prefix, run, shrink};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc;
 use std::time::{Duration, Instant};
 use tracing_subscriber::fmt::format::Writer;
-
-/// A blocked job stays on the stack while others run.
-const STACK_BYTES: usize = 64 << 20;
 
 #[derive(clap::Args)]
 pub(crate) struct Campaign {
     /// The seeds, as A..B without B.
-    #[arg(long, value_parser = seeds, default_value = "0..20")]
+    #[arg(long, value_parser = parse_seeds, default_value = "0..20")]
     seeds: Range<u64>,
     /// The number of threads. It does not affect the results.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
@@ -37,63 +33,30 @@ pub(crate) struct Campaign {
     json: bool,
 }
 
-fn seeds(text: &str) -> Result<Range<u64>, String> {
-    let range = text
-        .trim()
-        .split_once("..")
-        .and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
-    range
-        .filter(|range| !range.is_empty())
-        .ok_or_else(|| "write A..B with A below B, such as 0..200".to_owned())
-}
-
 /// One seed in twenty runs twice, to check that runs are deterministic.
-fn run_seed(seed: u64) -> Run {
+fn run_seed(seed: u64) -> (u64, Run) {
     let mut first = run(&Source::Seed(seed));
-    if seed.is_multiple_of(20)
-        && first.violation.is_none()
-        && run(&Source::Seed(seed)).hash != first.hash
-    {
-        first.violation =
-            Some(holdfast_sim::check::Violation::new("determinism", "two runs of the seed differ"));
+    if seed.is_multiple_of(20) && first.violation.is_none() {
+        first.violation = nondeterminism(first.hash, run(&Source::Seed(seed)).hash);
     }
-    first
+    (seed, first)
 }
 
 impl Campaign {
     pub(crate) fn execute(self) -> Result<bool, String> {
-        let (begun, next, stop) =
-            (Instant::now(), AtomicU64::new(self.seeds.start), AtomicBool::new(false));
-        let (mut marks, mut failures) =
-            (BTreeMap::from_iter(MARKS.iter().map(|mark| (*mark, 0))), BTreeMap::new());
+        let (begun, mut failures) = (Instant::now(), BTreeMap::new());
+        let mut marks = BTreeMap::from_iter(MARKS.iter().map(|mark| (*mark, 0)));
         let (mut count, mut micros, mut hash) = (0, 0, 0_u64);
-        std::thread::scope(|scope| {
-            let (sender, runs) = mpsc::sync_channel(0);
-            for _ in 0..self.jobs {
-                let (sender, next, stop, end) = (sender.clone(), &next, &stop, self.seeds.end);
-                let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-                let mut seeds =
-                    seeds.take_while(move |seed| *seed < end && !stop.load(Ordering::Relaxed));
-                let work =
-                    move || seeds.try_for_each(|seed| sender.send((seed, run_seed(seed))).ok());
-                std::thread::Builder::new()
-                    .stack_size(STACK_BYTES)
-                    .spawn_scoped(scope, work)
-                    .map_err(|e| e.to_string())?;
+        let collect = |(seed, run): (u64, Run)| {
+            (count, micros, hash) = (count + 1, micros + run.micros, hash.wrapping_add(run.hash));
+            run.marks.iter().for_each(|(mark, count)| *marks.entry(mark).or_default() += count);
+            if let Some(violation) = run.violation {
+                eprintln!("seed {seed} failed: {violation}");
+                failures.insert(seed, violation);
             }
-            drop(sender);
-            for (seed, run) in runs {
-                (count, micros, hash) =
-                    (count + 1, micros + run.micros, hash.wrapping_add(run.hash));
-                run.marks.iter().for_each(|(mark, count)| *marks.entry(mark).or_default() += count);
-                if let Some(violation) = run.violation {
-                    stop.store(!self.keep_going, Ordering::Relaxed);
-                    eprintln!("seed {seed} failed: {}: {}", violation.property, violation.evidence);
-                    failures.insert(seed, violation);
-                }
-            }
-            Ok::<_, String>(())
-        })?;
+            self.keep_going || failures.is_empty()
+        };
+        run_seeds(self.seeds, self.jobs.into(), run_seed, collect).map_err(|e| e.to_string())?;
         let missed: Vec<_> =
             marks.iter().filter(|(_, count)| **count == 0).map(|(mark, _)| *mark).collect();
         if self.json {

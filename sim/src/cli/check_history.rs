@@ -1,12 +1,11 @@
 //! `check-history`: is a history from a file linearizable?
 
-use super::{ENVIRONMENT, FAILED, print};
+use super::{ENVIRONMENT, Exit, FAILED, fail, print};
 use clap::Args;
 use holdfast_sim::history::search::{self, Failure, Outcome};
 use holdfast_sim::history::{End, History, lines};
 use serde_json::{Value, json};
 use std::io::Read;
-use std::process::ExitCode;
 use std::time::Instant;
 
 /// Exit status of an input that cannot be read.
@@ -35,40 +34,29 @@ pub(crate) struct CheckHistory {
 }
 
 impl CheckHistory {
-    pub(crate) fn execute(self) -> ExitCode {
+    pub(crate) fn execute(self) -> Exit {
         let Self { file, json, effort } = self;
-        let text = match read(&file) {
-            Ok(text) => text,
-            Err(e) => {
-                eprintln!("{file}: {e}; pass a history file, or - for standard input");
-                return ExitCode::from(ENVIRONMENT);
-            }
-        };
-        let history = match lines::parse(&text) {
-            Ok(history) => history,
-            Err(bad) => {
-                eprintln!("{file}: {bad}");
-                return ExitCode::from(MALFORMED);
-            }
-        };
+        let text = read(&file).map_err(|e| {
+            fail(ENVIRONMENT, format!("{file}: {e}; pass a history file, or - for standard input"))
+        })?;
+        let history =
+            lines::parse(&text).map_err(|bad| fail(MALFORMED, format!("{file}: {bad}")))?;
         let mut progress = Progress::new(history.operations.len());
         let outcome = search::check(&history, effort, &mut |done| progress.show(done));
         let text = match json {
             true => format!("{}\n", as_json(&history, &outcome)),
             false => as_text(&history, &outcome),
         };
-        if let Err(code) = print(&text) {
-            return code;
-        }
+        print(&text)?;
         match outcome {
-            Outcome::Linearizable => ExitCode::SUCCESS,
-            Outcome::Fails(_) => ExitCode::from(FAILED),
+            Outcome::Linearizable => Ok(()),
+            Outcome::Fails(_) => Err(FAILED.into()),
             Outcome::Undecided => {
                 eprintln!(
                     "undecided: too many concurrent operations for this effort limit; \
                      raise --effort, or split the history by key"
                 );
-                ExitCode::from(ENVIRONMENT)
+                Err(ENVIRONMENT.into())
             }
         }
     }

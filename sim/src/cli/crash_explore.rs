@@ -1,10 +1,9 @@
 //! `crash-explore`: power cuts at every moment of short histories of a log.
 
-use super::{FAILED, print};
+use super::{Exit, passed, print};
 use clap::Args;
 use holdfast_log::explore::{self, Bounds, Report, Violation};
 use serde_json::json;
-use std::process::ExitCode;
 use std::time::Instant;
 
 /// Test log recovery after a power failure at every point of every short workload, with every
@@ -35,7 +34,7 @@ pub(crate) struct CrashExplore {
 }
 
 impl CrashExplore {
-    pub(crate) fn execute(self) -> ExitCode {
+    pub(crate) fn execute(self) -> Exit {
         let bounds = Bounds {
             ops: self.ops,
             depth: self.depth,
@@ -51,10 +50,8 @@ impl CrashExplore {
             true => as_json(&report, violation.as_ref(), wall),
             false => as_text(&report, violation.as_ref(), wall),
         };
-        if let Err(code) = print(&text) {
-            return code;
-        }
-        if violation.is_some() { ExitCode::from(FAILED) } else { ExitCode::SUCCESS }
+        print(&text)?;
+        passed(violation.is_none())
     }
 }
 

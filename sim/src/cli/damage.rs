@@ -1,6 +1,6 @@
 //! `damage`: corrupts a data directory on purpose.
 
-use super::{ENVIRONMENT, FAILED, USAGE, parse_count, print};
+use super::{ENVIRONMENT, Exit, FAILED, USAGE, fail, parse_count, print};
 use clap::Args;
 use holdfast_log::{Disk, RealDisk};
 use holdfast_sim::damage::{Change, Corruption, DamageError, Step, plan};
@@ -89,19 +89,16 @@ fn parse_lose(text: &str) -> Result<Corruption, String> {
 }
 
 impl Damage {
-    pub(crate) fn execute(self) -> ExitCode {
+    pub(crate) fn execute(self) -> Exit {
         let requests = self.requests();
         if requests.is_empty() {
             eprintln!(
                 "nothing to corrupt: pass --entry, --random, --flip, --zero, --cut or \
                  --lose (`holdfast log dump DIR` lists the log's contents)"
             );
-            return ExitCode::from(USAGE);
+            return Err(USAGE.into());
         }
-        match self.carry_out(&requests) {
-            Ok(steps) => print(&self.report(&steps)).err().unwrap_or(ExitCode::SUCCESS),
-            Err(code) => code,
-        }
+        print(&self.report(&self.carry_out(&requests)?))
     }
 
     fn requests(&self) -> Vec<Corruption> {
@@ -111,11 +108,9 @@ impl Damage {
         entries.chain(random).chain(files.into_iter().flatten().cloned()).collect()
     }
 
-    fn carry_out(&self, requests: &[Corruption]) -> Result<Vec<Step>, ExitCode> {
-        let report = |e: &dyn std::fmt::Display| {
-            eprintln!("{}: {e}", self.dir.display());
-            ExitCode::from(ENVIRONMENT)
-        };
+    fn carry_out(&self, requests: &[Corruption]) -> Exit<Vec<Step>> {
+        let report =
+            |e: &dyn std::fmt::Display| fail(ENVIRONMENT, format!("{}: {e}", self.dir.display()));
         if !self.dir.join("log").is_dir() {
             let why = "no log found; pass a node's data directory, which contains `log`";
             return Err(report(&why));

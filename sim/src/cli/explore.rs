@@ -1,10 +1,9 @@
 //! `explore`: exhaustive search in a small scope.
 
-use super::{FAILED, USAGE, print};
+use super::{Exit, USAGE, passed, print};
 use clap::Args;
 use holdfast_sim::explore::{self, Bounds, Changes, Report};
 use serde_json::json;
-use std::process::ExitCode;
 use std::time::Instant;
 
 /// Explore every state of a small, bounded cluster.
@@ -65,7 +64,7 @@ pub(crate) struct Explore {
 }
 
 impl Explore {
-    pub(crate) fn execute(self) -> ExitCode {
+    pub(crate) fn execute(self) -> Exit {
         let mut changes = Changes::default();
         changes.voters = self.voters.unwrap_or(0);
         changes.learners = self.learners;
@@ -74,7 +73,7 @@ impl Explore {
         changes.snapshots = self.snapshots;
         if changes.voters.max(1) + changes.learners > self.nodes {
             eprintln!("--voters plus --learners must not exceed --nodes");
-            return ExitCode::from(USAGE);
+            return Err(USAGE.into());
         }
         let bounds = Bounds {
             nodes: self.nodes,
@@ -100,10 +99,8 @@ impl Explore {
         });
         let wall = begun.elapsed().as_secs_f64();
         let text = if self.json { as_json(&report, wall) } else { as_text(&report, wall) };
-        if let Err(code) = print(&text) {
-            return code;
-        }
-        if report.found.is_some() { ExitCode::from(FAILED) } else { ExitCode::SUCCESS }
+        print(&text)?;
+        passed(report.found.is_none())
     }
 }
 

@@ -1,14 +1,12 @@
 //! `flip-every-byte`: one flipped bit at every byte of one member's log.
 
-use super::{FAILED, parse_count, print};
+use super::{ENVIRONMENT, Exit, FAILED, fail, parse_count, passed, print};
 use clap::Args;
+use holdfast_sim::campaign::driver::run_seeds;
 use holdfast_sim::check::Violation;
 use holdfast_sim::flips::{Bench, Ending};
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::process::ExitCode;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 /// Flip a bit in each byte of one member's small, multi-segment log, and run the three-node cluster
@@ -53,53 +51,37 @@ impl Report {
 }
 
 impl FlipEveryByte {
-    pub(crate) fn execute(self) -> ExitCode {
+    pub(crate) fn execute(self) -> Exit {
         let begun = Instant::now();
-        let bench = match Bench::new(self.seed) {
-            Ok(bench) => bench,
-            Err(violation) => {
-                eprintln!("cannot set up the cluster: {violation}");
-                return ExitCode::from(FAILED);
-            }
-        };
-        let report = self.sweep(&bench);
+        let bench = Bench::new(self.seed)
+            .map_err(|violation| fail(FAILED, format!("cannot set up the cluster: {violation}")))?;
+        let report = self.sweep(&bench).map_err(|e| fail(ENVIRONMENT, e))?;
         let wall = begun.elapsed().as_secs_f64();
         let text = match self.json {
             true => self.as_json(&bench, &report, wall),
             false => as_text(&bench, &report, wall),
         };
-        if let Err(code) = print(&text) {
-            return code;
-        }
-        if report.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) }
+        print(&text)?;
+        passed(report.violations.is_empty())
     }
 
-    fn sweep(&self, bench: &Bench) -> Report {
-        let (next, report) = (AtomicU64::new(0), Mutex::new(Report::default()));
-        let work = || {
-            loop {
-                let turn = next.fetch_add(1, Ordering::Relaxed);
-                let number = self.from.saturating_add(turn.saturating_mul(self.stride));
-                if number >= bench.places() || self.count.is_some_and(|count| turn >= count) {
-                    return;
-                }
-                let ending = bench.flip(number);
-                let mut report = report.lock().unwrap_or_else(PoisonError::into_inner);
-                match ending {
-                    Ok(ending) => *report.endings.entry(ending).or_default() += 1,
-                    Err(violation) => {
-                        eprintln!("{violation}");
-                        report.violations.push(violation);
-                    }
+    fn sweep(&self, bench: &Bench) -> std::io::Result<Report> {
+        let places = (0..self.count.unwrap_or(u64::MAX))
+            .map(|turn| self.from.saturating_add(turn.saturating_mul(self.stride)))
+            .take_while(|place| *place < bench.places());
+        let mut report = Report::default();
+        let collect = |ending| {
+            match ending {
+                Ok(ending) => *report.endings.entry(ending).or_default() += 1,
+                Err(violation) => {
+                    eprintln!("{violation}");
+                    report.violations.push(violation);
                 }
             }
+            true
         };
-        std::thread::scope(|scope| {
-            for _ in 0..self.jobs.max(1) {
-                scope.spawn(work);
-            }
-        });
-        report.into_inner().unwrap_or_else(PoisonError::into_inner)
+        run_seeds(places, self.jobs, |place| bench.flip(place), collect)?;
+        Ok(report)
     }
 
     fn as_json(&self, bench: &Bench, report: &Report, wall: f64) -> String {

@@ -18,10 +18,9 @@ pub(crate) mod trace;
 mod usage;
 mod watchdog;
 
-pub(crate) use holdfast_sim::campaign::parse_seconds;
+pub(crate) use holdfast_sim::campaign::{driver::parse_seeds, parse_seconds};
 use holdfast_sim::profile::{PROFILES, Profile};
 use std::io::Write;
-use std::ops::Range;
 use std::process::ExitCode;
 
 /// Exit status of a check that failed.
@@ -31,27 +30,18 @@ const USAGE: u8 = 2;
 /// Exit status of an I/O error, such as an unreadable file.
 pub(crate) const ENVIRONMENT: u8 = 3;
 
-/// Reads `A..B` (half open) or one seed.
-pub(crate) fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
-    let number = |part: &str| {
-        part.parse::<u64>().map_err(|e| {
-            format!(
-                "{part:?}: {e}; expected one seed, or a range A..B with A below B, such as 0..100"
-            )
-        })
-    };
-    match text.split_once("..") {
-        Some((low, high)) => {
-            let seeds = number(low)?..number(high)?;
-            match seeds.is_empty() {
-                true => {
-                    Err(format!("the range {text} is empty; expected a range A..B with A below B"))
-                }
-                false => Ok(seeds),
-            }
-        }
-        None => number(text).map(|seed| seed..seed.saturating_add(1)),
-    }
+/// How a command ends. An error has already been reported.
+pub(crate) type Exit<T = ()> = Result<T, ExitCode>;
+
+/// Reports an error, and returns its exit status.
+fn fail(status: u8, why: impl std::fmt::Display) -> ExitCode {
+    eprintln!("{why}");
+    ExitCode::from(status)
+}
+
+/// Ends a command whose check has passed or failed.
+fn passed(has_passed: bool) -> Exit {
+    if has_passed { Ok(()) } else { Err(ExitCode::from(FAILED)) }
 }
 
 /// Parses a positive count.
@@ -94,7 +84,7 @@ pub(crate) fn seconds(micros: u64) -> f64 {
 
 /// Rejects `--changes` for runs with fixed membership, so that a campaign does not appear to cover
 /// changes.
-pub(crate) fn may_change(changes: bool, profile: Profile, groups: usize) -> Result<(), ExitCode> {
+pub(crate) fn may_change(changes: bool, profile: Profile, groups: usize) -> Exit {
     if changes && (profile != Profile::Default || groups > 1) {
         eprintln!(
             "--changes needs the `default` profile and a single group; remove --changes, \
@@ -106,22 +96,18 @@ pub(crate) fn may_change(changes: bool, profile: Profile, groups: usize) -> Resu
 }
 
 /// Writes to standard output, or reports why not.
-pub(crate) fn print(text: &str) -> Result<(), ExitCode> {
-    std::io::stdout().write_all(text.as_bytes()).map_err(|e| {
-        eprintln!("cannot write to standard output: {e}");
-        ExitCode::from(ENVIRONMENT)
-    })
+pub(crate) fn print(text: &str) -> Exit {
+    std::io::stdout()
+        .write_all(text.as_bytes())
+        .map_err(|e| fail(ENVIRONMENT, format!("cannot write to standard output: {e}")))
 }
 
 /// Writes a file (`-` for standard output), or reports why not.
-pub(crate) fn write_file(path: &str, text: &str) -> Result<(), ExitCode> {
+pub(crate) fn write_file(path: &str, text: &str) -> Exit {
     if path == "-" {
         return print(text);
     }
-    std::fs::write(path, text).map_err(|e| {
-        eprintln!("{path}: {e}");
-        ExitCode::from(ENVIRONMENT)
-    })
+    std::fs::write(path, text).map_err(|e| fail(ENVIRONMENT, format!("{path}: {e}")))
 }
 
 #[cfg(test)]

@@ -1,11 +1,10 @@
 //! `play`: serves the playground on loopback.
 
-use super::ENVIRONMENT;
+use super::{ENVIRONMENT, Exit, fail};
 use clap::Args;
 use holdfast_sim::playground::{Playground, Response};
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
-use std::process::ExitCode;
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
 use std::time::Duration;
@@ -31,18 +30,13 @@ struct Request {
 }
 
 impl Play {
-    pub(crate) fn execute(self) -> ExitCode {
+    pub(crate) fn execute(self) -> Exit {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, self.port));
-        let (address, listener) = match listener.and_then(|it| Ok((it.local_addr()?, it))) {
-            Ok(bound) => bound,
-            Err(e) => {
-                eprintln!(
-                    "cannot listen on 127.0.0.1:{}: {e}; choose another port with --port",
-                    self.port
-                );
-                return ExitCode::from(ENVIRONMENT);
-            }
-        };
+        let (port, bound) = (self.port, listener.and_then(|it| Ok((it.local_addr()?, it))));
+        let (address, listener) = bound.map_err(|e| {
+            let advice = "choose another port with --port";
+            fail(ENVIRONMENT, format!("cannot listen on 127.0.0.1:{port}: {e}; {advice}"))
+        })?;
         println!("the playground is at http://{address}/ (press Ctrl-C to stop)");
         // A world stays on one thread, so the connections hand their requests to this one.
         let (submit, requests) = channel::<(Request, Sender<Response>)>();
@@ -58,7 +52,7 @@ impl Play {
                 drop(reply.send(playground.respond(&request.method, &request.path, &request.body)));
             }
         });
-        ExitCode::SUCCESS
+        Ok(())
     }
 }
 

@@ -3,10 +3,9 @@
 use super::source::{Origin, source};
 use super::trace::write_trace;
 use super::watchdog::{self, Watchdog};
-use super::{FAILED, seconds};
+use super::{Exit, passed, seconds};
 use clap::Args;
 use holdfast_sim::campaign::{Source, Watch, run_source};
-use std::process::ExitCode;
 
 /// Replay one seed or tape.
 #[derive(Args)]
@@ -22,12 +21,9 @@ pub(crate) struct Replay {
 }
 
 impl Replay {
-    pub(crate) fn execute(self) -> ExitCode {
+    pub(crate) fn execute(self) -> Exit {
         let Self { source: named, origin, trace } = self;
-        let source = match source(&named, &origin) {
-            Ok(source) => source,
-            Err(code) => return code,
-        };
+        let source = source(&named, &origin)?;
         let of_tape = matches!(source, Source::Tape(_));
         let watch = Watch { trace: trace.is_some(), tape: of_tape, ..Watch::default() };
         let run = match watch.trace {
@@ -43,10 +39,8 @@ impl Replay {
         {
             eprintln!("{named}: {note}");
         }
-        if let Some(path) = trace
-            && let Err(code) = write_trace(&path, &named, &run, &source)
-        {
-            return code;
+        if let Some(path) = trace {
+            write_trace(&path, &named, &run, &source)?;
         }
         for line in &run.story {
             println!("{line}");
@@ -58,15 +52,10 @@ impl Replay {
             seconds(run.summary.virtual_micros),
             run.summary.hash
         );
-        match run.violation {
-            Some(violation) => {
-                println!("FAILED {violation}");
-                ExitCode::from(FAILED)
-            }
-            None => {
-                println!("every property held");
-                ExitCode::SUCCESS
-            }
+        match &run.violation {
+            Some(violation) => println!("FAILED {violation}"),
+            None => println!("every property held"),
         }
+        passed(run.violation.is_none())
     }
 }

@@ -2,7 +2,9 @@
 
 use super::shrink::{rendered, summary, within_time};
 use super::watchdog::{self, Watchdog};
-use super::{FAILED, USAGE, flag, parse_count, parse_profile, parse_seeds, print, seconds};
+use super::{
+    Exit, FAILED, USAGE, flag, parse_count, parse_profile, parse_seeds, passed, print, seconds,
+};
 use clap::Args;
 use holdfast_consensus::marks::MARKS;
 use holdfast_sim::campaign::{self, Campaign, Source, Totals};
@@ -14,7 +16,6 @@ use holdfast_sim::{faults, marks};
 use serde_json::{Value, json};
 use std::ops::Range;
 use std::path::PathBuf;
-use std::process::ExitCode;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
@@ -113,16 +114,14 @@ impl Run {
         campaign
     }
 
-    pub(crate) fn execute(self) -> ExitCode {
-        if let Err(code) = super::may_change(self.changes, self.profile, self.groups) {
-            return code;
-        }
+    pub(crate) fn execute(self) -> Exit {
+        super::may_change(self.changes, self.profile, self.groups)?;
         if self.everything && self.seeds.end > EVERYTHING_SEEDS {
             eprintln!(
                 "--everything needs seeds below {EVERYTHING_SEEDS}; to repeat a printed seed, \
                  remove --everything"
             );
-            return ExitCode::from(USAGE);
+            return Err(USAGE.into());
         }
         let begun = Instant::now();
         let progress = Progress::new(self.seeds.end - self.seeds.start);
@@ -146,9 +145,7 @@ impl Run {
             true => format!("{}\n", as_json(&totals, &failures, wall)),
             false => as_table(&totals, &never, wall),
         };
-        if let Err(code) = print(&text) {
-            return code;
-        }
+        print(&text)?;
         for Failure { seed, violation, tape, shrunk } in &failures {
             eprintln!("seed {seed} failed: {violation}");
             if let Some(shrunk) = shrunk {
@@ -164,9 +161,9 @@ impl Run {
         }
         if self.require_marks && !never.is_empty() {
             eprintln!("coverage points not reached by any seed: {}", never.join(", "));
-            return ExitCode::from(FAILED);
+            return Err(FAILED.into());
         }
-        if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) }
+        passed(failures.is_empty())
     }
 
     /// Reports the seed that keeps the campaign from ending.

@@ -3,16 +3,13 @@
 use super::run::Progress;
 use super::source::parse_mode;
 use super::trace::write_recording;
-use super::{FAILED, USAGE, parse_count, parse_seeds, print, seconds};
+use super::{ENVIRONMENT, Exit, USAGE, fail, parse_count, parse_seeds, passed, print, seconds};
 use clap::{Args, Subcommand};
 use holdfast_sim::broker::Mode;
+use holdfast_sim::campaign::driver::run_seeds;
 use holdfast_sim::scenario::{self, Report, Scenario};
 use serde_json::{Value, json};
 use std::ops::Range;
-use std::process::ExitCode;
-use std::sync::Mutex;
-use std::sync::PoisonError;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 /// List or run scenarios.
@@ -61,7 +58,7 @@ struct Run {
 }
 
 impl ScenarioCommand {
-    pub(crate) fn execute(self) -> ExitCode {
+    pub(crate) fn execute(self) -> Exit {
         match self.command {
             Verb::List { json } => list(json),
             Verb::Run(run) => run.execute(),
@@ -69,7 +66,7 @@ impl ScenarioCommand {
     }
 }
 
-fn list(json: bool) -> ExitCode {
+fn list(json: bool) -> Exit {
     let text = if json {
         let all: Vec<Value> = scenario::ALL
             .iter()
@@ -84,17 +81,17 @@ fn list(json: bool) -> ExitCode {
         };
         scenario::ALL.iter().map(line).collect()
     };
-    print(&text).err().unwrap_or(ExitCode::SUCCESS)
+    print(&text)
 }
 
 impl Run {
-    fn execute(self) -> ExitCode {
+    fn execute(self) -> Exit {
         let Some(scenario) = scenario::named(&self.name) else {
             eprintln!(
                 "unknown scenario {:?}; run `holdfast-sim scenario list` to see the names",
                 self.name
             );
-            return ExitCode::from(USAGE);
+            return Err(USAGE.into());
         };
         match self.seeds.clone() {
             None => self.one(scenario),
@@ -102,30 +99,21 @@ impl Run {
         }
     }
 
-    fn one(&self, scenario: &Scenario) -> ExitCode {
+    fn one(&self, scenario: &Scenario) -> Exit {
         let report = scenario::run(scenario, self.guard, self.seed, self.trace.is_some());
-        if let Some(path) = &self.trace
-            && let Err(code) = self.write_trace(path, scenario, &report)
-        {
-            return code;
+        if let Some(path) = &self.trace {
+            self.write_trace(path, scenario, &report)?;
         }
         let text = if self.json {
             format!("{}\n", self.as_json(scenario, std::slice::from_ref(&report)))
         } else {
             self.as_story(scenario, &report)
         };
-        if let Err(code) = print(&text) {
-            return code;
-        }
-        if report.is_good() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) }
+        print(&text)?;
+        passed(report.is_good())
     }
 
-    fn write_trace(
-        &self,
-        path: &str,
-        scenario: &Scenario,
-        report: &Report,
-    ) -> Result<(), ExitCode> {
+    fn write_trace(&self, path: &str, scenario: &Scenario, report: &Report) -> Exit {
         let mut recording = report.trace.clone();
         let (name, guard) = (scenario.name, self.guard.name());
         recording.title = format!("{name}, guard {guard}: {}", report.verdict());
@@ -166,10 +154,18 @@ impl Run {
         lines.join("\n") + "\n"
     }
 
-    fn many(&self, scenario: &'static Scenario, seeds: Range<u64>) -> ExitCode {
+    fn many(&self, scenario: &'static Scenario, seeds: Range<u64>) -> Exit {
         let progress = Progress::new(seeds.end - seeds.start);
         let begun = Instant::now();
-        let reports = run_all(scenario, self.guard, seeds.clone(), self.jobs, &progress);
+        let (mut reports, mut failed) = (Vec::new(), 0);
+        let run = |seed| scenario::run(scenario, self.guard, seed, false);
+        let collect = |report: Report| {
+            failed += u64::from(!report.is_good());
+            reports.push(report);
+            progress.show(reports.len() as u64, failed);
+            true
+        };
+        run_seeds(seeds, self.jobs, run, collect).map_err(|e| fail(ENVIRONMENT, e))?;
         let wall = begun.elapsed().as_secs_f64();
         let bad: Vec<&Report> = reports.iter().filter(|report| !report.is_good()).collect();
         let lost: usize = reports.iter().map(|report| report.lost.len()).sum();
@@ -191,9 +187,7 @@ impl Run {
                 bad.len() - losing.min(bad.len()),
             )
         };
-        if let Err(code) = print(&text) {
-            return code;
-        }
+        print(&text)?;
         for report in bad.iter().take(10) {
             eprintln!(
                 "seed {}: {}\n  holdfast-sim scenario run {} --guard {} --seed {}",
@@ -204,7 +198,7 @@ impl Run {
                 report.seed
             );
         }
-        if bad.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) }
+        passed(bad.is_empty())
     }
 
     fn as_json(&self, scenario: &Scenario, reports: &[Report]) -> Value {
@@ -236,37 +230,4 @@ fn passing_verdict(reports: &[Report]) -> &'static str {
         true => "STANDS STILL",
         false => "KEPT",
     }
-}
-
-fn run_all(
-    scenario: &'static Scenario,
-    mode: Mode,
-    seeds: Range<u64>,
-    jobs: usize,
-    progress: &Progress,
-) -> Vec<Report> {
-    let next = AtomicU64::new(seeds.start);
-    let bad = AtomicU64::new(0);
-    let reports = Mutex::new(Vec::new());
-    let work = || loop {
-        let seed = next.fetch_add(1, Ordering::Relaxed);
-        if seed >= seeds.end {
-            return;
-        }
-        let report = scenario::run(scenario, mode, seed, false);
-        if !report.is_good() {
-            bad.fetch_add(1, Ordering::Relaxed);
-        }
-        let mut all = reports.lock().unwrap_or_else(PoisonError::into_inner);
-        all.push(report);
-        progress.show(all.len() as u64, bad.load(Ordering::Relaxed));
-    };
-    std::thread::scope(|scope| {
-        for _ in 0..jobs.max(1) {
-            scope.spawn(work);
-        }
-    });
-    let mut reports = reports.into_inner().unwrap_or_else(PoisonError::into_inner);
-    reports.sort_by_key(|report| report.seed);
-    reports
 }

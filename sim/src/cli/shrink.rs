@@ -1,12 +1,11 @@
 //! `shrink`: the smallest run that still fails.
 
 use super::source::{Origin, source};
-use super::{FAILED, write_file};
+use super::{Exit, FAILED, fail, write_file};
 use clap::Args;
 use holdfast_sim::campaign::Source;
 use holdfast_sim::check::Violation;
 use holdfast_sim::shrink::{Shrunk, Size, Task, shrink};
-use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// Find a small tape that violates the same property.
@@ -32,24 +31,13 @@ pub(crate) struct Shrink {
 }
 
 impl Shrink {
-    pub(crate) fn execute(self) -> ExitCode {
-        let source = match source(&self.source, &self.origin) {
-            Ok(source) => source,
-            Err(code) => return code,
-        };
+    pub(crate) fn execute(self) -> Exit {
+        let source = source(&self.source, &self.origin)?;
         let within = Duration::from_secs(self.seconds);
-        let shrunk = match within_time(source.clone(), self.property, self.runs, within) {
-            Ok(shrunk) => shrunk,
-            Err(why) => {
-                eprintln!("{}: {why}", self.source);
-                return ExitCode::from(FAILED);
-            }
-        };
+        let shrunk = within_time(source.clone(), self.property, self.runs, within)
+            .map_err(|why| fail(FAILED, format!("{}: {why}", self.source)))?;
         eprintln!("{}", summary(&shrunk));
-        match write_file(&self.out, &rendered(&shrunk, &source)) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(code) => code,
-        }
+        write_file(&self.out, &rendered(&shrunk, &source))
     }
 }
 

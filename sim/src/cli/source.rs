@@ -1,13 +1,12 @@
 //! What a command replays or shrinks: a seed or the file of a tape.
 
-use super::{ENVIRONMENT, USAGE, parse_profile};
+use super::{ENVIRONMENT, Exit, USAGE, fail, parse_profile};
 use clap::Args;
 use holdfast_sim::broker::Mode;
 use holdfast_sim::campaign::Source;
 use holdfast_sim::profile::Profile;
 use holdfast_sim::scenario;
 use holdfast_sim::tape::{Play, Tape};
-use std::process::ExitCode;
 
 /// Selects the kind of run that a seed or tape describes.
 #[derive(Args)]
@@ -38,11 +37,8 @@ fn parse_scenario(name: &str) -> Result<&'static str, String> {
 }
 
 /// Reads `17`, `seed:17` or the path of a tape; reports what is wrong with it.
-pub(crate) fn source(text: &str, origin: &Origin) -> Result<Source, ExitCode> {
-    let usage_error = |why: &str| {
-        eprintln!("{text}: {why}");
-        ExitCode::from(USAGE)
-    };
+pub(crate) fn source(text: &str, origin: &Origin) -> Exit<Source> {
+    let usage_error = |why: &str| fail(USAGE, format!("{text}: {why}"));
     if let Ok(seed) = text.strip_prefix("seed:").unwrap_or(text).parse() {
         let mode = origin.guard.unwrap_or(Mode::On);
         return match origin.scenario.and_then(|name| Play::of(name, mode)) {
@@ -60,13 +56,9 @@ pub(crate) fn source(text: &str, origin: &Origin) -> Result<Source, ExitCode> {
         ));
     }
     let read = std::fs::read_to_string(text).map_err(|e| {
-        eprintln!("{text}: {e}; expected a seed or the path of a tape file");
-        ExitCode::from(ENVIRONMENT)
+        fail(ENVIRONMENT, format!("{text}: {e}; expected a seed or the path of a tape file"))
     })?;
-    let mut tape = Tape::parse(&read).map_err(|e| {
-        eprintln!("{text}: {e}");
-        ExitCode::from(USAGE)
-    })?;
+    let mut tape = Tape::parse(&read).map_err(|e| fail(USAGE, format!("{text}: {e}")))?;
     match (&mut tape.play, origin.guard) {
         (Some(play), Some(guard)) => *play = play.guarded(guard),
         (None, Some(_)) => {

@@ -1,20 +1,14 @@
 //! `--trace FILE`: writes a run as text, HTML or SVG, depending on the file's extension.
 
-use super::{flag, seconds, write_file};
+use super::{Exit, flag, seconds, write_file};
 use holdfast_sim::campaign::{Run, Source};
 use holdfast_sim::trace::{Recording, html, svg, text};
-use std::process::ExitCode;
 
 /// Writes the trace of a run of `named`, a seed or the file of a tape.
 ///
 /// # Errors
 /// The exit status, after saying why.
-pub(crate) fn write_trace(
-    path: &str,
-    named: &str,
-    run: &Run,
-    source: &Source,
-) -> Result<(), ExitCode> {
+pub(crate) fn write_trace(path: &str, named: &str, run: &Run, source: &Source) -> Exit {
     let mut recording = run.trace.clone();
     describe(&mut recording, named, run, source);
     write_recording(path, &recording)
@@ -24,7 +18,7 @@ pub(crate) fn write_trace(
 ///
 /// # Errors
 /// The exit status, after saying why.
-pub(crate) fn write_recording(path: &str, recording: &Recording) -> Result<(), ExitCode> {
+pub(crate) fn write_recording(path: &str, recording: &Recording) -> Exit {
     let text = match path.rsplit_once('.') {
         Some((_, "html" | "htm")) => html::write(recording),
         Some((_, "svg")) => svg::write(recording),

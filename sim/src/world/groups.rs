@@ -269,23 +269,26 @@ impl Groups {
         let mut hash = crate::hash::TraceHash::default();
         hash.fold(sum.hash);
         for of in worlds {
-            sum.events += of.events;
-            sum.acked += of.acked;
-            sum.reads += of.reads;
-            sum.operations += of.operations;
+            sum.add_counts(&of);
             sum.marks.extend(of.marks);
             sum.idle &= of.idle;
-            sum.replayed += of.replayed;
-            sum.excused += of.excused;
-            for (all, one) in sum.snapshots.iter_mut().zip(of.snapshots) {
-                *all += one;
-            }
-            for (worst, one) in sum.slowest.iter_mut().zip(of.slowest) {
-                *worst = one.max(*worst);
-            }
             hash.fold(of.hash);
         }
         sum.hash = if self.worlds.len() == 1 { sum.hash } else { hash.value() };
         sum
+    }
+}
+
+impl Summary {
+    /// Adds what each Raft group counts for itself.
+    pub(crate) fn add_counts(&mut self, of: &Self) {
+        self.events += of.events;
+        self.acked += of.acked;
+        self.reads += of.reads;
+        self.operations += of.operations;
+        self.replayed += of.replayed;
+        self.excused += of.excused;
+        self.snapshots = std::array::from_fn(|at| self.snapshots[at] + of.snapshots[at]);
+        self.slowest = std::array::from_fn(|at| self.slowest[at].max(of.slowest[at]));
     }
 }

@@ -6,13 +6,12 @@
 mod measure;
 mod pages;
 
-use super::{ENVIRONMENT, FAILED};
+use super::{ENVIRONMENT, Exit, fail, passed};
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 
 const RESULTS: &str = "evidence.json";
 
@@ -53,15 +52,8 @@ pub(crate) struct Evidence {
 }
 
 impl Evidence {
-    pub(crate) fn execute(self) -> ExitCode {
-        match self.run() {
-            Ok(true) => ExitCode::SUCCESS,
-            Ok(false) => ExitCode::from(FAILED),
-            Err(why) => {
-                eprintln!("{why}");
-                ExitCode::from(ENVIRONMENT)
-            }
-        }
+    pub(crate) fn execute(self) -> Exit {
+        passed(self.run().map_err(|why| fail(ENVIRONMENT, why))?)
     }
 
     /// Returns false if a check failed.

@@ -2,14 +2,13 @@
 //! exists.
 
 use super::scratch;
-use crate::cli::FAILED;
+use crate::cli::{Exit, passed};
 use holdfast_sim::mutants::{Detect, Mutant};
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::ExitCode;
 
 /// Applies every patch in memory, and looks for the tests that headers name.
-pub(super) fn check(root: &Path, mutants: &[Mutant]) -> Result<ExitCode, String> {
+pub(super) fn check(root: &Path, mutants: &[Mutant]) -> Result<Exit, String> {
     let tested = mutants.iter().any(|mutant| matches!(mutant.detect, Detect::Test { .. }));
     let sources = if tested { Sources::read(root)? } else { Sources::default() };
     let mut broken = 0;
@@ -21,7 +20,7 @@ pub(super) fn check(root: &Path, mutants: &[Mutant]) -> Result<ExitCode, String>
         }
     }
     println!("{} of {} patches apply", mutants.len() - broken, mutants.len());
-    Ok(if broken == 0 { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
+    Ok(passed(broken == 0))
 }
 
 /// The sources by package.

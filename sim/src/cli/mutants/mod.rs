@@ -9,7 +9,7 @@ mod report;
 mod scratch;
 mod search;
 
-use super::{ENVIRONMENT, FAILED, parse_count, print};
+use super::{ENVIRONMENT, Exit, parse_count, passed, print};
 use clap::Args;
 use files::PatchFile;
 use holdfast_sim::mutants::{Detect, Mutant, hunter, median};
@@ -19,7 +19,6 @@ use search::{Detection, Effort, RANGE, detection_of, find_mutant};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -102,19 +101,10 @@ fn parse_sample(text: &str) -> Result<(usize, usize), String> {
 }
 
 impl Mutants {
-    pub(crate) fn execute(self) -> ExitCode {
-        let fail = |e: String| {
-            eprintln!("{e}");
-            ExitCode::from(ENVIRONMENT)
-        };
-        let root = match self.root.clone().map_or_else(find_root, Ok) {
-            Ok(root) => root,
-            Err(e) => return fail(e),
-        };
-        let files = match self.chosen(&root) {
-            Ok(files) => files,
-            Err(e) => return fail(e),
-        };
+    pub(crate) fn execute(self) -> Exit {
+        let fail = |why: String| super::fail(ENVIRONMENT, why);
+        let root = self.root.clone().map_or_else(find_root, Ok).map_err(fail)?;
+        let files = self.chosen(&root).map_err(fail)?;
         let mutants = || files.iter().map(|file| file.mutant.clone()).collect::<Vec<_>>();
         let result = match (&self.rebase, self.check, self.compile) {
             (Some(from), _, _) => rebase::rebase(&root, from, &files),
@@ -122,10 +112,7 @@ impl Mutants {
             (_, _, true) => self.compile_all(&root, mutants()),
             _ => self.search_all(&root, mutants()),
         };
-        match result {
-            Ok(code) => code,
-            Err(e) => fail(e),
-        }
+        result.map_err(fail)?
     }
 
     /// Returns the selected mutants, sorted by name.
@@ -157,7 +144,7 @@ impl Mutants {
     }
 
     /// Runs `cargo check` on each mutant.
-    fn compile_all(&self, root: &Path, mut mutants: Vec<Mutant>) -> Result<ExitCode, String> {
+    fn compile_all(&self, root: &Path, mut mutants: Vec<Mutant>) -> Result<Exit, String> {
         let mut scratch = self.scratch(root)?;
         mutants.sort_by_key(|mutant| (depth(mutant), mutant.name.clone()));
         let (mut broken, of) = (0, mutants.len());
@@ -170,10 +157,10 @@ impl Mutants {
         }
         scratch.restore()?;
         println!("{} of {of} mutants compile", of - broken);
-        Ok(if broken == 0 { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
+        Ok(passed(broken == 0))
     }
 
-    fn search_all(&self, root: &Path, mutants: Vec<Mutant>) -> Result<ExitCode, String> {
+    fn search_all(&self, root: &Path, mutants: Vec<Mutant>) -> Result<Exit, String> {
         let begun = Instant::now();
         let mut scratch = self.scratch(root)?;
         let mut programs = BTreeMap::new();
@@ -193,9 +180,7 @@ impl Mutants {
             (_, true) => report.as_markdown(),
             _ => report.as_table(),
         };
-        print(&text).map_or_else(Ok, |()| {
-            Ok(if report.is_good() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
-        })
+        Ok(print(&text).and_then(|()| passed(report.is_good())))
     }
 
     /// Builds the mutants in turn, and searches for each while the next one builds.

@@ -10,13 +10,13 @@
 //! temporary objects go to a separate directory. Uncommitted changes to the sources are ignored.
 
 use super::files::PatchFile;
-use crate::cli::FAILED;
+use crate::cli::{Exit, passed};
 use holdfast_sim::mutants::{Mutant, split};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{Command, Stdio};
 
 /// The result of rebasing a patch.
 enum Outcome {
@@ -29,7 +29,7 @@ enum Outcome {
 }
 
 /// Regenerates each patch for `HEAD`. `from` is a commit to which they all applied.
-pub(super) fn rebase(root: &Path, from: &str, files: &[PatchFile]) -> Result<ExitCode, String> {
+pub(super) fn rebase(root: &Path, from: &str, files: &[PatchFile]) -> Result<Exit, String> {
     let scratch = std::env::temp_dir().join(format!("holdfast-rebase-{}", std::process::id()));
     let git = Git::new(root, scratch)?;
     let tree_of =
@@ -50,7 +50,7 @@ pub(super) fn rebase(root: &Path, from: &str, files: &[PatchFile]) -> Result<Exi
         }
     }
     println!("{} of {} patches apply, {new} of them regenerated", files.len() - left, files.len());
-    Ok(if left == 0 { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
+    Ok(passed(left == 0))
 }
 
 /// Runs `git` in a repository, with a private index and object directory.

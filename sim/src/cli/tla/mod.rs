@@ -6,7 +6,7 @@ mod models;
 mod tamper;
 mod tlc;
 
-use super::{ENVIRONMENT, FAILED, flag, parse_profile, parse_seeds, print};
+use super::{ENVIRONMENT, Exit, fail, flag, parse_profile, parse_seeds, passed, print};
 use clap::Args;
 use holdfast_sim::campaign::run_seed;
 use holdfast_sim::choices::CHANGES;
@@ -18,7 +18,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 use std::time::Instant;
 use tamper::vote_twice;
 use tlc::{Tlc, TlcResult};
@@ -62,19 +61,10 @@ pub(crate) struct Tla {
 type ToolResult<T> = Result<T, String>;
 
 impl Tla {
-    pub(crate) fn execute(self) -> ExitCode {
-        if let Err(code) = super::may_change(self.changes, self.profile, 1) {
-            return code;
-        }
+    pub(crate) fn execute(self) -> Exit {
+        super::may_change(self.changes, self.profile, 1)?;
         let verdict = with_tlc(self.jar.as_deref(), self.keep.as_deref(), |tlc| self.check(tlc));
-        match verdict {
-            Ok(true) => ExitCode::SUCCESS,
-            Ok(false) => ExitCode::from(FAILED),
-            Err(why) => {
-                eprintln!("{why}");
-                ExitCode::from(ENVIRONMENT)
-            }
-        }
+        passed(verdict.map_err(|why| fail(ENVIRONMENT, why))?)
     }
 
     /// Returns `true` if all checks pass.
