@@ -1,7 +1,8 @@
 //! The interface through which a simulator replaces the environment.
 
 use holdfast_consensus::event::Event;
-use holdfast_consensus::{Entry, Micros};
+use holdfast_consensus::message::Message;
+use holdfast_consensus::{Entry, MemberId, Micros};
 use holdfast_disk::MemDisk;
 use std::cell::Cell;
 use std::io;
@@ -57,6 +58,8 @@ pub trait Simulation: Sync {
     fn request(&self, request: Request) -> Pending<io::Result<(u16, Vec<u8>)>>;
     /// Reports an event of the replica of this group.
     fn observe(&self, group: u64, event: &Event);
+    /// Reports a message that the replica of this group is about to send.
+    fn sent(&self, group: u64, to: MemberId, message: &Message);
     /// Reports entries that the replica of this group is about to apply.
     fn committed(&self, group: u64, entries: &[Entry]);
 }

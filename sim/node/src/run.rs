@@ -1,6 +1,6 @@
 //! One run: faults and workload, the final checks, and drills.
 
-use crate::check::{finish, promises};
+use crate::check::finish;
 use crate::clients::{self, broker, export, operator, watcher};
 use crate::world::{SECOND, World, sleep, try_world};
 use crate::{drills, nemesis};
@@ -63,7 +63,6 @@ async fn script(world: Rc<World>) {
     let shared = || Rc::clone(world);
     world.spawn(nemesis::run(shared()));
     world.spawn(broker::audit(shared()));
-    world.spawn(promises::audit(shared()));
     let watchers = async {
         let both = async { tokio::join!(watcher::run(shared(), 8), watcher::run(shared(), 9)) };
         tokio::select! {

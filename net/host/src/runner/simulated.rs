@@ -8,6 +8,7 @@ pub(super) fn report<M: StateMachine>(group: u64, effect: &ReplicaEffect<RealLog
     let Some(simulation) = holdfast_env::simulation() else { return };
     match effect {
         ReplicaEffect::Observe(event) => simulation.observe(group, event),
+        ReplicaEffect::Send { to, message, .. } => simulation.sent(group, *to, message),
         ReplicaEffect::Run(Job::Apply(ApplyJob::Entries { from, to, cached, reader, .. })) => {
             let cached_from = cached.first().map_or(to.next(), |id| id.index);
             if *from >= cached_from {

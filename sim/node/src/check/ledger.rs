@@ -1,6 +1,6 @@
 //! The committed log of each group, and the state that the independent model derives from it at every index.
 
-use super::{ensure, membership, placement, records, writes};
+use super::{durable, ensure, membership, placement, records, writes};
 use crate::world::World;
 use bytes::Bytes;
 use holdfast_consensus::{Body, Entry, Membership, Micros};
@@ -182,6 +182,13 @@ pub(crate) struct Ledger {
     pub(crate) is_closed: bool,
 }
 
+impl Ledger {
+    /// The log of the group at this position.
+    pub(crate) const fn log(&self, group: usize) -> &Log {
+        if group == 0 { &self.metadata } else { &self.streams }
+    }
+}
+
 /// Records entries that a replica is about to apply.
 pub(crate) fn record(world: &World, group: u64, entries: &[Entry]) {
     let ledger = &mut *world.ledger.borrow_mut();
@@ -201,6 +208,9 @@ fn on_commit(world: &World, ledger: &Ledger, entry: &Entry) {
     let (log, changes) = (&ledger.metadata, ledger.metadata.changes(entry.id.index.0));
     writes::on_commit(world, log, None);
     changes.iter().filter_map(reserved).for_each(|name| records::on_commit(world, log, name));
+    for name in changes.iter().filter_map(reserved).filter(|it| it.starts_with("groups/")) {
+        world.check("durable-order", durable::on_record(world, log, name));
+    }
     match entry.body {
         Body::Membership(_) => world.check("membership", membership::on_commit(world, ledger)),
         _ if changes.is_empty() => world.check("placement", placement::on_commit(world, log)),

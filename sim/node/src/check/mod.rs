@@ -1,14 +1,19 @@
 //! The checkers of the node simulator.
 
+pub(crate) mod availability;
+mod durable;
+pub(crate) mod elections;
 pub(crate) mod finish;
 pub(crate) mod intents;
 pub(crate) mod ledger;
 pub(crate) mod membership;
-mod placement;
-pub(crate) mod promises;
+pub(crate) mod placement;
+pub(crate) mod quorum;
+mod reconfiguration;
 mod records;
 pub(crate) mod rights;
-pub(crate) mod shutdown;
+mod status;
+pub(crate) mod steps;
 pub(crate) mod writes;
 
 /// Fails a check with this evidence unless the condition holds.
@@ -20,3 +25,11 @@ macro_rules! ensure {
     };
 }
 pub(crate) use ensure;
+
+/// A table of rules. Yields the text of the first one whose condition is false.
+macro_rules! broken {
+    ($($text:literal unless $condition:expr,)+) => {
+        [$(($text, $condition)),+].into_iter().find(|rule| !rule.1).map(|rule| rule.0)
+    };
+}
+use broken;

@@ -10,20 +10,20 @@ use holdfast_fsm::records::Assignment;
 const ABORT_AFTER: Micros = 29 * SECOND;
 
 /// True if the operator wants the node with this name to own nothing.
-fn drains(log: &Log, node: &str, index: u64) -> bool {
+pub(crate) fn drains(log: &Log, node: &str, index: u64) -> bool {
     let member = &log.record("partitions", index)["draining"][node]["member"];
     let mut members = log.configurations(index..=index).flat_map(|it| &it.names);
     members.any(|(id, name)| name == node && *member == id.to_string())
 }
 
-fn has_dead_broker(log: &Log, node: &str, index: u64) -> bool {
+pub(crate) fn has_dead_broker(log: &Log, node: &str, index: u64) -> bool {
     let member = &log.record(&format!("brokers/record/{node}"), index)["member"];
     let mut members = log.configurations(index..=index).flat_map(|it| it.names.keys());
     members.any(|id| *member == id.0)
         && log.value(format!("_holdfast/brokers/lease/{node}").as_bytes(), index).is_none()
 }
 
-fn votes(log: &Log, node: &str, index: u64) -> bool {
+pub(crate) fn votes(log: &Log, node: &str, index: u64) -> bool {
     let mut members = log.configurations(index..=index);
     members.any(|it| it.names.iter().any(|(id, name)| name == node && it.is_voter(*id)))
 }

@@ -1,5 +1,7 @@
 //! Serves the requests that members send to each other's client API.
 
+use super::calls::Call;
+use super::cluster::{Query, RELAYED};
 use super::request::{inside, internal_error, json};
 use crate::world::network::travel;
 use crate::world::{World, world};
@@ -56,6 +58,11 @@ async fn route(service: &Service, request: &Request, origin: Origin) -> Result<V
         let mut cx = caller(command.need()).await?.with_timeout(Some(200));
         let _audit = service.audit_request(&mut cx, "relayed request".to_owned());
         return Box::pin(command.execute(service, &cx, &Relay(None))).await.map(|()| Value::Null);
+    }
+    if let Some(query) = request.path.strip_prefix(RELAYED) {
+        let query: Query = serde_json::from_str(query).expect("the relay has encoded it");
+        let cx = caller(query.need()).await?;
+        return Box::pin(query.send(service, cx)).await;
     }
     match request.path.as_str() {
         "/v1/partitions?moving=true&here=true" => {

@@ -5,6 +5,7 @@ pub(crate) mod broker;
 mod bursts;
 pub(crate) mod calls;
 mod catalog;
+mod cluster;
 pub(crate) mod export;
 mod keys;
 pub(crate) mod leases;
@@ -39,7 +40,8 @@ pub(crate) const FAMILIES: &[Family] = &[
     // Users, brokers and remotes.
 
     // The cluster.
-
+    Family::of::<cluster::Query>(80_000),
+    cluster::CONTACT,
     // The operator.
     Family::of::<operator::Operation>(200 * crate::world::MILLISECOND),
 ];

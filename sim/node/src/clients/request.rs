@@ -1,7 +1,7 @@
 //! Carries a request to a node's service, as a protocol would.
 
-use crate::check::ensure;
 use crate::check::rights::{Caller, Claim, Right, WRITE_GRACE, has_administrator};
+use crate::check::{availability, ensure};
 use crate::slots::{Slot, pick};
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, World, sleep};
@@ -200,9 +200,10 @@ impl Request {
         let log = &world.ledger.borrow().metadata;
         match result {
             Err(error) if matches!(error.kind, Kind::Forbidden | Kind::Unauthenticated) => {
-                // An unknown token is rejected only after a barrier.
+                // An unknown token is rejected only after a barrier, except by a status call.
                 let is_unknown = error.kind == Kind::Unauthenticated;
-                let is_token = matches!(self.caller, Caller::Token(_));
+                let is_token =
+                    matches!(self.caller, Caller::Token(_)) && self.need > Need::LastKnown;
                 let first = if is_unknown && is_token { self.floor } else { self.applied };
                 let is_certain =
                     self.caller != Caller::Member && claim.is_certain(world, log, first);
@@ -238,9 +239,11 @@ impl Request {
         let (machine, within) =
             (&world.machines[self.machine], Duration::from_millis(self.timeout_ms));
         let serve = async move |node: Arc<Node>| {
+            let sent = request.world.now();
             let (credentials, service) =
                 (credentials(&node, &request.caller).await, Service::new(node));
             let cx = service.authenticate(credentials, request.need, within).await?;
+            request.world.check("availability", availability::on_admitted(&request, sent));
             let mut cx =
                 cx.with_timeout(Some(request.timeout_ms)).with_idempotency_key(request.key);
             let _audit = service.audit_request(&mut cx, "simulated request".to_owned());
@@ -252,18 +255,25 @@ impl Request {
             if machine.node().is_none() {
                 return Err(Error::unavailable("the connection was refused"));
             }
+            let sent = world.now();
             let response =
                 holdfast_env::timeout(within + PATIENCE, inside(world, machine, serve)).await;
-            delay().await;
             let lost =
                 || Error { may_commit: Some(true), ..Error::unavailable("there was no response") };
-            response.ok().flatten().unwrap_or_else(|| Err(lost())).inspect_err(|it| self.note(it))
+            let response = response
+                .ok()
+                .flatten()
+                .unwrap_or_else(|| Err(lost()))
+                .inspect_err(|it| self.note(sent, it));
+            delay().await;
+            response
         })
     }
 
-    fn note(&self, error: &Error) {
+    fn note(&self, sent: Micros, error: &Error) {
         let (world, machine) = (&self.world, &self.world.machines[self.machine]);
         tracing::debug!("{} responds {}: {}", machine.name, error.code, error.message);
+        world.check("availability", availability::on_error(self, sent, error));
         match error.kind {
             Kind::Internal => internal_error(world, machine, self.begun, &error.message),
             Kind::Unprocessable if !self.reuses_key => {

@@ -178,8 +178,8 @@ impl Watch {
     pub(crate) async fn follow(self, until: u64) -> Result<(), Error> {
         let world = Rc::clone(&self.request.world);
         let machine = &world.machines[self.request.machine];
-        let followed =
-            inside(&world, machine, async move |node| self.follow_at(node, until).await).await;
+        let followed = inside(&world, machine, async move |node| self.follow_at(node, until).await);
+        let followed = crate::check::availability::watch(&world, machine, followed).await;
         followed.unwrap_or_else(|| Err(Error::unavailable("the node is down")))
     }
 

@@ -4,7 +4,8 @@ use super::machine::{DATA_DIR, Machine};
 use super::{network, sleep, world};
 use crate::{check, clients, nemesis};
 use holdfast_consensus::event::Event;
-use holdfast_consensus::{Entry, Micros};
+use holdfast_consensus::message::Message;
+use holdfast_consensus::{Entry, MemberId, Micros};
 use holdfast_env::{Connection, Pending, Request, Simulation};
 use holdfast_log::MemDisk;
 use std::io;
@@ -115,7 +116,12 @@ impl Simulation for Environment {
     }
 
     fn observe(&self, group: u64, event: &Event) {
+        check::steps::on_event(&world(), group, event);
         nemesis::on_event(&world(), group, event);
+    }
+
+    fn sent(&self, group: u64, to: MemberId, message: &Message) {
+        check::steps::on_send(&world(), group, to, message);
     }
 
     fn committed(&self, group: u64, entries: &[Entry]) {

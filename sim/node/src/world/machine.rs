@@ -27,6 +27,8 @@ pub(crate) struct Machine {
     pub(crate) name: String,
     pub(super) disk: RefCell<MemDisk>,
     pub(super) process: Cell<Option<ProcessId>>,
+    /// The last process that was asked to stop.
+    pub(super) stopped: Cell<Option<ProcessId>>,
     pub(super) node: RefCell<Option<Arc<Node>>>,
     /// The supervisor keeps a node running here.
     pub(crate) is_enabled: Cell<bool>,
@@ -50,7 +52,7 @@ pub(crate) struct Machine {
     lag: Option<(&'static str, Micros, Micros)>,
     /// The supervisor does not start the node before this time.
     pub(crate) down_until: Cell<Micros>,
-    pub(super) has_power: Cell<bool>,
+    pub(crate) has_power: Cell<bool>,
     /// The node's name and volume, once it has opened its partitions.
     pub(crate) owner: RefCell<Option<Owner>>,
     /// Jobs of these kinds do not start before these times.
@@ -72,6 +74,7 @@ impl Machine {
             name: format!("n{}", number + 1),
             disk: RefCell::default(),
             process: Cell::new(None),
+            stopped: Cell::new(None),
             node: RefCell::default(),
             is_enabled: Cell::new(number < setup.nodes),
             bootstraps: Cell::new(number < setup.nodes),
@@ -127,6 +130,16 @@ impl Machine {
 
     pub(crate) const fn lags(&self) -> bool {
         self.lag.is_some()
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stopped.get() == self.process()
+    }
+
+    /// True if some kind of its jobs stalls or lags.
+    pub(crate) fn is_slow(&self, now: Micros) -> bool {
+        self.lag.is_some_and(|(.., until)| now < until)
+            || self.stalls.borrow().values().any(|until| now < *until)
     }
 
     /// True if a disk fault may explain a failure at this time.

@@ -11,6 +11,8 @@ pub(crate) use executor::{ProcessId, sleep};
 
 use crate::check::intents::Intents;
 use crate::check::ledger::Ledger;
+use crate::check::quorum::Truth;
+use crate::check::steps::{self, Steps};
 use crate::check::writes::Writes;
 use crate::clients::broker::Activity;
 use crate::clients::leases::Grant;
@@ -51,6 +53,8 @@ pub(crate) struct World {
     pub(crate) machines: Vec<Machine>,
     pub(crate) network: RefCell<Network>,
     pub(crate) ledger: RefCell<Ledger>,
+    pub(crate) truth: RefCell<Truth>,
+    pub(crate) steps: RefCell<Steps>,
     pub(crate) writes: RefCell<Writes>,
     pub(crate) intents: RefCell<Intents>,
     /// The leases that brokers rely on.
@@ -80,6 +84,8 @@ impl World {
             executor: Executor::new(setup.seed),
             machines: (0..setup.machines).map(|number| Machine::new(number, &setup)).collect(),
             network: RefCell::new(Network::new(&setup)),
+            truth: RefCell::new(Truth::new(setup.machines)),
+            steps: RefCell::default(),
             setup,
             choices: RefCell::new(choices),
             ledger: RefCell::default(),
@@ -135,6 +141,11 @@ impl World {
         self.executor.current_machine().map(|number| &self.machines[number])
     }
 
+    /// True if the machine has a process that is not paused.
+    pub(crate) fn is_running(&self, machine: &Machine) -> bool {
+        machine.process().is_some_and(|it| self.executor.is_running(it))
+    }
+
     /// Ends the run. Only the first violation counts.
     pub(crate) fn fail(&self, property: &'static str, evidence: impl Into<String>) {
         if !self.is_over.replace(true) {
@@ -163,7 +174,7 @@ impl World {
                 self.mark("power-loss-inside-a-job");
                 self.cut_power(&self.machines[number]);
             }
-            Ok(_) => {}
+            Ok(number) => steps::after_step(self, number.map(|it| &self.machines[it])),
             Err(why) => self.fail("livelock", why),
         }
     }

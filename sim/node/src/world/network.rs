@@ -21,10 +21,12 @@ const GIVE_UP_AFTER: Micros = 5 * SECOND;
 
 /// One direction between two machines.
 #[derive(Copy, Clone, Default)]
-struct Link {
+pub(crate) struct Link {
     /// The number of faults that block it.
-    cuts: u32,
-    extra_latency: Micros,
+    pub(crate) cuts: u32,
+    pub(crate) extra_latency: Micros,
+    /// When a fault last broke its connections.
+    pub(crate) reset_at: Micros,
 }
 
 /// The bytes on their way to one end of a connection.
@@ -95,10 +97,18 @@ impl Network {
 
     /// Breaks every connection of a machine.
     pub(crate) fn reset(&mut self, machine: usize) {
+        for other in 0..self.links.len() {
+            self.links[machine][other].reset_at = world().now();
+            self.links[other][machine].reset_at = world().now();
+        }
         self.streams
             .values_mut()
             .filter(|it| it.machines.contains(&machine))
             .for_each(Stream::reset);
+    }
+
+    pub(crate) fn link(&self, from: usize, to: usize) -> Link {
+        self.links[from][to]
     }
 
     /// True if packets pass in both directions.

@@ -2,7 +2,7 @@
 
 use super::machine::{DATA_DIR, Machine};
 use super::{MILLISECOND, SECOND, World, sleep};
-use crate::check::shutdown;
+use crate::check::steps;
 use crate::clients::broker;
 use holdfast_fsm::command::kind;
 use holdfast_fsm::levels::TYPE_OF_FIRST_RELEASE;
@@ -107,7 +107,7 @@ impl World {
             }
             match end {
                 _ if machine.may_fail.get() => {}
-                Ok(()) => shutdown::on_exit(&world, machine),
+                Ok(()) => steps::on_exit(&world),
                 Err(_) if machine.is_excused(world.now()) => {}
                 Err(error) => {
                     world.fail("unexpected-stop", format!("{} stopped: {error}", machine.name));
@@ -135,6 +135,7 @@ impl World {
     /// Asks the node to stop gracefully.
     pub(crate) fn stop(&self, machine: &Machine) {
         if let (Some(process), Some(node)) = (machine.process(), machine.node()) {
+            machine.stopped.set(Some(process));
             self.executor.spawn(process, Box::pin(async move { node.stop() }));
         }
     }

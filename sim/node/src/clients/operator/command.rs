@@ -110,7 +110,10 @@ impl Command {
             Self::Change(name, request) => {
                 progress(service.change_member(cx, relay, &name, Some(request)).await?)
             }
-            Self::Lead(name) => progress(service.change_member(cx, relay, &name, None).await?),
+            Self::Lead(name) => {
+                let transfer = service.change_member(cx, relay, &name, None);
+                progress(crate::check::elections::requested(&name, transfer).await?)
+            }
             Self::Drain { node, lost } => progress(service.drain(cx, relay, &node, lost).await?),
             Self::Resume(node) => routed(service.resume(cx, relay, &node).await?, |it| json(&it)),
             Self::Rebalance => progress(service.rebalance(cx, relay).await?),

@@ -1,0 +1,98 @@
+//! Every election, in every group, has a reason: a fault, the leader's departure, a request or a rule.
+
+use super::ensure;
+use super::quorum::{service_time, truth};
+use crate::world::machine::Machine;
+use crate::world::{MILLISECOND, World, world};
+use holdfast_consensus::event::RoleKind;
+use holdfast_consensus::{MemberId, Term};
+
+/// Allows a transfer of the metadata group to this node to start now.
+fn allow_transfer(world: &World, name: &str) {
+    let until = world.now() + world.setup.election() + service_time(world);
+    world.intents.borrow_mut().heirs.insert(name.to_owned(), until);
+}
+
+/// Runs a call that asks for a transfer to this node.
+pub(crate) async fn requested<T>(name: &str, call: impl Future<Output = T>) -> T {
+    let mut call = std::pin::pin!(call);
+    let poll = std::future::poll_fn(|cx| {
+        allow_transfer(&world(), name);
+        call.as_mut().poll(cx)
+    });
+    poll.await
+}
+
+/// With a working quorum a leader keeps leading, and a follower keeps following.
+pub(super) fn on_role(
+    world: &World,
+    machine: &Machine,
+    group: usize,
+    (role, term): (RoleKind, Term),
+) -> Result<(), String> {
+    let (now, setup) = (world.now(), &world.setup);
+    let since = truth(world).groups[group].replicas[machine.number].works_since;
+    // Two slow jobs in a row can look like a stalled disk.
+    let is_fast = 55 * setup.disk_latency
+        + 3 * setup.network_latency
+        + setup.timing.heartbeat_ms * MILLISECOND
+        < setup.election();
+    ensure!(
+        since.is_none() || !is_fast,
+        "becomes {} in {term}, but has had a leader and a working quorum since {since:?}",
+        role.as_str()
+    );
+    let truth = &mut *world.truth.borrow_mut();
+    let replica = &mut truth.groups[group].replicas[machine.number];
+    (replica.term, replica.elected_at) = (term, (role == RoleKind::Leader).then_some(now));
+    if role == RoleKind::Leader || since.is_some() {
+        // The first commit waits for the read leases of the previous leader.
+        truth.groups[group].calm_from =
+            now + service_time(world) + if group == 0 { truth.lease } else { 0 };
+    }
+    truth.sample(world);
+    Ok(())
+}
+
+/// Checks a leader that tells a member to campaign.
+pub(super) fn on_transfer(
+    world: &World,
+    machine: &Machine,
+    group: usize,
+    to: MemberId,
+) -> Result<(), String> {
+    let (now, name) = (world.now(), world.ledger.borrow().log(group).members().name_of(to));
+    let is_allowed = group == 0
+        && [&name, &to.to_string()]
+            .iter()
+            .any(|it| world.intents.borrow().heirs.get(*it) >= Some(&now));
+    let works =
+        truth(world).works(group, machine.number, now.saturating_sub(world.setup.election()));
+    ensure!(
+        is_allowed || !works,
+        "transfers leadership to {name} without a fault, a request or a rule"
+    );
+    let truth = &mut *world.truth.borrow_mut();
+    truth.groups[group].calm_from =
+        now + 2 * world.setup.election() + service_time(world) + truth.lease;
+    truth.sample(world);
+    Ok(())
+}
+
+/// Follows the rule for preferred leaders, and requires that a group which can elect a leader does.
+pub(super) fn audit(world: &World) -> Result<(), String> {
+    let (truth, log) = (truth(world), &world.ledger.borrow().metadata);
+    let preferred = log.record("members", log.end())["prefer_leaders"].as_array();
+    if let Some((names, leader)) = preferred.zip(truth.groups[0].leader())
+        && names.iter().all(|it| *it != world.machines[leader].name)
+    {
+        names.iter().filter_map(|it| it.as_str()).for_each(|it| allow_transfer(world, it));
+    }
+    let vacant = truth.groups.each_ref().map(|it| it.vacant_since);
+    let patience = 10 * (world.setup.election() + service_time(world));
+    ensure!(
+        vacant.iter().flatten().all(|it| world.now() < it + patience),
+        "the groups have been without a leader and without a fault since {vacant:?}"
+    );
+    Ok(())
+}

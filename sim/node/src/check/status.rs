@@ -1,0 +1,143 @@
+//! What a node publishes about each of its replicas is true. The status calls are compared with that in turn.
+
+use super::availability::is_flooded;
+use super::quorum::{Truth, published, service_time, truth};
+use super::{broken, ensure, reconfiguration};
+use crate::world::machine::Machine;
+use crate::world::{ProcessId, SECOND, World};
+use holdfast_consensus::event::RoleKind;
+use holdfast_consensus::replica::ReplicaStatus;
+use holdfast_consensus::{LogId, Micros};
+use holdfast_host::{Phase, Published};
+use std::sync::Arc;
+
+/// What one process has published for one group.
+#[derive(Default)]
+pub(super) struct Reported {
+    process: Option<ProcessId>,
+    last: Option<Arc<Published>>,
+    /// What was committed before the process started.
+    missed: LogId,
+    /// When it last applied an entry, had none to apply, or was not ready.
+    current_at: Micros,
+    /// When it started, or last started a membership change.
+    planned_at: Micros,
+}
+
+impl Reported {
+    pub(super) fn check(
+        &mut self,
+        world: &World,
+        (machine, group): (&Machine, usize),
+    ) -> Result<(), String> {
+        let (truth, now) = (truth(world), world.now());
+        if self.process != machine.process() {
+            let ledger = world.ledger.borrow();
+            let missed =
+                ledger.log(group).step(ledger.log(group).end_at(now.saturating_sub(truth.slack)));
+            let missed = missed.map(|it| it.entry.id).unwrap_or_default();
+            *self = Self {
+                process: machine.process(),
+                last: None,
+                missed,
+                current_at: now,
+                planned_at: now,
+            };
+        }
+        let published = published(machine, group).filter(|it| it.phase == Phase::Running);
+        let last = std::mem::replace(&mut self.last, published.clone());
+        let Some((published, status)) =
+            published.as_ref().and_then(|it| Some((it, it.replica.as_ref()?)))
+        else {
+            ensure!(
+                !truth.works(group, machine.number, now),
+                "does not run, although it has no fault"
+            );
+            return Ok(());
+        };
+        let last = last.as_ref().and_then(|it| it.replica.as_ref()).unwrap_or(status);
+        let leads = |it: &ReplicaStatus| (it.role == RoleKind::Leader).then_some(it.hard.term);
+        if leads(status).is_some()
+            && leads(last) == leads(status)
+            && last.membership != status.membership
+            && last.membership.outgoing.is_empty()
+        {
+            let (change, since) = (
+                [&last.membership, &status.membership],
+                std::mem::replace(&mut self.planned_at, now),
+            );
+            let verdict = reconfiguration::on_start(world, (machine.number, group), change, since);
+            world.check(
+                "membership",
+                verdict.map_err(|why| format!("{} {why}: {change:?}", machine.name)),
+            );
+        }
+        let (is_ready, applied) = (published.not_ready().is_none(), status.applied.last.index);
+        let is_behind = is_ready
+            && applied == last.applied.last.index
+            && status.contact.is_some_and(|it| it.own_term && it.commit > applied);
+        self.current_at = if is_behind {
+            self.current_at.max(truth.hosts[machine.number].absent_at)
+        } else {
+            now
+        };
+        let replica = &truth.groups[group].replicas[machine.number];
+        let lag = if group == 0 { world.setup.ready_lag.time } else { 3 * SECOND };
+        let is_cut_off = now >= replica.led_at + 3 * world.setup.election() + truth.slack;
+        if world.is_turbulent() && (is_cut_off || replica.works_since.is_some()) {
+            world.mark(if is_cut_off { "quorum-lost" } else { "quorum-works" });
+        }
+        let broken = broken! {
+            "the wrong role"
+                unless published.leads_since.is_some() == replica.elected_at.is_some()
+                    && leads(status).is_some() == replica.elected_at.is_some(),
+            "a lower term or commit index than before"
+                unless status.hard.term >= last.hard.term && status.commit >= last.commit,
+            "that it is ready, long after it has lost its quorum" unless !is_ready || !is_cut_off,
+            "that it is ready, beyond its lag limit"
+                unless now < self.current_at + lag + SECOND + truth.slack,
+            "that it is ready without having caught up" unless published.caught_up || !is_ready,
+            "that it has caught up, without the entries from before its start"
+                unless !published.caught_up || machine.excused_until.get() > 0
+                    || status.hard.term < self.missed.term || applied >= self.missed.index,
+        };
+        // A deposed leader may have let it catch up.
+        if published.caught_up || status.leader.is_some() && status.hard.term < self.missed.term {
+            self.missed = LogId::default();
+        }
+        broken.or(facts(world, &truth, (machine, group), status)).map_or(Ok(()), |what| {
+            Err(format!("reports {what}; it works since {:?}: {status:?}", replica.works_since))
+        })
+    }
+}
+
+/// The rules that need no earlier status.
+fn facts(
+    world: &World,
+    truth: &Truth,
+    (machine, group): (&Machine, usize),
+    status: &ReplicaStatus,
+) -> Option<&'static str> {
+    let (ledger, now, all) = (world.ledger.borrow(), world.now(), &truth.groups[group]);
+    let (log, earlier) = (ledger.log(group), now.saturating_sub(service_time(world)));
+    let (works, applied) = (|since| truth.works(group, machine.number, since), status.applied.last);
+    let leader = all.leader().map(|it| (all.replicas[it].term, all.replicas[it].id));
+    let is_intact = status.damaged.is_none() && status.held.is_none() && status.no_space.is_none();
+    broken! {
+        "a commit index that no leader has reached"
+            unless status.commit <= all.committed.index.max(applied.index) || status.commit.0 <= 1,
+        "an applied entry that is not committed"
+            unless log.step(applied.index.0).map(|it| it.entry.id).unwrap_or_default() == applied,
+        "indexes that are out of order"
+            unless !is_intact || machine.is_excused(now)
+                || applied.index <= status.commit && status.durable.index <= status.last.index,
+        "a fault that its disk has never had"
+            unless is_intact || machine.may_fail.get() || machine.excused_until.get() > 0,
+        "a fault that has passed" unless !works(now) || is_intact,
+        "the wrong leader or term" unless !works(now) || leader == Some((status.hard.term, status.leader)),
+        "that it is not ready"
+            unless !works(now) || status.not_ready.is_none() || is_flooded(world, truth, group, now),
+        "that it lags, without a fault"
+            unless !works(earlier) || applied.index.min(status.durable.index).0 >= log.end_at(earlier),
+    }
+}
