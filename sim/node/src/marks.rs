@@ -32,6 +32,7 @@ pub const MARKS: &[&str] = &[
     "imported",
     "joined",
     "key-expired",
+    "key-reused",
     "key-written",
     "large-value",
     "leadership-transferred",

@@ -1,7 +1,7 @@
 //! One run: faults and workload, the final checks, and drills.
 
 use crate::check::finish;
-use crate::clients::{self, broker, export, operator, watcher};
+use crate::clients::{self, broker, export, operator};
 use crate::world::{SECOND, World, sleep, try_world};
 use crate::{drills, nemesis};
 use holdfast_consensus::Micros;
@@ -63,22 +63,9 @@ async fn script(world: Rc<World>) {
     let shared = || Rc::clone(world);
     world.spawn(nemesis::run(shared()));
     world.spawn(broker::audit(shared()));
-    let watchers = async {
-        let both = async { tokio::join!(watcher::run(shared(), 8), watcher::run(shared(), 9)) };
-        tokio::select! {
-            biased;
-            () = sleep(world.setup.duration) => {}
-            _ = both => sleep(world.setup.duration.saturating_sub(world.now())).await,
-        }
-    };
     let workload = async {
-        tokio::join!(
-            clients::run(shared()),
-            watchers,
-            operator::run(shared(), 10),
-            export::run(shared(), 11)
-        )
-        .3
+        tokio::join!(clients::run(shared()), operator::run(shared(), 10), export::run(shared(), 11))
+            .2
     };
     let doom = async {
         sleep(world.setup.duration - SECOND / 10).await;

@@ -40,7 +40,7 @@ fn the_tapes_of_past_faults_hold_every_property() {
 #[test]
 fn a_large_revision_reaches_a_lagging_node_and_survives_a_recovery() {
     let text = "holdfast-tape 1\nsetup: history snapshot-entries=5 kept-entries=1\n\
-        op c21 20: kind=enable\nop c21 40: kind=campaign\n\
+        op c31 40: kind=enable_history\nop c31 80: kind=campaign\n\
         act 1: kind=catch-up\nact 0: kind=recover\n";
     let run = run(&Source::Tape(Tape::parse(text).expect("a tape")));
     assert_eq!(run.violation, None);
@@ -51,7 +51,7 @@ fn a_large_revision_reaches_a_lagging_node_and_survives_a_recovery() {
 
 #[test]
 fn ttls_and_leases_keep_their_meaning_on_full_disks_and_through_an_outage() {
-    for history in ["", "op c21 20: kind=enable\n"] {
+    for history in ["", "op c31 40: kind=enable_history\n"] {
         let text = format!(
             "holdfast-tape 1\nsetup: history seconds=2 segment-kib=1024\n{history}\
             act 1: kind=full-disks\nact 2: kind=outage\n"

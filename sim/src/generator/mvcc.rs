@@ -172,7 +172,9 @@ impl Draw<'_> {
         match self.choices.between("range", 0, 10) {
             0..4 => KeyRange::single(self.mvcc_key()),
             4..8 => {
-                KeyRange::prefix(self.one_of("prefix", &["", "", "x", "x1", "_", "_holdfast/"]))
+                let (first, second) = (self.workload.names[0], self.workload.names[1]);
+                let prefixes = ["", "", &first[..first.len() - 1], second, "_", "_holdfast/"];
+                KeyRange::prefix(self.one_of("prefix", &prefixes))
             }
             8 => KeyRange { start: self.mvcc_key(), end: RangeEnd::Unbounded },
             _ => KeyRange { start: self.mvcc_key(), end: RangeEnd::Before(self.mvcc_key()) },

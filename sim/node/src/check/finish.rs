@@ -124,9 +124,12 @@ async fn serves(world: &Rc<World>, machine: &Machine) -> Result<(), String> {
 }
 
 fn has_expired(world: &World) -> Result<(), String> {
-    let (log, writes) = (&world.ledger.borrow().metadata, world.writes.borrow());
-    let left =
-        log.scan("", log.end()).into_iter().find(|(_, value)| writes.0[value].ttl_ms.is_some());
+    let log = &world.ledger.borrow().metadata;
+    let is_due = |at| at < log.latest().time() + WITHIN;
+    let left = log
+        .scan("", log.end())
+        .into_iter()
+        .find(|(key, _)| log.latest().expires(key).is_some_and(is_due));
     left.map_or(Ok(()), |(key, _)| Err(format!("{key:?} has not expired")))
 }
 

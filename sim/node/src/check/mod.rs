@@ -3,6 +3,7 @@
 pub(crate) mod availability;
 mod durable;
 pub(crate) mod elections;
+pub(crate) mod entries;
 pub(crate) mod finish;
 pub(crate) mod intents;
 pub(crate) mod ledger;

@@ -37,6 +37,8 @@ pub(crate) enum Level {
 pub(crate) enum Right {
     /// For a name of the kind `keys`, `topics` or `streams`.
     Name(Level, &'static str, String),
+    /// For at least one name of a kind that has this prefix.
+    SomeName(Level, &'static str, String),
     /// For all keys with a prefix.
     Prefix(Level, String),
     /// Owning the topic at one of these indexes. To read it, it may also be public.
@@ -132,6 +134,9 @@ impl Right {
         match self {
             Self::Name(wanted, of, name) => {
                 level >= *wanted && kind == *of && (pattern == name || covers(name))
+            }
+            Self::SomeName(wanted, of, prefix) => {
+                level >= *wanted && kind == *of && (pattern.starts_with(prefix) || covers(prefix))
             }
             Self::Prefix(wanted, prefix) => level >= *wanted && kind == "keys" && covers(prefix),
             _ => false,

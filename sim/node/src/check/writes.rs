@@ -1,30 +1,32 @@
-//! Checks each write when it takes effect. Every written value is unique, so it identifies its request.
+//! Checks each write when it takes effect. Every value but the empty one is unique, so it identifies its request.
 
 use super::ensure;
+use super::entries::{envelope, mvcc_puts};
 use super::ledger::{Log, Step};
 use super::rights::Claim;
 use crate::world::machine::DRIFT_MAX;
-use crate::world::{MILLISECOND, World};
+use crate::world::{MILLISECOND, SECOND, World};
 use bytes::Bytes;
-use holdfast_consensus::{Body, Micros};
-use holdfast_fsm::command::{Envelope, kind};
+use holdfast_consensus::Micros;
+use holdfast_fsm::command::kind;
+use holdfast_fsm::mvcc::{LeaseId, MvccAnswer, MvccCommand};
 use holdfast_sim::model::Change;
 use std::collections::BTreeMap;
 
 /// A value that a client has sent.
 pub(crate) struct Write {
     claim: Claim,
+    /// The retention of an event.
     pub(crate) ttl_ms: Option<u64>,
-    /// The start of the last request that set or renewed the TTL.
-    pub(crate) renewed_at: Micros,
     /// The entry that made it take effect.
     pub(crate) index: Option<u64>,
     /// The client was told that it has no effect.
     is_rejected: bool,
 }
 
+/// The values, and the times before which the entries at some indexes did not exist.
 #[derive(Default)]
-pub(crate) struct Writes(pub(crate) BTreeMap<Bytes, Write>);
+pub(crate) struct Writes(pub(crate) BTreeMap<Bytes, Write>, BTreeMap<u64, Micros>);
 
 impl Writes {
     /// Returns a new value for a request that starts now.
@@ -39,12 +41,46 @@ impl Writes {
         ttl_ms: Option<u64>,
         padding: usize,
     ) -> Bytes {
-        let value = Bytes::from(format!("v{}{}", self.0.len(), ".".repeat(padding)));
-        self.0.insert(
-            value.clone(),
-            Write { renewed_at: claim.at, claim, ttl_ms, index: None, is_rejected: false },
-        );
+        self.begin_sized(claim, ttl_ms, padding + 6)
+    }
+
+    /// The same with a value of this length, unless that is too short to be unique.
+    pub(crate) fn begin_sized(
+        &mut self,
+        claim: Claim,
+        ttl_ms: Option<u64>,
+        length: usize,
+    ) -> Bytes {
+        let name = if length == 0 { String::new() } else { format!("v{}", self.0.len()) };
+        let value = Bytes::from(format!("{name}{}", ".".repeat(length.saturating_sub(name.len()))));
+        self.0.entry(value.clone()).or_insert(Write {
+            claim,
+            ttl_ms,
+            index: None,
+            is_rejected: false,
+        });
         value
+    }
+
+    /// The entry of the metadata at this index was appended after this time.
+    pub(crate) fn date(&mut self, index: u64, begun: Micros) {
+        self.1.insert(index, begun);
+    }
+
+    /// The earliest true time at which a duration ends that starts with the entry at this index.
+    fn end(&self, index: u64, duration: Micros) -> Micros {
+        self.1.range(..=index).next_back().map_or(0, |(_, begun)| *begun) + shortest(duration)
+    }
+
+    /// The same for the TTL that a key has at an index.
+    pub(crate) fn key_end(&self, log: &Log, key: &[u8], index: u64) -> Option<Micros> {
+        let expires = log.model(index).expires(key)?;
+        let since = (1..=index).rfind(|at| log.model(at - 1).expires(key) != Some(expires))?;
+        Some(self.end(since, expires - log.model(since).time()))
+    }
+
+    pub(crate) fn lease_end(&self, log: &Log, id: LeaseId, index: u64) -> Micros {
+        lease_term(log, id, index).map_or(0, |(since, ttl)| self.end(since, ttl * SECOND))
     }
 
     /// The client was told that the value took effect at this index.
@@ -67,6 +103,29 @@ impl Writes {
     }
 }
 
+/// A duration on the fastest clock, in true time.
+const fn shortest(duration: Micros) -> Micros {
+    duration - duration.div_ceil(1_000_000 / DRIFT_MAX)
+}
+
+/// If a lease exists at an index: the entry that last granted or renewed it, and its TTL in seconds.
+pub(crate) fn lease_term(log: &Log, id: LeaseId, index: u64) -> Option<(u64, u64)> {
+    let term = |at| {
+        let position = match log.step(at)?.mvcc_command()? {
+            MvccCommand::Grant { lease, .. } if lease == id => 0,
+            MvccCommand::Renew(leases) => leases.iter().position(|it| *it == id)?,
+            _ => return None,
+        };
+        let answer = MvccAnswer::decode(log.step(at)?.response.as_ref()?);
+        if let Ok(MvccAnswer::Leased { ttls, .. }) = answer {
+            Some((at, ttls[position]))
+        } else {
+            None
+        }
+    };
+    log.model(index).leases().contains(&id).then(|| (1..=index).rev().find_map(term))?
+}
+
 /// Checks the last entry of the streams' log if that is given, and otherwise that of the metadata.
 pub(super) fn on_commit(world: &World, metadata: &Log, streams: Option<&Log>) {
     let log = streams.unwrap_or(metadata);
@@ -84,16 +143,48 @@ pub(super) fn on_commit(world: &World, metadata: &Log, streams: Option<&Log>) {
                 world.check("expiry", has_lived(world, value));
             }
         }
+    } else {
+        world.check("expiry", on_keys(world, log, step));
     }
+}
+
+/// No key or lease expires early in true time.
+fn on_keys(world: &World, log: &Log, step: &Step) -> Result<(), String> {
+    let (index, kind, command) = (log.end(), envelope(step).map(|it| it.kind), step.mvcc_command());
+    let puts = command.as_ref().map_or(Vec::new(), mvcc_puts);
     for change in step.changes.iter().filter(|change| !change.name().starts_with(b"_holdfast/")) {
         match change {
-            Change::Put { value, .. } => take_effect(world, metadata, value, log.end()),
-            Change::Delete { key } if is_expiry(step) => {
-                world.check("expiry", expired(world, log, key))
+            Change::Put { key, value } => {
+                let is_kept = puts.contains(&(key, None))
+                    && log.value(key, index - 1).is_some_and(|it| it.1 == value);
+                if !is_kept && !value.is_empty() {
+                    take_effect(world, log, value, index);
+                    let Writes(values, dates) = &mut *world.writes.borrow_mut();
+                    dates.extend(values.get(value).map(|it| (index, it.claim.at)));
+                }
+            }
+            Change::Delete { key } if kind == Some(kind::EXPIRE) => {
+                world.mark("key-expired");
+                let end = world.writes.borrow().key_end(log, key, index - 1);
+                ensure!(
+                    end <= Some(world.now()),
+                    "{key:?} expired at index {index}, before {end:?}"
+                );
             }
             _ => {}
         }
     }
+    match command {
+        None | Some(MvccCommand::Enable) => {}
+        Some(other) if step.model.revision().is_none() => world
+            .fail("honest-results", format!("{other:?} prevents a downgrade while history is off")),
+        Some(MvccCommand::Expire(id)) if !step.model.leases().contains(&id) => {
+            let end = world.writes.borrow().lease_end(log, id, index - 1);
+            ensure!(end <= world.now(), "the lease {id} expired at index {index}, before {end}");
+        }
+        Some(_) => {}
+    }
+    Ok(())
 }
 
 fn take_effect(world: &World, metadata: &Log, value: &Bytes, index: u64) {
@@ -119,25 +210,12 @@ fn take_effect(world: &World, metadata: &Log, value: &Bytes, index: u64) {
     world.check("authorization", write.claim.for_write(world, metadata));
 }
 
-fn is_expiry(step: &Step) -> bool {
-    matches!(&step.entry.body, Body::Command(bytes) if Envelope::open(bytes).is_ok_and(|it| it.kind == kind::EXPIRE))
-}
-
-fn expired(world: &World, log: &Log, key: &Bytes) -> Result<(), String> {
-    world.mark("key-expired");
-    let (_, value) = log.value(key, log.end() - 1).ok_or("a key expired that did not exist")?;
-    has_lived(world, value)
-}
-
-/// Requires that the TTL or the retention of a value has passed in true time.
+/// Requires that the retention of an event has passed in true time.
 fn has_lived(world: &World, value: &Bytes) -> Result<(), String> {
     let writes = world.writes.borrow();
-    let Write { ttl_ms, renewed_at, .. } = &writes.0[value];
+    let Write { ttl_ms, claim, .. } = &writes.0[value];
     let ttl = ttl_ms.ok_or_else(|| format!("{value:?} expired without a TTL"))? * MILLISECOND;
-    let lived = world.now() - renewed_at;
-    ensure!(
-        lived >= ttl - ttl * DRIFT_MAX / 1_000_000,
-        "{value:?} expired after {lived} of its {ttl} microseconds"
-    );
+    let lived = world.now() - claim.at;
+    ensure!(lived >= shortest(ttl), "{value:?} expired after {lived} of its {ttl} microseconds");
     Ok(())
 }

@@ -2,7 +2,7 @@
 //!
 //! Such a moment lasts for milliseconds, so the clients that act at random times seldom meet one.
 
-use super::{catalog, keys, pipeline, probes, reads, streams};
+use super::{catalog, probes, streams};
 use crate::slots::{self, Slot};
 use crate::world::executor::ProcessId;
 use crate::world::machine::Machine;
@@ -16,10 +16,6 @@ const PERIOD: u64 = 8 * MILLISECOND;
 const SIZE: u64 = 6;
 const KINDS: &[(&str, u64)] = &[
     ("none", 1),
-    ("get", 6),
-    ("list", 4),
-    ("read", 4),
-    ("probe", 2),
     ("keys", 2),
     ("topics", 2),
     ("streams", 1),
@@ -27,7 +23,6 @@ const KINDS: &[(&str, u64)] = &[
     ("users", 2),
     ("topic", 2),
     ("describe-stream", 2),
-    ("delete-prefix", 1),
 ];
 
 /// A reason for a burst. It differs for each occasion.
@@ -74,11 +69,8 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
 
 fn send(world: &Rc<World>, slot: Slot) {
     match slot.kind {
-        "get" | "list" => reads::start(world, slot),
-        "read" | "probe" => pipeline::start(world, slot),
         "topic" => catalog::start(world, slot),
         "describe-stream" => streams::start_read(world, slot),
-        "delete-prefix" => keys::start_delete_prefix(world, slot),
         _ => probes::start(world, slot),
     }
 }

@@ -1,81 +1,65 @@
-//! Writes keys.
+//! Writes keys, alone and in batches, and repeats the requests that have an idempotency key.
 
+use super::arguments::{
+    self, PREFIXES, RESERVED, generate, is_denied, is_long, part, renewed, text, user,
+};
+use super::calls::Family;
 use super::request::{Request, is_verdict, json, number};
-use super::{KEYS, PREFIXES};
 use crate::check::ensure;
+use crate::check::entries::{Proposal, after};
 use crate::check::ledger::Log;
-use crate::check::rights::{Caller, Level, Right, record, token_record};
-use crate::slots::{Slot, Slots, pick};
-use crate::world::{MILLISECOND, World, sleep};
+use crate::check::rights::{Level, Right};
+use crate::slots::Slot;
+use crate::world::{MILLISECOND, SECOND, World, sleep};
 use bytes::Bytes;
-use holdfast_fsm::transaction::{Compare, Operation, Transaction};
+use holdfast_fsm::transaction::{Compare, Operation, Transaction, TransactionAnswer};
+use holdfast_fsm::{Answer, Command, CreateTopic};
 use holdfast_node::error::{Error, Kind};
-use holdfast_service::batch::Write;
 use holdfast_service::keys::{Condition, Put};
 use holdfast_service::preconditions::{Preconditions, Tags, tag};
-use holdfast_service::{Context, Need, Service};
-use holdfast_sim::choices::{Actor, Stream};
+use holdfast_service::{Context, Need, Service, batch};
+use holdfast_sim::generator::Draw;
+use holdfast_sim::hash::of_bytes;
 use holdfast_sim::model::Change;
-use serde_json::Value;
-use std::collections::BTreeMap;
+use serde_json::{Value, json};
 use std::rc::Rc;
 
-const KINDS: &[(&str, u64)] = &[
-    ("put", 4),
-    ("put-with-ttl", 5),
-    ("compare-and-set", 2),
-    ("put-if-match", 2),
-    ("renew", 4),
-    ("delete", 1),
-    ("delete-prefix", 1),
-    ("transaction", 2),
-    ("batch", 2),
-    ("reuse-key", 1),
-];
+pub(super) const FAMILY: Family = Family {
+    methods: &[
+        ("put", 10),
+        ("renew_key", 3),
+        ("delete", 3),
+        ("delete_prefix", 2),
+        ("transact", 4),
+        ("batch", 2),
+    ],
+    period: 40 * MILLISECOND,
+    call: |world, slot| {
+        Box::pin(async move { world.check("honest-results", call(&world, slot).await) })
+    },
+};
 
-pub(super) async fn run(world: &Rc<World>, client: usize) {
-    let mut slots = Slots::new(world, (Stream::Op, Actor::Client(client)), 60 * MILLISECOND, KINDS);
-    let mut used = BTreeMap::new();
-    while let Some(slot) = slots.next().await {
-        let request = Request::draw(world, &slot, Need::Recent).with_key(&slot);
-        let key = pick(KEYS, slot.target);
-        let verdict = match slot.kind {
-            "renew" => {
-                world.spawn(async move {
-                    Rc::clone(&request.world)
-                        .check("honest-results", renew(request, &slot, key).await)
-                });
-                Ok(())
-            }
-            "delete" => delete(request, key).await,
-            "delete-prefix" => delete_prefix(request, pick(&PREFIXES[..3], slot.target)).await,
-            "transaction" => transact(request, key, pick(KEYS, slot.variant)).await,
-            "reuse-key" => reuse_key(request, key, &mut used, client).await,
-            "batch" => batch(request, &slot, key).await,
-            _ => put(request, &slot, key).await,
-        };
-        world.check("honest-results", verdict);
-    }
+type Response = Result<Value, Error>;
+
+#[derive(Clone, Debug, PartialEq)]
+enum Write {
+    Put(Store),
+    /// The key, the index that wrote it, and the TTL.
+    Renew(Bytes, u64, u64),
+    Delete(Bytes),
+    DeletePrefix(&'static str),
+    Transact(Transaction),
+    Topic(Command),
 }
 
-pub(super) fn start_delete_prefix(world: &Rc<World>, slot: Slot) {
-    let request = Request { caller: Caller::Owner, ..Request::draw(world, &slot, Need::Recent) };
-    let deletion = delete_prefix(request, pick(&PREFIXES[..3], slot.target));
-    let shared = Rc::clone(world);
-    world.spawn(async move { shared.check("honest-results", deletion.await) });
-}
-
-pub(super) fn new_value(request: &Request, key: &str, ttl_ms: Option<u64>) -> Bytes {
-    request.world.writes.borrow_mut().begin(request.claim(Right::key(Level::Write, key)), ttl_ms)
-}
-
-/// The value of a key when the request began, and the index that wrote it.
-fn current(request: &Request, key: &str) -> Option<(u64, Bytes)> {
-    let ledger = request.world.ledger.borrow();
-    ledger
-        .metadata
-        .value(key.as_bytes(), request.floor)
-        .map(|(index, value)| (index, value.clone()))
+/// A put. It has at most one kind of condition.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Store {
+    key: Bytes,
+    value: Bytes,
+    expected: Option<Option<Bytes>>,
+    tags: Option<Preconditions>,
+    ttl_ms: Option<u64>,
 }
 
 /// Compares the response to a write with what became of its value.
@@ -91,289 +75,443 @@ pub(super) fn settle(
     }
 }
 
-fn index(response: &Value) -> u64 {
-    response["index"].as_u64().expect("the response to a write has an index")
-}
-
-/// Half of the conditions are about the state of a moment ago, so that they often fail.
-fn believed(request: &Request, slot: &Slot, key: &str) -> Option<Bytes> {
-    let index = request.floor.saturating_sub(slot.pick("age", &[0, 0, 5, 30]));
-    request.world.ledger.borrow().metadata.value(key.as_bytes(), index).map(|(_, it)| it.clone())
-}
-
-async fn put(request: Request, slot: &Slot, key: &'static str) -> Result<(), String> {
-    let (world, kind, floor) = (Rc::clone(&request.world), slot.kind, request.floor);
-    let expires = kind == "put-with-ttl" || kind != "put" && slot.variant.is_multiple_of(4);
-    let ttl_ms = expires.then(|| pick(&[1_000, 1_500, 3_000], slot.variant / 4));
-    let (value, expected) = (new_value(&request, key, ttl_ms), believed(&request, slot, key));
-    let (sent, old) = (value.clone(), expected.clone());
-    let operation = async move |service: &Service, cx: Context| {
-        let matches = old.as_ref().map(|old| Tags::These(vec![(true, tag(old))]));
-        let condition = match kind {
-            "compare-and-set" => Condition::Value(old),
-            "put-if-match" => Condition::Tags(Preconditions {
-                none_match: old.is_none().then_some(Tags::Any),
-                matches,
-            }),
-            _ => Condition::None,
-        };
-        Ok(json(
-            &service.put(&cx, Put { key: key.to_owned(), value: sent, condition, ttl_ms }).await?,
-        ))
-    };
-    let stored: &[_] = if kind == "compare-and-set" { &["cas_mismatch"] } else { &[] };
-    let result = request.retry_storing(stored, operation).await.map(|written| index(&written));
-    settle(&world, &value, result.as_ref().copied())?;
-    let log = &world.ledger.borrow().metadata;
-    let holds_at =
-        |index| log.value(key.as_bytes(), index).map(|(_, value)| value) == expected.as_ref();
-    match result {
-        Ok(index) => {
-            world.mark("key-written");
-            let is_conditional = matches!(kind, "compare-and-set" | "put-if-match");
-            ensure!(
-                !is_conditional || holds_at(index - 1),
-                "{value:?} replaced another value than {expected:?}"
-            );
-            ensure!(
-                log.value(key.as_bytes(), index) == Some((index, &value)),
-                "{value:?} was not written to {key}"
-            );
-            has_ttl(log, (key, index), ttl_ms)?;
-        }
-        Err(error) if error.kind == Kind::PreconditionFailed => {
-            ensure!(
-                !(floor..=log.end()).all(holds_at),
-                "{key} held {expected:?} throughout, but the condition failed"
-            );
-        }
-        Err(_) => {}
-    }
-    Ok(())
-}
-
-/// The entry at this index has given the key this TTL.
-fn has_ttl(log: &Log, (key, index): (&str, u64), ttl_ms: Option<u64>) -> Result<(), String> {
-    let model = log.model(index);
-    let found = model.expires(key.as_bytes()).map(|at| (at - model.time()) / MILLISECOND);
-    ensure!(found == ttl_ms, "{key} has a TTL of {found:?} instead of {ttl_ms:?} at index {index}");
-    Ok(())
-}
-
-/// Every user sends different writes with one idempotency key. The first is not rejected for that, and only one of
-/// them takes effect. `used` has the users that have sent one, and whether that has succeeded.
-async fn reuse_key(
-    request: Request,
-    key: &'static str,
-    used: &mut BTreeMap<String, bool>,
-    client: usize,
-) -> Result<(), String> {
-    let world = Rc::clone(&request.world);
-    let user = match &request.caller {
-        Caller::Token(token) => record(
-            &world.ledger.borrow().metadata,
-            &token_record(token),
-            request.applied,
-        )["user_id"]
-            .clone(),
-        _ => Value::from("nobody"),
-    };
-    // A node that does not know the token may not know of any user.
-    let Value::String(user) = user else { return Ok(()) };
-    let (value, earlier) = (new_value(&request, key, None), used.get(&user).copied());
-    let put =
-        Put { key: key.to_owned(), value: value.clone(), condition: Condition::None, ttl_ms: None };
-    let request =
-        Request { key: Some(format!("reused-{client}")), reuses_key: earlier.is_some(), ..request };
-    let result =
-        request.send(async move |service: &Service, cx: Context| service.put(&cx, put).await).await;
-    ensure!(
-        earlier != Some(true) || result.is_err(),
-        "two different writes succeeded with one idempotency key"
-    );
-    *used.entry(user).or_default() |= result.is_ok();
-    settle(&world, &value, result.map(|written| index(&json(&written))).as_ref().copied())
-}
-
-/// Renews a TTL with the same duration, so that the key can only live longer.
-async fn renew(request: Request, slot: &Slot, key: &'static str) -> Result<(), String> {
-    let world = Rc::clone(&request.world);
-    let Some((modified, value)) = current(&request, key) else { return Ok(()) };
-    let Some(ttl_ms) = world.writes.borrow().0[&value].ttl_ms else { return Ok(()) };
-    // Half of the renewals race with the expiry.
-    if slot.one_in("late", 2) {
-        let expires = world.writes.borrow().0[&value].renewed_at
-            + (ttl_ms + slot.target as u64 * 2) * MILLISECOND;
-        sleep(expires.min(world.setup.duration).saturating_sub(world.now())).await;
-    }
-    let request = Request { begun: world.now(), duplicate_after: None, ..request };
-    let (begun, claim) = (request.begun, request.claim(Right::key(Level::Write, key)));
-    let operation = async move |service: &Service, cx: Context| {
-        Ok(json(&service.renew_key(&cx, key.to_owned(), modified, ttl_ms).await?))
-    };
-    let Ok(renewed) = request.retry(operation).await else { return Ok(()) };
-    let log = &world.ledger.borrow().metadata;
-    world.check("authorization", claim.for_write(&world, log));
-    ensure!(
-        log.value(key.as_bytes(), index(&renewed)) == Some((modified, &value)),
-        "{value:?} was renewed after it was gone"
-    );
-    has_ttl(log, (key, index(&renewed)), Some(ttl_ms))?;
-    world
-        .writes
-        .borrow_mut()
-        .0
-        .entry(value)
-        .and_modify(|write| write.renewed_at = write.renewed_at.max(begun));
-    Ok(())
-}
-
-async fn delete(request: Request, key: &'static str) -> Result<(), String> {
-    let (world, floor, claim) =
-        (Rc::clone(&request.world), request.floor, request.claim(Right::key(Level::Write, key)));
-    let result = request
-        .retry_storing(&["key_not_found"], async move |service: &Service, cx: Context| {
-            Ok(json(&service.delete(&cx, key.into()).await?))
-        })
-        .await;
-    let log = &world.ledger.borrow().metadata;
-    match result.map(|deleted| index(&deleted)) {
-        Ok(index) => {
-            let deleted =
-                index > floor && log.changes(index) == [Change::Delete { key: key.into() }];
-            ensure!(
-                deleted,
-                "the deletion of {key} was acknowledged at index {index}, which did not delete it"
-            );
-        }
-        Err(error) if error.kind == Kind::NotFound => {
-            let was_missing =
-                (floor..=log.end()).any(|index| log.value(key.as_bytes(), index).is_none());
-            ensure!(was_missing, "{key} existed throughout its deletion, but was not found");
-        }
-        Err(_) => return Ok(()),
-    }
-    world.check("authorization", claim.for_write(&world, log));
-    Ok(())
-}
-
-async fn delete_prefix(request: Request, prefix: &'static str) -> Result<(), String> {
-    let (world, floor) = (Rc::clone(&request.world), request.floor);
-    let claim = request.claim(Right::Prefix(Level::Write, prefix.to_owned()));
-    let operation = async move |service: &Service, cx: Context| {
-        let deleted = json(&service.delete_prefix(&cx, prefix.to_owned()).await?);
-        // `more` describes a later state.
-        Ok(serde_json::json!({ "index": deleted["index"], "deleted": deleted["deleted"] }))
-    };
-    let Ok(deleted) = request.retry(operation).await else { return Ok(()) };
-    let (log, index) = (&world.ledger.borrow().metadata, index(&deleted));
-    world.check("authorization", claim.for_write(&world, log));
-    ensure!(index >= floor, "the prefix {prefix} was deleted as of index {index}, before {floor}");
-    let count = number(&deleted, "deleted");
-    let is_own = |change: &Change| change.name().starts_with(prefix.as_bytes());
-    ensure!(
-        count == 0
-            || log.changes(index).len() as u64 == count && log.changes(index).iter().all(is_own),
-        "the deletion of {prefix} reports {count} keys, but made {:?}",
-        log.changes(index)
-    );
-    for (key, _) in log.scan(prefix, index) {
-        let is_new = (floor..index).any(|earlier| log.value(&key, earlier).is_none());
-        ensure!(is_new, "{key:?} survived the deletion of its prefix at index {index}");
-    }
-    Ok(())
-}
-
-/// Writes `key` if `other` is unchanged, and otherwise writes `other`. The caller needs the rights for both branches.
-async fn transact(request: Request, key: &'static str, other: &'static str) -> Result<(), String> {
-    let (world, before) = (Rc::clone(&request.world), current(&request, other));
-    let claims = [key, other].map(|name| request.claim(Right::key(Level::Write, name)));
-    let values = [key, other].map(|name| new_value(&request, name, None));
-    let put = |key: &'static str, value: &Bytes| {
-        vec![Operation::Put { key: key.into(), value: value.clone(), ttl_ms: None }]
-    };
-    let compare = match &before {
-        Some((index, _)) => Compare::Modified { key: other.into(), index: *index },
-        None => Compare::Absent { key: other.into() },
-    };
-    let transaction = Transaction {
-        compare: vec![compare],
-        then: put(key, &values[0]),
-        otherwise: put(other, &values[1]),
-    };
-    match request
-        .retry(async move |service: &Service, cx: Context| {
-            let done = service.transact(&cx, &transaction).await?;
-            Ok(serde_json::json!({ "index": done.at.index.0, "succeeded": done.succeeded }))
-        })
-        .await
+async fn call(world: &Rc<World>, slot: Slot) -> Result<(), String> {
+    let request = arguments::request(world, &slot, Need::Recent).with_key(&slot);
+    let writes = draw(&request, &slot);
+    if let [Write::Renew(key, ..)] = &writes[..]
+        && slot.one_in("races with the expiry", 2)
     {
-        Ok(done) => {
-            let (log, index) = (&world.ledger.borrow().metadata, index(&done));
-            claims
-                .iter()
-                .for_each(|claim| world.check("authorization", claim.for_write(&world, log)));
-            let held =
-                log.value(other.as_bytes(), index - 1).map(|it| it.0) == before.map(|it| it.0);
-            ensure!(
-                done["succeeded"] == held,
-                "the transaction at index {index} reported the wrong branch"
-            );
-            world.writes.borrow_mut().rejected(&values[usize::from(held)])?;
-            settle(&world, &values[usize::from(!held)], Ok(index))
-        }
-        Err(error) => values.iter().try_for_each(|value| settle(&world, value, Err(&error))),
+        let end =
+            world.writes.borrow().key_end(&world.ledger.borrow().metadata, key, request.floor);
+        let late = end.unwrap_or(0) + slot.target as u64 * 2 * MILLISECOND;
+        sleep(late.saturating_sub(world.now()).min(2 * SECOND)).await;
     }
+    let request = renewed(&request);
+    let responses = repeat(request.clone(), &slot, &writes).await?;
+    if request.key.is_none()
+        || !matches!(responses[..], [Some(Ok(_)), ..])
+        || !slot.one_in("reuses its key", 3)
+    {
+        return Ok(());
+    }
+    let slot = Slot { is_large: false, ..part(&slot, 1000) };
+    let other = Request { key: request.key.clone(), ..Request::draw(world, &slot, Need::Recent) };
+    let Some((first, second)) = user(&request).zip(user(&other)) else { return Ok(()) };
+    let (mut others, other) =
+        (draw(&other, &slot), Request { reuses_key: first == second, ..other });
+    if let ([Write::Put(old), ..], [Write::Put(new), ..]) = (&writes[..], &mut others[..])
+        && first == second
+    {
+        // The requests differ in one argument.
+        *new = match slot.draw("difference") % 3 {
+            0 => Store { ttl_ms: new.ttl_ms, ..old.clone() },
+            1 => Store { expected: new.expected.take(), tags: new.tags.take(), ..old.clone() },
+            _ => Store { value: new.value.clone(), ..old.clone() },
+        };
+    }
+    let responses = attempt(&other, &slot, &others, request.floor).await?;
+    world.mark("key-reused");
+    let is_served = matches!(responses[..], [Ok(_), ..]) && writes[0] != others[0];
+    ensure!(!is_served || first != second, "{writes:?} and {others:?} succeeded with one key");
+    Ok(())
 }
 
-/// Writes one key three times, and another one in between. The writes of a key must take effect in order, however
-/// often the batch is sent.
-async fn batch(mut request: Request, slot: &Slot, key: &'static str) -> Result<(), String> {
-    let world = Rc::clone(&request.world);
-    let keys = [key, slot.pick("other", KEYS), key, key];
-    let values = keys.map(|key| new_value(&request, key, None));
-    let expected = slot.one_in("conditional", 3).then(|| believed(&request, slot, keys[1]));
-    for _ in 0..if request.key.is_some() { 3 } else { 1 } {
-        let writes: Vec<_> = (0..keys.len())
-            .map(|at| {
-                let (key, expected) = (keys[at].to_owned(), expected.clone().filter(|_| at == 1));
-                Ok(Write::Put { key, value: values[at].clone(), expected })
-            })
-            .collect();
-        let operation = async move |service: &Service, cx: Context| {
-            let results = service.batch(&cx, writes.into_iter()).await?;
-            Ok(Vec::from_iter(results.map(|done| done.map(|done| index(&json(&done))))))
-        };
-        let results = request.send(operation).await.unwrap_or_default();
-        for (value, result) in values.iter().zip(&results) {
-            match result {
-                Err(error) if error.kind == Kind::Unprocessable => {
-                    return Err("the writes of a batch share an idempotency ticket".to_owned());
-                }
-                // Another attempt may have an effect.
-                Err(_) if request.key.is_some() => {}
-                _ => settle(&world, value, result.as_ref().copied())?,
+fn draw(request: &Request, slot: &Slot) -> Vec<Write> {
+    let (key, ttl_ms) = generate(request, slot, |draw| (draw.key(), draw.ttl()));
+    vec![match slot.kind {
+        "batch" => return draw_batch(request, slot),
+        "delete" => Write::Delete(key),
+        "delete_prefix" => Write::DeletePrefix(slot.pick("prefix", PREFIXES)),
+        "transact" => Write::Transact(arguments::transaction(request, slot)),
+        "renew_key" => {
+            let modified = request
+                .world
+                .ledger
+                .borrow()
+                .metadata
+                .value(&key, request.floor)
+                .map_or(0, |it| it.0);
+            Write::Renew(
+                key,
+                generate(request, &part(slot, 0), |it| it.near("index", modified)),
+                ttl_ms,
+            )
+        }
+        _ => {
+            let mut put = generate(request, slot, Store::draw);
+            arguments::identify(request, slot, &put.key, &mut put.value);
+            Write::Put(put)
+        }
+    }]
+}
+
+fn draw_batch(request: &Request, slot: &Slot) -> Vec<Write> {
+    let put = |key, value, expected| Write::Put(Store { key, value, expected, ..Store::default() });
+    if slot.is_large && slot.one_in("on its limit", 12) {
+        let empty =
+            request.world.writes.borrow_mut().begin_sized(request.claim(Right::NOBODY), None, 0);
+        let one = |at| put(format!("b/{}", at % 140).into(), empty.clone(), None);
+        return (0..256 + slot.draw("above") % 2).map(one).collect();
+    }
+    let one = |at| match arguments::command(request, &part(slot, at)) {
+        Command::KvPut { key, value } => put(key, value, None),
+        Command::KvCas { key, expected, value } => put(key, value, Some(expected)),
+        Command::KvDelete { key } => Write::Delete(key),
+        other => Write::Topic(other),
+    };
+    (0..slot.draw("length") % 8).map(one).collect()
+}
+
+/// Sends a request to one node after the other. Returns the final response to each write, if it got one.
+async fn repeat(
+    mut request: Request,
+    slot: &Slot,
+    writes: &[Write],
+) -> Result<Vec<Option<Response>>, String> {
+    let (world, floor) = (Rc::clone(&request.world), request.floor);
+    let (mut finals, mut may_commit) = (vec![None; writes.len()], vec![false; writes.len()]);
+    let gist = |it: &Response| it.as_ref().map(|it| number(it, "index")).map_err(|it| it.code);
+    for _ in 0..if request.key.is_some() { 4 } else { 1 } {
+        let responses = attempt(&request, slot, writes, floor).await?;
+        for (at, (write, response)) in writes.iter().zip(&responses).enumerate() {
+            let error = response.as_ref().err();
+            may_commit[at] |= error.is_none_or(Error::is_in_doubt);
+            let is_final = error.is_none_or(|it| is_verdict(it) && it.code != "refused");
+            if is_final && (finals[at].is_some() || write.stores(response)) {
+                let first = finals[at].get_or_insert(response.clone());
+                let is_same = gist(first) == gist(response)
+                    || write.meets_long_key(&world.ledger.borrow().metadata, floor);
+                ensure!(is_same, "{write:?} got {first:?}, but its duplicate got {response:?}");
             }
         }
-        if !results.is_empty() && results.iter().all(|it| it.as_ref().err().is_none_or(is_verdict))
-        {
-            break;
+        if !responses.iter().any(|it| it.as_ref().is_err_and(|it| it.kind == Kind::Unavailable)) {
+            let Some(delay) = request.duplicate_after.take() else { break };
+            sleep(delay).await;
         }
-        request = request.at_next_node();
+        request = renewed(&request.at_next_node());
     }
-    let at = |position: usize| world.writes.borrow().0[&values[position]].index;
-    let indexes: Vec<_> = (0..keys.len()).filter(|it| keys[*it] == key).filter_map(at).collect();
-    ensure!(
-        indexes.is_sorted(),
-        "the writes {values:?} of a batch took effect at the indexes {indexes:?}"
-    );
-    if let (Some(expected), Some(index)) = (expected, at(1)) {
-        let ledger = world.ledger.borrow();
-        let replaced = ledger.metadata.value(keys[1].as_bytes(), index - 1).map(|(_, it)| it);
-        ensure!(
-            replaced == expected.as_ref(),
-            "a batch replaced {replaced:?} instead of {expected:?}"
-        );
+    let (values, mut last) = (&mut *world.writes.borrow_mut(), std::collections::BTreeMap::new());
+    for (at, write) in writes.iter().enumerate() {
+        let proposal = write.proposal();
+        proposal
+            .values()
+            .iter()
+            .filter(|_| !may_commit[at])
+            .try_for_each(|it| values.rejected(it))?;
+        let acknowledged = finals[at].as_ref().and_then(|it| gist(it).ok());
+        if let Some(index) =
+            acknowledged.or_else(|| values.0.get(*proposal.values().first()?)?.index)
+        {
+            let earlier = last.insert(write.target(), index);
+            ensure!(
+                earlier < Some(index),
+                "{write:?} at index {index} overtook {earlier:?} in its batch"
+            );
+        }
     }
-    Ok(())
+    Ok(finals)
+}
+
+/// Sends a request once, and checks the response to each write. The first attempt began at the index `floor`.
+async fn attempt(
+    request: &Request,
+    slot: &Slot,
+    writes: &[Write],
+    floor: u64,
+) -> Result<Vec<Response>, String> {
+    let (is_batch, mut sent) = (slot.kind == "batch", writes.to_vec());
+    let send = async move |service: &Service, cx: Context| {
+        if !is_batch {
+            return Ok(vec![Ok(sent.remove(0).send(service, &cx).await?)]);
+        }
+        let responses = service.batch(&cx, sent.into_iter().map(Write::into_item)).await?;
+        Ok(responses.map(|it| it.map(|done| json(&done))).collect())
+    };
+    let (result, log) = (request.send(send).await, &request.world.ledger.borrow().metadata);
+    let violation = || {
+        let first = || writes.iter().find_map(|it| it.proposal().violation(log.model(0)));
+        (writes.len() > 256).then_some(Kind::TooLarge).or_else(first)
+    };
+    let responses = result.clone().unwrap_or_else(|error| vec![Err(error); writes.len()]);
+    ensure!(responses.len() == writes.len(), "{writes:?} got {responses:?}");
+    if is_batch && result.as_ref().err().is_none_or(is_verdict) {
+        let found = result.err().map(|it| it.kind);
+        ensure!(found == violation(), "the batch {writes:?} got {responses:?}");
+        if found.is_some() {
+            return Ok(responses);
+        }
+    }
+    for (at, (write, response)) in writes.iter().zip(&responses).enumerate() {
+        let is_justified = match response {
+            Err(error) if error.code == "refused" => {
+                let blocks =
+                    |it: usize| writes[it].target() == write.target() && responses[it].is_err();
+                request.key.is_some() && (0..at).any(blocks)
+            }
+            Err(error) if error.kind == Kind::Unprocessable => request.reuses_key,
+            Err(error) if matches!(error.kind, Kind::Invalid | Kind::TooLarge) => {
+                let violates = |at| write.proposal().violation(log.model(at)) == Some(error.kind);
+                !matches!(write, Write::Delete(key) if is_long(request, key))
+                    && (floor..=log.end()).any(violates)
+            }
+            _ => {
+                let right = match write {
+                    Write::DeletePrefix(it) if it.as_bytes().starts_with(RESERVED) => Right::NOBODY,
+                    Write::DeletePrefix(it) => Right::Prefix(Level::Write, (*it).to_owned()),
+                    _ => write.proposal().right(floor..=log.end(), is_denied(response)),
+                };
+                // A stored response to the deletion of a topic needs no right.
+                let is_replay = matches!(write, Write::Topic(_)) && floor < request.floor;
+                request.check_right(right, if is_replay { 0 } else { request.oldest() }, response);
+                response.as_ref().is_err_and(|it| !is_verdict(it))
+                    || write.explains(request, floor, response)
+            }
+        };
+        response.iter().for_each(|_| request.world.mark("key-written"));
+        ensure!(is_justified, "nothing since index {floor} explains {response:?} for {write:?}");
+        if let (Write::Renew(..) | Write::Transact(_), Ok(done), None) =
+            (write, response, &request.key)
+        {
+            request.world.writes.borrow_mut().date(number(done, "index"), request.begun);
+        }
+    }
+    Ok(responses)
+}
+
+impl Write {
+    async fn send(self, service: &Service, cx: &Context) -> Response {
+        Ok(match self {
+            Self::Put(Store { key, value, expected, tags, ttl_ms }) => {
+                let condition = expected.map(Condition::Value).or(tags.map(Condition::Tags));
+                let condition = condition.unwrap_or(Condition::None);
+                json(&service.put(cx, Put { key: text(&key), value, condition, ttl_ms }).await?)
+            }
+            Self::Renew(key, at, ttl_ms) => {
+                json(&service.renew_key(cx, text(&key), at, ttl_ms).await?)
+            }
+            Self::Delete(key) => json(&service.delete(cx, key).await?),
+            Self::DeletePrefix(prefix) => json(&service.delete_prefix(cx, prefix.into()).await?),
+            Self::Transact(transaction) => {
+                let done = service.transact(cx, &transaction).await?;
+                let answer =
+                    TransactionAnswer::Done { held: done.succeeded, outcomes: done.outcomes };
+                json!({ "index": done.at.index.0, "digest": of_bytes(&answer.encode()) })
+            }
+            Self::Topic(_) => unreachable!("only batches have topics"),
+        })
+    }
+
+    fn into_item(self) -> Result<batch::Write, Error> {
+        Ok(match self {
+            Self::Put(Store { key, value, expected, .. }) => {
+                batch::Write::Put { key: text(&key), value, expected }
+            }
+            Self::Delete(key) => batch::Write::Delete { key: text(&key) },
+            Self::Topic(Command::CreateTopic(CreateTopic {
+                name,
+                partitions,
+                retention_ms,
+                ..
+            })) => batch::Write::CreateTopic { name, partitions, retention_ms },
+            Self::Topic(Command::DeleteTopic(it)) => batch::Write::DeleteTopic(it),
+            other => unreachable!("no batch has {other:?}"),
+        })
+    }
+
+    /// The key or the topic of a write in a batch.
+    fn target(&self) -> &[u8] {
+        match self {
+            Self::Put(Store { key, .. }) | Self::Delete(key) => key,
+            Self::Topic(Command::CreateTopic(it)) => it.name.as_bytes(),
+            Self::Topic(Command::DeleteTopic(it)) => it.name.as_bytes(),
+            _ => &[],
+        }
+    }
+
+    /// A command with the same limits and values.
+    fn proposal(&self) -> Proposal {
+        let (compare, then) = match self.clone() {
+            Self::Put(Store { key, value, expected, ttl_ms: None, .. }) => {
+                return Proposal::Plain(Command::KvCas {
+                    key,
+                    expected: expected.flatten(),
+                    value,
+                });
+            }
+            Self::Put(Store { key, value, expected, ttl_ms, .. }) => {
+                let old = expected.flatten().unwrap_or_default();
+                (
+                    Compare::Value { key: key.clone(), value: old },
+                    Operation::Put { key, value, ttl_ms },
+                )
+            }
+            Self::Renew(key, index, ttl_ms) => {
+                (Compare::Modified { key: key.clone(), index }, Operation::Renew { key, ttl_ms })
+            }
+            Self::Delete(key) => return Proposal::Plain(Command::KvDelete { key }),
+            Self::DeletePrefix(it) => return Proposal::Plain(Command::KvDelete { key: it.into() }),
+            Self::Transact(it) => return Proposal::Transaction(it),
+            Self::Topic(it) => return Proposal::Plain(it),
+        };
+        let (compare, then) = (vec![compare], vec![then]);
+        Proposal::Transaction(Transaction { compare, then, otherwise: Vec::new() })
+    }
+
+    /// True if an idempotency key makes this verdict final. Failed preconditions are evaluated again.
+    fn stores(&self, response: &Response) -> bool {
+        response.is_ok() || !matches!(self, Self::Put(Store { tags: Some(_), .. }))
+    }
+
+    /// The deletion of a long key stores no response.
+    fn meets_long_key(&self, log: &Log, floor: u64) -> bool {
+        match self {
+            Self::DeletePrefix(prefix) => {
+                keys_since(log, prefix, floor).iter().any(|it| it.len() > 256)
+            }
+            _ => self.target().len() > 256,
+        }
+    }
+
+    /// True if the log after the index `floor` makes this success or rejection true.
+    fn explains(&self, request: &Request, floor: u64, response: &Response) -> bool {
+        let log = &request.world.ledger.borrow().metadata;
+        let found =
+            response.clone().unwrap_or_else(|it| it.clone().with("code", it.code).details.into());
+        let (index, key) = (number(&found, "index"), self.target());
+        let made =
+            |change| index > floor && log.changes(index) == [change] && found["key"] == text(key);
+        let value = |at| log.value(key, at).map(|(_, value)| value);
+        match (self, found["code"].as_str()) {
+            (Self::Put(put), None) => {
+                let (model, change) = (
+                    log.model(index),
+                    Change::Put { key: put.key.clone(), value: put.value.clone() },
+                );
+                let expires = put.ttl_ms.map(|ms| model.time() + ms * MILLISECOND);
+                made(change) && put.holds(value(index - 1)) && model.expires(key) == expires
+            }
+            (Self::Put(put), Some("cas_mismatch")) => {
+                let longest = if request.key.is_some() { 256 } else { 4096 };
+                let is_shown = value(index).map_or(found["current"].is_null(), |it| {
+                    it.len() <= 4096 && found["current"]["text"] == text(it)
+                        || it.len() > longest && found["current"]["bytes"] == it.len()
+                });
+                (floor..=log.end()).contains(&index) && !put.holds(value(index)) && is_shown
+            }
+            (Self::Delete(key), None) => made(Change::Delete { key: key.clone() }),
+            (Self::Delete(_), Some("key_not_found")) => {
+                (floor..=log.end()).any(|at| value(at).is_none())
+            }
+            (Self::Delete(_), Some("cas_mismatch")) => {
+                key.len() > 256 && log.value(key, index).is_some_and(|(written, _)| written > floor)
+            }
+            (Self::DeletePrefix(prefix), None) => {
+                let is_repeated = request.key.is_some() && self.meets_long_key(log, floor);
+                is_deleted(request, (prefix, floor), &found, is_repeated)
+            }
+            _ => {
+                let mut responses = self.proposal().responses(log, floor).into_iter();
+                responses
+                    .any(|(index, answer)| self.render(index, &answer).as_ref() == Some(&found))
+            }
+        }
+    }
+
+    /// What the client must get for this response of the model.
+    fn render(&self, index: u64, answer: &[u8]) -> Option<Value> {
+        let name = text(self.target());
+        Some(match (self, Answer::decode(answer)) {
+            (Self::Transact(_), _) => json!({ "index": index, "digest": of_bytes(answer) }),
+            (Self::Renew(key, ..), _) => match TransactionAnswer::decode(answer).ok()? {
+                TransactionAnswer::Done { held: true, .. } => {
+                    json!({ "index": index, "key": text(key) })
+                }
+                _ => json!({ "index": index, "code": "cas_mismatch" }),
+            },
+            (Self::Topic(Command::CreateTopic(it)), Ok(Answer::TopicCreated { incarnation })) => {
+                json!({
+                    "index": index, "incarnation": incarnation, "name": name,
+                    "partitions": it.partitions, "retention_ms": it.retention_ms,
+                })
+            }
+            (_, Ok(Answer::TopicDeleted { incarnation })) => {
+                json!({ "index": index, "incarnation": incarnation, "name": name })
+            }
+            (_, Ok(Answer::TopicExists { incarnation })) => {
+                json!({ "code": "topic_exists", "incarnation": incarnation })
+            }
+            (_, Ok(Answer::WrongIncarnation { current })) => {
+                json!({ "code": "wrong_incarnation", "incarnation": current })
+            }
+            (Self::Topic(_), Ok(Answer::NotFound)) => json!({ "code": "topic_not_found" }),
+            _ => return None,
+        })
+    }
+}
+
+impl Store {
+    fn draw(draw: &mut Draw) -> Self {
+        let (key, condition) = (draw.key(), draw.choices.pick("condition", 4));
+        let one = |draw: &mut Draw| {
+            (draw.choices.chance("strong", 800), tag(&draw.expected(&key).unwrap_or_default()))
+        };
+        let tags = |draw: &mut Draw| {
+            draw.maybe("lists", 700, |it| it.several("tags", one)).map_or(Tags::Any, Tags::These)
+        };
+        let (matches, none_match) = (draw.maybe("match", 600, tags), draw.maybe("none", 400, tags));
+        // A condition without tags is no condition.
+        let [matches, none_match] =
+            [matches, none_match].map(|it| it.filter(|it| *it != Tags::These(Vec::new())));
+        Self {
+            expected: (condition == 0).then(|| draw.expected(&key)),
+            tags: Some(Preconditions { matches, none_match })
+                .filter(|it| condition == 1 && !it.are_none()),
+            ttl_ms: draw.maybe("expires", 400, Draw::ttl),
+            value: draw.value(),
+            key,
+        }
+    }
+
+    fn holds(&self, old: Option<&Bytes>) -> bool {
+        let lists = |tags: &Tags, accepts_weak: bool| match (tags, old) {
+            (Tags::These(all), Some(old)) => {
+                all.iter().any(|it| (it.0 || accepts_weak) && it.1 == tag(old))
+            }
+            _ => old.is_some(),
+        };
+        self.expected.iter().all(|it| it.as_ref() == old)
+            && self.tags.iter().flat_map(|it| &it.matches).all(|it| lists(it, false))
+            && !self.tags.iter().flat_map(|it| &it.none_match).any(|it| lists(it, true))
+    }
+}
+
+/// The keys that a prefix has had since an index, with repetitions.
+fn keys_since(log: &Log, prefix: &str, floor: u64) -> Vec<Bytes> {
+    let changed = after(log, floor).flat_map(|(_, step)| &step.changes).map(Change::name);
+    let changed =
+        changed.filter(|it| it.starts_with(prefix.as_bytes())).map(Bytes::copy_from_slice);
+    log.scan(prefix, floor).into_iter().map(|(key, _)| key).chain(changed).collect()
+}
+
+/// Checks the deletion of a prefix. If another attempt may have done the work, keys may remain at its index.
+fn is_deleted(
+    request: &Request,
+    (prefix, floor): (&str, u64),
+    found: &Value,
+    is_repeated: bool,
+) -> bool {
+    let (world, index, count) = (&request.world, number(found, "index"), number(found, "deleted"));
+    let log = &world.ledger.borrow().metadata;
+    let is_own =
+        |it: &Change| it.name().starts_with(prefix.as_bytes()) && !it.name().starts_with(RESERVED);
+    let is_new = |(key, _): &(Bytes, _)| (floor..index).any(|at| log.value(key, at).is_none());
+    let is_complete = log.scan(prefix, index).iter().all(is_new);
+    let is_true = (floor..=log.end()).any(|at| found["more"] != log.scan(prefix, at).is_empty());
+    !prefix.is_empty()
+        && found["prefix"] == prefix
+        && index >= floor
+        && (count == 0
+            || log.changes(index).len() as u64 == count && log.changes(index).iter().all(is_own))
+        && (is_complete || is_repeated || keys_since(log, prefix, floor).len() > 127)
+        && (is_true || world.machines[request.machine].is_excused(request.begun))
 }

@@ -1,6 +1,7 @@
 //! The workload. Each client checks the responses that it receives against the ledger.
 
 mod access;
+pub(crate) mod arguments;
 pub(crate) mod broker;
 mod bursts;
 pub(crate) mod calls;
@@ -27,14 +28,14 @@ use futures_util::future::join_all;
 use std::pin::Pin;
 use std::rc::Rc;
 
-/// The keys that clients use.
-const KEYS: &[&str] = &["a/1", "a/2", "a/3", "b/1", "b/2", "c/1"];
-const PREFIXES: &[&str] = &["a/", "b/", "c/", ""];
-
 /// The generated calls. Each family has one client, whose number on a tape is its position plus [`FIRST_FAMILY`].
 pub(crate) const FAMILIES: &[Family] = &[
     // Keys and revisions.
-
+    mvcc::FAMILY,
+    keys::FAMILY,
+    reads::FAMILY,
+    pipeline::FAMILY,
+    watcher::FAMILY,
     // Topics and streams.
 
     // Users, brokers and remotes.
@@ -51,15 +52,10 @@ const FIRST_FAMILY: usize = 30;
 pub(crate) async fn run(world: Rc<World>) {
     let world = &world;
     let clients: [Pin<Box<dyn Future<Output = ()>>>; _] = [
-        Box::pin(keys::run(world, 0)),
-        Box::pin(keys::run(world, 1)),
-        Box::pin(reads::run(world, 2)),
-        Box::pin(reads::run(world, 3)),
         Box::pin(access::run(world, 4)),
         Box::pin(topics::run(world, 5)),
         Box::pin(streams::run(world, 6)),
         Box::pin(streams::run(world, 7)),
-        Box::pin(pipeline::run(world, 12)),
         Box::pin(probes::run(world, 13)),
         Box::pin(catalog::run(world, 14)),
         Box::pin(access::run(world, 15)),
@@ -67,7 +63,6 @@ pub(crate) async fn run(world: Rc<World>) {
         Box::pin(leases::run(world, 17)),
         Box::pin(leases::run(world, 18)),
         Box::pin(bursts::run(world, 19)),
-        Box::pin(mvcc::run(world, 20)),
     ];
     let generated = (FIRST_FAMILY..).zip(FAMILIES).map(|(client, it)| it.run(world, client));
     tokio::join!(join_all(clients), join_all(generated));

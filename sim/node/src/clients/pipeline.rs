@@ -1,243 +1,405 @@
-//! Sends several requests at once, as the binary protocol does.
+//! Sends any mix of writes and queries at once, as the binary protocol does.
 
-use super::keys::{new_value, settle};
-use super::reads::{self, Listing};
-use super::request::{Request, credentials, inside, internal_error};
-use super::{KEYS, topics};
+use super::arguments::{
+    self, generate, in_some_state, is_denied, is_long, key_right, part, renewed, user,
+};
+use super::calls::Family;
+use super::reads::{self, Listing, is_visible};
+use super::request::{Request, credentials, inside, internal_error, is_verdict};
+use super::topics;
 use crate::check::ensure;
-use crate::check::rights::{Caller, Level, Right, has_administrator};
-use crate::slots::{Slot, Slots};
-use crate::world::{MILLISECOND, World};
+use crate::check::entries::{Proposal, after, envelope};
+use crate::check::finish::WITHIN;
+use crate::check::rights::{Level, Right};
+use crate::slots::Slot;
+use crate::world::{MILLISECOND, World, sleep};
 use bytes::Bytes;
-use holdfast_client::protocol::{self, Found, Query, RequestBody, ResponseBody};
-use holdfast_fsm::command::DetachChild;
-use holdfast_fsm::transaction::{IdempotencyTicket, Operation, Transaction};
-use holdfast_fsm::{Command, DeleteTopic, OnceAnswer, Ticket};
+use holdfast_client::protocol::{self, Found, Partition, Query, RequestBody, ResponseBody, Topic};
+use holdfast_consensus::Micros;
+use holdfast_fsm::command::{Envelope, kind};
+use holdfast_fsm::transaction::{IdempotencyTicket, Transaction};
+use holdfast_fsm::view::WholeTopic;
+use holdfast_fsm::{Answer, Command, SessionRef, Ticket};
 use holdfast_host::clock;
 use holdfast_node::error::{Error, Kind};
 use holdfast_service::pipeline::{Completions, Pipeline};
-use holdfast_service::{Age, Consistency, Need, Read, Service};
-use holdfast_sim::choices::{Actor, Stream};
-use std::collections::BTreeMap;
+use holdfast_service::{Age, Consistency, Need, Service};
+use holdfast_sim::model::Change;
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
-pub(super) async fn run(world: &Rc<World>, client: usize) {
-    let kinds = [("write-and-read", 2), ("read", 2), ("transaction", 1), ("probe", 2)];
-    let mut slots =
-        Slots::new(world, (Stream::Op, Actor::Client(client)), 100 * MILLISECOND, &kinds);
-    while let Some(slot) = slots.next().await {
-        start(world, slot);
-    }
+pub(super) const FAMILY: Family = Family {
+    methods: &[("pipeline", 1)],
+    period: 250 * MILLISECOND,
+    call: |world, slot| {
+        Box::pin(async move { world.check("honest-results", call(&world, slot).await) })
+    },
+};
+
+#[derive(Clone, Debug)]
+enum Ask {
+    Write(Proposal, Option<SessionRef>, Option<IdempotencyTicket>),
+    List(Listing),
+    Read(Query),
+    /// No client may send this.
+    Invalid(RequestBody),
 }
 
-pub(super) fn start(world: &Rc<World>, slot: Slot) {
-    let request = Request::draw(world, &slot, Need::Recent);
-    world.spawn(async move {
-        match slot.kind {
-            "probe" => probe(&request, &slot).await,
-            "transaction" => request.world.check("honest-results", transact(&request, &slot).await),
-            _ => request.world.check("reads", read_and_write(&request, &slot).await),
-        }
-    });
-}
-
-fn encoded(command: &Command) -> RequestBody {
-    RequestBody::Write(command.encode(None).expect("it is small"))
-}
-
-/// The index of a write or a read, or its error as the other protocol has it.
-fn outcome(said: Option<&ResponseBody>) -> Result<u64, Error> {
-    match said {
-        Some(ResponseBody::Written { index, .. } | ResponseBody::Found { applied: index, .. }) => {
-            Ok(*index)
-        }
-        Some(ResponseBody::Refused(why)) => {
-            let kind = match &why.code[..] {
-                "forbidden" => Kind::Forbidden,
-                "unauthorized" => Kind::Unauthenticated,
-                _ => Kind::Unavailable,
-            };
-            Err(Error {
-                may_commit: Some(why.may_commit),
-                ..Error::new(kind, "refused", &why.message)
-            })
-        }
-        _ => Err(Error { may_commit: Some(true), ..Error::unavailable("there was no response") }),
-    }
-}
-
-async fn read_and_write(request: &Request, slot: &Slot) -> Result<(), String> {
-    let (world, key, is_single) =
-        (&request.world, slot.pick("key", KEYS), slot.one_in("single", 2));
-    let (listing, right) = Listing::draw(slot, is_single);
-    let query = match (is_single, listing.prefix.into()) {
-        (true, key) => Query::Key(key),
-        (false, prefix) => {
-            let limit = u32::try_from(listing.limit).expect("it is small");
-            Query::Keys { prefix, after: listing.after.map(Bytes::from), limit }
-        }
+/// Opens two connections, whose callers choose the same tickets.
+async fn call(world: &Rc<World>, slot: Slot) -> Result<(), String> {
+    let connect = |slot: Slot| {
+        let request = Request::draw(world, &slot, Need::Recent);
+        let is_flood = slot.is_large && slot.one_in("flood", 30);
+        let ask = |at| {
+            let slot = part(&slot, at);
+            let Request { level, timeout_ms, .. } = Request::draw(world, &slot, Need::Recent);
+            let request = Request { level, timeout_ms, ..request.clone() };
+            (
+                if at < 40 {
+                    Ask::draw(&request, &slot)
+                } else {
+                    Ask::Read(Query::Key("a/1".into()))
+                },
+                request,
+            )
+        };
+        let count = if is_flood { 1100 } else { slot.pick("length", &[1, 1, 2, 3, 4, 6, 10]) };
+        let pause = slot.pick("pause", &[0, 1, 30, 700]) * MILLISECOND;
+        exchange(
+            (0..count).map(ask).collect(),
+            slot.pick("group", &[2, 3, 3, 10]).max(count - count.min(10)),
+            pause,
+        )
     };
-    let value = (slot.kind != "read").then(|| new_value(request, key, None));
-    let write = value.clone().map(|value| encoded(&Command::KvPut { key: key.into(), value }));
-    let level = slot.pick("level", reads::LEVELS);
-    let asks = [RequestBody::Read(level, query)].into_iter().chain(write).collect();
-    let mut responses = send(request, asks).await;
-    if let Some(value) = value {
-        world.check(
-            "honest-results",
-            settle(world, &value, outcome(responses.get(&1)).as_ref().copied()),
-        );
-    }
-    let oldest =
-        if level == Consistency::Linearizable { request.oldest() } else { request.applied };
-    request.check_right(right, oldest, &outcome(responses.get(&0)));
-    let Some(ResponseBody::Found { applied, age_ms, found }) = responses.remove(&0) else {
-        return Ok(());
-    };
-    let rows = match found {
-        Found::Key(value) => Vec::from_iter(value.map(|it| (listing.prefix.into(), it))),
-        Found::Keys(rows) => rows,
-        other => return Err(format!("a read of keys found {other:?}")),
-    };
-    let value = rows.into_iter().map(|(key, it)| (key, it.bytes, it.modified)).collect();
-    let age = Age(age_ms.map(u64::from));
-    reads::is_fresh(request, level, request.begun, (applied, age))?;
-    listing.check(world, &Read { value, applied, age }, true)
-}
-
-/// Sends a transaction twice with one ticket. Another user has the same ticket for another transaction.
-async fn transact(request: &Request, slot: &Slot) -> Result<(), String> {
-    let (world, key) = (&request.world, slot.pick("key", KEYS));
-    let ticket = Ticket { key: request.begun, request: 0 };
-    let ask = |value: &Bytes| {
-        let then = vec![Operation::Put { key: key.into(), value: value.clone(), ttl_ms: None }];
-        let transaction = Transaction { then, ..Transaction::default() };
-        let repeated = Some(IdempotencyTicket { ticket, keeps_misses: true });
-        vec![RequestBody::Write(transaction.encode(repeated, 0).expect("it is small"))]
-    };
-    let owner = Request { caller: Caller::Owner, ..request.clone() };
-    let is_user = matches!(request.caller, Caller::Token(_))
-        && has_administrator(&world.ledger.borrow().metadata, request.applied);
-    let (value, next) = (new_value(&owner, key, None), owner.at_next_node());
-    let mut writes = vec![(&owner, value.clone()), (&next, value)];
-    writes.extend(is_user.then(|| (request, new_value(request, key, None))));
-    for (request, value) in writes {
-        if let Some(ResponseBody::Written { index, answer }) =
-            send(request, ask(&value)).await.remove(&0)
+    let (first, second) = tokio::join!(connect(slot), connect(part(&slot, 2000)));
+    let (log, mut tickets) = (&world.ledger.borrow().metadata, Vec::new());
+    for ((ask, request), response) in first?.into_iter().chain(second?) {
+        ask.check(&request, &response).map_err(|why| format!("{why}: {response:?} for {ask:?}"))?;
+        if let (
+            Ask::Write(it @ Proposal::Transaction(_), _, given),
+            ResponseBody::Written { index, .. },
+        ) = (ask, response)
         {
-            let effect = world.writes.borrow().0[&value].index;
-            let reported = match OnceAnswer::decode(&answer) {
-                Ok(OnceAnswer::Done(_)) => Some(index),
-                Ok(OnceAnswer::Before { index, .. }) => Some(index),
-                other => return Err(format!("a transaction with its own ticket got {other:?}")),
-            };
-            ensure!(
-                effect == reported,
-                "{value:?} was acknowledged at {reported:?}, but took effect at {effect:?}"
+            let bound = log.step(index).and_then(|it| Transaction::open(&envelope(it)?).ok()?.0);
+            let [asked, found] = [given, bound].map(|it| it.map(|it| it.keeps_misses));
+            ensure!(asked == found, "the ticket {given:?} became {bound:?}");
+            tickets.extend(
+                user(&request)
+                    .zip(given.map(|it| it.ticket.key))
+                    .zip(bound.map(|bound| (it, bound.ticket))),
             );
         }
     }
+    for (a, b) in tickets.iter().flat_map(|a| tickets.iter().map(move |b| (a, b))) {
+        let ((key, (asked, bound)), (other_key, (other, other_bound))) = (a, b);
+        let is_bound = (key == other_key, asked == other)
+            == (bound.key == other_bound.key, bound.request == other_bound.request);
+        ensure!(
+            is_bound,
+            "tickets must follow from the user, the key and the request: {a:?}, {b:?}"
+        );
+    }
     Ok(())
 }
 
-/// Requires a response to every request of a mixed group.
-pub(crate) async fn responds(request: &Request) -> Result<(), String> {
-    let key = |level| RequestBody::Read(level, Query::Key("z".into()));
-    let (local, members) =
-        (Consistency::Local, RequestBody::Read(Consistency::Local, Query::Members));
-    let responses =
-        send(request, vec![key(local), members, key(Consistency::Linearizable), key(local)]).await;
-    ensure!(
-        (0..4).all(|id| outcome(responses.get(&id)).is_ok()),
-        "a pipeline responds {responses:?}"
-    );
-    Ok(())
-}
-
-/// Tries something that has no effect, and that few callers may do.
-async fn probe(request: &Request, slot: &Slot) {
-    let topic = slot.pick("topic", topics::NAMES);
-    let read = |query| RequestBody::Read(Consistency::Linearizable, query);
-    let branch = |operation| {
-        let transaction = Transaction { otherwise: vec![operation], ..Transaction::default() };
-        RequestBody::Write(transaction.encode(None, 0).expect("it is small"))
-    };
-    let delete = DeleteTopic { name: "data-none".to_owned(), incarnation: None };
-    let detach = DetachChild { child: "data-none".to_owned(), incarnation: None };
-    let (ask, right) = match slot.draw("probe") % 8 {
-        0 => (read(Query::Topic(topic.to_owned())), Right::topic(Level::Read, topic)),
-        1 => (read(Query::Key("_holdfast/access/state".into())), Right::Users),
-        2 => (encoded(&Command::DeleteTopic(delete)), Right::topic(Level::Admin, "data-none")),
-        3 => (encoded(&Command::DetachChild(detach)), Right::NOBODY),
-        4 => (branch(Operation::Get { key: "b/1".into() }), Right::key(Level::Read, "b/1")),
-        5 => (branch(Operation::Delete { key: "a/1".into() }), Right::key(Level::Write, "a/1")),
-        6 => (branch(Operation::Delete { key: "_holdfast/none".into() }), Right::Operate),
-        _ => (
-            encoded(&Command::CloseSession { client: 0 }),
-            Right::Prefix(Level::Write, String::new()),
-        ),
-    };
-    let topics = read(Query::Topics { after: None, limit: 100 });
-    let keys = read(Query::Keys { prefix: "_holdfast".into(), after: None, limit: 100 });
-    let responses = send(request, vec![ask, topics, keys]).await;
-    // A topic itself may grant the right to read it.
-    let visible = |name: &str, at: u64| Right::whole_topic(Level::Read, name, at..=at);
-    let right = match responses.get(&0) {
-        Some(ResponseBody::Found { found: Found::Topic(Some(_)), applied, .. }) => {
-            visible(topic, *applied)
-        }
-        _ => right,
-    };
-    request.check_right(right, request.oldest(), &outcome(responses.get(&0)));
-    let revealed = (1..3).flat_map(|id| match responses.get(&id) {
-        Some(ResponseBody::Found { found: Found::Topics(topics), applied, .. }) => {
-            topics.iter().map(|it| visible(&it.name, *applied)).collect()
-        }
-        Some(ResponseBody::Found { found: Found::Keys(keys), .. }) if !keys.is_empty() => {
-            vec![Right::Operate]
-        }
-        _ => Vec::new(),
-    });
-    revealed.for_each(|right| request.check_right(right, request.oldest(), &Ok(())));
-}
-
-/// Returns the responses by the positions of their requests.
-async fn send(request: &Request, asks: Vec<RequestBody>) -> BTreeMap<u32, ResponseBody> {
-    let (world, caller) = (&request.world, request.caller.clone());
-    let machine = &world.machines[request.machine];
-    let exchange = inside(world, machine, async move |node| {
-        let credentials = credentials(&node, &caller).await;
-        exchange(&Service::new(node).pipeline(credentials), asks).await
-    });
-    let responses = holdfast_env::timeout(Duration::from_secs(2), exchange).await.ok().flatten();
-    let responses = responses.inspect(|_| world.mark("pipelined")).unwrap_or_default();
-    for said in responses.values() {
-        if let ResponseBody::Refused(why) = said
-            && why.code == "internal"
-        {
-            internal_error(world, machine, request.begun, &why.message);
+impl Ask {
+    fn draw(request: &Request, slot: &Slot) -> Self {
+        let log = &request.world.ledger.borrow().metadata;
+        let registers = |step| envelope(step).is_some_and(|it| it.kind == kind::REGISTER_SESSION);
+        let client = || after(log, 0).find(|it| registers(it.1)).map_or(0, |it| it.0);
+        let sequence = slot.pick("sequence", &[0, 1, 2, 3, slot.number]);
+        let session = slot.one_in("session", 5).then(|| SessionRef { client: client(), sequence });
+        let plain = |command| Self::Write(Proposal::Plain(command), session, None);
+        let topic = slot.pick("topic", &[topics::NAMES, &["none"]].concat()).to_owned();
+        match slot.draw("ask") % 20 {
+            0..5 => plain(arguments::command(request, slot)),
+            5 if slot.one_in("closes", 3) => plain(Command::CloseSession { client: client() }),
+            5 => plain(Command::RegisterSession),
+            6..9 => {
+                let ticket = Ticket {
+                    key: slot.number + slot.pick("ticket", &[0, 0, 1]),
+                    request: sequence,
+                };
+                let ticket = IdempotencyTicket { ticket, keeps_misses: slot.one_in("keeps", 2) };
+                let transaction = Proposal::Transaction(arguments::transaction(request, slot));
+                Self::Write(transaction, None, (!slot.one_in("no ticket", 3)).then_some(ticket))
+            }
+            9..12 => Self::Read(Query::Key(generate(request, slot, reads::key))),
+            12..14 => {
+                Self::List(Listing { values: false, ..generate(request, slot, Listing::draw) })
+            }
+            14..16 => Self::Read(Query::Topic(topic)),
+            16 => {
+                let after = slot.one_in("continues", 3).then_some(topic);
+                Self::Read(Query::Topics { after, limit: slot.pick("limit", &[0, 1, 2, 100]) })
+            }
+            17 => Self::Read(Query::Members),
+            18 if slot.one_in("malformed", 2) => {
+                let read = RequestBody::Read(request.level, Query::Topic("..".to_owned()));
+                Self::Invalid(slot.pick("body", &[RequestBody::Write(Bytes::new()), read]))
+            }
+            _ => {
+                use kind::{CLOSE_SESSION, CREATE_TOPIC, DELETE_TOPIC, KV_CAS, KV_DELETE, KV_PUT};
+                let allowed = [
+                    CREATE_TOPIC,
+                    DELETE_TOPIC,
+                    KV_PUT,
+                    KV_CAS,
+                    KV_DELETE,
+                    CLOSE_SESSION,
+                    kind::REGISTER_SESSION,
+                    kind::TRANSACTION,
+                ];
+                let is_mvcc = slot.one_in("history", 8);
+                let any = slot.generate(log, topics::NAMES, |it| {
+                    if is_mvcc { it.mvcc_command() } else { it.command() }
+                });
+                let own = any
+                    .ok()
+                    .filter(|it| Envelope::open(it).is_ok_and(|it| !allowed.contains(&it.kind)));
+                Self::Invalid(own.map_or(RequestBody::Unknown, RequestBody::Write))
+            }
         }
     }
-    responses
+
+    fn body(&self, level: Consistency) -> RequestBody {
+        let encoded = match self.clone() {
+            Self::Write(Proposal::Plain(it), session, _) => it.encode(session),
+            Self::Write(Proposal::Transaction(it), _, ticket) => it.encode(ticket, 0),
+            Self::List(Listing { prefix, after, limit, .. }) => {
+                let limit = limit.and_then(|it| it.try_into().ok()).unwrap_or(u32::MAX);
+                return RequestBody::Read(
+                    level,
+                    Query::Keys { prefix: prefix.into(), after, limit },
+                );
+            }
+            Self::Read(query) => return RequestBody::Read(level, query),
+            Self::Invalid(body) => return body,
+        };
+        RequestBody::Write(encoded.expect("it is at most just above a limit"))
+    }
+
+    fn right(&self, request: &Request, result: &Result<u64, Error>) -> Right {
+        let end = request.world.ledger.borrow().metadata.end();
+        match self {
+            Self::Write(proposal, session, _) => {
+                let sessions = session.map(|_| Right::Prefix(Level::Write, String::new()));
+                let own = proposal.right(request.floor..=end, is_denied(result));
+                Right::All(sessions.into_iter().chain([own]).collect())
+            }
+            Self::List(listing) => listing.right(),
+            Self::Read(Query::Key(key)) => key_right(Level::Read, key),
+            Self::Read(Query::Topic(name)) => {
+                let states = result.as_ref().map_or(request.applied..=end, |at| *at..=*at);
+                in_some_state(
+                    is_denied(result),
+                    states.map(|at| Right::whole_topic(Level::Read, name, at..=at)),
+                )
+            }
+            _ => Right::All(Vec::new()),
+        }
+    }
+
+    fn check(&self, request: &Request, response: &ResponseBody) -> Result<(), String> {
+        let (world, result) = (&request.world, outcome(request, response));
+        let log = &world.ledger.borrow().metadata;
+        if let (Self::Write(proposal, ..), Err(error)) = (self, &result) {
+            proposal
+                .values()
+                .iter()
+                .try_for_each(|it| super::keys::settle(world, it, Err(error)))?;
+        }
+        if result.as_ref().is_err_and(is_verdict) {
+            let is_invalid = match self {
+                Self::Write(Proposal::Plain(Command::KvDelete { key }), None, _)
+                    if is_long(request, key) =>
+                {
+                    false
+                }
+                Self::Write(proposal, ..) => proposal.violation(log.model(0)).is_some(),
+                Self::Read(Query::Key(key)) => reads::may_be_invalid(request, key),
+                _ => matches!(self, Self::Invalid(_)),
+            };
+            ensure!(is_invalid, "a valid request is rejected");
+            return Ok(());
+        }
+        let is_recent =
+            matches!(self, Self::Write(..)) || request.level == Consistency::Linearizable;
+        let oldest = if is_recent { request.oldest() } else { request.applied };
+        request.check_right(self.right(request, &result), oldest, &result);
+        match (self, response) {
+            (_, ResponseBody::Refused(_)) => {}
+            (Self::Write(proposal, session, _), ResponseBody::Written { index, answer }) => {
+                let step = log
+                    .step(*index)
+                    .filter(|_| *index > request.floor)
+                    .ok_or("the entry is not new")?;
+                let is_true = match proposal {
+                    Proposal::Plain(Command::KvDelete { key }) if key.len() > 256 => {
+                        let change =
+                            log.value(key, index - 1).map(|_| Change::Delete { key: key.clone() });
+                        let expected =
+                            if change.is_some() { Answer::KvDeleted } else { Answer::NotFound };
+                        session.is_none()
+                            && step.changes == change.as_slice()
+                            && *answer == expected.encode()
+                    }
+                    _ => {
+                        envelope(step)
+                            .is_some_and(|it| proposal.is_in(&it) && it.session == *session)
+                            && step.response.as_ref() == Some(answer)
+                    }
+                };
+                ensure!(is_true, "the entry has another command or response");
+            }
+            (
+                Self::Read(Query::Members),
+                ResponseBody::Found { found: Found::Members(all), .. },
+            ) => {
+                let exists = |it: &protocol::Member| {
+                    world
+                        .machines
+                        .iter()
+                        .any(|at| at.name == it.name && at.endpoint() == it.endpoint)
+                };
+                let has_itself =
+                    all.iter().any(|it| it.name == world.machines[request.machine].name);
+                ensure!(has_itself && all.iter().all(exists), "the members are wrong");
+            }
+            (_, ResponseBody::Found { applied, age_ms, found }) => {
+                let state = (*applied, Age(age_ms.map(u64::from)));
+                reads::is_fresh(request, request.level, request.begun, state)?;
+                self.finds(request, *applied, found)?;
+            }
+            _ => return Err("the response is of another kind".to_owned()),
+        }
+        Ok(())
+    }
+
+    fn finds(&self, request: &Request, index: u64, found: &Found) -> Result<(), String> {
+        let log = &request.world.ledger.borrow().metadata;
+        let shown = |WholeTopic { topic, .. }| Topic {
+            name: topic.stamp.name,
+            incarnation: topic.stamp.incarnation,
+            partitions: topic.partitions,
+            retention_ms: topic.retention_ms,
+            created_at_ms: topic.created_at_ms,
+        };
+        let expected = match (self, found) {
+            (Self::List(listing), Found::Keys(rows)) => {
+                let rows = rows.iter().cloned().map(|(key, it)| (key, it.bytes, it.modified));
+                return listing.check(request, index, &Vec::from_iter(rows)).map(drop);
+            }
+            (Self::Read(Query::Key(key)), _) => {
+                let value = log.value(key, index);
+                Found::Key(
+                    value.map(|(modified, it)| protocol::Value { bytes: it.clone(), modified }),
+                )
+            }
+            (Self::Read(Query::Topic(name)), _) => {
+                let rows = log.model(index).assignments().into_iter();
+                let owners = rows.filter(|it| it.topic.name == *name).map(|it| Partition {
+                    partition: it.partition,
+                    node: it.owner.node,
+                    placed: it.stamp.incarnation,
+                    moving_to: it.target.map(|target| target.owner.node),
+                });
+                Found::Topic(log.model(index).topic(name).map(|it| (shown(it), owners.collect())))
+            }
+            (Self::Read(Query::Topics { after, limit }), Found::Topics(page)) => {
+                let visible = log.model(index).topics().into_iter().map(shown).filter(|it| {
+                    let right = Right::whole_topic(Level::Read, &it.name, index..=index);
+                    Some(&it.name) > after.as_ref() && is_visible(request, right, page.contains(it))
+                });
+                Found::Topics(visible.take(*limit.max(&1) as usize).collect())
+            }
+            _ => return Err("the result is of another kind".to_owned()),
+        };
+        ensure!(*found == expected, "the state has {expected:?}");
+        Ok(())
+    }
 }
 
-async fn exchange(pipeline: &Pipeline, asks: Vec<RequestBody>) -> BTreeMap<u32, ResponseBody> {
-    let (count, mut responses, mut completions) =
-        (asks.len(), BTreeMap::new(), Completions::default());
-    let requests = (0..).zip(asks).map(|(id, ask)| protocol::Request { id, within_ms: 500, ask });
-    pipeline.submit(clock::now(), requests.collect()).await;
+/// The index of a write or a read, or its error as the other protocols have it.
+fn outcome(request: &Request, response: &ResponseBody) -> Result<u64, Error> {
+    let why = match response {
+        ResponseBody::Written { index, .. } | ResponseBody::Found { applied: index, .. } => {
+            return Ok(*index);
+        }
+        ResponseBody::Refused(why) => why,
+        _ => return Err(Error::unavailable("it is a notice")),
+    };
+    if why.code == "internal" {
+        let world = &request.world;
+        internal_error(world, &world.machines[request.machine], request.begun, &why.message);
+    }
+    let kind = match &why.code[..] {
+        "forbidden" => Kind::Forbidden,
+        "unauthorized" => Kind::Unauthenticated,
+        "invalid_argument" | "too_large" => Kind::Invalid,
+        _ => Kind::Unavailable,
+    };
+    Err(Error { may_commit: Some(why.may_commit), ..Error::new(kind, "refused", &why.message) })
+}
+
+/// Requires that a healthy node serves reads at every level.
+pub(crate) async fn responds(request: &Request) -> Result<(), String> {
+    let ask = |level| (Ask::Read(Query::Key("z".into())), Request { level, ..request.clone() });
+    let asks = [Consistency::Local, Consistency::Linearizable, Consistency::Local].map(ask);
+    let responses = Vec::from_iter(exchange(asks.into(), 3, 0).await?.into_iter().map(|it| it.1));
+    let served = responses.iter().filter(|it| outcome(request, it).is_ok());
+    ensure!(served.count() == 3, "a pipeline responds {responses:?}");
+    Ok(())
+}
+
+/// Submits groups of this size on one connection. Each request must get one response, unless the process ends.
+async fn exchange(
+    mut asks: Vec<(Ask, Request)>,
+    size: usize,
+    pause: Micros,
+) -> Result<Vec<((Ask, Request), ResponseBody)>, String> {
+    let (Request { world, machine, caller, .. }, count) = (asks[0].1.clone(), asks.len());
+    let exchange = inside(&world, &world.machines[machine], async move |node| {
+        let credentials = credentials(&node, &caller).await;
+        let (pipeline, mut ids) = (Service::new(node).pipeline(credentials), 0..);
+        let submit = async {
+            for group in asks.chunks_mut(size) {
+                sleep(if ids.start == 0 { 0 } else { pause }).await;
+                let requests = group.iter_mut().zip(&mut ids).map(|((ask, request), id)| {
+                    *request = renewed(request);
+                    let within_ms = u32::try_from(request.timeout_ms).unwrap_or(0);
+                    protocol::Request { id, within_ms, ask: ask.body(request.level) }
+                });
+                pipeline.submit(clock::now(), requests.collect()).await;
+            }
+        };
+        let ((), mut responses) = tokio::join!(submit, collect(&pipeline, count));
+        responses.sort_by_key(|(id, _)| *id);
+        ensure!(
+            responses.iter().map(|it| it.0).eq(0..ids.start),
+            "{count} requests got {responses:?}"
+        );
+        Ok(asks.into_iter().zip(responses.into_iter().map(|it| it.1)).collect())
+    });
+    let within = Duration::from_micros(world.setup.duration.saturating_sub(world.now()) + WITHIN);
+    let done =
+        holdfast_env::timeout(within, exchange).await.map_err(|_| "a pipeline omits a response")?;
+    done.inspect(|_| world.mark("pipelined")).unwrap_or(Ok(Vec::new()))
+}
+
+async fn collect(pipeline: &Pipeline, count: usize) -> Vec<(u32, ResponseBody)> {
+    let (mut responses, mut completions) = (Vec::new(), Completions::default());
     loop {
         let respond = |id, said: &ResponseBody| {
-            responses.insert(id, said.clone());
+            responses.push((id, said.clone()));
             Ok::<_, Infallible>(())
         };
         let Ok(()) = pipeline.finish_writes(&mut completions, respond);
         let (rejected, found) = pipeline.finish_reads().await;
         let has_more = !found.is_empty();
         responses.extend(rejected.into_iter().chain(found));
-        if responses.len() == count {
+        if responses.len() >= count {
             return responses;
         }
         if !has_more {

@@ -1,130 +1,186 @@
 //! Reads keys at every level of consistency.
 
-use super::request::{Request, number};
-use super::{KEYS, PREFIXES};
+use super::arguments::{PREFIXES, RESERVED, check_denial, generate, is_long, key_right};
+use super::calls::Family;
+use super::request::{Request, is_verdict, number};
 use crate::check::ensure;
+use crate::check::entries::{after, latest_estimate};
 use crate::check::rights::{Level, Right};
-use crate::slots::{Slot, Slots, pick};
+use crate::slots::Slot;
 use crate::world::{MILLISECOND, World, world};
 use bytes::Bytes;
 use holdfast_consensus::Micros;
 use holdfast_node::error::{Error, Kind};
 use holdfast_service::keys::ListKeys;
 use holdfast_service::{Age, Consistency, Context, Need, Read, Service};
-use holdfast_sim::choices::{Actor, Stream};
+use holdfast_sim::generator::Draw;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
-pub(super) const LEVELS: &[Consistency] = &[
-    Consistency::Linearizable,
-    Consistency::Linearizable,
-    Consistency::Local,
-    Consistency::MaxAgeMs(300),
-    Consistency::MaxAgeMs(0),
-];
+pub(super) const FAMILY: Family = Family {
+    methods: &[("get", 3), ("list_keys", 2)],
+    period: 35 * MILLISECOND,
+    call: |world, slot| Box::pin(call(world, slot)),
+};
 
-/// Keys with their values and the indexes that wrote them.
-pub(super) type Rows = Vec<(Bytes, Bytes, u64)>;
-
-/// A page of keys. No key is a prefix of another, so a single key is a listing too.
-#[derive(Copy, Clone, Debug)]
+/// A page of keys.
+#[derive(Clone, Debug)]
 pub(super) struct Listing {
     pub(super) prefix: &'static str,
-    pub(super) after: Option<&'static str>,
-    pub(super) limit: usize,
+    pub(super) after: Option<Bytes>,
+    pub(super) limit: Option<usize>,
+    pub(super) values: bool,
 }
 
 impl Listing {
-    pub(super) fn draw(slot: &Slot, is_single: bool) -> (Self, Right) {
-        if is_single {
-            let key = pick(KEYS, slot.target);
-            return (Self { prefix: key, after: None, limit: 1 }, Right::key(Level::Read, key));
+    pub(super) fn draw(draw: &mut Draw) -> Self {
+        Self {
+            prefix: draw.one_of("prefix", PREFIXES),
+            after: draw.maybe("continues", 300, Draw::mvcc_key).filter(|it| it.len() <= 4096),
+            limit: draw
+                .maybe("limited", 700, |it| it.one_of("limit", &[0, 1, 1, 2, 2, 3, 5, 1001])),
+            values: draw.choices.chance("values", 500),
         }
-        let (prefix, after) = (pick(PREFIXES, slot.target), slot.pick("after", KEYS));
-        let after = slot.one_in("continues", 3).then_some(after);
-        let listing = Self { prefix, after, limit: slot.pick("limit", &[1, 2, 100, 100]) };
-        (listing, Right::Prefix(Level::Read, prefix.to_owned()))
     }
 
-    /// `more` is true if the response says that another page may follow.
-    pub(super) fn check(&self, world: &World, read: &Read<Rows>, more: bool) -> Result<(), String> {
-        let (log, index) = (&world.ledger.borrow().metadata, read.applied);
-        let keys = log.scan(self.prefix, index).into_iter();
-        let keys = keys.filter(|(key, _)| self.after.is_none_or(|after| key > after));
-        let row = |(key, value): (Bytes, _)| Some((key.clone(), value, log.value(&key, index)?.0));
-        let mut expected: Rows = keys.filter_map(row).collect();
-        ensure!(more || expected.len() <= self.limit, "{self:?} ends early at index {index}");
-        expected.truncate(self.limit);
-        let found = &read.value;
+    pub(super) fn right(&self) -> Right {
+        match self.prefix.as_bytes().starts_with(RESERVED) {
+            true if self.values => Right::NOBODY,
+            true => key_right(Level::Read, self.prefix.as_bytes()),
+            false => Right::Prefix(Level::Read, self.prefix.to_owned()),
+        }
+    }
+
+    /// `rows` have the indexes that wrote them. Returns true if the page is full.
+    pub(super) fn check(
+        &self,
+        request: &Request,
+        index: u64,
+        rows: &[(Bytes, Bytes, u64)],
+    ) -> Result<bool, String> {
+        let (log, limit) =
+            (&request.world.ledger.borrow().metadata, self.limit.unwrap_or(1000).max(1));
+        let ordinary = log.scan(self.prefix, index);
+        let mut keys = BTreeSet::from_iter(ordinary.iter().map(|(key, _)| &key[..]));
+        let shows_reserved = self.prefix.starts_with("_holdfast") && !self.values;
+        if shows_reserved {
+            keys.extend(after(log, 0).flat_map(|(_, step)| &step.changes).map(|it| it.name()));
+        }
+        let (is_full, mut expected) = (rows.len() == limit, Vec::new());
+        keys.retain(|key| {
+            key.starts_with(self.prefix.as_bytes()) && Some(*key) > self.after.as_deref()
+        });
+        for key in keys.into_iter().take_while(|key| !is_full || **key <= rows[limit - 1].0) {
+            let Some((modified, value)) = log.value(key, index) else { continue };
+            let is_shown = rows.iter().any(|it| it.0 == key);
+            if !key.starts_with(RESERVED)
+                || is_visible(request, key_right(Level::Read, key), is_shown)
+            {
+                expected.push((Bytes::copy_from_slice(key), value.clone(), modified));
+            }
+        }
+        // The model does not specify how the streams' group is recorded.
+        let found =
+            rows.iter().filter(|it| !(shows_reserved && it.0.starts_with(b"_holdfast/streams/")));
         ensure!(
-            *found == expected,
-            "{self:?} is {found:?} at index {index} instead of {expected:?}"
+            rows.len() <= limit && found.eq(&expected),
+            "{self:?} is {rows:?} at index {index} instead of {expected:?}"
         );
-        Ok(())
+        Ok(is_full)
     }
 }
 
-/// A read at a random level. A slow node must not keep the client from reading at the others.
+/// Requires that a listing shows an item if and only if the caller has this right. Returns `is_shown`.
+pub(super) fn is_visible(request: &Request, right: Right, is_shown: bool) -> bool {
+    match is_shown {
+        true => request.check_right(right, request.applied, &Ok(())),
+        false => check_denial(request, right, "a listing omits it"),
+    }
+    is_shown
+}
+
 pub(super) fn draw(world: &Rc<World>, slot: &Slot) -> (Request, Consistency) {
-    let level = pick(LEVELS, slot.variant);
+    let request = Request::draw(world, slot, Need::Read);
+    let level = request.level;
     let need = if level == Consistency::Local { Need::LocalRead } else { Need::Read };
-    (Request { timeout_ms: 500, ..Request::draw(world, slot, need) }, level)
+    (Request { need, ..request }, level)
 }
 
-pub(super) async fn run(world: &Rc<World>, client: usize) {
-    let kinds = [("get", 3), ("list", 2)];
-    let mut slots =
-        Slots::new(world, (Stream::Op, Actor::Client(client)), 70 * MILLISECOND, &kinds);
-    while let Some(slot) = slots.next().await {
-        start(world, slot);
-    }
+pub(super) fn key(draw: &mut Draw) -> Bytes {
+    let records = ["_holdfast/members", "_holdfast/access/state"];
+    let record = draw.maybe("record", 60, |it| it.one_of("name", &records).into());
+    record.or_else(|| draw.maybe("any", 200, Draw::mvcc_key)).unwrap_or_else(|| draw.key())
 }
 
-pub(super) fn start(world: &Rc<World>, slot: Slot) {
-    let (request, level) = draw(world, &slot);
-    world.spawn(async move { request.world.check("reads", read(&request, &slot, level).await) });
+pub(super) fn may_be_invalid(request: &Request, key: &[u8]) -> bool {
+    !(1..=256).contains(&key.len()) && !is_long(request, key)
 }
 
-async fn read(request: &Request, slot: &Slot, level: Consistency) -> Result<(), String> {
-    let (is_single, values) = (slot.kind == "get", slot.one_in("values", 2));
-    let (listing, right) = Listing::draw(slot, is_single);
-    let operation = async move |service: &Service, cx: Context| {
-        let arrived = world().now();
-        let read = match is_single {
-            true => get(service, &cx, listing.prefix, level).await?,
-            false => list(service, &cx, (listing, values), level).await?,
-        };
-        Ok((arrived, read))
+async fn call(world: Rc<World>, slot: Slot) {
+    let (request, _) = draw(&world, &slot);
+    let verdict = match slot.kind {
+        "get" => get(&request, generate(&request, &slot, key)).await,
+        _ => list(&request, generate(&request, &slot, Listing::draw)).await,
     };
-    let result = request.send(operation).await;
-    let oldest = result.as_ref().map_or(request.applied, |(_, (read, _))| read.applied);
-    request.check_right(right, oldest, &result);
-    let Ok((arrived, (read, more))) = result else { return Ok(()) };
-    is_fresh(request, level, arrived, (read.applied, read.age))?;
-    listing.check(&request.world, &read, more)
+    world.check("reads", verdict);
 }
 
-async fn list(
-    service: &Service,
-    cx: &Context,
-    (Listing { prefix, after, limit }, values): (Listing, bool),
-    level: Consistency,
-) -> Result<(Read<Rows>, bool), Error> {
-    let (prefix, after) = (prefix.to_owned(), after.map(Bytes::from));
-    let list = ListKeys { prefix, after, limit: Some(limit), values };
-    let Read { value: page, applied, age } = service.list_keys(cx, list, level).await?;
-    let value = page.keys.into_iter().map(|(key, it)| (key, it.value, it.modified)).collect();
-    Ok((Read { value, applied, age }, page.more))
+/// Checks everything about a read except its value, and returns that with its index.
+async fn read<T: 'static>(
+    request: &Request,
+    (right, may_be_invalid): (Right, bool),
+    operation: impl AsyncFnOnce(&Service, Context) -> Result<Read<T>, Error> + 'static,
+) -> Result<Option<(u64, T)>, String> {
+    let timed =
+        async |service: &Service, cx: Context| Ok((world().now(), operation(service, cx).await?));
+    let result = request.send(timed).await;
+    if let Err(error) = &result
+        && is_verdict(error)
+    {
+        ensure!(may_be_invalid && error.kind == Kind::Invalid, "{right:?} got {error:?}");
+        return Ok(None);
+    }
+    request.check_right(right, result.as_ref().map_or(request.applied, |it| it.1.applied), &result);
+    let Ok((arrived, read)) = result else { return Ok(None) };
+    is_fresh(request, request.level, arrived, (read.applied, read.age))?;
+    Ok(Some((read.applied, read.value)))
 }
 
-async fn get(
-    service: &Service,
-    cx: &Context,
-    key: &'static str,
-    level: Consistency,
-) -> Result<(Read<Rows>, bool), Error> {
-    let found = or_missing(service.get(cx, key.as_bytes(), level).await)?;
-    let value = found.value.map(|it| (key.into(), it.value.value, it.value.modified));
-    Ok((Read { value: Vec::from_iter(value), applied: found.applied, age: found.age }, false))
+async fn list(request: &Request, listing: Listing) -> Result<(), String> {
+    let (Listing { prefix, after, limit, values }, level) = (listing.clone(), request.level);
+    let list = ListKeys { prefix: prefix.to_owned(), after, limit, values };
+    let list =
+        async move |service: &Service, cx: Context| service.list_keys(&cx, list, level).await;
+    let page = read(request, (listing.right(), limit == Some(0)), list).await?;
+    let Some((index, page)) = page else { return Ok(()) };
+    let rows = Vec::from_iter(page.keys.into_iter().map(|(key, it)| (key, it.value, it.modified)));
+    let is_full = listing.check(request, index, &rows)?;
+    ensure!(limit != Some(0) && page.more == is_full, "{listing:?} misreports its end: {rows:?}");
+    Ok(())
+}
+
+async fn get(request: &Request, key: Bytes) -> Result<(), String> {
+    let (world, sent, level) = (&request.world, key.clone(), request.level);
+    let get = async move |service: &Service, cx: Context| {
+        or_missing(service.get(&cx, &sent, level).await)
+    };
+    let stored = read(request, (key_right(Level::Read, &key), may_be_invalid(request, &key)), get);
+    let Some((index, stored)) = stored.await? else { return Ok(()) };
+    let log = &world.ledger.borrow().metadata;
+    let (model, found) =
+        (log.model(index), stored.as_ref().map(|it| (it.value.modified, &it.value.value)));
+    let is_valid = (1..=model.revision().map_or(256, |_| 4096)).contains(&key.len());
+    ensure!(is_valid && found == log.value(&key, index), "{key:?} is {found:?} at index {index}");
+    let most = model.expires(&key).map(|at| at.saturating_sub(model.time()).div_ceil(MILLISECOND));
+    let least = model
+        .expires(&key)
+        .map(|at| at.saturating_sub(latest_estimate(log, world.now())) / MILLISECOND);
+    let ttl_ms = stored.and_then(|it| it.ttl_ms);
+    ensure!(
+        (least..=most).contains(&ttl_ms),
+        "{key:?} has {ttl_ms:?} ms left at index {index}, not {least:?} to {most:?}"
+    );
+    Ok(())
 }
 
 /// Turns the error that something is missing into a read of the state that lacks it.

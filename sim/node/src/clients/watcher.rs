@@ -1,10 +1,11 @@
-//! Watches changes, and resumes at another node whenever a watch ends.
+//! Watches the changes of keys and topics from any position.
 
-use super::PREFIXES;
+use super::arguments::{PREFIXES, check_denial, is_denied};
+use super::calls::Family;
 use super::request::{Request, body, credentials, inside};
 use crate::check::ensure;
 use crate::check::rights::{Claim, Level, Right};
-use crate::slots::{Slots, pick};
+use crate::slots::Slot;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -14,7 +15,7 @@ use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::{Change as Reported, Node, Page};
 use holdfast_service::watch::{Encoder, Start};
 use holdfast_service::{Need, Service};
-use holdfast_sim::choices::{Actor, Stream};
+use holdfast_sim::hash::of_bytes;
 use holdfast_sim::model::Change;
 use serde::{Deserialize, Serialize};
 use std::cell::Cell;
@@ -24,11 +25,17 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(super) const FAMILY: Family = Family {
+    methods: &[("watch", 1)],
+    period: 500 * MILLISECOND,
+    call: |world, slot| Box::pin(call(world, slot)),
+};
+
 /// A watcher checks an expiring token every five seconds.
 const TOKEN_GRACE: Micros = 5_020 * MILLISECOND;
 
-/// A change: its index, what happened, the key or topic, and the value.
-type Event = (u64, String, Bytes, Bytes);
+/// A change: its index, what happened, the key or topic, and a digest of the value.
+type Event = (u64, String, Bytes, u64);
 
 #[derive(Serialize, Deserialize)]
 enum Chunk {
@@ -50,7 +57,7 @@ fn encode(chunk: &Chunk) -> String {
 }
 
 fn event(index: u64, what: &str, name: &[u8], value: &[u8]) -> Event {
-    (index, what.to_owned(), Bytes::copy_from_slice(name), Bytes::copy_from_slice(value))
+    (index, what.to_owned(), Bytes::copy_from_slice(name), of_bytes(value))
 }
 
 impl Encoder for Cursor {
@@ -112,40 +119,51 @@ pub(crate) struct Watch {
     /// The parameter that carries the position.
     resumes_by: &'static str,
     /// The last index that the client has seen. `None` starts at the node's applied index.
-    position: Rc<Cell<Option<Position>>>,
+    position: Cell<Option<Position>>,
     /// How long the client takes for each chunk.
     pace: Micros,
 }
 
-/// Keeps a watch open until the workload ends.
-pub(crate) async fn run(world: Rc<World>, client: usize) {
-    let mut slots =
-        Slots::new(&world, (Stream::Op, Actor::Client(client)), 150 * MILLISECOND, &[("watch", 1)]);
-    let position = Rc::default();
-    while let Some(slot) = slots.next().await {
-        let (request, prefix) =
-            (Request::draw(&world, &slot, Need::Read), pick(PREFIXES, slot.target));
-        let watch = Watch {
-            request,
-            prefix,
-            only: slot.pick("only", &[None, None, Some("keys"), Some("topics")]),
-            resumes_by: slot.pick("parameter", &["last-event", "after", "from"]),
-            position: Rc::clone(&position),
-            pace: pick(&[0, 0, 0, 300 * MILLISECOND], slot.variant),
-        };
-        let within = Duration::from_secs(pick(&[1, 3, 12], slot.variant));
-        if let Ok(Err(error)) = holdfast_env::timeout(within, watch.follow(u64::MAX)).await
-            && error.kind == Kind::Gone
-        {
-            world.mark("watch-compacted");
-            position.set(None);
-        }
+async fn call(world: Rc<World>, slot: Slot) {
+    let request = Request::draw(&world, &slot, Need::Read);
+    let Some(own) = world.machines[request.machine].node().map(|it| it.history_id()) else {
+        return;
+    };
+    let index =
+        request.floor.saturating_add_signed(slot.pick("start", &[0, 0, -1, -4, -30, -200, 1, 20]));
+    let history = if slot.one_in("foreign", 10) {
+        Some(!own)
+    } else {
+        slot.pick("history", &[Some(own), None])
+    };
+    let position = (!slot.one_in("from now", 5)).then_some(Position { index, history });
+    let watch = Watch {
+        prefix: slot.pick("prefix", &[PREFIXES, &["", "", "", "", "data"]].concat()),
+        only: slot.pick("only", &[None, None, Some("keys"), Some("topics")]),
+        resumes_by: slot.pick("parameter", &["last-event", "after", "from"]),
+        pace: slot.pick("pace", &[0, 0, 0, 300 * MILLISECOND]),
+        ..Watch::of_all(request, position)
+    };
+    let stay = (slot.pick("stay", &[1, 3, 12]) * SECOND)
+        .min(world.setup.duration.saturating_sub(world.now()));
+    let ended = holdfast_env::timeout(Duration::from_micros(stay), watch.follow(u64::MAX)).await;
+    if ended
+        .is_ok_and(|it| it.is_err_and(|it| it.kind == Kind::Gone && it.code != "history_changed"))
+    {
+        world.mark("watch-compacted");
     }
+}
+
+/// Requires the right to what a stream reports of this index. Its client asked for that at the time `pulled`.
+pub(super) fn check_delivery(request: &Request, right: Right, index: u64, pulled: Micros) {
+    let (world, at) = (&request.world, pulled.saturating_sub(TOKEN_GRACE));
+    let claim = Claim { at, ..request.claim(right) };
+    world.check("authorization", claim.since(world, &world.ledger.borrow().metadata, index));
 }
 
 impl Watch {
     pub(crate) fn of_all(request: Request, position: Option<Position>) -> Self {
-        let position = Rc::new(Cell::new(position));
+        let position = Cell::new(position);
         Self { request, prefix: "", only: None, resumes_by: "last-event", position, pace: 0 }
     }
 
@@ -157,21 +175,31 @@ impl Watch {
         Start { last_event, after: by("after").or(first), from }
     }
 
-    /// A watch that can never report anything must be rejected.
-    fn needs(&self) -> Right {
-        let names = [
-            ("keys", super::KEYS),
-            ("keys", &["a"]),
-            ("topics", super::topics::NAMES),
-            ("topics", &["data"]),
-        ];
-        let kinds =
-            names.into_iter().filter(|(kind, _)| self.only.is_none_or(|only| only == *kind));
-        let rights = kinds.flat_map(|(kind, names)| {
-            let names = names.iter().chain([&self.prefix]).filter(|it| it.starts_with(self.prefix));
-            names.map(move |name| Right::Name(Level::Read, kind, (*name).to_owned()))
-        });
-        Right::Any(rights.collect())
+    /// A watch must be rejected if it can never report anything, or if its position is not in this history.
+    fn check_start<T>(&self, history: u64, result: &Result<T, Error>) -> Result<(), String> {
+        let (request, ledger) = (&self.request, self.request.world.ledger.borrow());
+        let kinds = self.only.map_or(vec!["keys", "topics"], |it| vec![it]).into_iter();
+        let kinds = kinds.filter(|_| !self.prefix.starts_with("_holdfast/"));
+        let rights = kinds.map(|kind| Right::SomeName(Level::Read, kind, self.prefix.to_owned()));
+        if result.is_ok() || is_denied(result) {
+            request.check_right(Right::Any(rights.collect()), request.applied, result);
+        }
+        let Start { last_event, after, .. } = self.start();
+        let is_foreign = |end| {
+            after.is_some_and(|it| it.history.is_some_and(|it| it != history))
+                || last_event.is_some_and(|it| it.history.is_none() && it.index > end)
+        };
+        let is_true = match result {
+            Ok(_) => !is_foreign(ledger.metadata.end()),
+            Err(error) => error.code != "history_changed" || is_foreign(request.floor),
+        };
+        ensure!(
+            is_true || ledger.is_closed,
+            "a watch after {:?} got {:?}",
+            self.position,
+            result.as_ref().err()
+        );
+        Ok(())
     }
 
     /// Checks every chunk until the client has seen the index `until`. The error says why the watch ended before.
@@ -203,11 +231,10 @@ impl Watch {
                 next,
                 history,
             })
-            .await?;
+            .await;
+        world.check("watch", self.check_start(node.history_id(), &chunks));
         let (mut chunks, granted) =
-            (Box::pin(chunks), oldest..=world.ledger.borrow().metadata.end());
-        let claim = self.request.claim(self.needs());
-        world.check("authorization", claim.since(world, &world.ledger.borrow().metadata, oldest));
+            (Box::pin(chunks?), oldest..=world.ledger.borrow().metadata.end());
         let (mut pulled, mut is_partial, mut names) = (world.now(), true, BTreeSet::new());
         while let Some(Ok(chunk)) = chunks.next().await {
             let mut end = None;
@@ -216,7 +243,7 @@ impl Watch {
                     Chunk::Changes(through, events) => (through, events),
                     Chunk::Progress(through, reported) => {
                         is_partial &= reported;
-                        self.check_progress(through, applied(), (pulled, confirmed));
+                        self.check_progress((through, reported), applied(), (pulled, confirmed));
                         (through, Vec::new())
                     }
                     Chunk::End(through, is_gone) => {
@@ -230,7 +257,7 @@ impl Watch {
             world.check(
                 "watch",
                 self.check(
-                    (seen.map_or(through, |seen| seen.index), through),
+                    (seen.map_or(through.max(oldest), |seen| seen.index), through),
                     &events,
                     (Some(granted.clone()).filter(|_| is_partial), &mut names),
                     pulled,
@@ -252,11 +279,19 @@ impl Watch {
     /// A node that reports progress must have applied everything that was committed at `confirmed`.
     fn check_progress(
         &self,
-        through: u64,
+        (through, is_partial): (u64, bool),
         applied: Option<u64>,
         (pulled, mut confirmed): (Micros, Micros),
     ) {
         let world = &self.request.world;
+        if is_partial {
+            let all = if self.only == Some("keys") {
+                Right::Prefix(Level::Read, self.prefix.into())
+            } else {
+                Right::Operate
+            };
+            check_denial(&self.request, all, "its watch is partial");
+        }
         // Skipped entries are reported after one second instead of five.
         if self.position.get().is_some_and(|seen| seen.index < through) {
             confirmed = confirmed.min(pulled.saturating_sub(50 * MILLISECOND));
@@ -282,7 +317,7 @@ impl Watch {
         let world = &self.request.world;
         let (log, mut events) = (&world.ledger.borrow().metadata, events.iter().peekable());
         ensure!(
-            seen <= through && through <= log.end(),
+            seen <= through && through <= log.end().max(seen),
             "a watch went from {seen} to {through}, with {} committed",
             log.end()
         );
@@ -297,7 +332,7 @@ impl Watch {
                 continue;
             }
             let right = Right::Name(Level::Read, kind, String::from_utf8_lossy(name).into_owned());
-            let claim = |at| Claim { at, ..self.request.claim(right.clone()) };
+            let claim = self.request.claim(right.clone());
             if events.next_if_eq(&&expected).is_some() {
                 // A new topic's settings are reported as an alteration in the same entry.
                 events.next_if(|next| {
@@ -305,16 +340,13 @@ impl Watch {
                 });
                 world.mark("change-watched");
                 reported.insert(expected.2.clone());
-                world.check(
-                    "authorization",
-                    claim(pulled.saturating_sub(TOKEN_GRACE)).since(world, log, index),
-                );
+                check_delivery(&self.request, right, index, pulled);
             } else {
                 let may_lack = granted
                     .clone()
                     .into_iter()
                     .flatten()
-                    .any(|index| !claim(self.request.begun).holds_at(world, log, index));
+                    .any(|index| !claim.holds_at(world, log, index));
                 ensure!(
                     may_lack && !reported.contains(&expected.2),
                     "a watch skipped {expected:?}; its next event is {:?}",

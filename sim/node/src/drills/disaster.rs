@@ -284,7 +284,7 @@ async fn has_state(
         .collect();
     let expected = metadata.scan("", metadata.end());
     let [found, expected] = [found, expected].map(|mut keys| {
-        keys.retain(|(_, value)| world.writes.borrow().0[value].ttl_ms.is_none());
+        keys.retain(|(key, _)| !crate::clients::mvcc::may_expire(metadata.latest(), key));
         keys
     });
     ensure!(found == expected, "{} has the keys {found:?} instead of {expected:?}", machine.name);

@@ -2,6 +2,7 @@
 
 use super::{Drill, insist};
 use crate::check::ensure;
+use crate::check::entries::{after, envelope};
 use crate::check::finish::{is_ready, settle};
 use crate::check::membership::SILENCE;
 use crate::clients::operator::{Command, change, drain, leave, start_empty};
@@ -10,6 +11,7 @@ use crate::slots::Slot;
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::{MemberId, Micros};
+use holdfast_fsm::command::kind;
 use holdfast_host::MembershipRequest;
 use serde_json::json;
 use std::rc::Rc;
@@ -152,8 +154,8 @@ pub(super) async fn unfit_newcomer(drill: &Drill<'_>) -> Result<(), String> {
     let Some(machine) = world.machines.iter().find(|it| !it.is_enabled.get()) else {
         return Ok(());
     };
-    let has_new_types =
-        world.writes.borrow().0.values().any(|it| it.index.is_some() && it.ttl_ms.is_some());
+    let has_new_types = after(&world.ledger.borrow().metadata, 0)
+        .any(|(_, step)| envelope(step).is_some_and(|it| it.kind == kind::TRANSACTION));
     if !has_new_types && !world.setup.has_peer_token {
         return Ok(());
     }

@@ -1,163 +1,167 @@
-//! Sessions that hold a key or an office under a lease.
+//! Grants, renews, revokes and reads leases.
 
-use super::{send, txns};
-use crate::check::ensure;
+use super::{records, revision_of, states, was_committed, was_read};
+use crate::check::entries::latest_estimate;
 use crate::check::rights::{Caller, Level, Right};
-use crate::clients::KEYS;
-use crate::clients::keys::new_value;
+use crate::check::writes::lease_term;
+use crate::clients::arguments::{
+    check_denial, generate, in_some_state, is_denied, key_right, renewed,
+};
 use crate::clients::request::Request;
 use crate::slots::Slot;
-use crate::world::machine::DRIFT_MAX;
-use crate::world::{MILLISECOND, SECOND, World, sleep};
-use holdfast_consensus::Micros;
-use holdfast_service::mvcc::{Candidate, KeyRange, LeaseId, Op, OpResult, Put, Range, SortBy, Txn};
-use holdfast_service::{Consistency, Context, Need, Service};
+use crate::world::{MILLISECOND, SECOND, sleep};
+use holdfast_service::mvcc::{
+    KeyRange, KeyValue, LeaseId, Leased, MvccAnswer, MvccCommand, Range, Rejection,
+};
+use holdfast_sim::generator::Draw;
 use holdfast_sim::model::Model;
-use std::rc::Rc;
 
-const TTL: u64 = 2;
-/// The TTL in true time, if the leader's clock is as fast as it can be.
-const LIFETIME: Micros = TTL * (SECOND - DRIFT_MAX);
-const OFFICE: &str = "office";
-
-/// Each step of a session may go to another node.
-fn request(world: &Rc<World>, slot: Slot, step: &str) -> Request {
-    let slot = Slot { machine: slot.draw(step) % 60, ..slot };
-    Request { caller: Caller::Owner, ..Request::draw(world, &slot, Need::Recent) }
+/// Using leases takes access to at least one key.
+pub(super) const fn right(level: Level) -> Right {
+    Right::SomeName(level, "keys", String::new())
 }
 
-/// Gets a lease and uses it. Then revokes it, or renews it a few times and lets it expire.
-pub(super) async fn session(world: &Rc<World>, slot: Slot) -> Result<(), String> {
-    let mut until = world.now() + LIFETIME;
-    let grant = async |service: &Service, cx: Context| service.grant_lease(&cx, 0, TTL).await;
-    let Ok(Ok(granted)) = send(&request(world, slot, "grant"), grant).await else { return Ok(()) };
-    let (id, user) = (granted.id, request(world, slot, "use"));
-    match slot.kind {
-        "campaign" => world.check("election", campaign(&user, slot, id).await),
-        _ => {
-            let key = slot.pick("key", KEYS);
-            world.check("honest-results", attach(&user, key, id).await);
-            let stranger = Request::draw(world, &slot, Need::Recent);
-            world.spawn(async move { use_as_stranger(&stranger, slot, key, id).await });
-        }
+fn attached(model: &Model, leases: &[LeaseId]) -> Vec<KeyValue> {
+    let all = records(model, Range::of(KeyRange::prefix(""))).into_iter();
+    all.filter(|it| it.lease != 0 && leases.contains(&it.lease)).collect()
+}
+
+/// The right to all keys of these leases.
+pub(super) fn keys_right(
+    request: &Request,
+    level: Level,
+    leases: &[LeaseId],
+    is_denied: bool,
+) -> Right {
+    if leases.is_empty() || request.caller == Caller::Owner {
+        return Right::All(Vec::new());
     }
-    if slot.one_in("revokes", 3) {
-        lasts(world, id, until)?;
-        return revoke(&request(world, slot, "revoke"), id).await;
-    }
-    for step in &["first renewal", "second renewal"][..slot.draw("renewals") % 3] {
-        // Half of the renewals race with the expiry.
-        let late = until + slot.target as u64 * 2 * MILLISECOND;
-        let at = if slot.one_in("late", 2) { late } else { until - SECOND };
-        sleep(at.min(world.setup.duration).saturating_sub(world.now())).await;
-        let renewal = request(world, slot, step);
-        let renew = async move |service: &Service, mut cx: Context| {
-            service.renew_leases(&mut cx, vec![id]).await
-        };
-        let Ok(Ok(renewed)) = send(&renewal, renew).await else { continue };
-        if renewed.iter().any(|it| (it.id, it.ttl) == (id, TTL)) {
-            world.mark("session-renewed");
-            until = renewal.begun + LIFETIME;
-        } else {
-            world.mark("session-expired");
-            ensure!(!exists(world, id), "the lease {id} exists, but its renewal got {renewed:?}");
-        }
-    }
-    let shared = Rc::clone(world);
-    world.spawn(async move {
-        sleep(until.saturating_sub(shared.now())).await;
-        shared.check("expiry", lasts(&shared, id, until));
-    });
-    Ok(())
-}
-
-fn exists(world: &World, id: LeaseId) -> bool {
-    world.ledger.borrow().metadata.latest().leases().contains(&id)
-}
-
-/// Requires that the lease was granted, and has not ended before this true time.
-fn lasts(world: &World, id: LeaseId, until: Micros) -> Result<(), String> {
-    let log = &world.ledger.borrow().metadata;
-    let last = (1..=log.end()).rfind(|index| log.model(*index).leases().contains(&id));
-    let last = last.ok_or_else(|| format!("the lease {id} was acknowledged, but never granted"))?;
-    let early = log.step(last + 1).map_or(0, |end| until.saturating_sub(end.at));
-    ensure!(early == 0, "the lease {id} ended {early} microseconds early, at index {}", last + 1);
-    Ok(())
-}
-
-async fn revoke(request: &Request, id: LeaseId) -> Result<(), String> {
-    let revoke = async move |service: &Service, cx: Context| service.revoke_lease(&cx, id).await;
-    if let Ok(Ok(_)) = send(request, revoke).await {
-        request.world.mark("session-revoked");
-        ensure!(!exists(&request.world, id), "the lease {id} exists after its revocation");
-    }
-    Ok(())
-}
-
-async fn attach(request: &Request, key: &'static str, id: LeaseId) -> Result<(), String> {
-    let put = Put { lease: Some(id), ..Put::new(key, new_value(request, key, Some(TTL * 1000))) };
-    txns::write(request, Txn::of(Op::Put(put)), Right::key(Level::Write, key)).await
-}
-
-/// Any caller renews the lease, or names it in a put that never runs. Both take the right to write its key.
-async fn use_as_stranger(request: &Request, slot: Slot, key: &'static str, id: LeaseId) {
-    let (renews, other) = (slot.one_in("stranger renews", 2), slot.pick("other key", KEYS));
-    let operation = async move |service: &Service, mut cx: Context| {
-        if renews {
-            return service.renew_leases(&mut cx, vec![id]).await.map(drop);
-        }
-        let put = Put { lease: Some(id), ..Put::new(other, "") };
-        let txn = Txn { failure: vec![Op::Put(put)], ..Txn::default() };
-        service.txn(&cx, txn, Consistency::Linearizable).await.map(drop)
-    };
-    let Ok(Ok(())) = send(request, operation).await else { return };
-    let read = Txn::of(Op::Range(Range::of(KeyRange::single(key))));
-    let is_attached = |model: &Model| {
-        let found = model.query(&read);
-        let Ok([OpResult::Range(found)]) = found.as_ref().map(|it| &it.results[..]) else {
-            return false;
-        };
-        found.records.iter().any(|it| it.lease == id)
+    let all = |model| {
+        Right::All(attached(model, leases).iter().map(|it| key_right(level, &it.key)).collect())
     };
     let log = &request.world.ledger.borrow().metadata;
-    if (request.floor..=log.end()).all(|index| is_attached(log.model(index))) {
-        request.check_right(Right::key(Level::Write, key), request.oldest(), &Ok(()));
+    in_some_state(is_denied, states(log, request.floor).map(all))
+}
+
+fn leased(ids: &[LeaseId], answer: MvccAnswer) -> Option<Vec<Leased>> {
+    let MvccAnswer::Leased { revision, ttls } = answer else { return None };
+    Some(ids.iter().zip(ttls).map(|(&id, ttl)| Leased { revision, id, ttl }).collect())
+}
+
+pub(super) async fn write(request: &Request, slot: &Slot) -> Result<(), String> {
+    let (world, lease) = (&request.world, generate(request, slot, |draw| draw.lease()));
+    match slot.kind {
+        "grant_lease" => {
+            let id = slot.pick("id", &[0, 0, 1, 2, -1, LeaseId::MAX]);
+            let ttl = slot.pick("ttl", &[0, 1, 2, 3])
+                + if slot.one_in("longest", 15) { 8_999_999_999 } else { 0 };
+            let response =
+                send!(request, [], |service, cx| service.grant_lease(&cx, id, ttl).await);
+            let chosen = response.iter().flatten().next().map_or(LeaseId::MIN, |it| it.id.max(1));
+            let lease = if id == 0 { chosen } else { id };
+            let shown = |answer| leased(&[lease], answer)?.pop();
+            was_committed(request, &MvccCommand::Grant { lease, ttl }, &response, shown).map(drop)
+        }
+        "revoke_lease" => {
+            let response = send!(request, [], |service, cx| service.revoke_lease(&cx, lease).await);
+            let command = MvccCommand::Revoke { lease, unchanged_since: None };
+            if let (Some(index), Ok(Ok(_))) =
+                (was_committed(request, &command, &response, revision_of)?, &response)
+            {
+                world.mark("session-revoked");
+                let log = &world.ledger.borrow().metadata;
+                let deleted =
+                    log.changes(index).iter().map(|it| key_right(Level::Write, it.name()));
+                request.check_right(Right::All(deleted.collect()), request.oldest(), &response);
+            }
+            Ok(())
+        }
+        _ => {
+            let ids = generate(request, slot, |draw| match draw.rarely_large("many") {
+                true => [vec![lease], vec![LeaseId::MIN; draw.edge(1023)]].concat(),
+                false => draw.several("leases", Draw::lease),
+            });
+            if let Some(id) = ids.first().filter(|_| slot.one_in("races with the expiry", 3)) {
+                let end = world.writes.borrow().lease_end(
+                    &world.ledger.borrow().metadata,
+                    *id,
+                    request.floor,
+                );
+                let late = end + slot.target as u64 * 2 * MILLISECOND;
+                sleep(late.min(world.setup.duration).saturating_sub(world.now())).await;
+            }
+            renew(&renewed(request), ids).await
+        }
     }
 }
 
-/// The oldest candidate stays the oldest until its key is deleted, so no two hold the office at once.
-fn is_oldest(model: &Model, candidate: &Candidate) -> bool {
-    let all = Range::of(KeyRange::prefix(format!("{OFFICE}/")));
-    let found = model.query(&Txn::of(Op::Range(Range { sort_by: SortBy::Created, ..all })));
-    let Ok([OpResult::Range(found)]) = found.as_ref().map(|it| &it.results[..]) else {
-        return false;
-    };
-    found.records.first().is_some_and(|it| {
-        (&it.key, it.created, it.lease) == (&candidate.key, candidate.created, candidate.lease)
-    })
+async fn renew(request: &Request, mut ids: Vec<LeaseId>) -> Result<(), String> {
+    let response =
+        send!(request, [ids], |service, cx| service.renew_leases(&mut { cx }, ids).await);
+    if let Ok(Ok(all)) = &response {
+        for omitted in ids.extract_if(.., |id| all.iter().all(|it| it.id != *id)) {
+            let right = keys_right(request, Level::Write, &[omitted], true);
+            check_denial(request, right, "a renewal omits the lease");
+        }
+        let mark = |it: &Leased| if it.ttl == 0 { "session-expired" } else { "session-renewed" };
+        all.iter().for_each(|it| request.world.mark(mark(it)));
+    }
+    was_committed(request, &MvccCommand::Renew(ids.clone()), &response, |it| leased(&ids, it))
+        .map(drop)
 }
 
-async fn campaign(asked: &Request, slot: Slot, id: LeaseId) -> Result<(), String> {
-    let (world, value) = (&asked.world, new_value(asked, OFFICE, Some(TTL * 1000)));
-    let campaign = async move |service: &Service, cx: Context| {
-        service.campaign(cx, OFFICE.into(), id, value).await
+pub(super) async fn read(request: &Request, slot: &Slot) -> Result<(), String> {
+    let (world, id) = (&request.world, generate(request, slot, |draw| draw.lease()));
+    let needs = |ids: &[LeaseId], is_denied| {
+        let keys = keys_right(request, Level::Read, ids, is_denied);
+        (Right::All(vec![right(Level::Read), keys]), request.floor)
     };
-    let Ok(Ok((_, winner))) = send(asked, campaign).await else { return Ok(()) };
-    let end = || world.ledger.borrow().metadata.end();
-    let holds = |index| is_oldest(world.ledger.borrow().metadata.model(index), &winner);
-    ensure!(
-        winner.lease == id && (asked.floor..=end()).any(holds),
-        "{winner:?} was elected, but was never the oldest candidate"
-    );
-    world.mark(if holds(winner.created) { "elected-at-once" } else { "elected-after-waiting" });
-    sleep(slot.pick("term", &[0, 200, 600]) * MILLISECOND).await;
-    if slot.one_in("stays", 4) {
-        return Ok(());
+    match slot.kind {
+        "leases" => {
+            let response = send!(request, [], |service, cx| service.leases(&cx).await);
+            let ids = match &response {
+                Ok(found) => found.iter().flat_map(|it| it.1.clone()).collect(),
+                Err(_) => Vec::from_iter(
+                    states(&world.ledger.borrow().metadata, request.floor).flat_map(Model::leases),
+                ),
+            };
+            was_read(request, needs(&ids, is_denied(&response)), &response, |model, found| {
+                *found == model.revision().map(|it| (it, model.leases())).ok_or(Rejection::Disabled)
+            })
+        }
+        "lease" => {
+            let with_keys = slot.one_in("with keys", 2);
+            let response =
+                send!(request, [], |service, cx| service.lease(&cx, id, with_keys).await);
+            let (log, listed) =
+                (&world.ledger.borrow().metadata, Vec::from_iter(with_keys.then_some(id)));
+            was_read(request, needs(&listed, is_denied(&response)), &response, |model, found| {
+                let Ok((revision, lease)) = found else { return model.revision().is_none() };
+                let index = model.applied().0;
+                model.revision() == Some(*revision)
+                    && match (lease, lease_term(log, id, index)) {
+                        (Some(it), Some((since, ttl))) => {
+                            let end = log.model(since).time() + ttl * SECOND;
+                            let [least, most] = [latest_estimate(log, world.now()), model.time()]
+                                .map(|now| end.saturating_sub(now));
+                            it.granted == ttl
+                                && (least / SECOND..=most / SECOND).contains(&it.remaining)
+                                && attached(model, &listed).iter().map(|it| &it.key).eq(&it.keys)
+                        }
+                        (lease, term) => lease.is_none() && term.is_none(),
+                    }
+            })
+        }
+        _ => {
+            let response = send!(request, [], |service, _cx| Ok(service.lease_key_bytes(id)?));
+            let anybody = Right::All(Vec::new()).or(Right::Member);
+            was_read(request, (anybody, request.applied), &response, |model, found| {
+                let all = attached(model, &[id]);
+                let keys: usize = all.iter().map(|it| it.key.len() + 4).sum();
+                let values: usize = all.iter().map(|it| it.value.len()).sum();
+                found.is_ok_and(|it| (keys..=keys + values).contains(&it))
+            })
+        }
     }
-    let leaving = winner.clone();
-    let resign = async move |service: &Service, cx: Context| service.resign(&cx, &leaving).await;
-    if let Ok(Ok(_)) = send(&request(world, slot, "resign"), resign).await {
-        ensure!(!holds(end()), "{winner:?} holds the office after resigning");
-    }
-    Ok(())
+    .map_err(|why| format!("{why} for {} of {id}", slot.kind))
 }

@@ -1,156 +1,207 @@
-//! Transactions, reads at a revision and compaction.
+//! Transactions over ranges, and the sizes of their responses.
 
-use super::{revision, send};
+use super::{oldest_read, records, rejection, revision, was_committed, was_read};
 use crate::check::ensure;
-use crate::check::rights::{Caller, Level, Right};
-use crate::clients::keys::new_value;
-use crate::clients::operator::rules;
+use crate::check::rights::{Level, Right};
+use crate::clients::arguments::{RESERVED, check_denial, generate, identify, text};
 use crate::clients::request::Request;
-use crate::clients::{KEYS, PREFIXES};
 use crate::slots::Slot;
-use crate::world::World;
-use holdfast_node::error::Error;
 use holdfast_service::mvcc::{
-    Comparison, Delete, KeyRange, MvccAnswer, MvccCommand, Op, Operand, Put, Range, Rejection,
-    Relation, Txn, TxnResult,
+    KeyRange, KeyValue, LeaseId, MvccAnswer, MvccCommand, Op, OpResult, Put, Queried, Range,
+    RangeEnd, Rejection, Room, Select, SortBy, Txn, TxnResult, operations,
 };
-use holdfast_service::{Consistency, Context, Need, Service};
+use holdfast_sim::model::Model;
 
-type Response = Result<Result<TxnResult, Rejection>, Error>;
-
-async fn send_txn(request: &Request, txn: Txn, level: Consistency) -> Response {
-    send(request, async move |service: &Service, cx: Context| service.txn(&cx, txn, level).await)
-        .await
-}
-
-/// Requires an entry with this command and this response since the request began.
-fn was_committed(
-    request: &Request,
-    command: &MvccCommand,
-    response: Result<MvccAnswer, Rejection>,
-) -> Result<(), String> {
-    let log = &request.world.ledger.borrow().metadata;
-    if response == Err(Rejection::Disabled) && log.model(request.floor).revision().is_none() {
-        return Ok(());
-    }
-    let response = response.unwrap_or_else(MvccAnswer::Rejected);
-    let mut steps = (request.floor + 1..=log.end()).filter_map(|index| log.step(index));
-    ensure!(
-        steps.any(|it| {
-            it.mvcc_command().as_ref() == Some(command) && it.response == Some(response.encode())
-        }),
-        "{command:?} got {response:?}, but no entry after {} has that response",
-        request.floor
-    );
-    Ok(())
-}
-
-/// Sends a transaction whose puts are in its success branch.
-pub(super) async fn write(request: &Request, txn: Txn, right: Right) -> Result<(), String> {
-    let result = send_txn(request, txn.clone(), Consistency::Linearizable).await;
-    if !matches!(result, Ok(Err(_))) {
-        request.check_right(right, request.oldest(), &result);
-    }
-    match result {
-        Ok(response) => {
-            if response.as_ref().is_ok_and(|it| it.succeeded) {
-                request.world.mark("revision-written");
-            }
-            was_committed(request, &MvccCommand::Txn(txn), response.map(MvccAnswer::Txn))
+/// A range must lie within one grant. The reserved keys count as absent.
+pub(super) fn range_right(level: Level, KeyRange { start, end }: &KeyRange) -> Right {
+    let (name, is_single) = match end {
+        RangeEnd::Unbounded => (&start[..0], false),
+        RangeEnd::Before(last) if *last != [start, &b"\0"[..]].concat() => {
+            let covers =
+                |it: &&[u8]| last.starts_with(it) || KeyRange::prefix(it.to_vec()).end == *end;
+            (
+                (0..=start.len()).map(|length| &start[..length]).rfind(covers).unwrap_or_default(),
+                false,
+            )
         }
-        Err(error) if error.is_in_doubt() => Ok(()),
-        Err(_) => txn.success.iter().try_for_each(|op| match op {
-            Op::Put(Put { value: Some(value), .. }) => {
-                request.world.writes.borrow_mut().rejected(value)
-            }
-            _ => Ok(()),
-        }),
+        _ => (&start[..], true),
+    };
+    match name.starts_with(RESERVED) {
+        true => Right::Prefix(level, String::new()),
+        false if is_single => Right::key(level, &text(name)),
+        false => Right::Prefix(level, text(name)),
     }
 }
 
-/// Writes a key if it is unchanged, and otherwise reads it, as Kubernetes does.
-pub(super) async fn swap(request: &Request, slot: &Slot) -> Result<(), String> {
-    let (key, seen) = (slot.pick("key", KEYS), recent(&request.world, slot));
-    let modified =
-        request.world.ledger.borrow().metadata.value(key.as_bytes(), seen).map_or(0, |(at, _)| at);
-    let (keys, operand) = (KeyRange::single(key), Operand::Modified(modified.cast_signed()));
-    let put = Put { return_previous: true, ..Put::new(key, new_value(request, key, None)) };
-    let txn = Txn {
-        compare: vec![Comparison { keys: keys.clone(), relation: Relation::Equal, operand }],
-        success: vec![Op::Put(put)],
-        failure: vec![Op::Range(Range::of(keys))],
-    };
-    write(request, txn, Right::key(Level::Write, key)).await
+pub(super) fn right(txn: &Txn) -> Right {
+    let ops = txn.success.iter().chain(&txn.failure).map(|op| match op {
+        Op::Range(it) => range_right(Level::Read, &it.keys),
+        Op::Put(it) => Right::key(Level::Write, &text(&it.key)),
+        Op::Delete(it) => range_right(Level::Write, &it.keys),
+        Op::Txn(nested) => right(nested),
+    });
+    Right::All(txn.compare.iter().map(|it| range_right(Level::Read, &it.keys)).chain(ops).collect())
 }
 
-/// The empty prefix spans the users and the cluster rules, which must survive.
-pub(super) async fn delete_range(request: &Request, slot: &Slot) -> Result<(), String> {
-    let prefix = slot.pick("prefix", PREFIXES);
-    let delete = Delete { keys: KeyRange::prefix(prefix), return_previous: true };
-    write(request, Txn::of(Op::Delete(delete)), Right::Prefix(Level::Write, prefix.into())).await
+/// The leases that any branch attaches a key to.
+pub(super) fn leases(txn: &Txn) -> Vec<LeaseId> {
+    let lease = |op: &Op| if let Op::Put(put) = op { put.lease } else { None };
+    operations(txn).into_iter().filter_map(lease).collect()
+}
+
+/// The limit that a transaction violates in any state.
+fn violation(txn: &Txn) -> Option<Rejection> {
+    rejection(&Model::default(), &MvccCommand::Txn(txn.clone()))
+        .filter(|it| *it != Rejection::Disabled)
+}
+
+fn draw(request: &Request, slot: &Slot, writes: bool) -> Txn {
+    generate(request, slot, |draw| match slot.draw("shape") % 8 {
+        _ if writes && draw.rarely_large("extreme") => draw.extreme_txn(),
+        0..3 => draw.txn(2, writes),
+        3 if !writes => {
+            let start = draw.key();
+            let end =
+                RangeEnd::Before([&start[..], &[draw.one_of("next", &[0, 1])]].concat().into());
+            Txn::of(Op::Range(Range::of(KeyRange { start, end })))
+        }
+        _ if !writes => Txn::of(Op::Range(draw.range(500))),
+        3 => Txn::of(Op::Delete(draw.delete_range())),
+        4 => Txn::of(Op::Txn(Txn::of(Op::Put(draw.put())))),
+        _ => Txn::of(Op::Put(draw.put())),
+    })
+}
+
+fn identify_all(request: &Request, slot: &Slot, txn: &mut Txn) {
+    for op in txn.success.iter_mut().chain(&mut txn.failure) {
+        match op {
+            Op::Put(Put { key, value: Some(value), .. }) => identify(request, slot, key, value),
+            Op::Txn(nested) => identify_all(request, slot, nested),
+            _ => {}
+        }
+    }
+}
+
+pub(super) async fn write(request: &Request, slot: &Slot) -> Result<(), String> {
+    let mut txn = draw(request, slot, true);
+    identify_all(request, slot, &mut txn);
+    match operations(&txn).iter().all(|op| matches!(op, Op::Range(_))) {
+        true => query(request, txn, None).await,
+        false => commit(request, txn, "revision-written").await,
+    }
+}
+
+async fn commit(request: &Request, txn: Txn, mark: &'static str) -> Result<(), String> {
+    let level = request.level;
+    let response = send!(request, [txn], |service, cx| service.txn(&cx, txn, level).await);
+    response.iter().flatten().for_each(|_| request.world.mark(mark));
+    let response = response.map(|it| it.map(MvccAnswer::Txn));
+    was_committed(request, &MvccCommand::Txn(txn), &response, Some).map(drop)
 }
 
 /// Writes a value that is too large for the older commands.
 pub(crate) async fn put_large(request: &Request) -> Result<(), String> {
-    let (world, right) = (&request.world, Right::key(Level::Write, "large"));
-    if revision(world).is_none() {
+    if revision(&request.world).is_none() {
         return Ok(());
     }
-    let value =
-        world.writes.borrow_mut().begin_padded(request.claim(right.clone()), None, 300 << 10);
-    write(request, Txn::of(Op::Put(Put::new("large", value.clone()))), right).await?;
-    if world.writes.borrow().0[&value].index.is_some() {
-        world.mark("large-value");
-    }
-    Ok(())
+    let claim = request.claim(Right::key(Level::Write, "large"));
+    let value = request.world.writes.borrow_mut().begin_padded(claim, None, 300 << 10);
+    commit(request, Txn::of(Op::Put(Put::new("large", value))), "large-value").await
 }
 
-/// The committed revision, or a slightly older one.
-pub(super) fn recent(world: &World, slot: &Slot) -> u64 {
-    revision(world).unwrap_or(0).saturating_sub(slot.pick("age", &[0, 0, 2, 5, 30])).max(1)
+pub(super) async fn read(request: &Request, slot: &Slot) -> Result<(), String> {
+    let bytes = slot.pick("room", &[0, 50 + slot.variant / 4, 50 + slot.variant / 4, usize::MAX]);
+    let room = slot.pick("pages", &[Room::Reserved(bytes), Room::Page(bytes)]);
+    query(request, draw(request, slot, false), (slot.kind == "query").then_some(room)).await
 }
 
-pub(super) async fn compact(request: &Request, slot: &Slot) -> Result<(), String> {
-    let request = &Request { caller: Caller::Owner, ..request.clone() };
-    let floor = recent(&request.world, slot);
-    let compact = async move |service: &Service, cx: Context| service.compact(&cx, floor).await;
-    let Ok(response) = send(request, compact).await else { return Ok(()) };
-    let response = response.map(|revision| MvccAnswer::Done { revision });
-    was_committed(request, &MvccCommand::Compact(floor), response)
-}
-
-pub(super) async fn range(request: Request, slot: &Slot) -> Result<(), String> {
-    let (level, need, oldest) = match slot.one_in("serializable", 3) {
-        true => (Consistency::Local, Need::LocalRead, request.applied),
-        false => (Consistency::Linearizable, Need::Read, request.floor),
-    };
-    let (request, prefix) = (Request { need, ..request }, slot.pick("prefix", PREFIXES));
-    let revision = slot.one_in("past", 2).then(|| recent(&request.world, slot));
-    let limit = slot.pick("limit", &[None, Some(2)]);
-    let txn = Txn::of(Op::Range(Range { revision, limit, ..Range::of(KeyRange::prefix(prefix)) }));
-    let result = send_txn(&request, txn.clone(), level).await;
-    if !matches!(result, Ok(Err(_))) {
-        request.check_right(Right::Prefix(Level::Read, prefix.into()), oldest, &result);
-    }
-    let Ok(response) = result else { return Ok(()) };
-    let log = &request.world.ledger.borrow().metadata;
-    ensure!(
-        (oldest..=log.end()).any(|index| log.model(index).query(&txn) == response),
-        "{txn:?} got {response:?} at {level:?}, which no state since index {oldest} yields"
-    );
-    if response.is_ok_and(|it| revision.is_some_and(|read| read < it.revision)) {
-        request.world.mark("revision-read");
-    }
-    Ok(())
-}
-
-/// Under a rule that keeps history only briefly, the leader raises the floor to the last revision.
-pub(super) fn is_retention_met(world: &World) -> Result<(), String> {
-    if rules(world)["keep_history_ms"].is_null() {
+async fn query(request: &Request, txn: Txn, room: Option<Room>) -> Result<(), String> {
+    let level = request.level;
+    let response = send!(request, [txn], |service, cx| match room {
+        Some(room) => service.query(&cx, txn.into(), level, room).await,
+        None => service.txn(&cx, txn, level).await.map(Queried::Done),
+    });
+    if let (Some(why), Ok(found)) = (violation(&txn), &response) {
+        ensure!(*found == Err(why), "{txn:?} got {found:?} instead of {why:?}");
         return Ok(());
     }
-    let head = world.ledger.borrow().metadata.latest().head().ok_or("history is off")?;
-    ensure!(head.floor == head.revision, "old revisions outlive their retention: {head:?}");
-    world.mark("history-expired");
-    Ok(())
+    response.iter().flatten().for_each(|_| request.world.mark("revision-read"));
+    let room @ (Room::Reserved(bytes) | Room::Page(bytes)) =
+        room.unwrap_or(Room::Reserved(usize::MAX));
+    // Sorting by value takes room for values that are not returned.
+    let sorts = bytes < usize::MAX
+        && txn.any(&|op| matches!(op, Op::Range(it) if it.sort_by == SortBy::Value));
+    was_read(request, (right(&txn), oldest_read(request)), &response, |model, found| {
+        match (model.query(&txn), found) {
+            (Ok(all), Ok(Queried::Needs(needed))) => {
+                *needed > bytes && (sorts || returned(&all) > bytes)
+            }
+            (Ok(mut all), Ok(Queried::Done(found))) => {
+                if let Room::Page(_) = room {
+                    shorten(sorts || returned(&all) > bytes, &mut all, found);
+                }
+                all == *found && returned(found) <= bytes
+            }
+            (expected, found) => expected.map(Queried::Done) == *found,
+        }
+    })
+    .map_err(|why| format!("{why} for {txn:?} in {room:?}"))
+}
+
+fn size(records: &[KeyValue]) -> usize {
+    records.iter().map(|it| it.key.len() + it.value.len() + 48).sum()
+}
+
+fn returned(result: &TxnResult) -> usize {
+    let sizes = result.results.iter().map(|it| match it {
+        OpResult::Range(range) => size(&range.records),
+        OpResult::Txn(nested) => returned(nested),
+        _ => 0,
+    });
+    sizes.sum()
+}
+
+/// Pages have no defined count. Without enough room they may end after any record.
+fn shorten(lacks_room: bool, expected: &mut TxnResult, found: &TxnResult) {
+    for pair in expected.results.iter_mut().zip(&found.results) {
+        match pair {
+            (OpResult::Range(all), OpResult::Range(page)) => {
+                let length = if lacks_room { page.records.len().max(1) } else { usize::MAX };
+                (all.count, all.more) = (page.count, all.more || length < all.records.len());
+                all.records.truncate(length);
+            }
+            (OpResult::Txn(all), OpResult::Txn(page)) => shorten(lacks_room, all, page),
+            _ => {}
+        }
+    }
+}
+
+/// The estimate covers what both branches return now, and reveals nothing to a caller without the rights.
+pub(super) async fn measure(request: &Request, slot: &Slot) -> Result<(), String> {
+    let txn = draw(request, &Slot { is_large: false, ..*slot }, true);
+    let response =
+        send!(request, [txn], |service, cx| Ok(service.response_bytes(&cx, &txn).await?));
+    let reads = operations(&txn).into_iter().filter_map(|op| match op.clone() {
+        Op::Range(it) if it.limit != Some(1) || it.keys.end == RangeEnd::Single => {
+            Some(Range { revision: None, ..it })
+        }
+        Op::Put(it) if it.return_previous => Some(Range::of(KeyRange::single(it.key))),
+        Op::Delete(it) if it.return_previous => Some(Range::of(it.keys)),
+        _ => None,
+    });
+    let reads = if violation(&txn).is_none() { reads.collect() } else { Vec::new() };
+    let whole = |it: &Range| Range { limit: None, select: Select::Records, ..it.clone() };
+    let right = if matches!(response, Ok(Ok(0))) { Right::All(Vec::new()) } else { right(&txn) };
+    let verdict =
+        was_read(request, (right.or(Right::Member), request.applied), &response, |model, found| {
+            let total = |of: &dyn Fn(&Range) -> Range| {
+                reads.iter().map(|it| size(&records(model, of(it)))).sum::<usize>()
+            };
+            found.is_ok_and(|it| (total(&Range::clone)..=total(&whole)).contains(&it))
+        });
+    if verdict.is_err() && matches!(response, Ok(Ok(0))) {
+        check_denial(request, self::right(&txn), "the estimate of its response is zero");
+        return Ok(());
+    }
+    verdict.map_err(|why| format!("{why} as the size for {txn:?}"))
 }

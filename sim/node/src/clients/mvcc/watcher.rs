@@ -1,134 +1,139 @@
-//! Watches revisions, and resumes at another node whenever a stream ends.
+//! Streams of watchers of revisions.
 
-use super::txns::recent;
+use super::txns::range_right;
+use super::{Response, stay, was_read};
 use crate::check::ensure;
-use crate::check::rights::Caller;
-use crate::clients::PREFIXES;
-use crate::clients::request::{Request, credentials, inside};
-use crate::slots::{Slot, Slots};
-use crate::world::machine::Machine;
-use crate::world::{MILLISECOND, World, sleep};
+use crate::check::rights::{Level, Right};
+use crate::clients::arguments::{check_denial, generate};
+use crate::clients::request::Request;
+use crate::clients::watcher::check_delivery;
+use crate::slots::Slot;
+use crate::world::{MILLISECOND, sleep};
 use futures_util::{StreamExt, stream};
 use holdfast_consensus::Micros;
-use holdfast_node::error::Error;
-use holdfast_node::node::Node;
-use holdfast_service::mvcc::{KeyRange, Notification, WatchCommand, WatchRequest};
-use holdfast_service::{Need, Service};
-use holdfast_sim::choices::{Actor, Stream};
+use holdfast_service::mvcc::{
+    Failure, KeyRange, Notification, Rejection, WatchCommand, WatchRejection, WatchRequest,
+};
 use holdfast_sim::model::WatchClient;
-use std::cell::RefCell;
-use std::rc::Rc;
-use std::sync::Arc;
-use std::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
 
-const WATCHERS_MAX: usize = 3;
-
-/// One stream of a client.
-struct Connection {
-    world: Rc<World>,
-    /// The stream runs in the node's process, which may outlast the client's timeout. The client
-    /// then takes this back.
-    client: Rc<RefCell<Option<WatchClient>>>,
-    /// How long the client takes for each notification.
-    pace: Micros,
-    /// Stop when the awaited progress has arrived.
-    is_brief: bool,
+/// Adds rights to the model's client.
+#[derive(Default)]
+struct Client {
+    model: WatchClient,
+    requested: VecDeque<WatchRequest>,
+    rights: BTreeMap<i64, Right>,
 }
 
-pub(super) async fn run(world: &Rc<World>, number: usize) {
-    let place = (Stream::Op, Actor::Client(number));
-    let mut slots = Slots::new(world, place, 150 * MILLISECOND, &[("watch", 1)]);
-    let mut client = WatchClient::default();
-    while let Some(slot) = slots.next().await {
-        let mut requests = client.resume();
-        if requests.len() < WATCHERS_MAX {
-            let request = draw(world, &slot);
-            client.on_create(request.clone());
-            requests.push(request);
-        }
-        let connection = Connection {
-            pace: slot.pick("pace", &[0, 0, 100 * MILLISECOND]),
-            is_brief: false,
-            ..Connection::brief(world, client)
+pub(super) async fn watch(request: &Request, slot: &Slot) -> Result<(), String> {
+    let commands = generate(request, slot, |draw| {
+        let command = |_| {
+            let command = match draw.choices.pick("command", 6) {
+                0 => WatchCommand::Cancel(draw.one_of("id", &[0, 0, 1, 2, 7])),
+                1 | 2 => WatchCommand::Progress,
+                _ => WatchCommand::Create(draw.watch_request()),
+            };
+            (draw.one_of("pause", &[0, 0, 20, 400]) * MILLISECOND, command)
         };
-        let machine = &world.machines[Request::draw(world, &slot, Need::Read).machine];
-        // The longest stay reaches the periodic progress.
-        let stay = slot.pick("stay", &[300, 300, 300, 1_500, 1_500, 6_000]);
-        let left = world.setup.duration.saturating_sub(world.now()) / MILLISECOND;
-        client = connection.follow(machine, requests, stay.min(left)).await;
-    }
-}
-
-fn draw(world: &World, slot: &Slot) -> WatchRequest {
-    let past = recent(world, slot);
-    WatchRequest {
-        start: slot.pick("start", &[None, Some(past), Some(past), Some(past + 10)]),
-        with_previous: true,
-        progress: true,
-        ..WatchRequest::of(KeyRange::prefix(slot.pick("prefix", PREFIXES)))
-    }
+        (0..=slot.draw("commands") % 10).map(command).collect()
+    });
+    // The longest stay reaches the periodic progress.
+    let (ms, pace) =
+        (slot.pick("stay", &[300, 1_500, 1_500, 7_000]), slot.pick("pace", &[0, 0, 100]));
+    let response = follow(request, commands, (ms, pace * MILLISECOND), u64::MAX).await;
+    was_read(request, (Right::All(Vec::new()), request.applied), &response, |model, found| {
+        *found == Err(Rejection::Disabled) && model.revision().is_none()
+    })
 }
 
 /// The node reports everything from the floor on, and then progress to the committed revision.
-pub(super) async fn catches_up(world: &Rc<World>, machine: &Machine) -> Result<(), String> {
-    let head = world.ledger.borrow().metadata.latest().head().ok_or("history is off")?;
-    let mut client = WatchClient::default();
-    for keys in ["", "unused/"].map(KeyRange::prefix) {
-        // The model rejects progress that was not requested, but a short retention causes some.
-        let start = Some(head.floor);
-        client.on_create(WatchRequest { start, progress: true, ..WatchRequest::of(keys) });
-    }
-    let requests = client.resume();
-    client.on_progress_request(head.revision);
-    let client = Connection::brief(world, client).follow(machine, requests, 1_000).await;
-    ensure!(!client.awaits_progress(), "{} reports no progress to {}", machine.name, head.revision);
+pub(super) async fn catches_up(request: &Request) -> Result<(), String> {
+    let head = request.world.ledger.borrow().metadata.latest().head().ok_or("history is off")?;
+    let watch = |prefix| WatchRequest {
+        start: Some(head.floor),
+        ..WatchRequest::of(KeyRange::prefix(prefix))
+    };
+    let [all, none] = ["", "unused/"].map(watch).map(WatchCommand::Create);
+    let commands = vec![(0, all), (0, none), (0, WatchCommand::Progress)];
+    let response = follow(request, commands, (1_000, 0), head.revision).await;
+    ensure!(matches!(response, Ok(Ok(()))), "a watch does not reach {head:?}: {response:?}");
     Ok(())
 }
 
-impl Connection {
-    fn brief(world: &Rc<World>, client: WatchClient) -> Self {
-        let (world, client) = (Rc::clone(world), Rc::new(RefCell::new(Some(client))));
-        Self { world, client, pace: 0, is_brief: true }
-    }
-
-    async fn follow(self, machine: &Machine, requests: Vec<WatchRequest>, ms: u64) -> WatchClient {
-        let (world, client) = (Rc::clone(&self.world), Rc::clone(&self.client));
-        let served = inside(&world, machine, async |node| self.follow_at(node, requests).await);
-        let ended = holdfast_env::timeout(Duration::from_millis(ms), served).await;
-        tracing::debug!("a stream of watchers at {} ends: {ended:?}", machine.name);
-        client.take().expect("only this function takes it")
-    }
-
-    async fn follow_at(self, node: Arc<Node>, requests: Vec<WatchRequest>) -> Result<(), Error> {
-        let (world, owner) = (&self.world, credentials(&node, &Caller::Owner).await);
-        let service = Service::new(node);
-        let cx = service.authenticate(owner, Need::Read, Duration::from_secs(1)).await?;
-        let progress = stream::unfold(0, |pause| async move {
-            sleep(pause).await;
-            Some((WatchCommand::Progress, 250 * MILLISECOND))
-        });
-        let commands = Box::pin(stream::iter(requests).map(WatchCommand::Create).chain(progress));
-        let mut stream = Box::pin(service.watch_revisions(cx, commands)?);
-        while let Some(notification) = stream.next().await.transpose()? {
-            if !self.receive(&notification) {
-                break;
-            }
-            match notification {
-                Notification::Events { .. } => world.mark("revision-watched"),
-                Notification::Progress { .. } => world.mark("revision-progress"),
-                Notification::Compacted { .. } => world.mark("revision-compacted"),
-                _ => {}
-            }
-            sleep(self.pace).await;
+/// Sends each command after its pause, and checks the notifications until progress reaches the revision `until`.
+async fn follow(
+    request: &Request,
+    commands: Vec<(Micros, WatchCommand)>,
+    (ms, pace): (u64, Micros),
+    until: u64,
+) -> Response<()> {
+    let (mut client, own) = (Client::default(), request.clone());
+    for (_, command) in &commands {
+        match command {
+            WatchCommand::Create(it) => client.requested.push_back(it.clone()),
+            WatchCommand::Cancel(id) => client.model.on_cancel(*id),
+            WatchCommand::Progress => {}
         }
-        Ok(())
     }
+    let follow = stay(request, ms, async move |service, cx| {
+        let commands = stream::iter(commands).then(async |(pause, command)| {
+            sleep(pause).await;
+            command
+        });
+        let (mut stream, mut pulled) =
+            (Box::pin(service.watch_revisions(cx, Box::pin(commands))?), own.begun);
+        loop {
+            let next = stream.next().await.ok_or(Failure::SessionExpired)??;
+            own.world.check("watch", client.receive(&own, next.clone(), pulled));
+            if matches!(next, Notification::Progress { id: None, revision } if revision >= until) {
+                return Ok(());
+            }
+            sleep(pace).await;
+            pulled = own.world.now();
+        }
+    });
+    follow.await
+}
 
-    /// Returns true if the client wants more.
-    fn receive(&self, notification: &Notification) -> bool {
-        let Some(client) = &mut *self.client.borrow_mut() else { return false };
-        let checked = client.check(self.world.ledger.borrow().metadata.latest(), notification);
-        self.world.check("watch", checked.map_err(|why| why.to_string()));
-        !self.is_brief || client.awaits_progress()
+impl Client {
+    fn receive(
+        &mut self,
+        request: &Request,
+        mut next: Notification,
+        pulled: Micros,
+    ) -> Result<(), String> {
+        let (world, log) = (&request.world, &request.world.ledger.borrow().metadata);
+        let right = |id| self.rights.get(&id).cloned().ok_or("the watcher does not exist");
+        match next {
+            Notification::Created { revision, .. } | Notification::Rejected { revision, .. } => {
+                let asked = self.requested.pop_front().ok_or("no watcher was requested")?;
+                let right = range_right(Level::Read, &asked.keys);
+                let known = log.model(request.applied).revision()..=log.latest().revision();
+                ensure!(known.contains(&Some(revision)), "{next:?} is outside {known:?}");
+                if let Notification::Rejected { why: WatchRejection::Forbidden, .. } = next {
+                    check_denial(request, right, "the watcher was rejected");
+                    return Ok(());
+                } else if let Notification::Created { id, .. } = next {
+                    check_delivery(request, right.clone(), request.applied, request.begun);
+                    self.rights.insert(id, right);
+                }
+                // A short retention causes progress that was not requested.
+                self.model.on_create(WatchRequest { progress: true, ..asked });
+            }
+            Notification::Events { id, ref events, .. } => {
+                world.mark("revision-watched");
+                let last = events.last().ok_or("a notification has no events")?;
+                check_delivery(request, right(id)?, last.revision, pulled);
+            }
+            Notification::Revoked { id, revision } => {
+                check_denial(request, right(id)?, "the watcher was revoked");
+                self.model.on_cancel(id);
+                next = Notification::Canceled { id, revision };
+            }
+            Notification::Progress { .. } => world.mark("revision-progress"),
+            Notification::Compacted { .. } => world.mark("revision-compacted"),
+            Notification::Canceled { .. } => {}
+        }
+        self.model.check(log.latest(), &next).map_err(|why| why.to_string())
     }
 }
