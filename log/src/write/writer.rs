@@ -212,16 +212,17 @@ impl<D: Disk> Log<D> {
             if opens || align_up(offset + size + item.size()) + BLOCK > bytes {
                 let needed = self.fresh_size(item.size() + configurations + lines);
                 wanted.push(needed);
-                match item {
-                    Item::Truncate { from, .. } => first = *from,
-                    Item::Entry { id, .. } => first = id.index,
-                    _ => {}
-                }
+                // The writer may roll later than this, so any later truncation may open a segment.
+                first = Index(u64::MAX);
                 bytes = needed.max(self.options.segment_bytes);
                 offset = FIRST_BATCH;
                 size = needed - FIRST_BATCH - BLOCK - item.size();
             }
             size += item.size();
+        }
+        // For the same reason, a large record may land in any earlier segment of the plan.
+        for at in (1..wanted.len()).rev() {
+            wanted[at - 1] = wanted[at - 1].max(wanted[at]);
         }
         wanted
     }
