@@ -136,6 +136,7 @@ fn is_point_read(txn: &Txn) -> bool {
 impl Service {
     /// Enables revision history permanently, and returns the revision.
     pub async fn enable_history(&self, cx: &Context) -> Result<u64, Failure> {
+        cx.client(Need::Current)?;
         cx.operator(Need::Current)?;
         let view = open_view(&self.node, true)?;
         // Even a rejected entry would prevent a downgrade.
