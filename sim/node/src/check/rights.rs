@@ -45,6 +45,8 @@ pub(crate) enum Right {
     OwnTopic(Level, String, RangeInclusive<u64>),
     /// Reading the members and the status.
     Cluster,
+    /// Taking backups.
+    Export,
     /// Changing members and placements.
     Operate,
     /// Managing users.
@@ -96,6 +98,18 @@ impl Right {
         Self::topic(level, name).or(Self::OwnTopic(level, name.to_owned(), at))
     }
 
+    /// The same right, except that a topic must grant it at all of its indexes.
+    fn throughout(&self) -> Self {
+        match self {
+            Self::OwnTopic(level, name, indexes) => Self::All(
+                indexes.clone().map(|at| Self::OwnTopic(*level, name.clone(), at..=at)).collect(),
+            ),
+            Self::All(rights) => Self::All(rights.iter().map(Self::throughout).collect()),
+            Self::Any(rights) => Self::Any(rights.iter().map(Self::throughout).collect()),
+            other => other.clone(),
+        }
+    }
+
     pub(crate) fn or(self, other: Self) -> Self {
         Self::Any(vec![self, other])
     }
@@ -122,7 +136,10 @@ impl Right {
 
     fn is_granted_by(&self, grant: &str) -> bool {
         let [level, kind, pattern] = grant.splitn(3, ':').collect::<Vec<_>>()[..] else {
-            return grant == "read:cluster" && matches!(self, Self::Cluster);
+            return matches!(
+                (grant, self),
+                ("read:cluster", Self::Cluster) | ("read:export", Self::Export)
+            );
         };
         let level = match level {
             "admin" => Level::Admin,
@@ -224,7 +241,8 @@ impl Claim {
     /// True if no node whose state is at least as new as this index can deny the right by now.
     pub(crate) fn is_certain(&self, world: &World, log: &Log, first: u64) -> bool {
         // By the fastest clock.
-        let latest = Self { at: world.now() + 2 * SKEW_MAX, ..self.clone() };
+        let latest =
+            Self { at: world.now() + 2 * SKEW_MAX, right: self.right.throughout(), ..self.clone() };
         let holds = |index| has_administrator(log, index) && latest.holds_at(world, log, index);
         self.caller == Caller::Owner && latest.holds_at(world, log, first)
             || log.access_states(first).all(holds)
