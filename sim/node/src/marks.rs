@@ -45,6 +45,7 @@ pub const MARKS: &[&str] = &[
     "move-aborted",
     "move-forced",
     "outage",
+    "page-limited",
     "partition-moved",
     "pipelined",
     "power-loss-inside-a-job",

@@ -2,6 +2,7 @@
 
 use crate::check::finish;
 use crate::clients::{self, broker, export, operator};
+use crate::clients::{self, broker, operator, watcher};
 use crate::world::{SECOND, World, sleep, try_world};
 use crate::{drills, nemesis};
 use holdfast_consensus::Micros;
@@ -63,22 +64,23 @@ async fn script(world: Rc<World>) {
     let shared = || Rc::clone(world);
     world.spawn(nemesis::run(shared()));
     world.spawn(broker::audit(shared()));
-    let workload = async {
         tokio::join!(clients::run(shared()), operator::run(shared(), 10), export::run(shared(), 11))
             .2
     };
+    let workload =
+        async { tokio::join!(clients::run(shared()), watchers, operator::run(shared(), 10)) };
     let doom = async {
         sleep(world.setup.duration - SECOND / 10).await;
         // Without a committed entry there is nothing to lose.
         world.ledger.borrow().metadata.end() > 0
     };
-    let backup = tokio::select! {
+    tokio::select! {
         biased;
-        true = doom, if world.setup.is_doomed => None,
-        (backup, ()) = async { tokio::join!(workload, sleep(world.setup.duration)) } => backup,
-    };
+        true = doom, if world.setup.is_doomed => {}
+        _ = async { tokio::join!(workload, sleep(world.setup.duration)) } => {}
+    }
     if world.is_turbulent() {
-        return drills::disaster(world, backup).await;
+        return drills::disaster(world, world.backup.take()).await;
     }
     tracing::info!("the workload has ended");
     finish::run(world).await;

@@ -69,6 +69,10 @@ impl Draw<'_> {
             let incarnation = self.maybe("pinned", 600, |draw| draw.around("attachment", current));
             return Command::DetachChild(DetachChild { child, incarnation });
         }
+        Command::AttachChild(self.attachment(child))
+    }
+
+    pub fn attachment(&mut self, child: String) -> AttachChild {
         let mut parents: Vec<_> = self.model.topics.keys().cloned().collect();
         parents.push(self.name());
         let parent = self.one_of("parent", &parents);
@@ -78,14 +82,14 @@ impl Draw<'_> {
         if self.workload.is_large && self.rarely("many-tails") {
             tails.resize(self.edge(100_000), 0);
         }
-        Command::AttachChild(AttachChild {
+        AttachChild {
             child_incarnation: self.incarnation(&child),
             child,
             parent_incarnation: self.incarnation(&parent),
             parent,
             delay_ms: self.choices.between("delay", 0, 3),
             tails,
-        })
+        }
     }
 
     pub(super) fn tombstone(&mut self) -> Option<Resource> {

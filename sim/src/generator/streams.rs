@@ -20,7 +20,7 @@ impl Draw<'_> {
         } else {
             let current = stream.map_or(0, |it| it.incarnation);
             let incarnation = self.maybe("pinned", 400, |draw| draw.near("incarnation", current));
-            StreamCommand::With { deed: self.stream_operation(&name), name, incarnation }
+            StreamCommand::With { deed: self.stream_operation(&name, None), name, incarnation }
         };
         command.encode(self.maybe_ticket(), self.request)
     }
@@ -44,12 +44,13 @@ impl Draw<'_> {
         }
     }
 
-    pub fn stream_operation(&mut self, name: &str) -> StreamOperation {
+    /// `kind` selects one of the arms below.
+    pub fn stream_operation(&mut self, name: &str, kind: Option<u64>) -> StreamOperation {
         let stream = self.model.streams.live.get(name);
         let (version, retained) = stream.map_or((0, 0), |it| (it.version, it.events.len()));
         // A long stream is soon altered or deleted, which takes more than one trim to finish.
         let first = if retained >= 250 { 12 } else { 0 };
-        match self.choices.between("deed", first, 16) {
+        match kind.unwrap_or_else(|| self.choices.between("deed", first, 16)) {
             0..=7 => StreamOperation::Append(Append {
                 expected: self.maybe("expects", 400, |draw| draw.near("version", version)),
                 ack: if self.choices.chance("unacknowledged", 150) {

@@ -22,18 +22,7 @@ impl Draw<'_> {
             return self.create(name);
         }
         let command = match kind {
-            "alter" => {
-                let (version, partitions) =
-                    topic.map_or((0, 1), |it| (it.version, it.settings.partitions));
-                let change = TopicChange {
-                    partitions: self.maybe("resizes", 300, |draw| draw.partitions(partitions)),
-                    retention_ms: self.maybe("retains", 300, Self::retention),
-                    ..self.details()
-                };
-                let (incarnation, version) =
-                    (self.incarnation(&name), self.near("version", version));
-                TopicCommand::Alter(AlterTopic { name, incarnation, version, change })
-            }
+            "alter" => TopicCommand::Alter(self.alteration(name)),
             "schema" => {
                 let incarnation = self.incarnation(&name);
                 TopicCommand::AddSchema(AddSchema { name, incarnation, document: self.schema() })
@@ -46,6 +35,18 @@ impl Draw<'_> {
             _ => return self.plain(|draw| draw.delete_topic(Some(name))),
         };
         command.encode(self.maybe_ticket(), self.request)
+    }
+
+    pub fn alteration(&mut self, name: String) -> AlterTopic {
+        let (version, partitions) =
+            self.model.topics.get(&name).map_or((0, 1), |it| (it.version, it.settings.partitions));
+        let change = TopicChange {
+            partitions: self.maybe("resizes", 300, |draw| draw.partitions(partitions)),
+            retention_ms: self.maybe("retains", 300, Self::retention),
+            ..self.details()
+        };
+        let (incarnation, version) = (self.incarnation(&name), self.near("version", version));
+        AlterTopic { name, incarnation, version, change }
     }
 
     pub fn incarnation(&mut self, topic: &str) -> u64 {

@@ -11,10 +11,11 @@ use super::{Model, Origin, Query, RESPONSE_TTL, is_internal, mvcc};
 use bytes::Bytes;
 use holdfast_consensus::codec;
 use holdfast_consensus::traits::SnapshotSource;
+use holdfast_fsm::backup::Row;
 use holdfast_fsm::header::Header;
 use holdfast_fsm::mvcc::{KeyRange, Op, Range, Txn};
 use holdfast_fsm::records::{
-    Assignment, KvValue, Link, Member, Record, SchemaCount, Session, TableId, Tombstone, Topic,
+    Assignment, KvValue, Link, Member, Record, SchemaCount, Session, Tombstone, Topic,
 };
 use holdfast_fsm::snapshot::{Parser, Part};
 use holdfast_fsm::view::Position;
@@ -29,7 +30,7 @@ const SWEPT_MAX: u64 = 4096;
 /// The contents of a store.
 struct Dump {
     header: Header,
-    rows: Vec<(TableId, Bytes, Bytes)>,
+    rows: Vec<Row>,
 }
 
 impl Dump {
@@ -82,6 +83,17 @@ impl Model {
     /// The first difference, or the store cannot be read.
     pub fn compare(&self, view: &View) -> Result<(), Mismatch> {
         let dump = Dump::of(view)?;
+        let expected = Records { model: self, origin: dump.origin() };
+        self.compare_image(dump.header, dump.rows)?;
+        self.queries().iter().try_for_each(|query| expected.check_read(view, query, PAGE))
+    }
+
+    /// Compares the header and the rows of an image.
+    ///
+    /// # Errors
+    /// The first difference.
+    pub fn compare_image(&self, header: Header, rows: Vec<Row>) -> Result<(), Mismatch> {
+        let dump = Dump { header, rows };
         let expected = Records { model: self, origin: self.origin.unwrap_or(dump.origin()) };
         same("the applied index", dump.header.last.index, self.applied())?;
         same("the log time", dump.header.time, self.time)?;
@@ -100,8 +112,7 @@ impl Model {
         self.compare_history_rows(&kv)?;
         expected.compare_ttl_rows(&kv)?;
         expected.compare_topic_rows(&kv)?;
-        self.compare_stream_rows(&kv)?;
-        self.queries().iter().try_for_each(|query| expected.check_read(view, query, PAGE))
+        self.compare_stream_rows(&kv)
     }
 
     /// Queries that together return every topic's settings and schemas, every stream, every

@@ -1,28 +1,12 @@
 //! Parts of the state, for checkers of client responses instead of store contents.
 
 use super::records::Records;
-use super::{Model, Resource};
+use super::{Model, Resource, Stream};
 use bytes::Bytes;
 use holdfast_consensus::Micros;
 use holdfast_fsm::records::{Assignment, Link};
-use holdfast_fsm::streams::Settings;
-use holdfast_fsm::view::WholeTopic;
+use holdfast_fsm::view::{Schema, WholeTopic};
 use std::collections::BTreeMap;
-
-/// A stream without its events.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StreamState {
-    /// Its incarnation.
-    pub incarnation: u64,
-    /// Its retention and its weakest acknowledgement.
-    pub settings: Settings,
-    /// The version of its last event.
-    pub version: u64,
-    /// The last version that retention has deleted.
-    pub trimmed: u64,
-    /// The positions of its consumers.
-    pub cursors: BTreeMap<String, u64>,
-}
 
 impl Model {
     fn records(&self) -> Records<'_> {
@@ -79,16 +63,28 @@ impl Model {
             || self.tombstones.keys().any(is_deleted)
     }
 
-    /// The stream with this name.
+    /// The entry that deleted a resource, if it has a tombstone.
     #[must_use]
-    pub fn stream(&self, name: &str) -> Option<StreamState> {
-        self.streams.live.get(name).map(|it| StreamState {
-            incarnation: it.incarnation,
-            settings: it.settings,
-            version: it.version,
-            trimmed: it.trimmed(),
-            cursors: it.cursors.clone(),
-        })
+    pub fn deleted_at(&self, resource: &Resource) -> Option<u64> {
+        self.tombstones.get(resource).map(|it| it.index)
+    }
+
+    /// The schemas of a topic, by version.
+    #[must_use]
+    pub fn schemas(&self, topic: &str) -> Vec<Schema> {
+        self.records().schemas(topic).collect()
+    }
+
+    /// The group that stores the streams.
+    #[must_use]
+    pub const fn stream_group(&self) -> Option<u64> {
+        self.streams.group
+    }
+
+    /// All streams, by name.
+    #[must_use]
+    pub const fn streams(&self) -> &BTreeMap<String, Stream> {
+        &self.streams.live
     }
 
     /// The versions and values of the events that a stream retains.

@@ -24,7 +24,8 @@ fn is_word(text: &str, longest: usize, punctuation: &str) -> bool {
         && text.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
 }
 
-fn is_name(text: &str) -> bool {
+/// True if a topic, a stream or a consumer may have this name.
+pub fn is_name(text: &str) -> bool {
     is_word(text, 249, "._-") && !matches!(text, "." | "..")
 }
 

@@ -51,12 +51,13 @@ mod topics;
 mod transactions;
 
 pub use changes::Change;
-pub use inspect::StreamState;
+pub use limits::is_name;
 pub use mismatch::Mismatch;
 pub use mvcc::WatchClient;
 pub use reads::Query;
 pub use records::Origin;
 pub use request::{Unspecified, describe};
+pub use streams::Stream;
 pub use tombstones::Resource;
 
 pub(crate) use idempotency::RESPONSE_TTL;

@@ -15,14 +15,14 @@ const CONSUMERS_MAX: usize = 1000;
 /// The most rows that one entry removes.
 const BATCH: usize = 256;
 
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Stream {
-    pub(crate) incarnation: u64,
-    pub(crate) settings: Settings,
-    pub(crate) version: u64,
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stream {
+    pub incarnation: u64,
+    pub settings: Settings,
+    pub version: u64,
     /// The retained events, oldest first.
-    pub(crate) events: VecDeque<Event>,
-    pub(crate) cursors: BTreeMap<String, u64>,
+    pub events: VecDeque<Event>,
+    pub cursors: BTreeMap<String, u64>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -38,12 +38,12 @@ pub(crate) struct Streams {
 type Response = Result<StreamAnswer, StreamAnswer>;
 
 impl Stream {
-    pub(crate) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         self.events.iter().map(|event| event.value.len() as u64).sum()
     }
 
     /// The last version that retention has deleted.
-    pub(crate) fn trimmed(&self) -> u64 {
+    pub fn trimmed(&self) -> u64 {
         self.version - self.events.len() as u64
     }
 

@@ -177,8 +177,10 @@ pub(crate) fn follows_rules(world: &World) -> Result<(), String> {
         "{} leads instead of {preferred:?}",
         leader.name
     );
-    let events = world.ledger.borrow().streams.latest().events(streams::NAMES[1]);
-    ensure!(events.is_empty(), "the events {events:?} outlive their retention");
+    for (name, stream) in world.ledger.borrow().streams.latest().streams() {
+        let is_brief = stream.settings.retention_ms.is_some_and(|ms| ms <= 2_000);
+        ensure!(!is_brief || stream.events.is_empty(), "events of {name} outlive their retention");
+    }
     let tombstones = world.ledger.borrow().metadata.latest().tombstones();
     // A directory stays in the trash for a day, and needs its tombstone until then.
     let has_trash = members(world).any(|machine| !places(machine, "trash").is_empty());

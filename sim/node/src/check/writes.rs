@@ -130,18 +130,24 @@ pub(crate) fn lease_term(log: &Log, id: LeaseId, index: u64) -> Option<(u64, u64
 pub(super) fn on_commit(world: &World, metadata: &Log, streams: Option<&Log>) {
     let log = streams.unwrap_or(metadata);
     let Some(step) = log.step(log.end()) else { return };
-    if streams.is_some() {
-        let before = log.model(log.end() - 1);
-        for name in crate::clients::streams::NAMES {
-            let (old, new) = (before.events(name), step.model.events(name));
-            for (_, value) in new.iter().filter(|event| !old.contains(event)) {
-                take_effect(world, metadata, value, log.end());
-            }
-            let is_deleted = step.model.stream(name).is_none();
-            for (_, value) in old.iter().filter(|event| !is_deleted && !new.contains(event)) {
-                world.mark("event-expired");
-                world.check("expiry", has_lived(world, value));
-            }
+    for (name, new) in step.model.streams() {
+        let Some(old) = log.model(log.end() - 1).streams().get(name) else { continue };
+        // Only the last event of an append is unique.
+        if let Some(last) = new.events.back().filter(|_| new.version > old.version) {
+            take_effect(world, metadata, &last.value, log.end());
+        }
+        let removed = old.events.iter().take_while(|it| it.version <= new.trimmed());
+        for event in
+            removed.filter(|it| new.settings.retention_bytes.is_none() && it.value[0] == b'v')
+        {
+            world.mark("event-expired");
+            world
+                .writes
+                .borrow_mut()
+                .0
+                .entry(event.value.clone())
+                .and_modify(|it| it.ttl_ms = new.settings.retention_ms);
+            world.check("expiry", has_lived(world, &event.value));
         }
     } else {
         world.check("expiry", on_keys(world, log, step));

@@ -2,7 +2,7 @@
 //!
 //! Such a moment lasts for milliseconds, so the clients that act at random times seldom meet one.
 
-use super::{catalog, probes, streams};
+use super::{keys, pipeline, probes, reads};
 use crate::slots::{self, Slot};
 use crate::world::executor::ProcessId;
 use crate::world::machine::Machine;
@@ -21,8 +21,7 @@ const KINDS: &[(&str, u64)] = &[
     ("streams", 1),
     ("cluster", 2),
     ("users", 2),
-    ("topic", 2),
-    ("describe-stream", 2),
+    ("delete-prefix", 1),
 ];
 
 /// A reason for a burst. It differs for each occasion.
@@ -69,8 +68,9 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
 
 fn send(world: &Rc<World>, slot: Slot) {
     match slot.kind {
-        "topic" => catalog::start(world, slot),
-        "describe-stream" => streams::start_read(world, slot),
+        "get" | "list" => reads::start(world, slot),
+        "read" | "probe" => pipeline::start(world, slot),
+        "delete-prefix" => keys::start_delete_prefix(world, slot),
         _ => probes::start(world, slot),
     }
 }

@@ -1,224 +1,339 @@
-//! Reads topics, partitions, links, brokers and users, and compares each response with the model.
+//! Reads topics, schemas, links and partitions.
 
-use super::reads::{self, or_missing};
-use super::request::{Request, json};
+use super::broker::directory;
+use super::calls::Call;
+use super::oracle::{self, INVALID, Outcome, Row, page, rejection, require};
+use super::reads::is_fresh;
+use super::request::{Request, inside, json};
 use super::topics::NAMES;
-use crate::check::ensure;
 use crate::check::ledger::Log;
-use crate::check::rights::{Level, Right, record};
-use crate::slots::{Slot, Slots};
-use crate::world::{MILLISECOND, World, world};
-use holdfast_fsm::records::Link;
-use holdfast_fsm::view::WholeTopic;
-use holdfast_node::error::Error;
+use crate::check::rights::{Level, Right};
+use crate::slots::Slot;
+use crate::world::world;
+use holdfast_fsm::records::{Assignment, Link, Owner};
+use holdfast_fsm::topics::{AddSchema, TopicCommand};
+use holdfast_fsm::view::{Schema, WholeTopic};
+use holdfast_log::Disk;
+use holdfast_node::error::{Error, Kind};
+use holdfast_node::node::copy::wanted;
+use holdfast_node::store::submit;
+use holdfast_partitions::plane::Place;
 use holdfast_service::partitions::ListPartitions;
-use holdfast_service::{Age, Consistency, Context, Read, Service};
-use holdfast_sim::choices::{Actor, Stream};
+use holdfast_service::{Age, Consistency, Context, Need, Read, Service};
+use holdfast_sim::model::{Model, is_name};
 use serde_json::{Value, json};
-use std::rc::Rc;
 
-const KINDS: &[(&str, u64)] = &[
-    ("topics", 3),
-    ("topic", 3),
-    ("partitions", 3),
-    ("links", 2),
-    ("link", 1),
-    ("brokers", 1),
-    ("users", 1),
-    ("tokens", 1),
-];
-
-#[derive(Copy, Clone, Debug)]
-struct Query {
-    kind: &'static str,
-    topic: &'static str,
-    /// Start after `topic`.
-    continues: bool,
-    limit: usize,
+/// The arguments of all methods. Each uses some of them.
+#[derive(Clone, Debug)]
+pub(super) struct Query {
+    method: &'static str,
+    name: String,
     level: Consistency,
+    limit: Option<usize>,
+    /// A name, and a partition or the version of a schema.
+    after: Option<(String, u32)>,
+    version: &'static str,
+    /// The topic of the partitions, or the parent of the links.
+    topic: Option<String>,
+    node: Option<String>,
+    moving: bool,
+    here: bool,
+    /// The placements whose owners had records before the request.
+    written: Vec<u64>,
 }
 
-pub(super) async fn run(world: &Rc<World>, client: usize) {
-    let mut slots = Slots::new(world, (Stream::Op, Actor::Client(client)), 70 * MILLISECOND, KINDS);
-    while let Some(slot) = slots.next().await {
-        start(world, slot);
-    }
+pub(super) fn encoded(Read { value, applied, age }: Read<impl serde::Serialize>) -> Value {
+    json!({ "value": value, "applied": applied, "age_ms": age.0 })
 }
 
-pub(super) fn start(world: &Rc<World>, slot: Slot) {
-    let (request, level) = reads::draw(world, &slot);
-    let query = Query::draw(&slot, level);
-    world.spawn(async move { request.world.check("reads", query.check(&request).await) });
+/// Checks the index and the age that a read reports, and returns the index.
+pub(super) fn index_of(request: &Request, read: &Value) -> Result<u64, String> {
+    let index = read["applied"].as_u64().ok_or_else(|| format!("{read} has no index"))?;
+    is_fresh(request, request.level, request.begun, (index, Age(read["age_ms"].as_u64())))?;
+    Ok(index)
 }
 
-impl Query {
-    fn draw(slot: &Slot, level: Consistency) -> Self {
-        let is_paged = matches!(slot.kind, "topics" | "partitions" | "links");
-        Self {
-            kind: slot.kind,
-            topic: slot.pick("topic", NAMES),
-            continues: is_paged && slot.one_in("continues", 3),
-            limit: if is_paged { slot.pick("limit", &[1, 2, 100]) } else { 100 },
-            level,
-        }
-    }
+impl Call for Query {
+    const METHODS: &[(&str, u64)] = &[
+        ("list_topics", 3),
+        ("describe_topic", 3),
+        ("list_schemas", 2),
+        ("schema", 2),
+        ("list_links", 2),
+        ("link", 2),
+        ("partitions", 5),
+    ];
 
-    /// Returns a page, or a single row.
-    async fn send(self, service: &Service, cx: &Context) -> Result<Read<Value>, Error> {
-        fn encoded<T: serde::Serialize>(read: Read<T>) -> Read<Value> {
-            Read { value: json(&read.value), applied: read.applied, age: read.age }
-        }
-        let Self { topic, level, .. } = self;
-        let (after, limit) = (self.continues.then(|| topic.to_owned()), Some(self.limit));
-        let local = |value| Read { value, applied: 0, age: Age(None) };
-        Ok(match self.kind {
-            "topics" => encoded(service.list_topics(cx, after, limit, level).await?),
-            "topic" => {
-                encoded(or_missing(service.describe_topic(cx, topic.to_owned(), level).await)?)
+    fn draw(request: &Request, slot: &Slot) -> Self {
+        let (world, log) = (&request.world, &request.world.ledger.borrow().metadata);
+        let mut written = log.latest().assignments();
+        written.retain(|it| {
+            directory(world, it, &it.owner).is_some_and(|it| it.is_dir("records").is_ok())
+        });
+        slot.generate(log, NAMES, |draw| {
+            let name = draw.name();
+            if slot.kind.contains("schema") && draw.model.topic(&name).is_some() {
+                let (name, incarnation) = (name.clone(), draw.incarnation(&name));
+                world.spawn(store(
+                    request.clone(),
+                    AddSchema { name, incarnation, document: draw.schema() },
+                ));
             }
-            "links" => encoded(service.list_links(cx, None, after, limit, level).await?),
-            "link" => encoded(or_missing(service.link(cx, topic, level).await)?),
-            "brokers" => encoded(service.brokers(cx, level).await?),
-            "users" => local(json(&service.users(cx).await?)),
-            "tokens" => local(json(&service.tokens(cx).await?)),
-            _ => {
-                let after = after.map(|topic| (topic, 0));
-                let list = ListPartitions {
-                    topic: None,
-                    node: None,
-                    moving: false,
-                    here: false,
-                    after,
-                    limit,
-                };
-                encoded(service.partitions(cx, list, level).await?)
+            let number = slot.pick("after", &[0, 0, 1, 1, 2, u32::MAX]);
+            Self {
+                method: slot.kind,
+                name,
+                level: request.level,
+                limit: oracle::limit(slot),
+                after: draw.maybe("continues", 350, |draw| (draw.name(), number)),
+                version: slot.pick("version", &["latest", "latest", "1", "1", "2", "0", "-1"]),
+                topic: draw.maybe("of-topic", 350, |draw| draw.name()),
+                node: draw.maybe("of-node", 300, |_| format!("n{}", 1 + slot.draw("node") % 4)),
+                moving: slot.one_in("moving", 5),
+                here: slot.one_in("here", 3),
+                written: written.iter().map(|it| it.stamp.incarnation).collect(),
             }
         })
     }
 
-    /// The fields of each row at an index, with the right to see it.
-    fn rows(&self, log: &Log, index: u64) -> Vec<(Right, Value)> {
-        let (model, read) = (log.model(index), |name: &str| Right::topic(Level::Read, name));
-        let is_wanted = |name: &String| match self.kind {
-            "topic" | "link" => name == self.topic,
-            _ => !self.continues || name.as_str() > self.topic,
+    fn need(&self) -> Need {
+        Need::Read
+    }
+
+    fn right(&self, request: &Request) -> Right {
+        let end = request.world.ledger.borrow().metadata.end();
+        match self.method {
+            _ if !self.is_valid() || self.method == "partitions" => oracle::everybody(),
+            "list_topics" | "list_links" => Right::All(Vec::new()),
+            "link" => Right::topic(Level::Read, &self.name),
+            _ => Right::whole_topic(Level::Read, &self.name, request.applied..=end),
+        }
+    }
+
+    async fn send(self, service: &Service, cx: Context) -> Result<Value, Error> {
+        let Self { name, level, limit, topic, node, moving, here, .. } = self;
+        let (after, version) = self.after.clone().unzip();
+        Ok(match self.method {
+            "list_topics" => encoded(service.list_topics(&cx, after, limit, level).await?),
+            "describe_topic" => encoded(service.describe_topic(&cx, name, level).await?),
+            "list_schemas" => {
+                encoded(service.list_schemas(&cx, name, version, limit, level).await?)
+            }
+            "schema" => {
+                let Read { value, applied, age } =
+                    service.schema(&cx, name, self.version, level).await?;
+                encoded(Read { value: format!("{:?}", value.into_inner()), applied, age })
+            }
+            "list_links" => encoded(service.list_links(&cx, topic, after, limit, level).await?),
+            "link" => encoded(service.link(&cx, &name, level).await?),
+            _ => {
+                let me = world().current_machine().and_then(|it| it.node());
+                let list = ListPartitions {
+                    topic,
+                    node,
+                    moving,
+                    here: here && me.is_some(),
+                    after: self.after,
+                    limit,
+                };
+                let mut read = encoded(service.partitions(&cx, list, level).await?);
+                read["volume"] = json!(me.filter(|_| here).map(|it| it.owner().volume.to_string()));
+                read
+            }
+        })
+    }
+
+    fn check(&self, request: &Request, result: &Result<Value, Error>) -> Result<(), String> {
+        let (world, log) = (&request.world, &request.world.ledger.borrow().metadata);
+        let (read, found) = (oracle::fields(result), result.as_ref().map(|it| &it["value"]));
+        if !self.is_valid() || found.is_err_and(|error| error.kind != Kind::NotFound) {
+            return oracle::explain(
+                found,
+                &mut require(self.is_valid(), INVALID).err().into_iter().map(Err),
+            );
+        }
+        let index = index_of(request, &read)?;
+        // A right that was granted during the request may not be used yet, and a revoked one must not be.
+        let outcome = |granted| {
+            let may = |right: &Right| {
+                let claim = request.claim(right.clone());
+                claim.holds_at(world, log, granted) && claim.since(world, log, index).is_ok()
+            };
+            self.outcome(request, index, &read, &may)
         };
-        let topic = |WholeTopic { topic, version, details, .. }| {
-            let owner = details
-                .owner
-                .filter(|it| record(log, &format!("users/{}", it.name), index)["id"] == it.id);
-            let row = json!({
-                "name": topic.stamp.name, "incarnation": topic.stamp.incarnation, "partitions": topic.partitions,
-                "version": version, "labels": details.labels, "owner": owner.map(|it| it.name),
-            });
-            (Right::whole_topic(Level::Read, &topic.stamp.name, index..=index), row)
-        };
-        let link = |it: Link| {
-            let row = json!({
-                "attachment": it.stamp.incarnation, "child": it.child.name, "parent": it.parent.name,
-                "child_incarnation": it.child.incarnation, "parent_incarnation": it.parent.incarnation,
-                "delay_ms": it.delay_ms, "tails": it.tails,
-            });
-            (Right::All(vec![read(&it.child.name), read(&it.parent.name)]), row)
-        };
-        match self.kind {
-            "topics" | "topic" => model
-                .topics()
-                .into_iter()
-                .filter(|it| is_wanted(&it.topic.stamp.name))
-                .map(topic)
-                .collect(),
-            "links" | "link" => {
-                model.links().into_iter().filter(|it| is_wanted(&it.child.name)).map(link).collect()
+        oracle::explain(found, &mut log.access_states(request.applied.min(index)).map(outcome))
+    }
+}
+
+/// Adds a schema for later reads. It bypasses the service, which would compile it on a real thread.
+async fn store(Request { world, machine, .. }: Request, schema: AddSchema) {
+    let stored = inside(&world, &world.machines[machine], async |node| {
+        let command = TopicCommand::AddSchema(schema).encode(None, node.request_id());
+        submit(&node, command.expect("the codec allows its size"), Some(1_000)).await
+    });
+    if let Some(Err(error)) = stored.await {
+        tracing::debug!("a schema was not added: {}", error.message);
+    }
+}
+
+impl Query {
+    fn is_valid(&self) -> bool {
+        match self.method {
+            "describe_topic" | "link" => is_name(&self.name),
+            "schema" => !self.version.starts_with('-'),
+            _ => self.limit != Some(0),
+        }
+    }
+
+    fn outcome(
+        &self,
+        request: &Request,
+        index: u64,
+        read: &Value,
+        may: &dyn Fn(&Right) -> bool,
+    ) -> Outcome {
+        let log = &request.world.ledger.borrow().metadata;
+        let follows = |row: &Row| self.after.as_ref().is_none_or(|after| row.1 > after.0);
+        let mut listing = match self.method {
+            "list_topics" => {
+                let rows = log.model(index).topics().into_iter().map(|it| topic(log, index, it));
+                page("topics", rows.filter(follows).collect(), self.limit, may)
+            }
+            "list_links" => {
+                let mut states = Vec::from_iter(
+                    (request.applied.min(index)..=index).map(|at| log.model(at).links()),
+                );
+                states.dedup();
+                let is_fed =
+                    |it: &&Link| self.topic.as_ref().is_none_or(|of| *of == it.parent.name);
+                let rows =
+                    |all: &Vec<Link>| all.iter().filter(is_fed).map(link).filter(follows).collect();
+                let rows =
+                    oracle::scanned(states.iter().map(rows).collect(), &read["value"]["links"]);
+                page("links", rows, self.limit, may)
+            }
+            "link" => {
+                let found = log
+                    .model(index)
+                    .links()
+                    .iter()
+                    .map(link)
+                    .find(|it| it.1 == self.name && may(&it.0));
+                require(may(&Right::topic(Level::Read, &self.name)), "forbidden")?;
+                return found.map(|it| it.2).ok_or_else(|| rejection("link_not_found"));
             }
             "partitions" => {
-                let mut rows = model.assignments();
-                rows.retain(|it| {
-                    !self.continues || (it.topic.name.as_str(), it.partition) > (self.topic, 0)
-                });
-                Vec::from_iter(rows.into_iter().map(|it| {
-                    let row = json!({
-                        "topic": it.topic.name, "incarnation": it.topic.incarnation, "partition": it.partition,
-                        "node": it.owner.node, "placed": it.stamp.incarnation, "length": it.length,
-                    });
-                    (read(&it.topic.name), row)
-                }))
+                let rows = log.model(index).assignments();
+                let rows = rows.iter().filter_map(|it| self.partition(request, it, read));
+                let mut page = page("partitions", rows.collect(), self.limit, may);
+                page["told_by"] = json(&request.world.machines[request.machine].name);
+                page
             }
-            "brokers" => super::leases::listing(log, index)
-                .into_iter()
-                .map(|it| (Right::Cluster, it))
-                .collect(),
-            "users" => users(log, index),
-            _ => tokens(log, index),
+            _ => {
+                require(
+                    may(&Right::whole_topic(Level::Read, &self.name, index..=index)),
+                    "forbidden",
+                )?;
+                return self.of_topic(log, index);
+            }
+        };
+        listing["applied"] = json!(index);
+        Ok(listing)
+    }
+
+    fn of_topic(&self, log: &Log, index: u64) -> Outcome {
+        let (model, after) = (log.model(index), self.after.as_ref().map_or(0, |it| it.1));
+        let whole = model.topic(&self.name).ok_or_else(|| rejection("topic_not_found"))?;
+        let mut schemas = model.schemas(&self.name).into_iter();
+        match self.method {
+            "schema" => {
+                let found =
+                    schemas.rfind(|it| ["latest", &it.version.to_string()].contains(&self.version));
+                Ok(json!(format!("{:?}", found.ok_or_else(|| rejection("schema_not_found"))?)))
+            }
+            "list_schemas" => {
+                let row = |it: Schema| json!({ "added": it.added, "bytes": it.document.len(), "version": it.version });
+                let mut rest = schemas.skip(after as usize);
+                let rows = Vec::from_iter(rest.by_ref().take(self.limit.unwrap_or(1_000)).map(row));
+                let next = rest.next().map(|it| (it.version - 1).to_string());
+                Ok(json!({ "applied": index, "next": next, "schemas": rows }))
+            }
+            _ => {
+                let owners = owners(model, whole.topic.stamp.incarnation);
+                let mut row = topic(log, index, whole).2;
+                row["owners"] = owners;
+                Ok(row)
+            }
         }
     }
 
-    async fn check(self, request: &Request) -> Result<(), String> {
-        let send = async move |service: &Service, cx: Context| {
-            Ok((world().now(), self.send(service, &cx).await?))
-        };
-        let Ok((arrived, read)) = request.send(send).await else { return Ok(()) };
-        if read.applied > 0 {
-            reads::is_fresh(request, self.level, arrived, (read.applied, read.age))?;
-        }
-        let found = match (self.kind, &read.value) {
-            (_, Value::Null) => &[],
-            ("topic" | "link", row) => std::slice::from_ref(row),
-            (_, page) => page[self.kind].as_array().map_or(&[][..], Vec::as_slice),
-        };
-        let (world, log) = (&request.world, &request.world.ledger.borrow().metadata);
-        let index = read.applied.max(request.applied);
-        let rows = self.rows(log, index);
-        // These responses are assembled from several reads.
-        let is_atomic = !matches!(self.kind, "partitions" | "links" | "users" | "tokens");
-        let values = |rows: Vec<(Right, Value)>| rows.into_iter().map(|(_, row)| row);
-        let is_same = |at| values(self.rows(log, at)).eq(values(rows.clone()));
-        if !is_atomic && !(request.applied..=log.end()).all(is_same) {
-            return Ok(());
-        }
-        let has = |found: &Value, row: &Value| {
-            row.as_object().into_iter().flatten().all(|(field, value)| found[field] == *value)
-        };
-        // A right that was granted during the request may not be used yet.
-        let is_explained = log.access_states(request.applied).any(|at| {
-            let may = |right: &Right| request.claim(right.clone()).holds_at(world, log, at);
-            let visible = Vec::from_iter(rows.iter().filter(|(right, _)| may(right)));
-            let is_cut = visible.len() > self.limit && read.value["next"].is_null();
-            !is_cut
-                && found.len() == visible.len().min(self.limit)
-                && found.iter().zip(visible).all(|(found, (_, row))| has(found, row))
+    /// The row of a partition, if it passes the filters.
+    fn partition(&self, request: &Request, it: &Assignment, read: &Value) -> Option<Row> {
+        let (name, placed) = (&it.topic.name, it.stamp.incarnation);
+        let mut owners = [&it.owner].into_iter().chain(it.target.as_ref().map(|it| &it.owner));
+        let after = self.after.as_ref().filter(|after| self.topic.is_none() || after.0 == *name);
+        let is_wanted = self.topic.as_ref().is_none_or(|topic| topic == name)
+            && after.is_none_or(|after| (name, it.partition) > (&after.0, after.1))
+            && self.node.as_ref().is_none_or(|node| owners.clone().any(|it| it.node == *node))
+            && (!self.moving || it.target.is_some());
+        let moving = it.target.as_ref().map(|to| {
+            json!({ "move": to.stamp.incarnation, "node": to.owner.node, "volume": to.owner.volume.to_string() })
         });
-        ensure!(
-            is_explained,
-            "{:?} got {} for {self:?} at index {index}, of {rows:?}",
-            request.caller,
-            read.value
-        );
-        let shown = rows.iter().filter(|(_, row)| found.iter().any(|found| has(found, row)));
-        for (right, _) in shown {
-            world.check("authorization", request.claim(right.clone()).since(world, log, index));
+        let mut row = json!({
+            "topic": name, "incarnation": it.topic.incarnation, "partition": it.partition, "node": it.owner.node,
+            "volume": it.owner.volume.to_string(), "placed": placed, "length": it.length, "forced_at": it.forced_at,
+            "moving": moving,
+        });
+        if let Some(volume) = read["volume"].as_str() {
+            let me: &Owner = owners.find(|it| it.volume.to_string() == volume)?;
+            let found =
+                read["value"]["partitions"].as_array()?.iter().find(|it| it["placed"] == placed);
+            // A directory may be created or written at any time, and a faulty disk may fail to show it.
+            let (found, owns) = (found.map_or(&Value::Null, |it| &it["here"]), *me == it.owner);
+            let is_sound = !request.world.machines[request.machine].is_excused(request.begun);
+            let is_written = is_sound && owns && self.written.contains(&placed);
+            let empty =
+                !is_written && (found["empty"] == true || is_sound && !name.starts_with("data"));
+            let here = json!({ "owns": owns, "dir": Place::of(&wanted(it, me).next()?).dir(), "empty": empty });
+            row["here"] = if is_written || !found.is_null() { here } else { Value::Null };
         }
-        Ok(())
+        let right = Right::topic(Level::Read, name).or(Right::Member);
+        is_wanted.then(|| (right, format!("{name}/{}", it.partition), row))
     }
 }
 
-fn users(log: &Log, index: u64) -> Vec<(Right, Value)> {
-    let administrators = &record(log, "state", index)["administrators"];
-    let row = |(name, user): (&str, &Value)| {
-        let administers = administrators[name] == user["id"];
-        (
-            Right::Users,
-            json!({ "name": name, "roles": user["roles"], "administrator": administers }),
-        )
-    };
-    log.records_in("access/users/", index).into_iter().map(row).collect()
+fn topic(
+    log: &Log,
+    index: u64,
+    WholeTopic { topic, version, details, schemas }: WholeTopic,
+) -> Row {
+    let id = |name| &log.record(&format!("access/users/{name}"), index)["id"];
+    let owner = details.owner.as_ref().filter(|it| *id(&it.name) == it.id).map(|it| &it.name);
+    let row = json!({
+        "name": topic.stamp.name, "incarnation": topic.stamp.incarnation, "partitions": topic.partitions,
+        "created_at_ms": topic.created_at_ms, "retention_ms": topic.retention_ms, "version": version,
+        "labels": details.labels, "max_record_bytes": details.max_record_bytes, "visibility": details.visibility,
+        "owner": owner, "schemas": schemas.latest,
+    });
+    (Right::whole_topic(Level::Read, &topic.stamp.name, index..=index), topic.stamp.name, row)
 }
 
-fn tokens(log: &Log, index: u64) -> Vec<(Right, Value)> {
-    let row = |(hash, token): (&str, &Value)| {
-        let name = token["user"].as_str().unwrap_or_default();
-        let user = record(log, &format!("users/{name}"), index);
-        (Right::User(user["id"].clone()), json!({ "id": hash[..16], "user": name }))
-    };
-    log.records_in("access/tokens/", index).into_iter().map(row).collect()
+/// The owners of the partitions of the topic with this incarnation.
+pub(super) fn owners(model: &Model, incarnation: u64) -> Value {
+    let rows = model.assignments().into_iter().filter(|it| it.topic.incarnation == incarnation);
+    Value::from_iter(rows.map(|it| {
+        json!({
+            "partition": it.partition, "placed": it.stamp.incarnation, "node": it.owner.node,
+            "volume": it.owner.volume.to_string(), "moving_to": it.target.map(|it| it.owner.node),
+        })
+    }))
+}
+
+fn link(it: &Link) -> Row {
+    let row = json!({
+        "attachment": it.stamp.incarnation, "child": it.child.name, "parent": it.parent.name, "tails": it.tails,
+        "child_incarnation": it.child.incarnation, "parent_incarnation": it.parent.incarnation, "delay_ms": it.delay_ms,
+    });
+    let rights = [&it.child, &it.parent].map(|end| Right::topic(Level::Read, &end.name));
+    (Right::All(rights.into()), it.child.name.clone(), row)
 }

@@ -1,15 +1,18 @@
-//! Takes backups while the cluster runs.
+//! Takes backups while the cluster runs, and compares them with the model.
 
-use super::request::Request;
+use super::calls::Call;
+use super::catalog::{encoded, index_of};
+use super::request::{Request, is_verdict};
 use crate::check::ensure;
 use crate::check::rights::Right;
-use crate::slots::Slots;
-use crate::world::{MILLISECOND, World};
-use futures_util::TryStreamExt;
-use holdfast_fsm::backup::Verifier;
+use crate::slots::Slot;
+use futures_util::StreamExt;
+use holdfast_fsm::backup::{BackupError, Contents, Row, Rows, Verifier};
+use holdfast_fsm::records::{KvValue, Record};
 use holdfast_node::error::Error;
-use holdfast_service::{Consistency, Context, Need, Service};
-use holdfast_sim::choices::{Actor, Stream};
+use holdfast_service::{Consistency, Context, Need, Read, Service};
+use serde_json::Value;
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -20,62 +23,131 @@ pub(crate) struct Backup {
     pub(crate) streams: u64,
 }
 
-/// Returns the last backup.
-pub(crate) async fn run(world: Rc<World>, client: usize) -> Option<Backup> {
-    let mut slots = Slots::new(
-        &world,
-        (Stream::Op, Actor::Client(client)),
-        400 * MILLISECOND,
-        &[("export", 1)],
-    );
-    let mut last = None;
-    while let Some(slot) = slots.next().await {
-        match export(&Request::draw(&world, &slot, Need::Read).with_key(&slot)).await {
-            Ok(backup) => last = backup.or(last),
-            Err(evidence) => world.fail("backup", evidence),
-        }
-    }
-    last
+#[derive(Clone, Debug)]
+pub(super) struct Export {
+    level: Consistency,
+    with_streams: bool,
+    stall_timeout: Duration,
+    /// The time that the client needs for each chunk.
+    pause: Duration,
+    /// The last committed index of the streams before the request.
+    floor: u64,
+    image: Rc<RefCell<Vec<u8>>>,
 }
 
-/// Returns `None` if the node rejects the request.
-async fn export(request: &Request) -> Result<Option<Backup>, String> {
-    let world = &request.world;
-    let has_events = |index| {
-        super::streams::NAMES
-            .iter()
-            .any(|name| !world.ledger.borrow().streams.model(index).events(name).is_empty())
-    };
-    let streams_floor =
-        Some(world.ledger.borrow().streams.end()).filter(|end| has_events(*end)).unwrap_or(0);
-    let operation = async |service: &Service, cx: Context| {
-        let parts = service
-            .export(&cx, Consistency::Linearizable, true, Duration::from_secs(5))
-            .await?
-            .value;
-        parts.map_ok(Vec::from).try_concat().await.map_err(|e| Error::unavailable(e.to_string()))
-    };
-    let Ok(image) = request.send(operation).await else { return Ok(None) };
-    let mut verifier = Verifier::default();
-    let contents = verifier
-        .take(&image)
-        .and_then(|()| verifier.finish())
-        .map_err(|why| format!("an export is corrupt: {why}"))?;
-    let (metadata, streams) =
-        (contents.metadata.last.index.0, contents.streams.map_or(0, |it| it.header.last.index.0));
-    ensure!(
-        metadata >= request.floor,
-        "an export ends at index {metadata}, but {} was committed before",
-        request.floor
-    );
-    ensure!(
-        streams >= streams_floor,
-        "the streams of an export end at index {streams}, but {streams_floor} was committed before"
-    );
-    world.check(
-        "authorization",
-        request.claim(Right::Operate).since(world, &world.ledger.borrow().metadata, metadata),
-    );
-    world.mark("exported");
-    Ok(Some(Backup { image, metadata, streams }))
+impl Call for Export {
+    const METHODS: &[(&str, u64)] = &[("export", 1)];
+
+    fn draw(request: &Request, slot: &Slot) -> Self {
+        Self {
+            level: request.level,
+            with_streams: !slot.one_in("without streams", 4),
+            stall_timeout: Duration::from_millis(slot.pick("stall", &[5_000, 5_000, 10, 0])),
+            pause: Duration::from_millis(slot.pick("pause", &[0, 0, 30])),
+            floor: request.world.ledger.borrow().streams.end(),
+            image: Rc::default(),
+        }
+    }
+
+    fn need(&self) -> Need {
+        Need::Read
+    }
+
+    fn right(&self, _: &Request) -> Right {
+        Right::Export
+    }
+
+    async fn send(self, service: &Service, cx: Context) -> Result<Value, Error> {
+        let Read { value, applied, age } =
+            service.export(&cx, self.level, self.with_streams, self.stall_timeout).await?;
+        let mut chunks = std::pin::pin!(value);
+        while let Some(chunk) = chunks.next().await {
+            let chunk = chunk.map_err(|e| Error::unavailable(e.to_string()))?;
+            self.image.borrow_mut().extend_from_slice(&chunk);
+            holdfast_env::sleep(self.pause).await;
+        }
+        Ok(encoded(Read { value: (), applied, age }))
+    }
+
+    fn check(&self, request: &Request, result: &Result<Value, Error>) -> Result<(), String> {
+        ensure!(!result.as_ref().is_err_and(is_verdict), "an export was rejected: {result:?}");
+        let Ok(read) = result else { return Ok(()) };
+        let (world, log) = (&request.world, &request.world.ledger.borrow().metadata);
+        let (index, image) = (index_of(request, read)?, self.image.take());
+        request.claim(self.right(request)).since(world, log, index)?;
+        let (contents, mut rows) =
+            open(&image).map_err(|why| format!("an export is corrupt: {why}"))?;
+        if let Some(row) = rows.iter_mut().find(|it| it.1 == "_holdfast/access/state") {
+            restore_secret(request, index, row)?;
+        }
+        log.model(index)
+            .compare_image(contents.metadata.clone(), rows)
+            .map_err(|why| why.to_string())?;
+        let expected = (log.scan("", index).len() as u64, log.model(index).stream_group());
+        ensure!(
+            (contents.keys, contents.stream_group) == expected,
+            "{contents:?} lacks {expected:?}"
+        );
+        let streams = self.check_streams(request, &contents)?;
+        world.mark("exported");
+        if self.with_streams {
+            world.backup.replace(Some(Backup { image, metadata: index, streams }));
+        }
+        Ok(())
+    }
+}
+
+/// Verifies an image, and returns the rows of its metadata.
+fn open(image: &[u8]) -> Result<(Contents, Vec<Row>), BackupError> {
+    let (mut verifier, mut rows) = (Verifier::default(), Rows::open(image)?);
+    image.chunks(1_000).try_for_each(|chunk| verifier.take(chunk))?;
+    let rows = std::iter::from_fn(|| rows.next_row().transpose()).collect::<Result<_, _>>()?;
+    Ok((verifier.finish()?, rows))
+}
+
+/// Requires that exactly the administrators get the members' secret, and puts it back into the row of the others.
+fn restore_secret(request: &Request, index: u64, (_, key, row): &mut Row) -> Result<(), String> {
+    let (world, log) = (&request.world, &request.world.ledger.borrow().metadata);
+    let KvValue { modified, value } = KvValue::decode(row).map_err(|e| e.to_string())?;
+    let mut found: Value = serde_json::from_slice(&value).map_err(|e| e.to_string())?;
+    let (stored, claim) = (log.record("access/state", index), request.claim(Right::Operate));
+    if found["members"].is_string() && found["members"] == stored["members"] {
+        claim.since(world, log, index)?;
+    } else if found["members"].is_string() && !claim.is_certain(world, log, request.applied) {
+        found["members"] = stored["members"].clone();
+    }
+    let value = log.value(key, index).filter(|_| found == *stored);
+    let value =
+        value.ok_or_else(|| format!("an export has {found} instead of {stored}"))?.1.clone();
+    *row = KvValue { modified, value }.encode().into();
+    Ok(())
+}
+
+impl Export {
+    /// Returns the last index of the streams in an image, or zero.
+    fn check_streams(&self, request: &Request, contents: &Contents) -> Result<u64, String> {
+        let (ledger, group) = (request.world.ledger.borrow(), contents.stream_group.unwrap_or(0));
+        let Some(found) = &contents.streams else {
+            let record =
+                ledger.metadata.record(&format!("groups/{group}"), contents.metadata.last.index.0);
+            ensure!(
+                !self.with_streams || record["founded"].is_null(),
+                "an export lacks the streams"
+            );
+            return Ok(0);
+        };
+        let index = found.header.last.index.0;
+        let model = ledger.streams.model(index);
+        let counts = model.streams().values().fold((0, 0, 0), |sum, it| {
+            (sum.0 + 1, sum.1 + it.events.len() as u64, sum.2 + it.cursors.len() as u64)
+        });
+        let is_fresh = index >= self.floor || self.level == Consistency::Local;
+        let is_true = (found.streams, found.events, found.consumers) == counts
+            && found.header.time == model.time();
+        ensure!(
+            self.with_streams && is_fresh && is_true,
+            "{found:?} is wrong; the model counts {counts:?}"
+        );
+        Ok(index)
+    }
 }

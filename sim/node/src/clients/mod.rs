@@ -7,13 +7,15 @@ mod bursts;
 pub(crate) mod calls;
 mod catalog;
 mod cluster;
+mod confirm;
+mod events;
 pub(crate) mod export;
 mod keys;
 pub(crate) mod leases;
-mod links;
 pub(crate) mod members;
 pub(crate) mod mvcc;
 pub(crate) mod operator;
+mod oracle;
 pub(crate) mod pipeline;
 mod probes;
 mod reads;
@@ -37,7 +39,12 @@ pub(crate) const FAMILIES: &[Family] = &[
     pipeline::FAMILY,
     watcher::FAMILY,
     // Topics and streams.
-
+    Family::of::<topics::Write>(55_000),
+    Family::of::<catalog::Query>(55_000),
+    Family::of::<confirm::Question>(180_000),
+    Family::of::<streams::Write>(60_000),
+    Family::of::<events::Query>(70_000),
+    Family::of::<export::Export>(400_000),
     // Users, brokers and remotes.
 
     // The cluster.
@@ -53,13 +60,8 @@ pub(crate) async fn run(world: Rc<World>) {
     let world = &world;
     let clients: [Pin<Box<dyn Future<Output = ()>>>; _] = [
         Box::pin(access::run(world, 4)),
-        Box::pin(topics::run(world, 5)),
-        Box::pin(streams::run(world, 6)),
-        Box::pin(streams::run(world, 7)),
         Box::pin(probes::run(world, 13)),
-        Box::pin(catalog::run(world, 14)),
         Box::pin(access::run(world, 15)),
-        Box::pin(links::run(world, 16)),
         Box::pin(leases::run(world, 17)),
         Box::pin(leases::run(world, 18)),
         Box::pin(bursts::run(world, 19)),

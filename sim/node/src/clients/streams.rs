@@ -1,315 +1,256 @@
-//! Writes to streams and reads them. The streams have a Raft group of their own.
+//! Writes to streams, which have a Raft group of their own.
 
-use super::keys::settle;
+pub(crate) use super::events::{events, from_start};
+
+use super::calls::{Call, execute};
+use super::oracle::{self, INVALID, Outcome, rejection, require};
 use super::request::{Request, json, number};
-use crate::check::ensure;
+use crate::check::ledger::Log;
 use crate::check::rights::{Level, Right};
-use crate::slots::{Slot, Slots, pick};
-use crate::world::{MILLISECOND, World};
+use crate::slots::Slot;
+use crate::world::world;
 use bytes::Bytes;
-use holdfast_fsm::streams::{Ack, Change};
+use holdfast_fsm::streams::StreamOperation::{self, Acknowledge, Alter, Delete, Forget};
+use holdfast_fsm::streams::{Ack, Append, Change, Settings, StreamCommand};
 use holdfast_node::error::{Error, Kind};
 use holdfast_service::leader::Progress;
 use holdfast_service::streams::StreamRef;
-use holdfast_service::streams::events::ReadEvents;
-use holdfast_service::{Consistency, Context, Need, Service};
-use holdfast_sim::choices::{Actor, Stream};
-use holdfast_sim::model::StreamState;
+use holdfast_service::{Context, Need, Service};
+use holdfast_sim::model::is_name;
 use serde_json::{Value, json};
-use std::rc::Rc;
 
-/// The second one has a retention, and only the third is ever altered or deleted.
+/// The first keeps all of its events, which fit on one page. In a run with large requests, the second outgrows a page.
 pub(crate) const NAMES: [&str; 3] = ["log", "brief", "churn"];
-const RETENTION_MS: u64 = 2_000;
-const CONSUMER: &str = "reader";
-const KINDS: &[(&str, u64)] = &[
-    ("append", 6),
-    ("acknowledge", 2),
-    ("alter-stream", 1),
-    ("delete-stream", 1),
-    ("read-events", 5),
-    ("describe-stream", 2),
-];
 
-pub(super) async fn run(world: &Rc<World>, client: usize) {
-    let mut slots = Slots::new(world, (Stream::Op, Actor::Client(client)), 70 * MILLISECOND, KINDS);
-    while let Some(slot) = slots.next().await {
-        let (name, request) =
-            (pick(&NAMES, slot.target), Request::draw(world, &slot, Need::Recent));
-        match slot.kind {
-            "read-events" | "describe-stream" => start_read(world, slot),
-            "append" => {
-                let options = Options::draw(world, &slot, name);
-                let appended = append_with(request.with_key(&slot), name, options).await;
-                world.check("honest-results", appended.map(drop));
-            }
-            _ => world.check("honest-results", change(request.with_key(&slot), &slot, name).await),
-        }
-    }
-}
-
-pub(super) fn start_read(world: &Rc<World>, slot: Slot) {
-    let (name, request) = (pick(&NAMES, slot.target), Request::draw(world, &slot, Need::Read));
-    world.spawn(async move { request.world.check("reads", read(&request, &slot, name).await) });
-}
-
-fn state(world: &World, name: &str, index: u64) -> Option<StreamState> {
-    world.ledger.borrow().streams.model(index).stream(name)
-}
-
-/// The conditions of a write.
-#[derive(Copy, Clone, Default)]
-struct Options {
+#[derive(Clone, Debug)]
+pub(super) struct Write {
+    name: String,
     incarnation: Option<u64>,
-    version: Option<u64>,
-    more_events: usize,
-    is_unacknowledged: bool,
+    /// The operation is an alteration, whose settings are those of a new stream.
+    creates: bool,
+    /// The last committed index of the streams before the request.
+    floor: u64,
+    operation: StreamOperation,
 }
 
-impl Options {
-    fn draw(world: &World, slot: &Slot, name: &str) -> Self {
-        let index =
-            world.ledger.borrow().streams.end().saturating_sub(slot.pick("age", &[0, 0, 4]));
-        let known = state(world, name, index);
-        let version = known.as_ref().filter(|_| slot.one_in("expects", 3)).map(|it| it.version);
-        Self {
-            incarnation: known.filter(|_| slot.one_in("pinned", 2)).map(|it| it.incarnation),
-            version,
-            more_events: slot.pick("events", &[0, 0, 2]),
-            is_unacknowledged: version.is_none() && slot.one_in("ack", 5),
-        }
+/// The right to a stream, or to the cursor of one consumer.
+pub(super) fn right(level: Level, name: &str, consumer: Option<&str>) -> Right {
+    match consumer {
+        _ if !is_name(name) || !consumer.is_none_or(is_name) => oracle::everybody(),
+        Some(of) => Right::stream(level, name).or(Right::stream(level, &format!("{name}/{of}"))),
+        None => Right::stream(level, name),
     }
 }
 
-/// Appends one event, and creates the stream if it is missing. Returns the error of the request, if any.
-pub(crate) async fn append(request: Request, name: &'static str) -> Result<Option<Error>, String> {
-    append_with(request, name, Options::default()).await
-}
+impl Call for Write {
+    const METHODS: &[(&str, u64)] = &[
+        ("append", 12),
+        ("acknowledge", 5),
+        ("forget_consumer", 2),
+        ("create_stream", 1),
+        ("alter_stream", 2),
+        ("delete_stream", 2),
+    ];
 
-async fn append_with(
-    request: Request,
-    name: &'static str,
-    options: Options,
-) -> Result<Option<Error>, String> {
-    let (world, ttl_ms) = (Rc::clone(&request.world), (name == NAMES[1]).then_some(RETENTION_MS));
-    let value = |_| {
-        world.writes.borrow_mut().begin(request.claim(Right::stream(Level::Write, name)), ttl_ms)
-    };
-    let values: Vec<Bytes> = (0..=options.more_events).map(value).collect();
-    let (events, floor) = (values.clone(), world.ledger.borrow().streams.end());
-    let operation = async move |service: &Service, cx: Context| {
-        let stream = StreamRef { name: name.to_owned(), incarnation: options.incarnation };
-        let ack = if options.is_unacknowledged { Ack::None } else { Ack::Quorum };
-        match service.append(&cx, stream, events, options.version, ack).await? {
-            Progress::Done(appended) => Ok(json(&appended)),
-            Progress::Pending(_) => Ok(Value::Null),
-        }
-    };
-    let duplicate_after = request.duplicate_after.filter(|_| !options.is_unacknowledged);
-    let result = Request { duplicate_after, ..request.clone() }.retry(operation).await;
-    if options.is_unacknowledged && result.is_ok() {
-        return Ok(None);
-    }
-    let index = result.as_ref().map(|appended| number(appended, "index"));
-    values.iter().try_for_each(|value| settle(&world, value, index))?;
-    match &result {
-        Ok(appended) => {
-            world.mark("event-appended");
-            let index = number(appended, "index");
-            let before = state(&world, name, index - 1).ok_or("an append had no stream")?;
-            let events = world.ledger.borrow().streams.model(index).events(name);
-            let versions = number(appended, "first_version")..=number(appended, "version");
-            ensure!(
-                versions.clone().count() == values.len()
-                    && events.ends_with(&Vec::from_iter(versions.zip(values)))
-                    && options.version.is_none_or(|it| it == before.version)
-                    && options.incarnation.is_none_or(|it| it == before.incarnation),
-                "{appended} does not describe the append to {before:?}"
-            );
-        }
-        Err(error) if error.kind == Kind::NotFound => {
-            was_missing(&world, name, floor)?;
-            let settings = Change { retention_ms: Some(ttl_ms), ..Change::default() };
-            let create = async move |service: &Service, cx: Context| {
-                service.create_stream(&cx, name.to_owned(), settings).await
+    fn draw(request: &Request, slot: &Slot) -> Self {
+        let log = &request.world.ledger.borrow().streams;
+        let size =
+            log.latest().streams().get(NAMES[1]).map_or((0, 0), |it| (it.version, it.bytes()));
+        let fills =
+            slot.is_large && size.0 <= 1_000 && size.1 < 800 << 10 && slot.one_in("fills", 2);
+        slot.generate(log, &NAMES, |draw| {
+            let name = if fills { NAMES[1].to_owned() } else { draw.name() };
+            let is_kept = NAMES[..=usize::from(slot.is_large)].contains(&name.as_str());
+            let is_missing = is_name(&name) && !log.latest().streams().contains_key(&name);
+            let creates =
+                slot.kind == "create_stream" || is_missing && !slot.one_in("stays missing", 4);
+            let kind = match slot.kind {
+                _ if creates => 12,
+                _ if fills => 0,
+                "acknowledge" => 8,
+                "alter_stream" => 12,
+                "forget_consumer" => 14,
+                "delete_stream" if !is_kept => 15,
+                _ => 0,
             };
-            // The next append shows whether this has worked.
-            if (Request { key: None, ..request.clone() }).send(create).await.is_ok() {
-                let claim = request.claim(Right::stream(Level::Write, name));
-                world.check(
-                    "authorization",
-                    claim.for_write(&world, &world.ledger.borrow().metadata),
-                );
+            let mut operation = draw.stream_operation(&name, Some(kind));
+            match &mut operation {
+                Alter(it) if is_kept => (it.retention_ms, it.retention_bytes) = (None, None),
+                StreamOperation::Append(it) if fills => *it = filling(request, slot),
+                StreamOperation::Append(it) if is_kept => it.events.truncate(3),
+                StreamOperation::Append(it) if slot.one_in("binary", 4) => {
+                    it.events.insert(0, vec![0xff, 0x0a].into())
+                }
+                Acknowledge { consumer, .. } | Forget { consumer } if slot.one_in("reader", 2) => {
+                    "reader".clone_into(consumer)
+                }
+                _ => {}
             }
-        }
-        Err(_) => {}
-    }
-    Ok(result.err())
-}
-
-fn was_missing(world: &World, name: &str, floor: u64) -> Result<(), String> {
-    let mut indexes = floor..=world.ledger.borrow().streams.end();
-    ensure!(
-        indexes.any(|at| state(world, name, at).is_none()),
-        "the stream {name} exists, but was not found"
-    );
-    Ok(())
-}
-
-/// Moves a consumer's cursor, or alters or deletes a stream.
-async fn change(request: Request, slot: &Slot, name: &'static str) -> Result<(), String> {
-    let (world, kind) = (Rc::clone(&request.world), slot.kind);
-    let name = if kind == "acknowledge" { name } else { NAMES[2] };
-    let incarnation = Options::draw(&world, slot, name).incarnation;
-    let latest =
-        state(&world, name, world.ledger.borrow().streams.end()).map_or(0, |it| it.version);
-    let (through, rewind) = (slot.draw("through") as u64 % (latest + 1), slot.one_in("rewind", 3));
-    let min_ack = slot.pick("min_ack", &[Ack::None, Ack::Quorum]);
-    let operation = async move |service: &Service, cx: Context| {
-        let stream = StreamRef { name: name.to_owned(), incarnation };
-        Ok(match kind {
-            "acknowledge" => {
-                json(&service.acknowledge(&cx, stream, CONSUMER.to_owned(), through, rewind).await?)
-            }
-            "alter-stream" => json(
-                &service
-                    .alter_stream(
-                        &cx,
-                        stream,
-                        Change { min_ack: Some(min_ack), ..Change::default() },
-                    )
-                    .await?,
-            ),
-            _ => json(&service.delete_stream(&cx, stream).await?),
+            let current = draw.model.streams().get(&name).map_or(0, |it| it.incarnation);
+            let incarnation = draw.maybe("pinned", 400, |draw| draw.near("incarnation", current));
+            Self { incarnation, creates, ..Self::new(request, name, operation) }
         })
-    };
-    let floor = world.ledger.borrow().streams.end();
-    let Ok(response) = request.retry(operation).await else { return Ok(()) };
-    world.mark("stream-changed");
-    let is_explained = (floor + 1..=world.ledger.borrow().streams.end()).any(|index| {
-        let (before, after) = (state(&world, name, index - 1), state(&world, name, index));
-        let Some(before) = before.filter(|it| incarnation.is_none_or(|of| of == it.incarnation))
-        else {
-            return false;
-        };
-        match (kind, after) {
-            ("acknowledge", Some(after)) => {
-                let old = before.cursors.get(CONSUMER).copied().filter(|_| !rewind);
-                let new = through.max(old.unwrap_or(0));
-                after.cursors.get(CONSUMER) == Some(&new) && response["through"] == new
-            }
-            ("alter-stream", Some(after)) => {
-                after.settings.min_ack == min_ack && response["index"] == index
-            }
-            (_, after) => kind == "delete-stream" && after.is_none() && response["index"] == index,
-        }
-    });
-    ensure!(is_explained, "{kind} of {name} got {response}, but had no such effect");
-    Ok(())
-}
+    }
 
-/// A linearizable read of all events.
-pub(crate) const fn from_start() -> ReadEvents {
-    ReadEvents {
-        after: Some(0),
-        consumer: None,
-        incarnation: None,
-        history: None,
-        limit: Some(1000),
-        wait_ms: None,
-        level: Consistency::Linearizable,
+    fn need(&self) -> Need {
+        Need::Recent
+    }
+
+    fn right(&self, _: &Request) -> Right {
+        match &self.operation {
+            Acknowledge { consumer, .. } | Forget { consumer } => {
+                right(Level::Write, &self.name, Some(consumer))
+            }
+            Alter(_) | Delete if !self.creates => right(Level::Admin, &self.name, None),
+            _ => right(Level::Write, &self.name, None),
+        }
+    }
+
+    fn final_rejections(&self) -> Option<&'static [&'static str]> {
+        let waits = self.append().is_none_or(|it| it.ack == Ack::Quorum);
+        waits.then_some(&[
+            "stream_exists",
+            "wrong_incarnation",
+            "wrong_version",
+            "consumer_not_found",
+        ])
+    }
+
+    async fn send(self, service: &Service, mut cx: Context) -> Result<Value, Error> {
+        let stream = || StreamRef { name: self.name.clone(), incarnation: self.incarnation };
+        Ok(match self.operation {
+            Alter(it) if self.creates => {
+                json(&service.create_stream(&cx, stream().name, it).await?)
+            }
+            Alter(it) => json(&service.alter_stream(&cx, stream(), it).await?),
+            Delete => json(&service.delete_stream(&cx, stream()).await?),
+            Forget { consumer } => json(&service.forget_consumer(&cx, stream(), consumer).await?),
+            Acknowledge { consumer, through, rewind } => {
+                json(&service.acknowledge(&cx, stream(), consumer, through, rewind).await?)
+            }
+            StreamOperation::Append(Append { expected, ack, events, .. }) => {
+                // Such an append has no stored response to compare. It is sent twice, and must take effect at most once.
+                if ack == Ack::None {
+                    cx = cx.with_idempotency_key(Some(format!("u{}", world().executor.new_id())));
+                }
+                let applied = world().current_machine().map(|it| it.applied_in_streams());
+                let send = || service.append(&cx, stream(), events.clone(), expected, ack);
+                match send().await? {
+                    Progress::Done(appended) => json(&appended),
+                    Progress::Pending(it) => {
+                        json!({ "pending": it, "applied": applied, "repeated": send().await.is_ok() })
+                    }
+                }
+            }
+        })
+    }
+
+    fn check(&self, request: &Request, result: &Result<Value, Error>) -> Result<(), String> {
+        let (world, log) = (&request.world, &request.world.ledger.borrow().streams);
+        let last = self.append().and_then(|it| it.events.last()).filter(|it| !it.is_empty());
+        match (result, last) {
+            (Err(error), Some(last)) if !error.is_in_doubt() => {
+                world.writes.borrow_mut().rejected(last)?
+            }
+            (Err(_), _) => {}
+            (Ok(_), _) => world.mark(last.map_or("stream-changed", |_| "event-appended")),
+        }
+        // An append that does not wait may be accepted by the node's own state.
+        let floor = oracle::fields(result)["applied"].as_u64().unwrap_or(self.floor);
+        let states = oracle::states(log, floor, result).into_iter();
+        let found = result.as_ref().map(|it| it.get("pending").unwrap_or(it));
+        oracle::explain(found, &mut states.map(|at| self.outcome(request, log, at)))
     }
 }
 
-/// The versions and values of a page of events.
-pub(crate) fn events(page: &Value) -> Vec<(u64, Bytes)> {
-    let event = |event: &Value| {
-        Some((event["version"].as_u64()?, event["value"].as_str()?.to_owned().into()))
-    };
-    page["events"].as_array().into_iter().flatten().filter_map(event).collect()
+/// An append that brings a stream closer to a limit of a page: in some runs that of events, in the others that of bytes.
+fn filling(request: &Request, slot: &Slot) -> Append {
+    let large = |byte, length| Bytes::from(vec![byte; length]);
+    let mut events = vec![Bytes::from_static(b"e"); 128];
+    if request.world.setup.seed.is_multiple_of(2) {
+        events = vec![large(1, 16 << 10); 13];
+        events.extend([large(slot.pick("byte", b"\"\\\xff"), 40 << 10), large(b'e', 1)]);
+    }
+    Append { events, ..Append::default() }
 }
 
-async fn read(request: &Request, slot: &Slot, name: &'static str) -> Result<(), String> {
-    let (world, floor, kind) =
-        (&request.world, request.world.ledger.borrow().streams.end(), slot.kind);
-    let level = slot
-        .pick("level", &[Consistency::Linearizable, Consistency::Linearizable, Consistency::Local]);
-    let Options { incarnation, version, .. } = Options::draw(world, slot, name);
-    let after = (!slot.one_in("consumer", 3)).then(|| version.unwrap_or(0));
-    let (limit, wait_ms) =
-        (slot.pick("limit", &[1, 3, 1000]), slot.one_in("waits", 2).then_some(600));
-    let operation = async move |service: &Service, cx: Context| {
-        if kind == "describe-stream" {
-            let (applied, described) = service.stream(&cx, name.to_owned(), level).await?;
-            let listed = json(&service.streams(&cx, None, None, level).await?);
-            return Ok((applied, json(&described), listed));
-        }
-        let consumer = after.is_none().then(|| CONSUMER.to_owned());
-        let query = ReadEvents {
-            after,
-            consumer,
-            incarnation,
-            limit: Some(limit),
-            wait_ms,
-            level,
-            history: None,
-        };
-        let (applied, page) = service.read_events(&cx, name.to_owned(), query).await?;
-        Ok((applied, json(&page), Value::Null))
-    };
-    // The groups have no common order, so the right may be as old as the node's metadata.
-    let result = request.send(operation).await;
-    request.check_right(Right::stream(Level::Read, name), request.applied, &result);
-    let floor = if level == Consistency::Local { 0 } else { floor };
-    let (applied, found, listed) = match result {
-        Err(error) if error.kind == Kind::NotFound => return was_missing(world, name, floor),
-        Err(_) => return Ok(()),
-        Ok(read) => read,
-    };
-    ensure!(
-        applied >= floor,
-        "{name} was read at index {applied}, but {floor} was committed before"
-    );
-    let stream = state(world, name, applied).ok_or_else(|| format!("{found} does not exist"))?;
-    let mut expected = json!({ "incarnation": stream.incarnation, "version": stream.version });
-    if kind == "describe-stream" {
-        check_listing(request, &listed, floor)?;
-        let consumer = |(name, through): (&String, &u64)| {
-            let (behind, missed) = (
-                stream.version - stream.trimmed.max(*through),
-                stream.trimmed.saturating_sub(*through),
+impl Write {
+    /// Makes the last event of an append unique, so that it identifies the request.
+    fn new(request: &Request, name: String, mut operation: StreamOperation) -> Self {
+        if let StreamOperation::Append(append) = &mut operation
+            && let Some(last) = append.events.last_mut().filter(|it| !it.is_empty())
+        {
+            let (claim, mut writes) = (
+                request.claim(Right::stream(Level::Write, &name)),
+                request.world.writes.borrow_mut(),
             );
-            json!({ "name": name, "through": through, "behind": behind, "missed": missed })
-        };
-        expected["consumers"] = stream.cursors.iter().map(consumer).collect();
-    } else {
-        let after = after.or(stream.cursors.get(CONSUMER).copied()).unwrap_or(stream.trimmed);
-        let mut page = world.ledger.borrow().streams.model(applied).events(name);
-        page.retain(|(version, _)| *version > after);
-        page.truncate(limit);
-        ensure!(events(&found) == page, "{found} lacks {page:?} at index {applied}");
-        expected["missed"] = json!(stream.trimmed.saturating_sub(after));
-        expected["through"] = json!(page.last().map_or(after.max(stream.trimmed), |last| last.0));
-        expected["incarnation"] = json!(incarnation.unwrap_or(stream.incarnation));
+            let padding = last.len().saturating_sub(format!("v{}", writes.0.len()).len());
+            *last = writes.begin_padded(claim, None, padding);
+        }
+        let floor = request.world.ledger.borrow().streams.end();
+        Self { name, incarnation: None, creates: false, floor, operation }
     }
-    let has = |(field, value): (&String, &Value)| found[field] == *value;
-    ensure!(
-        expected.as_object().into_iter().flatten().all(has),
-        "{found} at index {applied} is not {expected}"
-    );
-    Ok(())
+
+    const fn append(&self) -> Option<&Append> {
+        if let StreamOperation::Append(append) = &self.operation { Some(append) } else { None }
+    }
+
+    /// The outcome if the command meets the state at this index.
+    fn outcome(&self, request: &Request, log: &Log, at: u64) -> Outcome {
+        let (name, mut deed) = (self.name.clone(), self.operation.clone());
+        let [before, after] = [at, at + 1].map(|at| log.model(at).streams().get(&name));
+        if let StreamOperation::Append(append) = &mut deed {
+            append.at_ms =
+                oracle::wall_ms(request, after.and_then(|it| Some(it.events.back()?.at_ms)));
+        }
+        let command = match deed {
+            Alter(it) if self.creates => {
+                let (retention_ms, retention_bytes) =
+                    (it.retention_ms.flatten(), it.retention_bytes.flatten());
+                let settings = Settings {
+                    retention_ms,
+                    retention_bytes,
+                    min_ack: it.min_ack.unwrap_or(Ack::Quorum),
+                };
+                let at_ms = oracle::wall_ms(request, after.map(|it| it.incarnation));
+                StreamCommand::Create { name, settings, at_ms }
+            }
+            _ => StreamCommand::With { name, incarnation: self.incarnation, deed },
+        };
+        let outcome = oracle::apply(log, at, "stream", command.encode(None, 0));
+        if let Some(Append { ack: Ack::None, expected, events, .. }) = self.append() {
+            require(is_name(&self.name) && expected.is_none(), INVALID)?;
+            let stream = before.ok_or_else(|| rejection("stream_not_found"))?;
+            require(stream.settings.min_ack == Ack::None, INVALID)?;
+            oracle::require_incarnation(self.incarnation, stream.incarnation)?;
+            let invalid = outcome.err().filter(|(code, _)| code != "uncommitted");
+            return invalid
+                .map_or(Ok(json!({ "name": self.name, "submitted": events.len() })), Err);
+        }
+        let mut done = outcome?;
+        match &self.operation {
+            Acknowledge { consumer, .. } => {
+                done = json!({ "consumer": consumer, "through": number(&done, "version") })
+            }
+            StreamOperation::Append(_) => {
+                done["first_version"] = json!(before.map(|it| it.version + 1))
+            }
+            _ => {}
+        }
+        done["name"] = json(&self.name);
+        Ok(done)
+    }
 }
 
-fn check_listing(request: &Request, listed: &Value, floor: u64) -> Result<(), String> {
-    let applied = number(listed, "applied");
-    ensure!(
-        applied >= floor,
-        "streams were listed at index {applied}, but {floor} was committed before"
-    );
-    for name in
-        listed["streams"].as_array().into_iter().flatten().filter_map(|it| it["name"].as_str())
-    {
-        request.check_right(Right::stream(Level::Read, name), request.applied, &Ok(()));
+/// Appends one event, and creates the stream for the next attempt if it is missing. Returns the error, if any.
+pub(crate) async fn append(request: Request, name: &'static str) -> Result<Option<Error>, String> {
+    let write = |operation| Write::new(&request, name.to_owned(), operation);
+    let append = Append { events: vec!["e".into()], ..Append::default() };
+    match execute(request.clone(), write(StreamOperation::Append(append))).await {
+        Err(error) if error.kind == Kind::NotFound => {
+            let create = Write { creates: true, ..write(Alter(Change::default())) };
+            Ok(execute(request.clone(), create).await.err().or(Some(error)))
+        }
+        result => Ok(result.err()),
     }
-    Ok(())
 }

@@ -1,192 +1,362 @@
-//! Creates, alters and deletes topics.
+//! Writes to topics and their links.
 
-use super::access::USERS;
-use super::links::remembered;
+use super::calls::Call;
+use super::catalog::owners;
+use super::oracle::{self, INVALID, Outcome, Rejection, apply, rejection, require};
 use super::request::{Request, body, json, number};
 use crate::check::ensure;
-use crate::check::rights::{Level, Right, record};
-use crate::slots::{Slot, Slots, pick};
-use crate::world::{MILLISECOND, World};
-use holdfast_fsm::DeleteTopic;
+use crate::check::ledger::Log;
+use crate::check::rights::{Caller, Level, Right};
+use crate::slots::Slot;
+use crate::world::world;
+use holdfast_env::clock;
+use holdfast_fsm::child::CreateChild;
+use holdfast_fsm::command::{AttachChild, DetachChild};
+use holdfast_fsm::topics::{AlterTopic, CreateWhole, TopicChange, TopicCommand, TopicOwner};
 use holdfast_fsm::view::WholeTopic;
-use holdfast_node::error::{Error, Kind};
+use holdfast_fsm::{Command, CreateTopic, DeleteTopic};
+use holdfast_node::error::Error;
 use holdfast_service::preconditions::{Preconditions, Tags};
-use holdfast_service::topics::tag;
 use holdfast_service::{Context, Need, Service};
-use holdfast_sim::choices::{Actor, Stream};
-use holdfast_sim::model::Change;
+use holdfast_sim::generator::Draw;
+use holdfast_sim::model::{Model, is_name};
+use serde::Serialize;
 use serde_json::{Value, json};
-use std::rc::Rc;
 
 /// Brokers write records only to the topics that start with `data`.
 pub(crate) const NAMES: &[&str] = &["data-1", "data-2", "empty"];
 
-const LIMITS: [&str; 2] = ["retention_ms", "max_record_bytes"];
-
-#[derive(Clone)]
-struct Write {
-    kind: &'static str,
-    name: &'static str,
-    fields: Value,
-    /// The incarnation and version that the topic must have. A deletion ignores the version.
-    pinned: Option<(u64, u64)>,
+/// The arguments of all methods. Each uses some of them.
+#[derive(Clone, Debug)]
+pub(super) struct Write {
+    method: &'static str,
+    name: String,
+    /// The incarnation of the topic, or of the link that is to end.
+    pinned: Option<u64>,
+    link: Option<Link>,
+    conditions: Preconditions,
+    owners_within_ms: Option<u64>,
+    /// The body does not decode. A schema never does, because a real thread would compile it.
+    is_garbled: bool,
+    change: TopicChange,
 }
 
-pub(super) async fn run(world: &Rc<World>, client: usize) {
-    let kinds = [("create-topic", 1), ("alter-topic", 5), ("delete-topic", 2)];
-    let mut slots =
-        Slots::new(world, (Stream::Op, Actor::Client(client)), 80 * MILLISECOND, &kinds);
-    while let Some(slot) = slots.next().await {
-        let request = Request::draw(world, &slot, Need::Recent).with_key(&slot);
-        let write = Write::draw(&request, &slot);
-        let sent = write.clone();
-        let operation = async move |service: &Service, cx: Context| sent.send(service, &cx).await;
-        world.spawn(async move {
-            let result = request.clone().retry(operation).await;
-            request.world.check("honest-results", write.check(&request, result));
-        });
-    }
+#[derive(Clone, Debug, Serialize)]
+struct Link {
+    parent: String,
+    parent_incarnation: Option<u64>,
+    delay_ms: u64,
+    tails: Option<Vec<u64>>,
 }
 
-fn version(topic: WholeTopic) -> (u64, u64) {
-    (topic.topic.stamp.incarnation, topic.version)
-}
+impl Call for Write {
+    const METHODS: &[(&str, u64)] = &[
+        ("create_topic", 1),
+        ("alter_topic", 8),
+        ("delete_topic", 3),
+        ("add_schema", 1),
+        ("attach", 5),
+        ("detach", 2),
+    ];
 
-impl Write {
     fn draw(request: &Request, slot: &Slot) -> Self {
-        let (log, name) = (&request.world.ledger.borrow().metadata, pick(NAMES, slot.target));
-        let is_missing = log.latest().topic(name).is_none() && !slot.one_in("stays missing", 4);
-        let kind = if is_missing { "create-topic" } else { slot.kind };
-        let mut fields = json!({ "partitions": 1 + slot.variant % 4 });
-        if kind == "create-topic" {
-            fields["name"] = json!(name);
-            if name == NAMES[1] && slot.one_in("child", 2) {
-                fields["link"] = json!({ "parent": NAMES[0] });
-            }
-        } else {
-            fields["labels"] = json!({ "slot": slot.number.to_string() });
-            if slot.one_in("keeps its size", 2) {
-                fields.as_object_mut().and_then(|it| it.remove("partitions"));
-            }
-        }
-        let owner = slot.pick("owner", USERS);
-        if slot.one_in("owned", 2)
-            && log.records(&format!("access/users/{owner}"), 0).any(|it| !it.is_null())
-        {
-            fields["owner"] = json!(owner);
-        }
-        if slot.one_in("visible", 3) {
-            fields["visibility"] = json!(slot.pick("visibility", &["public", "private"]));
-        }
-        for limit in LIMITS.into_iter().filter(|limit| slot.one_in(limit, 3)) {
-            // Null removes the limit.
-            fields[limit] = json!(slot.pick("limit", &[None, Some(60_000), Some(90_000)]));
-        }
-        let known = log.model(remembered(request, slot)).topic(name);
-        Self { kind, name, fields, pinned: known.filter(|_| slot.one_in("pinned", 2)).map(version) }
+        let log = &request.world.ledger.borrow().metadata;
+        let mut write = slot.generate(log, NAMES, |draw| Self::generate(draw, slot));
+        let users = log.records_in("access/users/", log.end().saturating_sub(4));
+        let name = match users.is_empty() || slot.one_in("no user", 8) {
+            true => slot.one_in("unknown user", 4).then(|| slot.pick("user", &["nobody", ""])),
+            false => Some(slot.pick("user", &users).0),
+        };
+        let owner = name.map(|name| TopicOwner { name: name.to_owned(), id: String::new() });
+        write.change.owner = slot.one_in("owned", 2).then_some(owner);
+        write
     }
 
-    async fn send(self, service: &Service, cx: &Context) -> Result<Value, Error> {
-        let (name, encoded) = (self.name.to_owned(), self.fields.to_string().into_bytes());
-        Ok(match self.kind {
-            "create-topic" => {
-                json(&service.create_topic(cx, body(self.fields), &encoded, None).await?)
+    fn need(&self) -> Need {
+        if matches!(self.method, "attach" | "detach") { Need::Current } else { Need::Recent }
+    }
+
+    fn right(&self, request: &Request) -> Right {
+        let (name, end) = (&self.name, request.world.ledger.borrow().metadata.end());
+        match self.method {
+            _ if self.link.is_some() || self.method == "detach" => Right::Operate,
+            "create_topic" if self.owner().is_some() => Right::topic(Level::Admin, name),
+            "create_topic" => Right::topic(Level::Write, name),
+            "alter_topic" | "add_schema" if !is_name(name) => oracle::everybody(),
+            "add_schema" => Right::whole_topic(Level::Write, name, request.floor..=end),
+            _ => Right::whole_topic(Level::Admin, name, request.floor..=end),
+        }
+    }
+
+    fn final_rejections(&self) -> Option<&'static [&'static str]> {
+        match self.method {
+            "attach" | "detach" => None,
+            "delete_topic" => Some(&["topic_not_found", "wrong_incarnation"]),
+            _ => Some(&[]),
+        }
+    }
+
+    async fn send(self, service: &Service, cx: Context) -> Result<Value, Error> {
+        let (fields, name, conditions) = (self.body(), self.name.clone(), &self.conditions);
+        let (encoded, incarnation) = (fields.to_string().into_bytes(), self.pinned);
+        Ok(match self.method {
+            "create_topic" => {
+                let (begun, within) = (clock::instant(), self.owners_within_ms);
+                let mut created = service.create_topic(&cx, body(fields), &encoded, within).await?;
+                let has_waited = Some(clock::since(begun).as_millis()) >= within.map(u128::from);
+                world().check("honest-results", self.has_owners(&json(&created), has_waited));
+                // They differ between attempts.
+                created.owners = None;
+                json(&created)
             }
-            "alter-topic" => {
-                let matches =
-                    self.pinned.map(|(of, version)| Tags::These(vec![(true, tag(of, version))]));
-                let conditions = Preconditions { matches, none_match: None };
-                json(
-                    &service
-                        .alter_topic(cx, name, &conditions, Ok(body(self.fields)), &encoded)
-                        .await?,
-                )
+            "alter_topic" => {
+                let body =
+                    serde_json::from_value(fields).map_err(|e| Error::invalid(e.to_string()));
+                json(&service.alter_topic(&cx, name, conditions, body, &encoded).await?)
             }
-            _ => {
-                let incarnation = self.pinned.map(|(of, _)| of);
-                json(&service.delete_topic(cx, DeleteTopic { name, incarnation }).await?)
-            }
+            "add_schema" => json(&service.add_schema(&cx, name, conditions, "{".into()).await?),
+            "attach" => json(&service.attach(&cx, name, body(fields)).await?),
+            "detach" => json(&service.detach(&cx, name, incarnation).await?),
+            _ => json(&service.delete_topic(&cx, DeleteTopic { name, incarnation }).await?),
         })
     }
 
-    fn check(&self, request: &Request, result: Result<Value, Error>) -> Result<(), String> {
+    fn check(&self, request: &Request, result: &Result<Value, Error>) -> Result<(), String> {
         let (world, log) = (&request.world, &request.world.ledger.borrow().metadata);
-        let (name, is_creation) = (self.name.to_owned(), self.kind == "create-topic");
-        let holds_at = |index| {
-            let (pinned, found) = (self.pinned?, log.model(index).topic(self.name).map(version)?);
-            Some(pinned == found || self.kind == "delete-topic" && pinned.0 == found.0)
+        let states = &oracle::states(log, request.floor, result);
+        let reads = (request.floor..=log.end())
+            .filter(|at| *at == request.floor || !log.changes(*at).is_empty());
+        let pairs = reads.flat_map(|read| states.iter().map(move |at| (read, *at)));
+        let outcome = |(read, at)| match self.method {
+            "create_topic" => self.create(request, log, read, at),
+            "alter_topic" | "add_schema" => self.alter(log, read, at),
+            "attach" => self.attach(log, read, at, result.is_ok()),
+            _ => self.remove(request, log, read, at),
         };
-        let response = match result {
-            Ok(response) => response,
-            Err(error) => {
-                let mut indexes = request.floor..=log.end();
-                let is_justified = match error.code {
-                    "topic_not_found" if !is_creation => {
-                        indexes.any(|at| log.model(at).topic(&name).is_none())
-                    }
-                    "topic_exists" => indexes.any(|at| log.model(at).topic(&name).is_some()),
-                    _ => {
-                        error.kind != Kind::PreconditionFailed
-                            || indexes.any(|at| holds_at(at) == Some(false))
-                    }
-                };
-                ensure!(is_justified, "{} of {name} was rejected: {}", self.kind, error.message);
-                return Ok(());
-            }
+        oracle::explain(result.as_ref(), &mut pairs.map(outcome))?;
+        let Ok(response) = result else { return Ok(()) };
+        world.mark(if self.link.is_some() { "link-attached" } else { "topic-changed" });
+        // Only the owner of the version that is altered, or of the incarnation that is deleted, needs no role.
+        let first = match self.method {
+            "alter_topic" => states[0],
+            "delete_topic" => number(response, "incarnation").max(request.floor),
+            _ if self.link.is_none() => return Ok(()),
+            _ => return request.claim(Right::Operate).since(world, log, request.floor),
         };
-        let (index, incarnation) = (number(&response, "index"), number(&response, "incarnation"));
-        let (expected, right) = match self.kind {
-            "create-topic" => {
-                let right = match (&self.fields["link"], &self.fields["owner"]) {
-                    (Value::Null, Value::Null) => Right::topic(Level::Write, &name),
-                    (Value::Null, _) => Right::topic(Level::Admin, &name),
-                    _ => Right::Operate,
-                };
-                (Change::CreateTopic { name, incarnation }, right)
+        request
+            .claim(Right::whole_topic(Level::Admin, &self.name, first..=states[0]))
+            .for_write(world, log)
+    }
+}
+
+fn tag(incarnation: u64, version: u64) -> String {
+    let altered = if version == incarnation { String::new() } else { format!("-{version}") };
+    format!("\"{incarnation}{altered}\"")
+}
+
+pub(super) fn existing(model: &Model, name: &str) -> Result<WholeTopic, Rejection> {
+    require(is_name(name), INVALID)?;
+    model.topic(name).ok_or_else(|| rejection("topic_not_found"))
+}
+
+impl Write {
+    /// A missing topic is usually created instead.
+    fn generate(draw: &mut Draw<'_>, slot: &Slot) -> Self {
+        let name = draw.name();
+        let creates =
+            is_name(&name) && draw.model.topic(&name).is_none() && !slot.one_in("stays missing", 4);
+        let method = if creates { "create_topic" } else { slot.kind };
+        let AlterTopic { name, mut incarnation, version, mut change } = draw.alteration(name);
+        if slot.one_in("no details", 3) {
+            change = TopicChange { retention_ms: change.retention_ms, ..TopicChange::default() };
+        }
+        if method == "create_topic" {
+            change.partitions = Some(draw.partitions(2));
+            change.labels.retain(|_, value| value.is_some());
+        }
+        // Each partition costs an entry and a directory.
+        change.partitions = change.partitions.map(|it| if it > 100_000 { it } else { it.min(4) });
+        let mut new = draw.attachment(name.clone());
+        match draw.model.links().into_iter().find(|it| it.child.name == name) {
+            Some(old) if method == "detach" => {
+                incarnation = draw.near("link", old.stamp.incarnation)
             }
-            "alter-topic" => (
-                Change::AlterTopic { name },
-                Right::whole_topic(Level::Admin, self.name, index - 1..=index - 1),
-            ),
-            _ => {
-                let owned = request.floor.max(incarnation)..=index - 1;
-                (
-                    Change::DeleteTopic { name, incarnation },
-                    Right::whole_topic(Level::Admin, self.name, owned),
-                )
+            Some(old) if !slot.one_in("another link", 3) => {
+                (new.parent, new.parent_incarnation) = (old.parent.name, old.parent.incarnation);
+                new.delay_ms = draw.near("delay", old.delay_ms);
+                new.tails = draw.one_of("tails", &[old.tails, new.tails]);
             }
+            _ => {}
+        }
+        let has_link = method == "attach" || method == "create_topic" && slot.one_in("child", 3);
+        let link = has_link.then(|| Link {
+            parent: new.parent,
+            parent_incarnation: draw.maybe("pins-parent", 500, |_| new.parent_incarnation),
+            delay_ms: new.delay_ms,
+            tails: draw.maybe("with-tails", 600, |_| new.tails),
+        });
+        let tags = |draw: &mut Draw<'_>| {
+            let ours = (draw.choices.chance("strong", 800), tag(incarnation, version));
+            let these = draw.one_of("tags", &[vec![ours.clone()], vec![(true, tag(1, 1)), ours]]);
+            if draw.choices.chance("any", 200) { Tags::Any } else { Tags::These(these) }
         };
-        world.check("authorization", request.claim(right).for_write(world, log));
-        let actual = log.changes(index);
-        ensure!(
-            index > request.floor && actual.first() == Some(&expected),
-            "{expected:?} was acknowledged at {index}, which has {actual:?}"
-        );
-        ensure!(
-            is_creation || holds_at(index - 1) != Some(false),
-            "{expected:?} ignored its condition"
-        );
-        world.mark("topic-changed");
-        self.has_fields(request, index)
+        Self {
+            method,
+            name,
+            pinned: draw.maybe("pinned", 500, |_| incarnation),
+            link,
+            conditions: Preconditions {
+                matches: draw.maybe("if", 400, tags),
+                none_match: draw.maybe("unless", 120, tags),
+            },
+            owners_within_ms: slot.pick("owners", &[None, None, Some(0), Some(30), Some(400)]),
+            is_garbled: method == "add_schema" || slot.one_in("garbled", 16),
+            change,
+        }
     }
 
-    /// The entry at this index has stored the fields of the request.
-    fn has_fields(&self, request: &Request, index: u64) -> Result<(), String> {
-        let log = &request.world.ledger.borrow().metadata;
-        if let Some(WholeTopic { topic, details, .. }) = log.model(index).topic(self.name) {
-            let owner = details.owner.filter(|owner| {
-                let mut users = (request.floor..index)
-                    .map(|at| record(log, &format!("users/{}", owner.name), at));
-                users.any(|user| user["id"] == owner.id)
-            });
-            let stored = json!({
-                "partitions": topic.partitions, "visibility": details.visibility, "owner": owner.map(|it| it.name),
-                "retention_ms": topic.retention_ms, "max_record_bytes": details.max_record_bytes,
-            });
-            let has = |field: &str| self.fields.get(field).is_none_or(|it| *it == stored[field]);
-            let mut fields = ["partitions", "visibility", "owner"].into_iter().chain(LIMITS);
-            ensure!(fields.all(has), "{} became {stored}", self.fields);
+    fn owner(&self) -> Option<&str> {
+        Some(&self.change.owner.as_ref()?.as_ref()?.name)
+    }
+
+    fn body(&self) -> Value {
+        let change = &self.change;
+        let fields = [
+            ("partitions", change.partitions.map(Value::from)),
+            ("retention_ms", change.retention_ms.map(Value::from)),
+            ("max_record_bytes", change.max_record_bytes.map(Value::from)),
+            ("visibility", change.visibility.as_ref().map(json)),
+            ("owner", change.owner.as_ref().map(|_| self.owner().into())),
+            ("labels", Some(json(&change.labels))),
+        ];
+        let mut body = Value::from_iter(fields.into_iter().filter_map(|it| Some((it.0, it.1?))));
+        match self.method {
+            "create_topic" => (body["name"], body["link"]) = (json(&self.name), json(&self.link)),
+            "attach" => (body, body["child_incarnation"]) = (json(&self.link), json(&self.pinned)),
+            _ if self.is_garbled => body["retention_ms"] = json!(-1),
+            _ => {}
         }
-        Ok(())
+        body
+    }
+
+    /// The change, with the id that its owner has at an index.
+    fn change_at(&self, log: &Log, index: u64) -> Result<TopicChange, Rejection> {
+        let mut change = self.change.clone();
+        if let Some(Some(owner)) = &mut change.owner {
+            let id = log.record(&format!("access/users/{}", owner.name), index)["id"].as_str();
+            owner.id = id.ok_or_else(|| rejection("not_found"))?.to_owned();
+        }
+        Ok(change)
+    }
+
+    /// The outcome if the node has looked at the state at `read`, and its command meets the state at `at`.
+    fn create(&self, request: &Request, log: &Log, read: u64, at: u64) -> Outcome {
+        let (mut with, name) = (self.change_at(log, read)?, self.name.clone());
+        let (partitions, retention_ms) =
+            (with.partitions.take().unwrap_or(0), with.retention_ms.take().flatten());
+        let stored = log.model(at + 1).topic(&name).map(|it| it.topic.created_at_ms);
+        let created_at_ms = oracle::wall_ms(request, stored);
+        let topic = CreateTopic { name, partitions, retention_ms, created_at_ms };
+        let child = CreateWhole { topic, with, schema: None };
+        let command = match self.link.clone() {
+            None => TopicCommand::Create(child).encode(None, 0),
+            Some(Link { parent, parent_incarnation, delay_ms, tails }) => {
+                CreateChild { child, parent, parent_incarnation, delay_ms, tails }.encode(None, 0)
+            }
+        };
+        let index = &apply(log, at, "topic", command)?["index"];
+        Ok(json!({
+            "name": self.name, "incarnation": index, "index": index, "partitions": partitions, "retention_ms": retention_ms,
+        }))
+    }
+
+    fn has_owners(&self, created: &Value, has_waited: bool) -> Result<(), String> {
+        let (world, found, index) = (world(), &created["owners"], number(created, "index"));
+        let (ledger, is_asked) = (world.ledger.borrow(), self.owners_within_ms.is_some());
+        ensure!(created.get("owners").is_some() == is_asked, "{self:?} got {created}");
+        let Some(rows) = found.as_array().filter(|_| !ledger.is_closed) else { return Ok(()) };
+        ensure!(
+            has_waited || created["partitions"] == rows.len(),
+            "{created} did not wait for its owners"
+        );
+        let log = &ledger.metadata;
+        oracle::explain(
+            Ok(found),
+            &mut (index..=log.end()).map(|at| Ok(owners(log.model(at), index))),
+        )
+    }
+
+    fn alter(&self, log: &Log, read: u64, at: u64) -> Outcome {
+        let WholeTopic { topic, version, .. } = existing(log.model(at), &self.name)?;
+        require(!self.is_garbled, INVALID)?;
+        let (change, incarnation) = (self.change_at(log, read)?, topic.stamp.incarnation);
+        require(change != TopicChange::default(), INVALID)?;
+        let lists = |tags: &Tags, is_strong| match tags {
+            Tags::Any => true,
+            Tags::These(tags) => tags.contains(&(is_strong, tag(incarnation, version))),
+        };
+        if self.conditions.matches.as_ref().is_some_and(|it| !lists(it, true))
+            || self
+                .conditions
+                .none_match
+                .as_ref()
+                .is_some_and(|it| lists(it, true) || lists(it, false))
+        {
+            let current = json!({ "incarnation": incarnation, "version": version });
+            return Err(("precondition_failed".to_owned(), current));
+        }
+        let alter = AlterTopic { name: self.name.clone(), incarnation, version, change };
+        let mut altered = apply(log, at, "topic", TopicCommand::Alter(alter).encode(None, 0))?;
+        altered["name"] = json(&self.name);
+        Ok(altered)
+    }
+
+    /// Deletes the topic, or ends its link.
+    fn remove(&self, request: &Request, log: &Log, read: u64, at: u64) -> Outcome {
+        let (name, mut incarnation) = (self.name.clone(), self.pinned);
+        if self.method == "detach" {
+            let command = Command::DetachChild(DetachChild { child: name, incarnation });
+            let ended = &apply(log, at, "link", command.encode(None))?["incarnation"];
+            return Ok(json!({ "attachment": ended, "child": self.name, "index": at + 1 }));
+        }
+        // An owner deletes only the incarnation that it has found.
+        if let Some(found) =
+            log.model(read).topic(&name).filter(|_| request.caller != Caller::Owner)
+        {
+            incarnation =
+                incarnation.or(found.details.owner.map(|_| found.topic.stamp.incarnation));
+        }
+        let command = Command::DeleteTopic(DeleteTopic { name, incarnation });
+        let ended = &apply(log, at, "topic", command.encode(None))?["incarnation"];
+        Ok(json!({ "incarnation": ended, "name": self.name, "index": at + 1 }))
+    }
+
+    fn attach(&self, log: &Log, read: u64, at: u64, has_succeeded: bool) -> Outcome {
+        let link = self.link.clone().expect("`generate` gives `attach` a link");
+        let child = existing(log.model(read), &self.name)?.topic.stamp;
+        let parent = existing(log.model(read), &link.parent)?.topic;
+        let new = AttachChild {
+            child_incarnation: self.pinned.unwrap_or(child.incarnation),
+            child: child.name,
+            parent_incarnation: link.parent_incarnation.unwrap_or(parent.stamp.incarnation),
+            parent: link.parent,
+            delay_ms: link.delay_ms,
+            tails: link.tails.unwrap_or_else(|| vec![0; parent.partitions as usize]),
+        };
+        // A repeated request succeeds, unless its link has ended before the node could compare it.
+        let same = log.model(at).links().into_iter().find(|old| {
+            let added = new.tails.strip_prefix(&old.tails[..]);
+            (&old.child.name, &old.parent.name, old.delay_ms)
+                == (&new.child, &new.parent, new.delay_ms)
+                && added.is_some_and(|added| added.iter().all(|tail| *tail == 0))
+                && (has_succeeded || log.latest().links().contains(old))
+        });
+        let index = match (apply(log, at, "topic", Command::AttachChild(new).encode(None)), same) {
+            (Err((code, _)), Some(old)) if code == "already_attached" => old.stamp.incarnation,
+            (outcome, _) => number(&outcome?, "index"),
+        };
+        Ok(
+            json!([index > at, { "attachment": index, "child": self.name, "parent": parent.stamp.name }]),
+        )
     }
 }

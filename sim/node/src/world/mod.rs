@@ -15,6 +15,7 @@ use crate::check::quorum::Truth;
 use crate::check::steps::{self, Steps};
 use crate::check::writes::Writes;
 use crate::clients::broker::Activity;
+use crate::clients::export::Backup;
 use crate::clients::leases::Grant;
 use crate::clients::operator::Command;
 use crate::nemesis::Triggers;
@@ -68,6 +69,8 @@ pub(crate) struct World {
     pub(crate) tokens: RefCell<Vec<String>>,
     /// The acknowledged records of each partition, by the topic's incarnation and the partition's number.
     pub(crate) records: RefCell<BTreeMap<(u64, u32), u64>>,
+    /// The last complete export.
+    pub(crate) backup: RefCell<Option<Backup>>,
     pub(crate) marks: RefCell<BTreeMap<&'static str, u64>>,
     pub(crate) violation: RefCell<Option<Violation>>,
     is_over: Cell<bool>,
@@ -97,6 +100,7 @@ impl World {
             triggers: RefCell::default(),
             tokens: RefCell::default(),
             records: RefCell::default(),
+            backup: RefCell::default(),
             marks: RefCell::default(),
             violation: RefCell::default(),
             is_over: Cell::new(false),

@@ -1,0 +1,99 @@
+//! Asks whether an incarnation of a topic, a link or a move is gone.
+
+use super::calls::Call;
+use super::oracle::{self, INVALID, require};
+use super::request::{Request, body, json, number};
+use crate::check::rights::{Level, Right};
+use crate::slots::Slot;
+use holdfast_fsm::records::{ResourceKind, Stamp};
+use holdfast_node::error::Error;
+use holdfast_service::{Context, Need, Service};
+use holdfast_sim::model::{Model, Resource};
+use serde_json::{Value, json};
+
+#[derive(Clone, Debug)]
+pub(super) struct Question {
+    about: Resource,
+    /// A field that is set to this text.
+    field: Option<(&'static str, &'static str)>,
+}
+
+fn live(model: &Model) -> Vec<Resource> {
+    let mut all = Vec::from_iter(model.topics().into_iter().map(|it| it.topic.stamp));
+    all.extend(model.links().into_iter().map(|it| it.stamp));
+    for row in model.assignments() {
+        all.extend([row.stamp].into_iter().chain(row.target.map(|it| it.stamp)));
+    }
+    let resource = |Stamp { kind, name, incarnation, .. }| Resource { kind, name, incarnation };
+    all.into_iter().map(resource).collect()
+}
+
+impl Call for Question {
+    const METHODS: &[(&str, u64)] = &[("confirm", 1)];
+
+    fn draw(request: &Request, slot: &Slot) -> Self {
+        let index = request.floor.saturating_sub(slot.pick("age", &[0, 5, 20, 80]));
+        let mut known = live(request.world.ledger.borrow().metadata.model(index));
+        known.retain(|it| it.kind != ResourceKind::Move || slot.one_in("move", 3));
+        let name =
+            slot.pick("name", super::topics::NAMES).repeat(slot.pick("length", &[1, 1, 1_000]));
+        known.push(Resource { kind: ResourceKind::Topic, name, incarnation: index });
+        let field = slot.pick("field", &["cluster", "cluster", "epoch", "epoch", "kind"]);
+        let text = slot.pick("text", &["ours", "ours", "abc", "abc", "+0", "x"]);
+        Self {
+            about: slot.pick("about", &known),
+            field: slot.one_in("set", 2).then_some((field, text)),
+        }
+    }
+
+    fn need(&self) -> Need {
+        Need::Read
+    }
+
+    fn right(&self, _: &Request) -> Right {
+        Right::topic(Level::Read, &self.about.name)
+    }
+
+    async fn send(self, service: &Service, cx: Context) -> Result<Value, Error> {
+        let Resource { kind, name, incarnation } = self.about;
+        let mut question = json!({ "kind": kind.word(), "name": name, "incarnation": incarnation });
+        match self.field {
+            Some(("cluster", "ours")) => {
+                question["cluster"] = json!(format!("{:x}", service.identity().cluster.0))
+            }
+            Some((field, text)) => question[field] = json!(text.replace("ours", "0")),
+            None => {}
+        }
+        Ok(json(&service.confirm(&cx, body(question)).await?))
+    }
+
+    fn check(&self, request: &Request, result: &Result<Value, Error>) -> Result<(), String> {
+        let (world, log) = (&request.world, &request.world.ledger.borrow().metadata);
+        let (found, Resource { kind, name, incarnation }) = (oracle::fields(result), &self.about);
+        let (index, term) =
+            (number(&found, "index"), |at| log.step(at).map_or(0, |it| it.entry.id.term.0));
+        let outcome = || {
+            require(
+                name.len() < 4_096 && !matches!(self.field, Some(("kind", _) | (_, "+0" | "x"))),
+                INVALID,
+            )?;
+            require(index >= request.floor && !matches!(self.field, Some((_, "abc"))), "unknown")?;
+            let mut verdict = json!({
+                "verdict": "live", "kind": kind.word(), "name": name, "incarnation": incarnation, "index": index,
+                "term": number(&found, "term").max(term(request.floor)).min(term(index)), "leader": found["leader"],
+            });
+            if let Some(at) = log.model(index).deleted_at(&self.about) {
+                world.mark("confirmed-gone");
+                // The node has applied the deletion, and so every revocation before it.
+                require(
+                    request.claim(self.right(request)).since(world, log, at).is_ok(),
+                    "forbidden",
+                )?;
+                (verdict["verdict"], verdict["deleted_at"]) = (json!("gone"), json!(at));
+                return Ok(verdict);
+            }
+            require(live(log.model(index)).contains(&self.about), "unknown").map(|()| verdict)
+        };
+        oracle::explain(result.as_ref(), &mut std::iter::once_with(outcome))
+    }
+}
