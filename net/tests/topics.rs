@@ -286,3 +286,27 @@ fn an_owners_retry_is_deduplicated_and_other_users_cannot_see_the_topic() {
     assert_eq!(ask(0, &admin, "look", "GET", a, "").0, 200, "the new one lives");
     dev.stop();
 }
+
+#[test]
+fn a_creation_reveals_no_users_and_its_retry_outlives_the_owner() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (dev, data) = (Dev::start(dir.path(), 1, &[]), dir.path().join("n1"));
+    eventually("the node has written its access file", || {
+        data.join("access.json").exists().then_some(())
+    });
+    let data = data.to_str().expect("UTF-8");
+    let (admin, bob) = (user(data, "admin", &["--admin"]), user(data, "bob", &[]));
+    let create = |who: &str, field: &str| {
+        let body = format!(r#"{{"name": "a", "partitions": 1, {field}}}"#);
+        tagged(dev.http, "POST", "/v1/topics", &[who, "Idempotency-Key: k"], &body)
+    };
+    let owned = r#""owner": "bob""#;
+    for field in [owned, r#""owner": "nobody""#, r#""schema": {"type": "thing"}"#] {
+        assert_eq!(create(&bob, field).0, 403, "{field}");
+    }
+    let created = create(&admin, owned);
+    assert_eq!(created.0, 201, "{}", created.1);
+    assert_eq!(tagged(dev.http, "DELETE", "/v1/users/bob", &[&admin], "").0, 200);
+    assert_eq!(create(&admin, owned), created);
+    dev.stop();
+}

@@ -63,21 +63,28 @@ impl Service {
         owners_within_ms: Option<u64>,
     ) -> Result<TopicCreated, Error> {
         cx.client(Need::Recent)?;
+        // Looking up an owner reveals whether the user exists, and compiling a schema is expensive.
+        if new.owner.is_some() || new.schema.is_some() {
+            self.authorize_creation(cx, &new)?;
+        }
         let NewTopic { name, partitions, retention_ms, .. } = new;
         let schema = new.schema.map(|schema| Bytes::from(schema.to_string()));
         if let Some(schema) = &schema {
             require_usable(schema).await?;
         }
+        let owner = self.find_owner(cx, new.owner).await;
         let with = TopicChange {
             max_record_bytes: new.max_record_bytes.map(Some),
             visibility: new.visibility,
-            owner: self.find_owner(cx, new.owner).await?.map(Some),
+            owner: owner.clone().unwrap_or_default().map(Some),
             labels: new.labels.into_iter().map(|(key, value)| (key, Some(value))).collect(),
             ..TopicChange::default()
         };
         let created_at_ms = clock::wall_millis();
         let topic = CreateTopic { name, partitions, retention_ms, created_at_ms };
-        let committed = if let Some(link) = new.link {
+        let committed = if let Err(why) = owner {
+            self.earlier_creation(cx, &topic.name, request, why).await
+        } else if let Some(link) = new.link {
             let child = CreateWhole { topic: topic.clone(), with, schema };
             self.create_child(cx, child, link, request).await
         } else if with == TopicChange::default() && schema.is_none() {
@@ -98,6 +105,33 @@ impl Service {
             created.owners = Some(self.wait_for_owners(&created, within_ms).await.ok());
         }
         Ok(created)
+    }
+
+    fn authorize_creation(&self, cx: &Context, new: &NewTopic) -> Result<(), Error> {
+        let (access, subject) = match (&new.link, &new.owner) {
+            (Some(_), _) => (Access::Admin, Subject::Cluster),
+            (None, Some(_)) => (Access::Admin, Subject::Topic(&new.name)),
+            (None, None) => (Access::Write, Subject::Topic(&new.name)),
+        };
+        let action = format!("create topic {}", new.name);
+        self.authorize(cx, Need::Recent, &action, |caller| caller.must(access, subject))
+    }
+
+    /// The stored response to a creation whose owner has been removed since. Without one, returns `why`.
+    async fn earlier_creation(
+        &self,
+        cx: &Context,
+        name: &str,
+        request: &[u8],
+        why: Error,
+    ) -> Result<Committed, Error> {
+        let ticket = cx.key.ticket_of("create", &[request]);
+        if ticket.is_none() || why.kind != Kind::NotFound {
+            return Err(why);
+        }
+        let (earlier, ()) =
+            self.read_for_write(ticket, cx.deadline(&self.node), |_| Ok(())).await?;
+        creation(name, decode(LogId::default(), earlier.ok_or(why)?)?)
     }
 
     async fn create_with_details(
