@@ -130,24 +130,27 @@ pub(crate) fn lease_term(log: &Log, id: LeaseId, index: u64) -> Option<(u64, u64
 pub(super) fn on_commit(world: &World, metadata: &Log, streams: Option<&Log>) {
     let log = streams.unwrap_or(metadata);
     let Some(step) = log.step(log.end()) else { return };
-    for (name, new) in step.model.streams() {
-        let Some(old) = log.model(log.end() - 1).streams().get(name) else { continue };
-        // Only the last event of an append is unique.
-        if let Some(last) = new.events.back().filter(|_| new.version > old.version) {
-            take_effect(world, metadata, &last.value, log.end());
-        }
-        let removed = old.events.iter().take_while(|it| it.version <= new.trimmed());
-        for event in
-            removed.filter(|it| new.settings.retention_bytes.is_none() && it.value[0] == b'v')
-        {
-            world.mark("event-expired");
-            world
-                .writes
-                .borrow_mut()
-                .0
-                .entry(event.value.clone())
-                .and_modify(|it| it.ttl_ms = new.settings.retention_ms);
-            world.check("expiry", has_lived(world, &event.value));
+    if streams.is_some() {
+        let before = log.model(log.end() - 1);
+        for (name, new) in step.model.streams() {
+            let Some(old) = before.streams().get(name) else { continue };
+            // Only the last event of an append is unique.
+            if let Some(last) = new.events.back().filter(|_| new.version > old.version) {
+                take_effect(world, metadata, &last.value, log.end());
+            }
+            let removed = old.events.iter().take_while(|it| it.version <= new.trimmed());
+            for event in
+                removed.filter(|it| new.settings.retention_bytes.is_none() && it.value[0] == b'v')
+            {
+                world.mark("event-expired");
+                world
+                    .writes
+                    .borrow_mut()
+                    .0
+                    .entry(event.value.clone())
+                    .and_modify(|it| it.ttl_ms = new.settings.retention_ms);
+                world.check("expiry", has_lived(world, &event.value));
+            }
         }
     } else {
         world.check("expiry", on_keys(world, log, step));

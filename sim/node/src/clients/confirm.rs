@@ -7,13 +7,15 @@ use crate::check::rights::{Level, Right};
 use crate::slots::Slot;
 use holdfast_fsm::records::{ResourceKind, Stamp};
 use holdfast_node::error::Error;
-use holdfast_service::{Context, Need, Service};
+use holdfast_service::{Consistency, Context, Need, Service};
 use holdfast_sim::model::{Model, Resource};
 use serde_json::{Value, json};
 
 #[derive(Clone, Debug)]
 pub(super) struct Question {
     about: Resource,
+    /// A question is never a local read.
+    need: Need,
     /// A field that is set to this text.
     field: Option<(&'static str, &'static str)>,
 }
@@ -41,13 +43,14 @@ impl Call for Question {
         let field = slot.pick("field", &["cluster", "cluster", "epoch", "epoch", "kind"]);
         let text = slot.pick("text", &["ours", "ours", "abc", "abc", "+0", "x"]);
         Self {
+            need: if request.level == Consistency::Local { Need::Recent } else { Need::Read },
             about: slot.pick("about", &known),
             field: slot.one_in("set", 2).then_some((field, text)),
         }
     }
 
     fn need(&self) -> Need {
-        Need::Read
+        self.need
     }
 
     fn right(&self, _: &Request) -> Right {

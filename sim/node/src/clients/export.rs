@@ -62,7 +62,8 @@ impl Call for Export {
             service.export(&cx, self.level, self.with_streams, self.stall_timeout).await?;
         let mut chunks = std::pin::pin!(value);
         while let Some(chunk) = chunks.next().await {
-            let chunk = chunk.map_err(|e| Error::unavailable(e.to_string()))?;
+            // A stalled client or a replaced store ends an export. The client learns of that, and has no backup.
+            let Ok(chunk) = chunk else { return Ok(Value::Null) };
             self.image.borrow_mut().extend_from_slice(&chunk);
             holdfast_env::sleep(self.pause).await;
         }
@@ -71,7 +72,7 @@ impl Call for Export {
 
     fn check(&self, request: &Request, result: &Result<Value, Error>) -> Result<(), String> {
         ensure!(!result.as_ref().is_err_and(is_verdict), "an export was rejected: {result:?}");
-        let Ok(read) = result else { return Ok(()) };
+        let Ok(read @ Value::Object(_)) = result else { return Ok(()) };
         let (world, log) = (&request.world, &request.world.ledger.borrow().metadata);
         let (index, image) = (index_of(request, read)?, self.image.take());
         request.claim(self.right(request)).since(world, log, index)?;
