@@ -468,6 +468,14 @@ async fn first_administrator_is_unique_and_the_last_is_kept() {
     }
     let node = &single.node;
     assert_eq!(code(change::add_user(node, new("bob", false)).await), Err("no_administrator"));
+    // A new cluster has no policy for a moment.
+    let key = holdfast_node::auth::records::STATE_KEY;
+    let policy = || node.view().expect("a store").kv_get(key.as_bytes()).expect("a read").value;
+    single.until(|_| policy().is_some()).await;
+    let delete = holdfast_fsm::Command::KvDelete { key: key.into() };
+    holdfast_node::store::propose(node, &delete, None).await.expect("deleted");
+    assert_eq!(code(change::set_roles(node, "bob", Vec::new(), false).await), Err("not_found"));
+    assert!(policy().is_none(), "a rejected change has set the policy");
     let both = tokio::join!(
         change::add_user(node, new("a", true)),
         change::add_user(node, new("b", true))

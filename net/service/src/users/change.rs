@@ -195,6 +195,10 @@ pub async fn add_user(node: &Node, new: NewUser) -> Result<UserRights, Error> {
 
 /// Revokes a user's administrator rights, unless it is the last administrator.
 async fn revoke_administrator(node: &Node, name: &str) -> Result<(), Error> {
+    // A default record would open a new cluster that has not committed its policy yet.
+    if find::<State>(node, STATE_KEY).await?.is_none() {
+        return Ok(());
+    }
     change_state(node, |state| {
         if state.administrators.remove(name).is_some() && state.administrators.is_empty() {
             let why = format!(
