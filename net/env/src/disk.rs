@@ -1,8 +1,8 @@
-//! Directories.
+//! Directories and configuration files.
 
 use crate::simulation;
 use holdfast_disk::{Disk, RealDisk};
-use std::io;
+use std::io::{self, Read};
 use std::path::Path;
 
 /// Opens an existing directory.
@@ -24,4 +24,17 @@ pub fn create_disk(dir: &Path) -> io::Result<RealDisk> {
     let Some(simulation) = simulation() else { return RealDisk::create(dir) };
     let (disk, path) = simulation.disk(dir);
     Ok(RealDisk::simulated(dir, disk.within(&path)?))
+}
+
+/// Reads at most `limit` bytes of a file that the operator provides.
+///
+/// # Errors
+/// The file cannot be opened or read.
+pub fn read_file(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    match simulation() {
+        Some(simulation) => simulation.file(path)?.as_slice().take(limit).read_to_end(&mut bytes),
+        None => std::fs::File::open(path)?.take(limit).read_to_end(&mut bytes),
+    }?;
+    Ok(bytes)
 }

@@ -17,7 +17,7 @@ mod task;
 mod thread;
 mod time;
 
-pub use disk::{create_disk, open_disk};
+pub use disk::{create_disk, open_disk, read_file};
 pub use executor::Executor;
 pub use simulation::{
     Connection, Pending, Reader, Request, Simulation, Writer, simulate, simulation,

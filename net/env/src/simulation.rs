@@ -50,6 +50,11 @@ pub trait Simulation: Sync {
     fn latency(&self, job: &'static str) -> (Duration, Duration);
     /// The disk of the machine, and the path of `dir` on it.
     fn disk(&self, dir: &Path) -> (MemDisk, String);
+    /// The contents of a file that the operator provides.
+    ///
+    /// # Errors
+    /// The machine has no such file.
+    fn file(&self, path: &Path) -> io::Result<Vec<u8>>;
     /// Connects to a peer listener.
     fn connect(&self, address: SocketAddr) -> Pending<io::Result<Connection>>;
     /// Listens for peers until the returned function is dropped. Each call of it accepts one connection.

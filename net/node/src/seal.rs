@@ -7,7 +7,7 @@
 
 use crate::text::read_text;
 use crate::text::tidy;
-use aws_lc_rs::aead::{AES_256_GCM, Aad, Nonce, RandomizedNonceKey};
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::error::Unspecified;
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 use base64ct::{Base64, Encoding};
@@ -61,17 +61,17 @@ impl Keys {
     }
 }
 
-fn derived(line: &str, salt: &str) -> Result<(String, RandomizedNonceKey), Unspecified> {
+fn derived(line: &str, salt: &str) -> Result<(String, LessSafeKey), Unspecified> {
     let secret = Salt::new(HKDF_SHA256, salt.as_bytes()).extract(line.as_bytes());
     let (mut name, mut key) = ([0; 32], [0; 32]);
     secret.expand(&[b"holdfast remote key name"], HKDF_SHA256)?.fill(&mut name)?;
     secret.expand(&[b"holdfast remote credential"], HKDF_SHA256)?.fill(&mut key)?;
     let name = u32::from_be_bytes([name[0], name[1], name[2], name[3]]);
-    Ok((format!("{name:08x}"), RandomizedNonceKey::new(&AES_256_GCM, &key)?))
+    Ok((format!("{name:08x}"), LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &key)?)))
 }
 
 /// Encrypts and decrypts for one cluster.
-pub struct Sealer(Vec<(String, RandomizedNonceKey)>);
+pub struct Sealer(Vec<(String, LessSafeKey)>);
 
 impl Sealer {
     /// The name of the key that encrypts.
@@ -81,9 +81,14 @@ impl Sealer {
 
     pub fn seal(&self, credential: &str, purpose: &[u8]) -> Result<Sealed, String> {
         let ((name, key), mut text) = (&self.0[0], credential.as_bytes().to_vec());
-        let nonce = key.seal_in_place_append_tag(Aad::from(purpose), &mut text);
-        let nonce = nonce.map_err(|_| "it cannot be sealed".to_owned())?;
-        let (nonce, text) = (Base64::encode_string(nonce.as_ref()), Base64::encode_string(&text));
+        // Invariant: every nonce is 96 fresh random bits. They come from the environment, so that a simulation repeats.
+        let mut nonce = [0; NONCE_LEN];
+        holdfast_env::clock::fill_random(&mut nonce)
+            .map_err(|e| format!("the system gives no random bytes: {e}"))?;
+        let unique = Nonce::assume_unique_for_key(nonce);
+        key.seal_in_place_append_tag(unique, Aad::from(purpose), &mut text)
+            .map_err(|_| "it cannot be sealed".to_owned())?;
+        let (nonce, text) = (Base64::encode_string(&nonce), Base64::encode_string(&text));
         Ok(Sealed { key: name.clone(), nonce, text })
     }
 

@@ -1,6 +1,5 @@
 //! Decodes text files and suggests corrections for typos.
 
-use std::io::Read;
 use std::path::Path;
 
 /// Largest configuration or secret file.
@@ -18,9 +17,7 @@ const SIMILARITY_MIN: f64 = 0.75;
 /// # Errors
 /// Why it cannot be read, with the remedy.
 pub fn read_text(path: &Path) -> Result<String, String> {
-    let mut bytes = Vec::new();
-    std::fs::File::open(path)
-        .and_then(|file| file.take(FILE_MAX + 1).read_to_end(&mut bytes))
+    let bytes = holdfast_env::read_file(path, FILE_MAX + 1)
         .map_err(|e| format!("cannot read {}: {e}", path.display()))?;
     if bytes.len() as u64 > FILE_MAX {
         return Err(format!("{} is larger than 1 MiB; check the path", path.display()));

@@ -26,6 +26,7 @@ mod shrink;
 mod slots;
 mod world;
 
+pub use clients::generated_methods;
 pub use marks::MARKS;
 pub use run::{Run, Source, log_prefix, run};
 pub use shrink::shrink;

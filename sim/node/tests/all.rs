@@ -2,7 +2,8 @@
 #![expect(clippy::disallowed_methods, reason = "the tests read tapes and sources")]
 
 use holdfast_sim::tape::Tape;
-use holdfast_sim_node::{Source, run};
+use holdfast_sim_node::{Source, generated_methods, run};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -63,6 +64,39 @@ fn ttls_and_leases_keep_their_meaning_on_full_disks_and_through_an_outage() {
             assert!(run.marks.contains_key(mark), "{mark} is not in {:?}", run.marks);
         }
     }
+}
+
+/// The public methods of the service that are not requests, and what they do instead.
+const PLUMBING: &[(&str, &str)] = &[
+    ("new", "constructs the service"),
+    ("authenticate", "precedes every generated call"),
+    ("audit_request", "precedes every generated call"),
+    ("audit_denied_key", "logs a request that a protocol has rejected"),
+    ("recheck", "repeats the authentication of a request"),
+    ("metrics", "lends the counters to a protocol"),
+    ("identity", "returns a constant of the process"),
+    ("timeout", "returns a setting"),
+    ("stream_contact_timeout", "returns a setting"),
+];
+
+#[test]
+fn every_method_of_the_service_has_a_generator() {
+    let sources = files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../net/service/src"));
+    let code: String = sources.iter().map(|it| fs::read_to_string(it).expect("a file")).collect();
+    let blocks = code.split("\nimpl").filter_map(|it| it.split_once("\n}")?.0.split_once('\n'));
+    let public: BTreeSet<_> = blocks
+        .filter(|(head, _)| head.ends_with(" Service {") || head.ends_with("::Service {"))
+        .flat_map(|(_, block)| block.lines())
+        .filter_map(|line| line.strip_prefix("    pub ")?.split_once("fn "))
+        .filter_map(|(_, signature)| signature.split(['(', '<']).next())
+        .collect();
+    let mut listed = BTreeSet::from_iter(generated_methods());
+    for (method, reason) in PLUMBING {
+        assert!(listed.insert(method), "{method} is generated, but exempt because it {reason}");
+    }
+    let (missing, unknown) = (&public - &listed, &listed - &public);
+    assert!(unknown.is_empty(), "the service has no methods {unknown:?}");
+    assert!(missing.is_empty(), "no family of calls generates {missing:?}");
 }
 
 /// These would make runs differ without failing them.

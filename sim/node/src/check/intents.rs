@@ -17,8 +17,12 @@ pub(crate) struct Intents {
     pub(crate) moves: BTreeSet<(String, u32)>,
     pub(crate) aborts: BTreeSet<((String, u32), Option<u64>)>,
     pub(crate) rebalance: bool,
-    /// The records of the tokens that may be revoked.
+    /// What may be revoked: `tokens/HASH`, `logins/USER` and `leases/FENCE/INSTANCE`.
     pub(crate) revocations: BTreeSet<String>,
+    /// Strangers may be let in.
+    pub(crate) opens: bool,
+    /// The users that may become administrators.
+    pub(crate) administrators: BTreeSet<String>,
     /// For each node that was started empty: the committed index at that time, and since when its predecessor may
     /// have been silent.
     pub(crate) emptied: BTreeMap<String, (u64, Micros)>,

@@ -2,7 +2,7 @@
 
 use super::ensure;
 use super::ledger::Log;
-use super::rights::{has_administrator, record};
+use super::rights::{LOGIN_NOTE, has_administrator, record};
 use crate::world::machine::{SKEW_MAX, WALL_ORIGIN};
 use crate::world::{MILLISECOND, World};
 use serde_json::Value;
@@ -16,6 +16,12 @@ pub(super) fn on_commit(world: &World, log: &Log, name: &str) {
         None if name.starts_with("brokers/") => {
             world.check("broker-leases", crate::clients::leases::are_honoured(world, log))
         }
+        None if name.starts_with("remotes/remote/") => {
+            let (old, new) = (&old["sealed"], &new["sealed"]);
+            if old != new && old["nonce"] == new["nonce"] {
+                world.fail("authorization", format!("{name} was encrypted twice with one nonce"));
+            }
+        }
         None => {}
     }
 }
@@ -27,12 +33,27 @@ fn access(
     name: &str,
     (old, new): (&Value, &Value),
 ) -> Result<(), String> {
+    let intents = world.intents.borrow();
     if name == "state" {
+        let is_open = !has_administrator(log, log.end()) && new["strangers"] == "allowed";
+        let was_open =
+            old["strangers"] == "allowed" || old.is_null() && !world.setup.has_peer_token;
+        ensure!(
+            !is_open || was_open || intents.opens,
+            "the cluster was opened to strangers unasked"
+        );
+        let is_kept = old["members"].is_null() || old["members"] == new["members"];
+        ensure!(is_kept && (is_open || new["members"].is_string()), "members lack their secret");
         let (old, new) = (&old["administrators"], &new["administrators"]);
         let names = [old, new].into_iter().filter_map(Value::as_object).flat_map(|it| it.keys());
         let mut changed = names.filter(|name| old[name] != new[name]);
         let first = changed.next();
         ensure!(changed.all(|it| Some(it) == first), "one entry changed {old} to {new}");
+        if let Some(name) = first.filter(|name| !new[name].is_null()) {
+            let mut versions = log.records(&format!("access/users/{name}"), 0);
+            let is_user = versions.any(|user| user["id"] == new[name]);
+            ensure!(is_user && intents.administrators.contains(name), "nobody asked for {new}");
+        }
         ensure!(
             has_administrator(log, log.end()) || !has_administrator(log, log.end() - 1),
             "the last administrator was removed"
@@ -43,12 +64,14 @@ fn access(
         let is_valid = if old.is_null() { is_new } else { old["id"] == new["id"] };
         ensure!(is_valid, "{new} replaced {old} as {name}");
     } else if name.starts_with("tokens/") && new.is_null() {
-        let user = format!("users/{}", old["user"].as_str().unwrap_or_default());
+        let user = old["user"].as_str().unwrap_or_default();
         let fastest_clock_ms = (WALL_ORIGIN + world.now() + SKEW_MAX) / MILLISECOND;
         ensure!(
-            world.intents.borrow().revocations.contains(name)
+            intents.revocations.contains(name)
+                || old["note"] == LOGIN_NOTE
+                    && intents.revocations.contains(&format!("logins/{user}"))
                 || old["expires_ms"].as_u64().is_some_and(|at| at <= fastest_clock_ms)
-                || record(log, &user, log.end())["id"] != old["user_id"],
+                || record(log, &format!("users/{user}"), log.end())["id"] != old["user_id"],
             "the valid token {old} was removed"
         );
     }

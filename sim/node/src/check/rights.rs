@@ -3,14 +3,18 @@
 use super::ledger::Log;
 use crate::world::machine::{SKEW_MAX, WALL_ORIGIN};
 use crate::world::{MILLISECOND, World};
+use argon2::{Argon2, PasswordVerifier};
 use holdfast_consensus::Micros;
 use holdfast_fsm::topics::Visibility;
-use serde_json::Value;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::ops::RangeInclusive;
 
 /// A revoked right may still authorize a write for three seconds. The rest allows for drift.
 pub(crate) const WRITE_GRACE: Micros = 3_020 * MILLISECOND;
+
+/// The note on the tokens that logins return.
+pub(crate) const LOGIN_NOTE: &str = "etcd Authenticate";
 
 /// What a caller presents.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,6 +23,8 @@ pub(crate) enum Caller {
     Owner,
     Anonymous,
     Token(String),
+    /// A name and a password.
+    Password(String, String),
     /// The proof with which members call each other.
     Member,
     /// A member's proof for another request.
@@ -53,6 +59,8 @@ pub(crate) enum Right {
     Users,
     /// Being the user with this id.
     User(Value),
+    /// Being any user.
+    AnyUser,
     /// Being another member. Members have no other right.
     Member,
     /// All of these. Every client has `All(vec![])`.
@@ -68,12 +76,13 @@ enum Identity<'a> {
     /// The cluster asks for no credentials.
     Anybody,
     User {
+        name: &'a str,
         id: &'a Value,
         grants: Vec<&'a str>,
     },
 }
 
-fn texts(list: &Value) -> impl Iterator<Item = &str> {
+pub(crate) fn texts(list: &Value) -> impl Iterator<Item = &str> {
     list.as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
@@ -120,8 +129,8 @@ impl Right {
             (Self::Member, Identity::Member) => true,
             (Self::Member, _) | (_, Identity::Member) => false,
             (Self::All(rights), _) => rights.iter().all(|it| it.is_held_by(who, log)),
-            (Self::Users | Self::User(_), Identity::Anybody) => false,
-            (_, Identity::Owner | Identity::Anybody) => true,
+            (Self::Users | Self::User(_) | Self::AnyUser, Identity::Anybody) => false,
+            (_, Identity::Owner | Identity::Anybody) | (Self::AnyUser, _) => true,
             (_, Identity::User { grants, .. }) if grants.contains(&"admin:cluster") => true,
             (Self::User(wanted), Identity::User { id, .. }) => wanted == *id,
             (Self::OwnTopic(level, name, indexes), Identity::User { id, .. }) => {
@@ -178,6 +187,14 @@ pub(crate) fn has_administrator(log: &Log, index: u64) -> bool {
     record(log, "state", index)["administrators"].as_object().is_some_and(|all| !all.is_empty())
 }
 
+/// True if this is the password in a user's record.
+pub(crate) fn has_password(world: &World, user: &Value, password: &str) -> bool {
+    user["password"].as_str().is_some_and(|hash| {
+        let verify = || Argon2::default().verify_password(password.as_bytes(), hash).is_ok();
+        *world.passwords.borrow_mut().entry((password.into(), hash.into())).or_insert_with(verify)
+    })
+}
+
 /// A right that a caller needs at some time.
 #[derive(Clone, Debug)]
 pub(crate) struct Claim {
@@ -188,9 +205,9 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
-    fn identify<'a>(&self, world: &World, log: &'a Log, index: u64) -> Option<Identity<'a>> {
+    fn identify<'a>(&'a self, world: &World, log: &'a Log, index: u64) -> Option<Identity<'a>> {
         let state = record(log, "state", index);
-        let token = match &self.caller {
+        let (name, token) = match &self.caller {
             Caller::Owner => return Some(Identity::Owner),
             Caller::Member => return Some(Identity::Member),
             Caller::Forger => return None,
@@ -202,19 +219,37 @@ impl Claim {
                 return is_open.then_some(Identity::Anybody);
             }
             Caller::Anonymous => return None,
-            Caller::Token(token) => record(log, &token_record(token), index),
+            Caller::Token(token) => {
+                let token = record(log, &token_record(token), index);
+                (token["user"].as_str()?, token)
+            }
+            Caller::Password(name, _) => (name.as_str(), &Value::Null),
         };
-        let name = token["user"].as_str()?;
         let user = record(log, &format!("users/{name}"), index);
         let slowest_clock_ms = (WALL_ORIGIN + self.at - SKEW_MAX) / MILLISECOND;
         let has_expired = token["expires_ms"].as_u64().is_some_and(|at| at <= slowest_clock_ms);
-        if user["id"] != token["user_id"] || has_expired {
-            return None;
-        }
+        let is_valid = match &self.caller {
+            Caller::Password(_, password) => has_password(world, user, password),
+            _ => user["id"] == token["user_id"] && !has_expired,
+        };
         let roles = texts(&user["roles"]).map(|role| record(log, &format!("roles/{role}"), index));
-        let mut grants: Vec<_> = roles.flat_map(|role| texts(&role["grants"])).collect();
-        grants.extend((state["administrators"][name] == user["id"]).then_some("admin:cluster"));
-        Some(Identity::User { id: &user["id"], grants })
+        let grants = match state["administrators"][name] == user["id"] {
+            true => vec!["admin:cluster"],
+            false => roles.flat_map(|role| texts(&role["grants"])).collect(),
+        };
+        is_valid.then_some(Identity::User { name, id: &user["id"], grants })
+    }
+
+    /// What a client is told about itself at this index.
+    pub(crate) fn identity(&self, world: &World, log: &Log, index: u64) -> Option<Value> {
+        let who = self.identify(world, log, index)?;
+        let administrator = Right::Users.is_held_by(&who, log);
+        let (user, grants) = match who {
+            Identity::User { name, grants, .. } => (Some(name), grants),
+            Identity::Owner => (Some("owner of the data directory"), vec!["admin:cluster"]),
+            Identity::Anybody | Identity::Member => (None, vec!["admin:cluster"]),
+        };
+        Some(json!({ "user": user, "administrator": administrator, "grants": grants }))
     }
 
     /// True if the state at this index grants the right.

@@ -1,223 +1,515 @@
-//! Manages users, roles and tokens.
+//! Generates and specifies the calls for users, roles and tokens.
 
-use super::request::{Request, body, number};
-use crate::check::ensure;
-use crate::check::ledger::Log;
-use crate::check::rights::{Caller, Right, record, token_record};
-use crate::slots::{Slot, Slots, pick};
+use super::calls::{Call, Family, execute};
+use super::conditions::{
+    At, Conditions, draw_text, is_name, is_text, judge, patched, rows_of, select, text,
+};
+use super::request::{Request, body, json, number};
+use super::{streams, topics};
+use crate::check::rights::{
+    Caller, Claim, LOGIN_NOTE, Right, has_administrator, has_password, texts, token_record,
+};
+use crate::slots::Slot;
+use crate::world::machine::{SKEW_MAX, WALL_ORIGIN};
 use crate::world::{MILLISECOND, World};
+use holdfast_node::auth::caller::Origin;
 use holdfast_node::error::{Error, Kind};
 use holdfast_service::users::NewUser;
 use holdfast_service::{Context, Need, Service};
-use holdfast_sim::choices::{Actor, Stream};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::rc::Rc;
 
-const KINDS: &[(&str, u64)] = &[
-    ("add-user", 2),
-    ("set-role", 5),
-    ("set-roles", 4),
-    ("add-token", 3),
-    ("remove-token", 2),
-    ("remove-user", 1),
-    ("remove-role", 1),
-];
+pub(super) const FAMILY: Family = Family {
+    methods: Access::METHODS,
+    period: 30 * MILLISECOND,
+    call: |world, slot| {
+        Box::pin(async move { tokio::join!(call(&world, slot), enroll(&world, slot)).0 })
+    },
+};
 pub(super) const USERS: &[&str] = &["ann", "bob", "cat"];
-const ROLES: &[&str] = &["staff", "guest"];
-const SUBJECTS: [&[&str]; 3] = [
-    &["keys:*", "keys:*", "keys:a/*", "keys:b/1", "keys:a"],
-    &["topics:*", "topics:*", "topics:data*", "topics:data-1", "topics:data"],
-    &["streams:*", "streams:*", "streams:log", "streams:none", "streams:none/reader"],
-];
+const KEYS: &[&str] = &["a/1", "a/1", "a/2", "b/1", "c/1"];
+const ROLES: &[&str] = &["staff", "guest", "staff", "guest", "spare"];
+const PASSWORDS: &[&str] = &["12345678", "12345678", "12345678", "another password"];
+const INVALID_GRANTS: &[&str] =
+    &["write:cluster", "admin:export", "read:keys:", "read:keys:\n", "all"];
+const USER: &str = "access/users/";
+const ROLE: &str = "access/roles/";
+const TOKEN: &str = "access/tokens/";
 
-/// What must be true of the records at some index during a request.
-type Effect = Box<dyn Fn(&Log, u64) -> bool>;
+/// Each method uses some of the arguments.
+#[derive(Clone, Debug)]
+struct Access {
+    method: &'static str,
+    /// A user, a role or a token.
+    name: String,
+    roles: Vec<String>,
+    administrator: bool,
+    /// The role must exist, strangers are refused, the login is local, or the token is for the caller.
+    flag: Option<bool>,
+    grants: Vec<String>,
+    lasts_s: Option<u64>,
+    note: String,
+    password: Option<String>,
+}
 
-pub(super) async fn run(world: &Rc<World>, client: usize) {
-    let mut slots = Slots::new(world, (Stream::Op, Actor::Client(client)), 60 * MILLISECOND, KINDS);
-    while let Some(slot) = slots.next().await {
-        let request = Request::draw(world, &slot, Need::Current);
-        let (slot, request) = match prerequisite(&request, &slot) {
-            _ if !world.setup.has_users && !slot.one_in("acts", 12) => continue,
-            _ if !world.setup.has_users => (Slot { kind: "set-strangers", ..slot }, request),
-            Some((kind, variant)) => {
-                let leader = world
-                    .machines
-                    .iter()
-                    .find(|it| it.leads())
-                    .map_or(request.machine, |it| it.number);
-                (Slot { kind, variant, ..slot }, Request::by_owner(world, leader, Need::Current))
-            }
-            None if !slot.one_in("acts", 3) => continue,
-            None if slot.one_in("by the owner", 2) => {
-                (slot, Request { caller: Caller::Owner, ..request })
-            }
-            None => (slot, request),
-        };
-        let token =
-            world.tokens.borrow().iter().rev().nth(slot.variant % 3).cloned().unwrap_or_default();
-        let mut right = Right::Users;
-        if slot.kind == "remove-token" {
-            world.intents.borrow_mut().revocations.insert(token_record(&token));
-            let log = &world.ledger.borrow().metadata;
-            right =
-                Right::User(record(log, &token_record(&token), request.floor)["user_id"].clone());
+/// A hash takes tens of milliseconds, so most runs send only passwords that are rejected for their length.
+const fn hashes(world: &World) -> bool {
+    world.setup.seed % 4 == 1
+}
+
+async fn call(world: &Rc<World>, slot: Slot) {
+    let (mut request, user) = (Request::draw(world, &slot, Need::Current), slot.pick("as", USERS));
+    let record = At::start(&request, &world.ledger.borrow().metadata).record(USER, user).clone();
+    if slot.kind == "log_in" {
+        // Its credentials are its arguments.
+        request.caller = Caller::Owner;
+    } else if slot.one_in("by password", 2) && has_password(world, &record, PASSWORDS[0]) {
+        request.caller = Caller::Password(user.to_owned(), PASSWORDS[0].to_owned());
+    }
+    Access::draw(&request, &slot).run(request).await;
+}
+
+/// Creates what is missing for callers with some of the rights.
+async fn enroll(world: &Rc<World>, slot: Slot) {
+    let acts = || world.setup.has_users && world.is_turbulent() && slot.aim.is_none();
+    while let Some(leader) = world.machines.iter().find(|it| acts() && it.leads()) {
+        let request = Request::by_owner(world, leader.number, Need::Current);
+        let Some(call) = prerequisite(&request, &slot) else { return };
+        if !call.clone().run(request).await || call.method == "add_token" {
+            return;
         }
-        let shown = token.clone();
-        let result = request
-            .send(async move |service: &Service, cx: Context| {
-                change(service, &cx, &slot, &shown).await
-            })
-            .await;
-        let log = &world.ledger.borrow().metadata;
-        let effects = match result {
-            Ok(issued) => {
-                world.mark("access-changed");
-                world.tokens.borrow_mut().extend(issued.clone());
-                effects(&slot, &issued.unwrap_or(token))
-            }
-            // A user does not learn whether the token of another one exists.
-            Err(error)
-                if error.kind == Kind::NotFound
-                    && slot.kind.starts_with("remove")
-                    && request.caller == Caller::Owner =>
-            {
-                effects(&slot, &token)
-            }
-            Err(_) => continue,
-        };
-        world.check("authorization", request.claim(right).since(world, log, request.floor));
-        let holds = |effect: &Effect| -> Result<(), String> {
-            let indexes = request.floor..=log.end();
-            ensure!(
-                indexes.clone().any(|index| effect(log, index)),
-                "{slot:?} succeeded, but had no effect at {indexes:?}"
-            );
-            Ok(())
-        };
-        world.check("honest-results", effects.iter().try_for_each(holds));
     }
 }
 
-/// The kind and variant of what has to be created first, so that most runs have callers with some of the rights.
-fn prerequisite(request: &Request, slot: &Slot) -> Option<(&'static str, usize)> {
-    let log = &request.world.ledger.borrow().metadata;
-    let is_missing = |name: &str| record(log, name, request.floor).is_null();
-    let has_tokens = log.records_in("access/tokens/", request.floor).len() >= 3;
-    if is_missing(&format!("roles/{}", pick(ROLES, slot.caller))) {
-        Some(("set-role", slot.variant))
-    } else if is_missing(&format!("users/{}", pick(USERS, slot.target))) {
-        // Only the first user is an administrator.
-        let is_first = USERS.iter().all(|user| is_missing(&format!("users/{user}")));
-        Some(("add-user", if is_first { 2 } else { 1 }))
-    } else {
-        (!has_tokens).then_some(("add-token", slot.variant))
+fn prerequisite(request: &Request, slot: &Slot) -> Option<Access> {
+    let (world, log) = (&request.world, &request.world.ledger.borrow().metadata);
+    let (at, user, role) =
+        (At::start(request, log), slot.pick("as", USERS), slot.pick("in", &ROLES[..2]));
+    let is_limited = |token: &&String| {
+        let claim =
+            Claim { caller: Caller::Token((*token).clone()), ..request.claim(Right::AnyUser) };
+        let who = claim.identity(world, log, at.index);
+        who.is_some_and(|who| who["administrator"] == false && who["grants"] != json!([]))
+    };
+    if world.tokens.borrow().iter().rev().take(4).filter(is_limited).count() >= 2 {
+        return None;
     }
+    let (record, administrator) = (at.record(USER, user), !has_administrator(log, at.index));
+    let grants = Vec::from_iter(texts(&at.record(ROLE, role)["grants"]));
+    let (method, name) = match () {
+        () if grants.is_empty() || grants.contains(&"admin:cluster") => ("set_role", role),
+        () if record.is_null() => ("add_user", user),
+        () if administrator
+            || record["roles"][0].is_null()
+            || !administrators(at)[user].is_null() =>
+        {
+            ("set_roles", user)
+        }
+        () => ("add_token", user),
+    };
+    Some(Access {
+        name: name.to_owned(),
+        roles: vec![role.to_owned()],
+        administrator,
+        flag: None,
+        lasts_s: None,
+        ..Access::draw(
+            request,
+            &Slot { kind: method, variant: world.executor.new_id().try_into().ok()?, ..*slot },
+        )
+    })
 }
 
-fn roles(slot: &Slot) -> Vec<String> {
-    let roles = slot
-        .pick("roles", &[&[pick(ROLES, slot.caller)][..], &[pick(ROLES, slot.caller)], ROLES, &[]])
-        .to_vec();
-    roles.into_iter().map(str::to_owned).collect()
-}
-
-/// At most one grant for each kind of name, and perhaps one for the cluster.
+/// Grants for the names that the other clients use, and for their prefixes.
 fn grants(slot: &Slot) -> Vec<String> {
-    let grant = |subjects: &[&str]| {
-        let level = slot.pick(subjects[0], &["read", "read", "write", "write", "admin", ""]);
-        (!level.is_empty()).then(|| format!("{level}:{}", slot.pick(subjects[2], subjects)))
+    let cursor = format!("{}/reader", slot.pick("stream", &streams::NAMES[..]));
+    let kinds = [
+        ("keys", KEYS),
+        ("topics", topics::NAMES),
+        ("streams", &streams::NAMES[..]),
+        ("keys", KEYS),
+        ("streams", &[&*cursor]),
+    ];
+    let grant = |(place, (kind, names)): (usize, (&str, &[&str]))| {
+        let of = |purpose| format!("{purpose} of grant {place}");
+        let name = slot.pick(&of("name"), names);
+        let prefix = &name[..=slot.draw(&of("length")) % name.len()];
+        let wide = format!("{prefix}*");
+        let patterns = ["*", "*", "*", &wide, &wide, name, name, prefix];
+        // A second grant of a kind is rare and narrow.
+        let is_second = place >= 3;
+        let pattern = slot.pick(&of("pattern"), &patterns[if is_second { 4 } else { 0 }..]);
+        let level = slot.pick(&of("level"), &["read", "read", "write", "write", "admin"]);
+        (slot.one_in(&of("presence"), 5) == is_second).then(|| format!("{level}:{kind}:{pattern}"))
     };
-    let cluster = slot.one_in("cluster", 3).then(|| "read:cluster".to_owned());
-    SUBJECTS.into_iter().filter_map(grant).chain(cluster).collect()
+    let others =
+        [("read:cluster", 3), ("admin:cluster", 20), (slot.pick("invalid", INVALID_GRANTS), 6)];
+    let others = others.into_iter().filter(|(it, odds)| slot.one_in(it, *odds));
+    kinds.into_iter().enumerate().filter_map(grant).chain(others.map(|it| it.0.into())).collect()
 }
 
-fn is_administrator(slot: &Slot) -> bool {
-    slot.variant % 5 == 2
+fn administrators(at: At<'_>) -> &Value {
+    &at.record("access/", "state")["administrators"]
 }
 
-fn lasts_s(slot: &Slot) -> Option<u64> {
-    slot.pick("lasts", &[None, None, None, Some(1), Some(3)])
+/// True if some node's clock showed the record's time of creation during the call.
+fn is_new(at: At<'_>, record: &Value) -> bool {
+    let clocks = WALL_ORIGIN + at.request.begun - SKEW_MAX - MILLISECOND
+        ..=WALL_ORIGIN + at.request.world.now() + SKEW_MAX;
+    clocks.contains(&(number(record, "created_ms") * MILLISECOND))
 }
 
-fn strangers(slot: &Slot) -> &'static str {
-    slot.pick("strangers", &["allowed", "allowed", "refused"])
-}
+impl Call for Access {
+    const METHODS: &[(&str, u64)] = &[
+        ("whoami", 2),
+        ("users", 2),
+        ("add_user", 2),
+        ("remove_user", 2),
+        ("may_set_password", 1),
+        ("set_password", 2),
+        ("set_roles", 5),
+        ("roles", 1),
+        ("set_role", 7),
+        ("remove_role", 2),
+        ("tokens", 2),
+        ("add_token", 5),
+        ("remove_token", 3),
+        ("set_strangers", 1),
+        ("log_in", 2),
+    ];
 
-/// Returns the token that was issued, if any.
-async fn change(
-    service: &Service,
-    cx: &Context,
-    slot: &Slot,
-    token: &str,
-) -> Result<Option<String>, Error> {
-    let (name, roles, administrator) =
-        (pick(USERS, slot.target), roles(slot), is_administrator(slot));
-    match slot.kind {
-        "add-user" => drop(
-            service
-                .add_user(
-                    cx,
-                    NewUser { name: name.to_owned(), password: None, roles, administrator },
-                )
-                .await?,
-        ),
-        "set-role" => {
-            let grants: Vec<_> =
-                grants(slot).iter().map(|it| it.parse().expect("it is valid")).collect();
-            service.set_role(cx, pick(ROLES, slot.caller), &grants, None).await?;
+    fn draw(request: &Request, slot: &Slot) -> Self {
+        let (world, method) = (&request.world, slot.kind);
+        let flag = slot.pick("flag", &[None, None, Some(false), Some(true)]);
+        let name = match (method, &request.caller) {
+            ("set_role" | "remove_role", _) => draw_text(slot, "role", ROLES, 64),
+            ("remove_token", _) => {
+                let token = world.tokens.borrow().iter().rev().nth(slot.draw("token") % 5).cloned();
+                let token = token.unwrap_or_default();
+                let record = token_record(&token);
+                let hash = &record["tokens/".len()..];
+                world.intents.borrow_mut().revocations.insert(record.clone());
+                slot.pick("form", &[&token, &token, &hash[..16], &hash[..16], &hash[..15], hash])
+                    .to_owned()
+            }
+            ("add_token", Caller::Password(name, _)) if flag == Some(true) => name.clone(),
+            ("add_token", Caller::Token(token)) if flag == Some(true) => {
+                let log = &world.ledger.borrow().metadata;
+                text(&At::start(request, log).record("access/", &token_record(token))["user"])
+                    .into()
+            }
+            ("add_token", _) if flag == Some(true) => String::new(),
+            _ => draw_text(slot, "user", USERS, 64),
+        };
+        let password = match method {
+            _ if hashes(world) => draw_text(slot, "password", PASSWORDS, 1024),
+            "log_in" => "x".repeat(1025),
+            _ => slot.pick("password", &["\u{e9}".repeat(7), "\u{e9}".repeat(513)]),
+        };
+        let omits = method == "add_user"
+            && !slot.one_in("has password", if hashes(world) { 2 } else { 12 });
+        let roles = ["first role", "second role"].map(|it| draw_text(slot, it, ROLES, 64));
+        Self {
+            method,
+            name,
+            roles: roles[..slot.pick("roles", &[1, 1, 1, 2, 2, 0])].to_vec(),
+            administrator: world.setup.has_users && slot.one_in("administrator", 4),
+            flag,
+            grants: grants(slot),
+            lasts_s: slot.one_in("expires", 2).then(|| slot.pick("lasts", &[0, 1, 1, 3, u64::MAX])),
+            note: draw_text(slot, "note", &["", "a note", LOGIN_NOTE], 200),
+            password: (!omits).then_some(password),
         }
-        "remove-role" => drop(service.remove_role(cx, pick(ROLES, slot.caller)).await?),
-        "set-strangers" => {
-            service.set_strangers(cx, body(json!(strangers(slot)))).await?;
-        }
-        "set-roles" => drop(service.set_roles(cx, name, roles, administrator).await?),
-        "add-token" => {
-            return Ok(Some(
-                service
-                    .add_token(cx, Some(name.to_owned()), lasts_s(slot), String::new())
-                    .await?
-                    .token,
-            ));
-        }
-        "remove-token" => drop(service.remove_token(cx, token).await?),
-        _ => drop(service.remove_user(cx, name).await?),
     }
-    Ok(None)
+
+    fn need(&self) -> Need {
+        match self.method {
+            "whoami" | "users" | "roles" | "tokens" => Need::Read,
+            // It runs its own barrier.
+            "log_in" => Need::LastKnown,
+            _ => Need::Current,
+        }
+    }
+
+    fn right(&self, request: &Request) -> Right {
+        let is_own = matches!(&request.caller, Caller::Password(name, _) if *name == self.name);
+        match self.method {
+            "whoami" | "log_in" => Right::All(Vec::new()),
+            "tokens" | "remove_token" => Right::AnyUser,
+            "may_set_password" | "set_password" | "add_token" if is_own => Right::AnyUser,
+            _ => Right::Users,
+        }
+    }
+
+    async fn send(self, service: &Service, cx: Context) -> Result<Value, Error> {
+        let (cx, strangers, is_set) = (&cx, self.strangers(), self.flag == Some(true));
+        let Self { name, roles, administrator, password, lasts_s, note, .. } = self;
+        let secret = password.clone().unwrap_or_default();
+        Ok(match self.method {
+            "whoami" => select(&json(&service.whoami(cx)?), "user administrator grants"),
+            "users" => json(&service.users(cx).await?),
+            "roles" => json(&service.roles(cx).await?),
+            "tokens" => json(&service.tokens(cx).await?),
+            "add_user" => {
+                json(&service.add_user(cx, NewUser { name, password, roles, administrator }).await?)
+            }
+            "remove_user" => json(&service.remove_user(cx, &name).await?),
+            "may_set_password" => json(&service.may_set_password(cx, &name)?),
+            "set_password" => json(&service.set_password(cx, &name, secret).await?),
+            "set_roles" => json(&service.set_roles(cx, &name, roles, administrator).await?),
+            "set_role" => {
+                // The response shows which of them the parser has accepted.
+                let grants = Vec::from_iter(self.grants.iter().flat_map(|it| it.parse()));
+                json(&service.set_role(cx, &name, &grants, self.flag).await?)
+            }
+            "remove_role" => json(&service.remove_role(cx, &name).await?),
+            "add_token" => {
+                json(&service.add_token(cx, (!is_set).then_some(name), lasts_s, note).await?)
+            }
+            "remove_token" => json(&service.remove_token(cx, &name).await?),
+            "set_strangers" => json(&service.set_strangers(cx, body(json!(strangers))).await?),
+            _ => {
+                match service.log_in(name, secret, Origin { address: None, is_local: is_set }).await
+                {
+                    Err(error) if error.kind == Kind::Unauthenticated => json!("denied"),
+                    token => json!({ "token": token? }),
+                }
+            }
+        })
+    }
+
+    fn check(&self, request: &Request, result: &Result<Value, Error>) -> Result<(), String> {
+        let first = if self.need() == Need::Read { request.applied } else { request.floor };
+        judge(request, first, result, &|at| self.reasons(at), &|at, response| match self.method {
+            "may_set_password" => Vec::new(),
+            "log_in" => vec![("login", self.logs_in(at, response))],
+            _ if self.need() == Need::Read => vec![("listing", self.lists(at, response))],
+            _ => self.effects(at, response),
+        })
+    }
 }
 
-fn effects(slot: &Slot, token: &str) -> Vec<Effect> {
-    let (name, role) = (pick(USERS, slot.target), format!("roles/{}", pick(ROLES, slot.caller)));
-    let field = |of: String, field: &'static str, value: serde_json::Value| -> Effect {
-        Box::new(move |log, index| record(log, &of, index)[field] == value)
-    };
-    let administers = |wanted: bool| -> Effect {
-        Box::new(move |log, index| {
-            record(log, "state", index)["administrators"][name].is_string() == wanted
+impl Access {
+    /// Returns true if the call has succeeded.
+    async fn run(self, request: Request) -> bool {
+        let (world, method, need) = (Rc::clone(&request.world), self.method, self.need());
+        if method == "set_password" {
+            world.intents.borrow_mut().revocations.insert(format!("logins/{}", self.name));
+        } else if method == "set_strangers" && self.strangers() == "allowed" {
+            world.intents.borrow_mut().opens = true;
+        } else if self.administrator && matches!(method, "add_user" | "set_roles") {
+            world.intents.borrow_mut().administrators.insert(self.name.clone());
+        }
+        let Ok(response) = execute(request, self).await else { return false };
+        world.tokens.borrow_mut().extend(response["token"].as_str().map(str::to_owned));
+        if need == Need::Current && !response.is_null() || response["token"].is_string() {
+            world.mark(if method == "log_in" { "logged-in" } else { "access-changed" });
+        }
+        true
+    }
+
+    fn strangers(&self) -> &'static str {
+        if self.flag == Some(true) { "refused" } else { "allowed" }
+    }
+
+    /// The hash and the record of the token that is to be removed.
+    fn token<'a>(&self, at: At<'a>) -> Option<(&'a str, &'a Value)> {
+        let (record, tokens) = (token_record(&self.name), at.log.records_in(TOKEN, at.index));
+        tokens.into_iter().find(|(hash, _)| hash[..16] == self.name || record.ends_with(hash))
+    }
+
+    fn reasons(&self, at: At<'_>) -> Conditions {
+        let (At { request, log, index, .. }, name) = (at, &*self.name);
+        let (has_user, has_role) =
+            (!at.record(USER, name).is_null(), !at.record(ROLE, name).is_null());
+        let is_bad = |name: &str| !is_name(name, 64, "-_.@");
+        let is_weak =
+            self.password.as_ref().is_some_and(|it| it.chars().count() < 8 || it.len() > 1024);
+        let lacks =
+            |place: usize| self.roles.get(place).is_some_and(|it| at.record(ROLE, it).is_null());
+        let is_last = administrators(at).as_object().is_some_and(|all| all.keys().eq([name]));
+        let is_used = log
+            .records_in(USER, index)
+            .iter()
+            .any(|(_, it)| texts(&it["roles"]).any(|it| it == name));
+        let (was_on, is_on) =
+            (has_administrator(log, request.floor), has_administrator(log, index));
+        // The loser of a race for the first administrator removes its user again.
+        let has_lost = !was_on
+            && is_on
+            && !has_user
+            && (request.floor..index).any(|it| at.at(it).writes(USER, name));
+        // A user does not learn whether the token of another one exists.
+        let is_hidden = self.token(at).is_none_or(|(_, token)| {
+            let claim = request.claim(Right::User(token["user_id"].clone()));
+            at.error.is_some() && !claim.is_certain(&request.world, log, request.floor)
+        });
+        let table = [
+            ("add_user remove_user set_password set_roles", "invalid_argument", is_bad(name)),
+            ("set_role remove_role add_token", "invalid_argument", is_bad(name)),
+            ("add_user set_roles", "invalid_argument", self.roles.iter().any(|it| is_bad(it))),
+            ("add_user set_password", "invalid_argument", is_weak),
+            ("add_token", "invalid_argument", !is_text(&self.note, 200)),
+            ("add_user set_roles", "not_found", lacks(0)),
+            ("add_user set_roles", "not_found", lacks(1)),
+            ("remove_user set_password set_roles add_token", "not_found", !has_user),
+            ("log_in", "not_found", !has_user && index > request.floor),
+            ("remove_role", "not_found", !has_role),
+            ("remove_token", "not_found", is_hidden),
+            ("add_user", "user_exists", has_user),
+            ("add_user", "no_administrator", !self.administrator && !is_on),
+            ("add_user", "administrator_exists", self.administrator && has_lost),
+            ("set_strangers", "administrator_exists", is_on),
+            ("remove_user", "last_administrator", is_last),
+            ("set_roles", "last_administrator", is_last && !self.administrator),
+            ("set_role", "precondition_failed", self.flag == Some(!has_role)),
+            ("remove_role", "role_in_use", is_used),
+        ];
+        rows_of(self.method, &table)
+    }
+
+    fn lists(&self, at: At<'_>, response: &Value) -> bool {
+        let At { request, log, index, .. } = at;
+        let records = log.records_in(&format!("access/{}/", self.method), index);
+        // The caller and the administrators are read before the records.
+        let mut earlier = log.access_states(request.applied).take_while(|it| *it <= index);
+        earlier.any(|earlier| {
+            let who = request
+                .claim(Right::AnyUser)
+                .identity(&request.world, log, earlier)
+                .unwrap_or_default();
+            let sees_all = who["administrator"] == true;
+            let row = |(name, it): &(&str, &Value)| match self.method {
+                "roles" => Some(json!({ "name": name, "grants": it["grants"] })),
+                "users" => Some(json!({
+                    "name": name, "roles": it["roles"], "created_ms": it["created_ms"],
+                    "password": it["password"].is_string(),
+                    "administrator": administrators(at.at(earlier))[name] == it["id"],
+                })),
+                _ if !sees_all && who["user"] != it["user"] => None,
+                _ => Some(patched(
+                    &select(it, "user note created_ms expires_ms"),
+                    &json!({ "id": name[..16] }),
+                )),
+            };
+            let right = if sees_all { Right::Users } else { self.right(request) };
+            match self.method {
+                "whoami" => who == *response,
+                list => {
+                    response[list] == Value::from_iter(records.iter().filter_map(row))
+                        && at.allows(right)
+                }
+            }
         })
-    };
-    match slot.kind {
-        "add-user" if !is_administrator(slot) => {
-            vec![field(format!("users/{name}"), "roles", json!(roles(slot)))]
+    }
+
+    fn logs_in(&self, at: At<'_>, response: &Value) -> bool {
+        let (At { request, log, index, .. }, world) = (at, &at.request.world);
+        let claim = |caller| Claim { caller, ..request.claim(Right::All(Vec::new())) };
+        let login =
+            claim(Caller::Password(self.name.clone(), self.password.clone().unwrap_or_default()));
+        let (is_off, is_local) = (!has_administrator(log, index), self.flag == Some(true));
+        let is_admitted = is_off && is_local || login.holds_at(world, log, index);
+        let Some(token) = response["token"].as_str() else {
+            return if response == "denied" { !is_admitted } else { is_admitted && is_off };
+        };
+        let record = at.record("access/", &token_record(token));
+        login.since(world, log, index).is_ok()
+            && claim(Caller::Token(token.to_owned())).holds_at(world, log, index)
+            && select(record, "user note") == json!({ "user": self.name, "note": LOGIN_NOTE })
+            && record["expires_ms"] == number(record, "created_ms") + 37 * 86_400_000
+    }
+
+    /// What a successful change has done, and what its response must be.
+    fn effects(&self, at: At<'_>, response: &Value) -> Conditions {
+        let (Self { name, roles, administrator, .. }, At { request, log, index, .. }) = (self, at);
+        let (user, old) =
+            (at.record(USER, name), at.at(index.saturating_sub(1)).record(USER, name));
+        let (is_written, is_listed) = (at.writes(USER, name), administrators(at)[name].is_string());
+        let has_secret = || {
+            self.password
+                .as_ref()
+                .map_or(user["password"].is_null(), |it| has_password(&request.world, user, it))
+        };
+        let is_gone = |hash: &str| at.at(log.end()).record(TOKEN, hash).is_null();
+        let mut tokens = log.records_in(TOKEN, index);
+        tokens.retain(|(_, token)| token["user_id"] == user["id"]);
+        let rights = json!({ "name": name, "roles": roles, "administrator": administrator });
+        let (expected, steps) = match self.method {
+            "add_user" => {
+                let is_added = is_written
+                    && old.is_null()
+                    && is_new(at, user)
+                    && user["roles"] == json!(roles)
+                    && has_secret();
+                let open = json!({ "open_members": administrator.then_some(json!([])) });
+                (patched(&rights, &open), vec![is_added, is_listed || !administrator])
+            }
+            "set_roles" => {
+                let is_set = is_written && *user == patched(old, &select(&rights, "roles"));
+                (rights, vec![is_set, is_listed == *administrator])
+            }
+            "set_password" => {
+                let is_set =
+                    is_written && *user == patched(old, &select(user, "password")) && has_secret();
+                let revokes =
+                    tokens.iter().all(|(hash, it)| it["note"] != LOGIN_NOTE || is_gone(hash));
+                (json!({ "name": name }), vec![is_set && revokes])
+            }
+            "remove_user" => {
+                let revokes = !user.is_null() && tokens.iter().all(|(hash, _)| is_gone(hash));
+                // Concurrent calls may have revoked some of them.
+                let changes = (request.floor + 1..=log.end()).flat_map(|it| log.changes(it));
+                let most = changes.filter(|it| it.name().starts_with(b"_holdfast/access/tokens/"));
+                let count = number(response, "tokens_revoked").min(most.count() as u64);
+                (
+                    json!({ "name": name, "tokens_revoked": count }),
+                    vec![user.is_null(), !is_listed, revokes],
+                )
+            }
+            "set_role" => {
+                let grants = Value::from_iter(
+                    self.grants
+                        .iter()
+                        .map(String::as_str)
+                        .filter(|it| !INVALID_GRANTS.contains(it)),
+                );
+                let is_set = at.writes(ROLE, name)
+                    && at.record(ROLE, name)["grants"] == grants
+                    && self.flag != Some(at.at(index - 1).record(ROLE, name).is_null());
+                (json!({ "name": name, "grants": grants }), vec![is_set])
+            }
+            "remove_role" => (json!({ "name": name }), vec![at.record(ROLE, name).is_null()]),
+            "set_strangers" => {
+                let is_set = at.record("access/", "state")["strangers"] == self.strangers();
+                (json!({ "strangers": self.strangers() }), vec![is_set])
+            }
+            _ => self.effects_on_token(at, response),
+        };
+        let steps = steps.into_iter().map(|it| ("step", it));
+        steps.chain([("response", expected == *response)]).collect()
+    }
+
+    fn effects_on_token(&self, at: At<'_>, response: &Value) -> (Value, Vec<bool>) {
+        let (name, secret) = (&self.name, text(&response["token"]));
+        if self.method == "remove_token" {
+            let Some((hash, token)) = self.token(at) else {
+                return (Value::Null, vec![true, false]);
+            };
+            let is_own = at.at(at.request.floor).allows(Right::User(token["user_id"].clone()));
+            return (json!({ "id": hash[..16], "user": token["user"] }), vec![false, is_own]);
         }
-        "add-user" | "set-roles" => {
-            vec![
-                field(format!("users/{name}"), "roles", json!(roles(slot))),
-                administers(is_administrator(slot)),
-            ]
-        }
-        "set-role" => vec![field(role, "grants", json!(grants(slot)))],
-        "remove-role" => vec![Box::new(move |log, index| record(log, &role, index).is_null())],
-        "set-strangers" => vec![field("state".to_owned(), "strangers", json!(strangers(slot)))],
-        "add-token" => {
-            let (token, lasts_ms) = (token_record(token), lasts_s(slot).map(|it| it * 1000));
-            vec![Box::new(move |log, index| {
-                let token = record(log, &token, index);
-                let expires_ms = lasts_ms.map(|it| it + number(token, "created_ms"));
-                token["user"] == name && token["expires_ms"] == json!(expires_ms)
-            })]
-        }
-        "remove-token" => vec![field(token_record(token), "user", json!(null))],
-        _ => vec![field(format!("users/{name}"), "id", json!(null))],
+        let hash = &token_record(secret)["tokens/".len()..];
+        let mut versions = at.log.records(&format!("{TOKEN}{hash}"), at.index);
+        let token = versions.find(|it| !it.is_null()).unwrap_or(&Value::Null);
+        let created = number(token, "created_ms");
+        let expires = self.lasts_s.map(|it| it.saturating_mul(1000).saturating_add(created));
+        let stored = json!({
+            "user": name, "user_id": at.record(USER, name)["id"], "note": self.note,
+            "created_ms": created, "expires_ms": expires,
+        });
+        let made =
+            json!({ "id": hash[..16], "user": name, "token": secret, "expires_ms": expires });
+        (made, vec![*token == stored && is_new(at, token)])
     }
 }

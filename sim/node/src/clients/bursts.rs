@@ -2,27 +2,21 @@
 //!
 //! Such a moment lasts for milliseconds, so the clients that act at random times seldom meet one.
 
-use super::{keys, pipeline, probes, reads};
+use super::FAMILIES;
 use crate::slots::{self, Slot};
 use crate::world::executor::ProcessId;
 use crate::world::machine::Machine;
-use crate::world::{MILLISECOND, World, sleep};
+use crate::world::{MILLISECOND, SECOND, World, sleep};
+use futures_util::future::join_all;
+use futures_util::{FutureExt, StreamExt, stream};
 use holdfast_sim::choices::{Actor, Stream};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// How often the nodes are examined.
 const PERIOD: u64 = 8 * MILLISECOND;
 /// The number of requests in a burst.
 const SIZE: u64 = 6;
-const KINDS: &[(&str, u64)] = &[
-    ("none", 1),
-    ("keys", 2),
-    ("topics", 2),
-    ("streams", 1),
-    ("cluster", 2),
-    ("users", 2),
-    ("delete-prefix", 1),
-];
 
 /// A reason for a burst. It differs for each occasion.
 #[derive(Copy, Clone, PartialEq, Eq)]
@@ -45,32 +39,51 @@ fn moment(world: &World, machine: &Machine) -> Option<Moment> {
     rights.map(Moment::MissesRights).or(lacks_streams.then_some(Moment::MissesStreams))
 }
 
-pub(super) async fn run(world: &Rc<World>, client: usize) {
-    let mut last = vec![None; world.machines.len()];
+/// Every method, weighted by how often its families call it.
+fn methods() -> Vec<(&'static str, u64)> {
+    let mut rates = BTreeMap::new();
+    for family in FAMILIES {
+        let total: u64 = family.methods.iter().map(|(_, weight)| weight).sum();
+        for (method, weight) in family.methods {
+            *rates.entry(*method).or_default() += 1_000 * SECOND * weight / total / family.period;
+        }
+    }
+    [("none", 1)].into_iter().chain(rates).collect()
+}
+
+/// Waits until a machine has a moment other than its `last`. Returns `None` when the workload ends.
+async fn next_target(world: &World, last: &mut [Option<Moment>]) -> Option<usize> {
     while world.now() + PERIOD < world.setup.duration {
         sleep(PERIOD).await;
-        let is_new = |(machine, last): (&Machine, &mut Option<Moment>)| {
-            let moment = moment(world, machine).filter(|it| Some(*it) != *last)?;
-            *last = Some(moment);
-            Some(machine.number)
-        };
-        let Some(target) = world.machines.iter().zip(&mut last).find_map(is_new) else { continue };
-        world.mark("burst");
-        let first = world.now() / PERIOD * SIZE;
-        for number in first..first + SIZE {
-            let slot = slots::draw(world, (Stream::Op, Actor::Client(client)), number, KINDS);
-            if let Some(slot) = slot {
-                send(world, slot.at(target));
+        for (machine, last) in world.machines.iter().zip(&mut *last) {
+            if moment(world, machine).is_some_and(|it| last.replace(it) != Some(it)) {
+                return Some(machine.number);
             }
         }
     }
+    None
 }
 
-fn send(world: &Rc<World>, slot: Slot) {
-    match slot.kind {
-        "get" | "list" => reads::start(world, slot),
-        "read" | "probe" => pipeline::start(world, slot),
-        "delete-prefix" => keys::start_delete_prefix(world, slot),
-        _ => probes::start(world, slot),
+pub(super) async fn run(world: &Rc<World>, client: usize) {
+    let (methods, place) = (methods(), (Stream::Op, Actor::Client(client)));
+    world.choices.borrow_mut().enter_at(place.0, place.1, 0);
+    let is_off = world.choices.borrow_mut().chance("off", 1000 - world.setup.actors);
+    world.choices.borrow_mut().leave();
+    if is_off {
+        return;
     }
+    let call = |slot: Slot| {
+        let families = FAMILIES.iter().filter(|it| it.methods.iter().any(|it| it.0 == slot.kind));
+        (slot.pick("family", &Vec::from_iter(families)).call)(Rc::clone(world), slot)
+    };
+    let burst = |target| {
+        world.mark("burst");
+        let first = world.now() / PERIOD * SIZE;
+        let slots = (first..first + SIZE).filter_map(|it| slots::draw(world, place, it, &methods));
+        join_all(slots.map(|slot| call(slot.at(target)))).map(drop)
+    };
+    let targets = stream::unfold(vec![None; world.machines.len()], async |mut last| {
+        Some((next_target(world, &mut last).await?, last))
+    });
+    targets.for_each_concurrent(None, burst).await;
 }

@@ -1,170 +1,267 @@
-//! Brokers in processes of their own, which compete for the lease of a node.
+//! Generates and specifies the calls of brokers in processes of their own, which compete for the lease of a node.
 
-use super::request::{Request, body, json};
+use super::calls::{Call, Family, execute};
+use super::conditions::{
+    At, Conditions, draw_near, draw_text, is_text, judge, patched, rows_of, select, text, timed,
+};
+use super::request::{Request, body, json, number};
 use crate::check::ensure;
 use crate::check::finish::{WITHIN, eventually, members};
 use crate::check::ledger::Log;
-use crate::check::rights::Caller;
-use crate::slots::{Slot, Slots};
-use crate::world::{MILLISECOND, World};
-use holdfast_consensus::Micros;
-use holdfast_service::{Context, Need, Service};
-use holdfast_sim::choices::{Actor, Stream};
+use crate::check::rights::{Level, Right};
+use crate::slots::Slot;
+use crate::world::{MILLISECOND, World, world};
+use holdfast_consensus::{MemberId, Micros};
+use holdfast_node::error::Error;
+use holdfast_service::{Consistency, Context, Need, Service};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
-const NODES: &[&str] = &["n1", "n2"];
-const KINDS: &[(&str, u64)] =
-    &[("register", 4), ("heartbeat", 4), ("release", 1), ("usurp", 1), ("forget", 1)];
+pub(super) const FAMILY: Family = Family::of::<Lease>(60 * MILLISECOND);
+const NODES: &[&str] = &["n1", "n2", "n4"];
+const RECORD: &str = "brokers/record/";
+const LEASE: &str = "brokers/lease/";
 
-/// A lease on which a broker relies.
-pub(crate) struct Grant {
-    node: &'static str,
-    instance: String,
-    fence: u64,
-    until: Micros,
-}
-
-/// What a broker remembers about the lease of one node.
-#[derive(Default)]
-struct Memory {
-    fence: Option<u64>,
-    /// The highest fence of a release whose outcome is unknown.
-    released: u64,
-}
-
-fn written(log: &Log, key: &str, node: &str, index: u64) -> Option<u64> {
-    log.value(format!("_holdfast/brokers/{key}/{node}").as_bytes(), index).map(|(at, _)| at)
-}
+/// A lease on which a broker relies: its node, its instance, its fence and its end.
+pub(crate) struct Grant(&'static str, String, u64, Micros);
 
 /// While a broker may serve, its registration and its lease stay. No other broker can then get one.
 pub(crate) fn are_honoured(world: &World, log: &Log) -> Result<(), String> {
-    for Grant { node, instance, fence, until } in &*world.leases.borrow() {
-        let is_kept = ["lease", "record"]
-            .iter()
-            .all(|key| written(log, key, node, log.end()) == Some(*fence))
-            && log.record(&format!("brokers/record/{node}"), log.end())["instance"] == *instance;
+    for Grant(node, instance, fence, until) in &*world.leases.borrow() {
+        let written = |key| log.value(format!("_holdfast/{key}{node}").as_bytes(), log.end());
         ensure!(
-            is_kept || *until <= world.now(),
+            *until <= world.now()
+                || [LEASE, RECORD].iter().all(|key| written(key).is_some_and(|it| it.0 == *fence))
+                || world
+                    .intents
+                    .borrow()
+                    .revocations
+                    .contains(&format!("leases/{fence}/{instance}")),
             "{instance} may serve for {node} with the fence {fence}, but does not hold that lease"
         );
     }
     Ok(())
 }
 
-/// True if the registration of this node's broker is that of a member.
-fn is_of_member(log: &Log, node: &str, index: u64) -> bool {
-    let member = &log.record(&format!("brokers/record/{node}"), index)["member"];
-    log.configurations(index..=index).any(|members| {
-        let named = members.names.iter().filter(|(_, name)| *name == node);
-        named
-            .max_by_key(|(id, _)| members.voters.contains(id))
-            .is_some_and(|(id, _)| *member == id.0)
-    })
-}
-
-/// The rows of a listing of the brokers.
-pub(super) fn listing(log: &Log, index: u64) -> Vec<Value> {
-    let row = |node: &&str| {
-        let mut row = json!({ "node": node, "fence": written(log, "record", node, index) });
-        if written(log, "lease", node, index).is_none() {
-            row["state"] = json!("dead");
-        }
-        row
-    };
-    NODES.iter().filter(|node| is_of_member(log, node, index)).map(row).collect()
-}
-
-pub(super) async fn run(world: &Rc<World>, client: usize) {
-    if !world.setup.has_leases {
-        return;
-    }
-    let mut slots =
-        Slots::new(world, (Stream::Op, Actor::Client(client)), 200 * MILLISECOND, KINDS);
-    let mut memories = BTreeMap::new();
-    while let Some(slot) = slots.next().await {
-        let request =
-            Request { caller: Caller::Owner, ..Request::draw(world, &slot, Need::Recent) };
-        world
-            .check("broker-leases", act(request, &slot, format!("c{client}"), &mut memories).await);
-    }
-    // A node whose broker is dead gets no partitions until an operator removes the registration.
+/// Removes all registrations, because a node whose broker is dead gets no partitions.
+pub(crate) async fn finish(world: &Rc<World>) {
     let forget_all = async || {
         let machine = members(world).find(|it| it.leads()).ok_or("no node leads")?;
-        for node in NODES {
-            let forgotten =
-                forget(&Request::by_owner(world, machine.number, Need::Current), node).await;
-            ensure!(forgotten, "the broker of {node} cannot be removed");
+        for (node, method) in
+            NODES.iter().flat_map(|it| [(it, "release_broker"), (it, "forget_broker")])
+        {
+            let request = Request::by_owner(world, machine.number, Need::Current);
+            if let Err(error) =
+                execute(request.clone(), Lease::of_holder(&request, method, node)).await
+            {
+                let is_gone = matches!(error.code, "lease_lost" | "broker_not_found");
+                ensure!(is_gone, "the broker of {node} cannot be removed: {}", error.message);
+            }
         }
         Ok(())
     };
-    eventually(world, ("broker-leases", WITHIN), forget_all).await;
-}
-
-async fn forget(request: &Request, node: &'static str) -> bool {
-    let forget = async move |service: &Service, cx: Context| {
-        service.forget_broker(&cx, node.to_owned()).await
-    };
-    request.send(forget).await.err().is_none_or(|error| error.code == "broker_not_found")
-}
-
-async fn act(
-    request: Request,
-    slot: &Slot,
-    instance: String,
-    memories: &mut BTreeMap<&'static str, Memory>,
-) -> Result<(), String> {
-    let (world, node) = (&request.world, slot.pick("node", NODES));
-    let current = written(&world.ledger.borrow().metadata, "record", node, request.floor);
-    let memory = memories.entry(node).or_default();
-    // A usurper sends the current fence, which may be that of its rival.
-    let (kind, fence) = match slot.kind {
-        "usurp" => (slot.pick("usurps by", &["heartbeat", "release"]), current),
-        kind => (kind, memory.fence),
-    };
-    match kind {
-        "forget" => {
-            forget(&Request { need: Need::Current, ..request }, node).await;
-            return Ok(());
-        }
-        "release" => {
-            world.leases.borrow_mut().retain(|it| (it.node, &it.instance) != (node, &instance))
-        }
-        _ => {}
+    if world.setup.has_leases {
+        eventually(world, ("broker-leases", WITHIN), forget_all).await;
     }
-    let (name, fenced) =
-        (node.to_owned(), json!({ "instance": instance, "fence": fence.unwrap_or(1) }));
-    let registration = json!({ "instance": instance, "address": "here", "lease_ms": 2_000 });
-    let operation = async move |service: &Service, cx: Context| match kind {
-        "register" => Ok(json(&service.register_broker(&cx, name, body(registration)).await?.1)),
-        "heartbeat" => Ok(json(&service.broker_heartbeat(&cx, name, body(fenced)).await?)),
-        _ => Ok(json(&service.release_broker(&cx, name, body(fenced)).await?)),
+}
+
+/// The members with this name. The last one counts, which is the voter during a replacement.
+fn named(at: At<'_>, node: &str) -> Vec<MemberId> {
+    let Some(members) = at.log.configurations(at.index..=at.index).next() else { return vec![] };
+    let mut ids = Vec::from_iter(members.names.iter().filter(|it| it.1 == node).map(|it| *it.0));
+    ids.sort_by_key(|id| members.voters.contains(id));
+    ids
+}
+
+fn is_of_member(at: At<'_>, node: &str, record: &Value) -> bool {
+    named(at, node).last().is_some_and(|id| record["member"] == id.0)
+}
+
+fn drains(at: At<'_>, node: &str) -> bool {
+    let (drain, ids) = (&at.record("", "partitions")["draining"][node], named(at, node));
+    !drain.is_null() && (ids.is_empty() || ids.iter().any(|id| drain["member"] == id.to_string()))
+}
+
+fn listing(at: At<'_>) -> Value {
+    let row = |(node, record)| {
+        let alive = if drains(at, node) { "draining" } else { "alive" };
+        let state = at.version(LEASE, node).map_or("dead", |_| alive);
+        let row = json!({ "node": node, "state": state, "fence": at.version(RECORD, node) });
+        is_of_member(at, node, record)
+            .then(|| patched(&row, &select(record, "address build lease_ms")))
     };
-    let result = request.send(operation).await;
-    let log = &world.ledger.borrow().metadata;
-    match result {
-        Ok(lease) if kind != "release" => {
-            world.mark("lease-granted");
-            let number = |field| lease[field].as_u64().ok_or(format!("{lease} has no {field}"));
-            let (fence, until) =
-                (number("fence")?, request.begun + number("serve_for_ms")? * MILLISECOND);
-            memory.fence = Some(fence);
-            ensure!(
-                kind == "register"
-                    || (request.floor..=log.end()).any(|at| is_of_member(log, node, at)),
-                "the lease of a former member {node} was renewed"
-            );
-            // A release whose outcome is unknown may still end this lease.
-            if fence > memory.released {
-                world.leases.borrow_mut().push(Grant { node, instance, fence, until });
+    let rows = at.log.records_in(RECORD, at.index).into_iter().filter_map(row);
+    json!({ "brokers": Value::from_iter(rows), "applied": at.index })
+}
+
+#[derive(Clone, Debug)]
+struct Lease {
+    method: &'static str,
+    node: &'static str,
+    fence: u64,
+    level: Consistency,
+    registration: Value,
+}
+
+impl Call for Lease {
+    const METHODS: &[(&str, u64)] = &[
+        ("may_act_as_broker", 1),
+        ("brokers", 3),
+        ("register_broker", 6),
+        ("broker_heartbeat", 6),
+        ("release_broker", 2),
+        ("forget_broker", 2),
+    ];
+
+    fn draw(request: &Request, slot: &Slot) -> Self {
+        let node = NODES[slot.pick("node", &[0, 0, 0, 1, 1, 1, 2])];
+        let node = if request.world.setup.has_leases { node } else { "none" };
+        let holder = Self::of_holder(request, slot.kind, node);
+        let odd = [None, Some(1_999), Some(2_509), Some(3_600_000), Some(3_600_001)];
+        let rival = json!({
+            "instance": draw_text(slot, "instance", &["one", "two"], 256),
+            "address": draw_text(slot, "address", &["here", "here", "there"], 256),
+            "build": draw_text(slot, "build", &["1.0"], 256),
+            "lease_ms": if slot.one_in("odd lease", 4) { slot.pick("lease", &odd) } else { Some(2_000) },
+        });
+        let is_rival = holder.fence == 0 || slot.one_in("rival", 2);
+        let registration = if is_rival { rival } else { holder.registration };
+        Self { fence: draw_near(slot, "fence", holder.fence), registration, ..holder }
+    }
+
+    fn need(&self) -> Need {
+        match self.method {
+            "brokers" => Need::Read,
+            "forget_broker" => Need::Current,
+            _ => Need::Recent,
+        }
+    }
+
+    fn right(&self, _: &Request) -> Right {
+        match self.method {
+            "brokers" => Right::Cluster,
+            "forget_broker" => Right::Operate,
+            _ => Right::topic(Level::Write, ""),
+        }
+    }
+
+    async fn send(self, service: &Service, cx: Context) -> Result<Value, Error> {
+        let (cx, node, fence, instance) = (&cx, self.node.to_owned(), self.fence, self.instance());
+        let fenced = body(json!({ "instance": instance, "fence": fence }));
+        Ok(match self.method {
+            "may_act_as_broker" => json(&service.may_act_as_broker(cx)?),
+            "brokers" => timed(service.brokers(cx, self.level)).await?,
+            "register_broker" => {
+                json(&service.register_broker(cx, node, body(self.registration)).await?)
             }
-        }
-        Err(error) if kind == "release" && error.is_in_doubt() => {
-            memory.released = memory.released.max(fence.unwrap_or(0));
-        }
-        Err(error) if error.code == "lease_lost" => world.mark("lease-lost"),
-        _ => {}
+            "broker_heartbeat" => json!([false, service.broker_heartbeat(cx, node, fenced).await?]),
+            "release_broker" => {
+                world()
+                    .intents
+                    .borrow_mut()
+                    .revocations
+                    .insert(format!("leases/{fence}/{instance}"));
+                json(&service.release_broker(cx, node, fenced).await?)
+            }
+            _ => json(&service.forget_broker(cx, node).await?),
+        })
     }
-    are_honoured(world, log)
+
+    fn check(&self, request: &Request, result: &Result<Value, Error>) -> Result<(), String> {
+        judge(request, request.floor, result, &|at| self.reasons(at), &|at, it| {
+            self.facts(at, it)
+        })?;
+        let world = &request.world;
+        match result.as_ref().map(|response| response.get(1)) {
+            Ok(Some(lease)) => {
+                world.mark("lease-granted");
+                let until = request.begun + number(lease, "serve_for_ms") * MILLISECOND;
+                let grant = Grant(self.node, self.instance().into(), number(lease, "fence"), until);
+                world.leases.borrow_mut().push(grant);
+            }
+            Err(error) if error.code == "lease_lost" && self.fence > 1 => world.mark("lease-lost"),
+            _ => {}
+        }
+        are_honoured(world, &world.ledger.borrow().metadata)
+    }
+}
+
+impl Lease {
+    /// The call that the registered broker would make.
+    fn of_holder(request: &Request, method: &'static str, node: &'static str) -> Self {
+        let log = &request.world.ledger.borrow().metadata;
+        let (at, level) = (At::start(request, log), request.level);
+        let registration = select(at.record(RECORD, node), "instance address build lease_ms");
+        Self { method, node, fence: at.version(RECORD, node).unwrap_or(0), level, registration }
+    }
+
+    fn instance(&self) -> &str {
+        text(&self.registration["instance"])
+    }
+
+    /// True if the caller holds the lease.
+    fn holds(&self, at: At<'_>) -> bool {
+        let (record, fence) = (at.record(RECORD, self.node), at.version(LEASE, self.node));
+        let defaults = json!({ "member": record["member"], "lease_ms": 30_000 });
+        match self.method {
+            "register_broker" => {
+                fence.is_some() && *record == patched(&defaults, &self.registration)
+            }
+            _ => fence == Some(self.fence) && record["instance"] == self.instance(),
+        }
+    }
+
+    fn reasons(&self, at: At<'_>) -> Conditions {
+        let (node, new, record) = (self.node, &self.registration, at.record(RECORD, self.node));
+        let is_valid = ["instance", "address", "build"]
+            .iter()
+            .all(|it| is_text(text(&new[it]), 256) && (new[it] != "" || *it == "build"))
+            && new["lease_ms"].as_u64().is_none_or(|it| (2_000..=3_600_000).contains(&it));
+        let (is_leased, holds) = (at.version(LEASE, node).is_some(), self.holds(at));
+        let has_ended = !holds && at.index > at.request.floor && self.holds(at.at(at.index - 1));
+        let was_foreign = |since| {
+            at.error.is_some()
+                && (since..=at.index).any(|it| !is_of_member(at.at(it), node, record))
+        };
+        let table = [
+            ("register_broker", "invalid_argument", !is_valid),
+            ("register_broker", "not_found", named(at, node).is_empty()),
+            (
+                "register_broker",
+                "lease_held",
+                is_leased && (!holds || was_foreign(at.request.floor)),
+            ),
+            ("register_broker", "lease_lost", has_ended),
+            ("broker_heartbeat release_broker", "lease_lost", !holds),
+            ("broker_heartbeat", "lease_lost", was_foreign(at.request.applied.max(self.fence))),
+            ("broker_heartbeat", "lease_lost", !is_of_member(at, node, record)),
+            ("forget_broker", "lease_held", is_leased),
+            ("forget_broker", "broker_not_found", record.is_null()),
+        ];
+        rows_of(self.method, &table)
+    }
+
+    fn facts(&self, at: At<'_>, response: &Value) -> Conditions {
+        let (node, before, lease) = (self.node, at.at(at.index.saturating_sub(1)), &response[1]);
+        let (record, fence) = (at.record(RECORD, node), at.version(LEASE, node));
+        let (ms, model) = (number(record, "lease_ms"), at.log.model(at.index));
+        let terms =
+            json!({ "fence": fence, "serve_for_ms": ms / 5 * 4, "heartbeat_every_ms": ms / 6 });
+        let was_free = before.version(LEASE, node).is_none();
+        let is_granted = self.holds(at)
+            && at.index > at.request.floor
+            && model.expires(format!("_holdfast/{LEASE}{node}").as_bytes())
+                == Some(model.time() + ms * MILLISECOND)
+            && *response == json!([was_free, patched(lease, &terms)])
+            && (at.request.floor..=at.index).any(|it| is_of_member(at.at(it), node, record));
+        let ends = fence.is_none() && *response == json!({ "node": node, "index": at.index });
+        let table = [
+            ("brokers", "listing", *response == listing(at) && at.allows(Right::Cluster)),
+            ("register_broker broker_heartbeat", "granted", is_granted),
+            ("register_broker broker_heartbeat", "draining", lease["draining"] == drains(at, node)),
+            ("release_broker", "released", ends && self.holds(before) && !record.is_null()),
+            ("forget_broker", "forgotten", ends && was_free && record.is_null()),
+        ];
+        rows_of(self.method, &table)
+    }
 }

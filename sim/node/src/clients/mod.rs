@@ -9,6 +9,7 @@ mod catalog;
 mod cluster;
 mod confirm;
 mod events;
+mod conditions;
 pub(crate) mod export;
 mod keys;
 pub(crate) mod leases;
@@ -17,8 +18,8 @@ pub(crate) mod mvcc;
 pub(crate) mod operator;
 mod oracle;
 pub(crate) mod pipeline;
-mod probes;
 mod reads;
+mod remotes;
 pub(crate) mod request;
 pub(crate) mod streams;
 mod topics;
@@ -46,7 +47,9 @@ pub(crate) const FAMILIES: &[Family] = &[
     Family::of::<events::Query>(70_000),
     Family::of::<export::Export>(400_000),
     // Users, brokers and remotes.
-
+    access::FAMILY,
+    leases::FAMILY,
+    remotes::FAMILY,
     // The cluster.
     Family::of::<cluster::Query>(80_000),
     cluster::CONTACT,
@@ -59,13 +62,14 @@ const FIRST_FAMILY: usize = 30;
 pub(crate) async fn run(world: Rc<World>) {
     let world = &world;
     let clients: [Pin<Box<dyn Future<Output = ()>>>; _] = [
-        Box::pin(access::run(world, 4)),
-        Box::pin(probes::run(world, 13)),
-        Box::pin(access::run(world, 15)),
-        Box::pin(leases::run(world, 17)),
-        Box::pin(leases::run(world, 18)),
         Box::pin(bursts::run(world, 19)),
     ];
     let generated = (FIRST_FAMILY..).zip(FAMILIES).map(|(client, it)| it.run(world, client));
     tokio::join!(join_all(clients), join_all(generated));
+    leases::finish(world).await;
+}
+
+/// The methods of the service for which the simulator generates calls.
+pub fn generated_methods() -> impl Iterator<Item = &'static str> {
+    FAMILIES.iter().flat_map(|family| family.methods).map(|(method, _)| *method)
 }

@@ -79,6 +79,9 @@ pub(crate) async fn credentials(node: &Node, caller: &Caller) -> Credentials {
         Caller::Owner => PresentedCredentials::Token(node.auth().access_file().secret().to_owned()),
         Caller::Anonymous => PresentedCredentials::Nothing,
         Caller::Token(token) => PresentedCredentials::Token(token.clone()),
+        Caller::Password(name, password) => {
+            PresentedCredentials::Password { name: name.clone(), password: password.clone() }
+        }
         Caller::Member | Caller::Forger => {
             let path = if *caller == Caller::Member { "/" } else { "/other" };
             let proof = node.sign_request(&Method::GET, path).await;

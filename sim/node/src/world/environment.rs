@@ -1,5 +1,6 @@
 //! What the code under test sees of the world.
 
+use super::key_file::KeyFile;
 use super::machine::{DATA_DIR, Machine};
 use super::{network, sleep, world};
 use crate::{check, clients, nemesis};
@@ -97,6 +98,10 @@ impl Simulation for Environment {
             on_machine(|machine, _| machine.disk()),
             dir.to_string_lossy().trim_end_matches('/').to_owned(),
         )
+    }
+
+    fn file(&self, _: &Path) -> io::Result<Vec<u8>> {
+        on_machine(|machine, now| KeyFile::of(&world(), machine.number, now)).contents()
     }
 
     fn connect(&self, address: SocketAddr) -> Pending<io::Result<Connection>> {

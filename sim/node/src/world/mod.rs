@@ -2,6 +2,7 @@
 
 mod environment;
 pub(crate) mod executor;
+pub(crate) mod key_file;
 pub(crate) mod machine;
 pub(crate) mod network;
 mod panics;
@@ -67,6 +68,8 @@ pub(crate) struct World {
     pub(crate) triggers: RefCell<Triggers>,
     /// Every token that was ever issued, including revoked ones.
     pub(crate) tokens: RefCell<Vec<String>>,
+    /// Whether a password matches a hash. Finding that out is expensive.
+    pub(crate) passwords: RefCell<BTreeMap<(String, String), bool>>,
     /// The acknowledged records of each partition, by the topic's incarnation and the partition's number.
     pub(crate) records: RefCell<BTreeMap<(u64, u32), u64>>,
     /// The last complete export.
@@ -99,6 +102,7 @@ impl World {
             brokers: Cell::new(Activity::Writing),
             triggers: RefCell::default(),
             tokens: RefCell::default(),
+            passwords: RefCell::default(),
             records: RefCell::default(),
             backup: RefCell::default(),
             marks: RefCell::default(),

@@ -90,6 +90,7 @@ impl World {
                 if machine.outdated_until.get() > 0 { TYPE_OF_FIRST_RELEASE } else { kind::NEWEST };
             let listener = Listener::Simulated(super::network::listen(&world, number));
             let builder = Node::builder(config)
+                .remote_key_file(Some("remote.keys".into()))
                 .ready_lag(world.setup.ready_lag)
                 .snapshot_policy(world.setup.snapshot_policy);
             let end = match builder.newest_entry_type(newest).start_on(listener) {
