@@ -60,12 +60,8 @@ const DURATIONS: (u64, u64) = (40, 10_000);
 pub(crate) struct Triggers(Vec<(&'static str, oneshot::Sender<usize>)>);
 
 pub(crate) async fn run(world: Rc<World>) {
-    let mut slots = Slots::with_share(
-        &world,
-        (Stream::Nemesis, Actor::World),
-        (600 * MILLISECOND, 1000),
-        FAULTS,
-    );
+    let mut slots =
+        Slots::new(&world, (Stream::Nemesis, Actor::World), (600 * MILLISECOND, 1000), FAULTS);
     while let Some(slot) = slots.next().await {
         if world.now() >= world.setup.calm_until {
             world.spawn(fault(Rc::clone(&world), slot));

@@ -1,8 +1,7 @@
 //! One run: faults and workload, the final checks, and drills.
 
 use crate::check::finish;
-use crate::clients::{self, broker, export, operator};
-use crate::clients::{self, broker, operator, watcher};
+use crate::clients::{self, broker, operator};
 use crate::world::{SECOND, World, sleep, try_world};
 use crate::{drills, nemesis};
 use holdfast_consensus::Micros;
@@ -64,11 +63,7 @@ async fn script(world: Rc<World>) {
     let shared = || Rc::clone(world);
     world.spawn(nemesis::run(shared()));
     world.spawn(broker::audit(shared()));
-        tokio::join!(clients::run(shared()), operator::run(shared(), 10), export::run(shared(), 11))
-            .2
-    };
-    let workload =
-        async { tokio::join!(clients::run(shared()), watchers, operator::run(shared(), 10)) };
+    let workload = async { tokio::join!(clients::run(shared()), operator::run(shared(), 10)) };
     let doom = async {
         sleep(world.setup.duration - SECOND / 10).await;
         // Without a committed entry there is nothing to lose.

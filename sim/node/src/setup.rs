@@ -65,11 +65,8 @@ impl Setup {
         let mut snapshot_policy = SnapshotPolicy::for_counts(snapshot_entries, kept_entries);
         snapshot_policy.min_log_bytes =
             choices.choose("log-kib", (1, 32 << 10), &[32 << 10, 8, 200]) << 10;
-        let distances: &[_] = if nodes < 3 {
-            &[0]
-        } else {
-            &[0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 40_000, 110_000]
-        };
+        let is_spread = nodes >= 3 && choices.chance("spread", 120);
+        let distances: &[_] = if is_spread { &[40_000, 110_000] } else { &[0] };
         let setup = Self {
             seed: choices.bits("seed"),
             nodes,
@@ -111,18 +108,7 @@ impl Setup {
                 &[3_000, 1_500, 5_000],
             ),
             scrub_mib_per_s: choices.choose("scrub-mib", (0, 1024), &[4, 0, 1, 64]),
-            ready_lag: Lag {
-                entries: choices.choose(
-                    "ready-entries",
-                    (1, 1 << 20),
-                    &[Lag::default().entries, 30],
-                ),
-                time: choices.choose(
-                    "ready-micros",
-                    (1, 60 * SECOND),
-                    &[Lag::default().time, SECOND],
-                ),
-            },
+            ready_lag: ready_lag(choices),
             snapshot_policy,
             is_doomed: choices.chance("doomed", 200),
         };
@@ -141,4 +127,11 @@ fn timing(choices: &mut Choices) -> Timing {
     let min = (heartbeat * choices.choose("election-heartbeats", (2, 10), &[3, 3, 4])).max(150);
     let max = min * choices.choose("election-percent", (110, 400), &[200, 200, 160]) / 100;
     Timing::new(Some(heartbeat), Some(min), Some(max)).expect("the timers are in order")
+}
+
+fn ready_lag(choices: &mut Choices) -> Lag {
+    Lag {
+        entries: choices.choose("ready-entries", (1, 1 << 20), &[Lag::default().entries, 30]),
+        time: choices.choose("ready-micros", (1, 60 * SECOND), &[Lag::default().time, SECOND]),
+    }
 }

@@ -95,17 +95,8 @@ pub(crate) struct Slots {
 
 impl Slots {
     /// `kinds` have weights. Each run leaves out some of them and stresses others, so that rare mixes occur.
-    pub(crate) fn new(
-        world: &Rc<World>,
-        place: (Stream, Actor),
-        period: Micros,
-        kinds: &[(&'static str, u64)],
-    ) -> Self {
-        Self::with_share(world, place, (period, world.setup.actors), kinds)
-    }
-
     /// The actor is active in `share` thousandths of the runs. In a small run it has few kinds, and may act more often.
-    pub(crate) fn with_share(
+    pub(crate) fn new(
         world: &Rc<World>,
         place: (Stream, Actor),
         (period, share): (Micros, u64),

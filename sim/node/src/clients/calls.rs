@@ -60,8 +60,15 @@ impl Family {
 
     /// Makes calls until the workload ends. A slow node does not keep the client from calling the others.
     pub(crate) async fn run(self, world: &Rc<World>, client: usize) {
-        let slots =
-            Slots::new(world, (Stream::Op, Actor::Client(client)), self.period, self.methods);
+        // The other clients need users to call as.
+        let is_needed = world.setup.has_users && self.methods == super::access::FAMILY.methods;
+        let share = if is_needed { 1000 } else { world.setup.actors };
+        let slots = Slots::new(
+            world,
+            (Stream::Op, Actor::Client(client)),
+            (self.period, share),
+            self.methods,
+        );
         let slots = stream::unfold(slots, async |mut slots| Some((slots.next().await?, slots)));
         slots.for_each_concurrent(None, |slot| (self.call)(Rc::clone(world), slot)).await;
     }

@@ -7,9 +7,9 @@ mod bursts;
 pub(crate) mod calls;
 mod catalog;
 mod cluster;
+mod conditions;
 mod confirm;
 mod events;
-mod conditions;
 pub(crate) mod export;
 mod keys;
 pub(crate) mod leases;
@@ -28,7 +28,6 @@ pub(crate) mod watcher;
 use crate::world::World;
 use calls::Family;
 use futures_util::future::join_all;
-use std::pin::Pin;
 use std::rc::Rc;
 
 /// The generated calls. Each family has one client, whose number on a tape is its position plus [`FIRST_FAMILY`].
@@ -54,18 +53,15 @@ pub(crate) const FAMILIES: &[Family] = &[
     Family::of::<cluster::Query>(80_000),
     cluster::CONTACT,
     // The operator.
-    Family::of::<operator::Operation>(200 * crate::world::MILLISECOND),
+    Family::of::<operator::Operation>(200_000),
 ];
 const FIRST_FAMILY: usize = 30;
 
 /// Runs until the workload has ended and every client has its last response.
 pub(crate) async fn run(world: Rc<World>) {
     let world = &world;
-    let clients: [Pin<Box<dyn Future<Output = ()>>>; _] = [
-        Box::pin(bursts::run(world, 19)),
-    ];
     let generated = (FIRST_FAMILY..).zip(FAMILIES).map(|(client, it)| it.run(world, client));
-    tokio::join!(join_all(clients), join_all(generated));
+    tokio::join!(bursts::run(world, 19), join_all(generated));
     leases::finish(world).await;
 }
 

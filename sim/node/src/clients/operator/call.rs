@@ -41,7 +41,7 @@ impl Call for Operation {
 
     fn draw(request: &Request, slot: &Slot) -> Self {
         let (world, flag) = (&request.world, slot.one_in("flag", 2));
-        let name = slot.pick("name", &["n9", "n9", "n", "N1", "", "n 1"]).to_owned();
+        let name = slot.pick("name", &["n9", "n9", "n", "N", "", "n 1"]).to_owned();
         let mut rows = vec![(("data-none".to_owned(), 0), 1)];
         let placed = world.ledger.borrow().metadata.latest().assignments().into_iter();
         rows.extend(placed.map(|it| ((it.topic.name, it.partition), it.stamp.incarnation)));

@@ -28,7 +28,7 @@ const KINDS: &[(&str, u64)] = &[
 ];
 
 pub(crate) async fn run(world: Rc<World>, client: usize) {
-    let mut slots = Slots::with_share(
+    let mut slots = Slots::new(
         &world,
         (Stream::Op, Actor::Client(client)),
         (500 * MILLISECOND, world.setup.actors.max(600)),
