@@ -50,6 +50,9 @@ const AIMS: &[&str] = &[
     "truncation",
     "snapshot",
     "adopt",
+    "command",
+    "command",
+    "command",
 ];
 
 /// Milliseconds for which a fault lasts: from less than an election to beyond the bounds on staleness.
@@ -89,7 +92,19 @@ pub(crate) fn on_job(world: &World, job: &'static str) {
 }
 
 fn trigger(world: &World, aim: &'static str) {
-    let Some(machine) = world.current_machine() else { return };
+    world.current_machine().inspect(|machine| trigger_at(world, aim, machine));
+}
+
+/// The operator is about to change the role of this machine. A fault may strike it first.
+pub(crate) async fn before_command(world: &World, machine: &Machine) {
+    let waiting = world.triggers.borrow().0.len();
+    trigger_at(world, "command", machine);
+    if world.triggers.borrow().0.len() < waiting {
+        sleep(machine.random() % world.setup.election()).await;
+    }
+}
+
+fn trigger_at(world: &World, aim: &'static str, machine: &Machine) {
     let waiting = &mut world.triggers.borrow_mut().0;
     waiting.retain(|(_, fault)| !fault.is_closed());
     if let Some(position) = waiting.iter().position(|(wanted, _)| *wanted == aim)
@@ -143,6 +158,10 @@ async fn strike(world: &World, victim: &Machine, slot: Slot) {
     let until = world.now() + lasts;
     tracing::info!("FAULT {} {} for {} ms", slot.kind, victim.name, lasts / MILLISECOND);
     let keep_down = |machine: &Machine| machine.down_until.set(machine.down_until.get().max(until));
+    let stall = |job| {
+        let mut stalls = victim.stalls.borrow_mut();
+        stalls.entry(job).and_modify(|it| *it = until.max(*it)).or_insert(until);
+    };
     match slot.kind {
         "kill" => {
             keep_down(victim);
@@ -169,11 +188,11 @@ async fn strike(world: &World, victim: &Machine, slot: Slot) {
             sleep(lasts).await;
             world.executor.set_paused(process, false);
         }
-        "stall-log" => drop(victim.stalls.borrow_mut().insert("persist", until)),
-        "stall-apply" => drop(victim.stalls.borrow_mut().insert("apply", until)),
-        "stall-streams" => drop(victim.stalls.borrow_mut().insert("apply-streams", until)),
+        "stall-log" => stall("persist"),
+        "stall-apply" => stall("apply"),
+        "stall-streams" => stall("apply-streams"),
         "disk-full" | "disk-error" => disk_fault(world, victim, &slot, lasts).await,
-        "stall-pool" => drop(victim.stalls.borrow_mut().insert("blocking", until)),
+        "stall-pool" => stall("blocking"),
         _ => network_fault(world, &slot, victim.number, lasts).await,
     }
 }

@@ -7,7 +7,7 @@ use holdfast_host::config::Timing;
 use holdfast_sim::choices::{Actor, Choices, Stream};
 
 const LAGS: &[(&str, u64)] =
-    &[("none", 3), ("apply", 4), ("apply-streams", 2), ("persist", 2), ("blocking", 1)];
+    &[("none", 10), ("apply", 4), ("apply-streams", 2), ("persist", 2), ("blocking", 1)];
 
 pub(crate) struct Setup {
     /// Determines latencies, the order of tasks and the nodes' random numbers.

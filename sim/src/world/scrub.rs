@@ -40,6 +40,10 @@ impl<S: Subject> WorldOf<S> {
         let Some(process) = n.process_mut() else { return Ok(()) };
         for finding in process.scrub.step(STEP).found {
             let what = format!("{} offset {}: {}", finding.file, finding.offset, finding.why);
+            // An injected read error is transient, and does not count against the members that may fail.
+            if finding.why.contains("planned failure") {
+                continue;
+            }
             if !damaged {
                 let why = format!("{name}: {what}, although its disk was not corrupted");
                 return Err(Violation::new("undamaged", why));

@@ -86,7 +86,13 @@ pub(super) fn audit(world: &World) -> Result<(), String> {
     if let Some((names, leader)) = preferred.zip(truth.groups[0].leader())
         && names.iter().all(|it| *it != world.machines[leader].name)
     {
-        names.iter().filter_map(|it| it.as_str()).for_each(|it| allow_transfer(world, it));
+        let (members, now) = (log.members(), world.now());
+        let heirs = world.machines.iter().filter(|it| {
+            names.iter().any(|name| *name == it.name)
+                && members.names.values().any(|name| *name == it.name)
+                && !truth.is_down((leader, it.number), now, 2 * world.setup.election())
+        });
+        heirs.for_each(|it| allow_transfer(world, &it.name));
     }
     let vacant = truth.groups.each_ref().map(|it| it.vacant_since);
     let patience = 10 * (world.setup.election() + service_time(world));

@@ -7,7 +7,7 @@ use crate::world::machine::Machine;
 use crate::world::{ProcessId, SECOND, World};
 use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::replica::ReplicaStatus;
-use holdfast_consensus::{LogId, Micros};
+use holdfast_consensus::{LogId, Micros, Term};
 use holdfast_host::{Phase, Published};
 use std::sync::Arc;
 
@@ -56,7 +56,7 @@ impl Reported {
             return Ok(());
         };
         let last = last.as_ref().and_then(|it| it.replica.as_ref()).unwrap_or(status);
-        let leads = |it: &ReplicaStatus| (it.role == RoleKind::Leader).then_some(it.hard.term);
+
         if leads(status).is_some()
             && leads(last) == leads(status)
             && last.membership != status.membership
@@ -72,6 +72,18 @@ impl Reported {
                 verdict.map_err(|why| format!("{} {why}: {change:?}", machine.name)),
             );
         }
+        self.compare(world, (machine, group), published, [last, status])
+    }
+
+    /// The rules that depend on what it has published before.
+    fn compare(
+        &mut self,
+        world: &World,
+        (machine, group): (&Machine, usize),
+        published: &Published,
+        [last, status]: [&ReplicaStatus; 2],
+    ) -> Result<(), String> {
+        let (truth, now) = (truth(world), world.now());
         let (is_ready, applied) = (published.not_ready().is_none(), status.applied.last.index);
         let is_behind = is_ready
             && applied == last.applied.last.index
@@ -109,6 +121,11 @@ impl Reported {
             Err(format!("reports {what}; it works since {:?}: {status:?}", replica.works_since))
         })
     }
+}
+
+/// The term that it leads.
+fn leads(status: &ReplicaStatus) -> Option<Term> {
+    (status.role == RoleKind::Leader).then_some(status.hard.term)
 }
 
 /// The rules that need no earlier status.

@@ -142,8 +142,12 @@ fn grants(slot: &Slot) -> Vec<String> {
         let level = slot.pick(&of("level"), &["read", "read", "write", "write", "admin"]);
         (slot.one_in(&of("presence"), 5) == is_second).then(|| format!("{level}:{kind}:{pattern}"))
     };
-    let others =
-        [("read:cluster", 3), ("admin:cluster", 20), (slot.pick("invalid", INVALID_GRANTS), 6)];
+    let others = [
+        ("read:cluster", 3),
+        ("read:export", 4),
+        ("admin:cluster", 20),
+        (slot.pick("invalid", INVALID_GRANTS), 6),
+    ];
     let others = others.into_iter().filter(|(it, odds)| slot.one_in(it, *odds));
     kinds.into_iter().enumerate().filter_map(grant).chain(others.map(|it| it.0.into())).collect()
 }

@@ -2,7 +2,7 @@
 //!
 //! Such a moment lasts for milliseconds, so the clients that act at random times seldom meet one.
 
-use super::FAMILIES;
+use super::families;
 use crate::slots::{self, Slot};
 use crate::world::executor::ProcessId;
 use crate::world::machine::Machine;
@@ -42,7 +42,7 @@ fn moment(world: &World, machine: &Machine) -> Option<Moment> {
 /// Every method, weighted by how often its families call it.
 fn methods() -> Vec<(&'static str, u64)> {
     let mut rates = BTreeMap::new();
-    for family in FAMILIES {
+    for family in families() {
         let total: u64 = family.methods.iter().map(|(_, weight)| weight).sum();
         for (method, weight) in family.methods {
             *rates.entry(*method).or_default() += 1_000 * SECOND * weight / total / family.period;
@@ -73,7 +73,7 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
         return;
     }
     let call = |slot: Slot| {
-        let families = FAMILIES.iter().filter(|it| it.methods.iter().any(|it| it.0 == slot.kind));
+        let families = families().filter(|it| it.methods.iter().any(|it| it.0 == slot.kind));
         (slot.pick("family", &Vec::from_iter(families)).call)(Rc::clone(world), slot)
     };
     let burst = |target| {

@@ -59,10 +59,7 @@ impl Family {
     }
 
     /// Makes calls until the workload ends. A slow node does not keep the client from calling the others.
-    pub(crate) async fn run(self, world: &Rc<World>, client: usize) {
-        // The other clients need users to call as.
-        let is_needed = world.setup.has_users && self.methods == super::access::FAMILY.methods;
-        let share = if is_needed { 1000 } else { world.setup.actors };
+    pub(crate) async fn run(self, world: &Rc<World>, client: usize, share: u64) {
         let slots = Slots::new(
             world,
             (Stream::Op, Actor::Client(client)),
@@ -90,8 +87,7 @@ pub(crate) async fn execute<C: Call>(request: Request, call: C) -> Result<Value,
     };
     let (request, sent) = (Request { need, ..request }, call.clone());
     let send = async move |service: &Service, cx: Context| sent.send(service, cx).await;
-    let result =
-        request.clone().retry_storing(call.final_rejections().unwrap_or_default(), send).await;
+    let result = request.clone().retry(call.final_rejections().unwrap_or_default(), send).await;
     if !request.world.ledger.borrow().is_closed {
         let describe = |why| format!("{why}; the call was {:.600}", format!("{call:?}"));
         request.world.check(

@@ -28,44 +28,63 @@ pub(crate) mod watcher;
 use crate::world::World;
 use calls::Family;
 use futures_util::future::join_all;
+use holdfast_sim::choices::{Actor, Stream};
 use std::rc::Rc;
 
-/// The generated calls. Each family has one client, whose number on a tape is its position plus [`FIRST_FAMILY`].
-pub(crate) const FAMILIES: &[Family] = &[
-    // Keys and revisions.
-    mvcc::FAMILY,
-    keys::FAMILY,
-    reads::FAMILY,
-    pipeline::FAMILY,
-    watcher::FAMILY,
-    // Topics and streams.
-    Family::of::<topics::Write>(55_000),
-    Family::of::<catalog::Query>(55_000),
-    Family::of::<confirm::Question>(180_000),
-    Family::of::<streams::Write>(60_000),
-    Family::of::<events::Query>(70_000),
-    Family::of::<export::Export>(400_000),
-    // Users, brokers and remotes.
-    access::FAMILY,
-    leases::FAMILY,
-    remotes::FAMILY,
-    // The cluster.
-    Family::of::<cluster::Query>(80_000),
-    cluster::CONTACT,
-    // The operator.
-    Family::of::<operator::Operation>(200_000),
+/// The generated calls. Families that need each other's data are active in the same runs.
+const GROUPS: &[(&str, &[Family])] = &[
+    ("no-keys", &[mvcc::FAMILY, keys::FAMILY, reads::FAMILY, pipeline::FAMILY, watcher::FAMILY]),
+    (
+        "no-topics",
+        &[
+            Family::of::<topics::Write>(55_000),
+            Family::of::<catalog::Query>(55_000),
+            Family::of::<confirm::Question>(180_000),
+        ],
+    ),
+    ("no-streams", &[Family::of::<streams::Write>(60_000), Family::of::<events::Query>(70_000)]),
+    ("no-exports", &[Family::of::<export::Export>(400_000)]),
+    ("no-access", &[access::FAMILY]),
+    ("no-brokers", &[leases::FAMILY]),
+    ("no-remotes", &[remotes::FAMILY]),
+    ("no-status", &[Family::of::<cluster::Query>(80_000), cluster::CONTACT]),
+    ("no-operations", &[Family::of::<operator::Operation>(200_000)]),
 ];
-const FIRST_FAMILY: usize = 30;
+/// Each family has one client. They are numbered in order, and tapes call the first one `c31`.
+const FIRST_CLIENT: usize = 30;
+
+fn families() -> impl Iterator<Item = &'static Family> {
+    GROUPS.iter().flat_map(|(_, families)| *families)
+}
+
+/// For each family, the chance in thousandths that it is active.
+fn shares(world: &World) -> Vec<u64> {
+    let (mut choices, setup, mut shares) = (world.choices.borrow_mut(), &world.setup, Vec::new());
+    choices.enter_at(Stream::Op, Actor::World, 0);
+    for (name, families) in GROUPS {
+        let is_active = match *name {
+            "no-access" if setup.has_users => true,
+            "no-brokers" => setup.has_leases,
+            "no-exports" if setup.is_doomed => true,
+            _ => !choices.chance(*name, 1000 - setup.actors.max(250)),
+        };
+        let share = if families.len() > 2 { setup.actors.max(750) } else { 1000 };
+        shares.extend(families.iter().map(|_| u64::from(is_active) * share));
+    }
+    choices.leave();
+    shares
+}
 
 /// Runs until the workload has ended and every client has its last response.
 pub(crate) async fn run(world: Rc<World>) {
     let world = &world;
-    let generated = (FIRST_FAMILY..).zip(FAMILIES).map(|(client, it)| it.run(world, client));
-    tokio::join!(bursts::run(world, 19), join_all(generated));
+    let clients = (FIRST_CLIENT..).zip(families()).zip(shares(world));
+    let clients = clients.map(|((client, family), share)| family.run(world, client, share));
+    tokio::join!(bursts::run(world, 19), join_all(clients));
     leases::finish(world).await;
 }
 
 /// The methods of the service for which the simulator generates calls.
 pub fn generated_methods() -> impl Iterator<Item = &'static str> {
-    FAMILIES.iter().flat_map(|family| family.methods).map(|(method, _)| *method)
+    families().flat_map(|family| family.methods).map(|(method, _)| *method)
 }

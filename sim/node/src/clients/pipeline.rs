@@ -201,6 +201,20 @@ impl Ask {
         }
     }
 
+    fn may_be_invalid(&self, request: &Request) -> bool {
+        let log = &request.world.ledger.borrow().metadata;
+        match self {
+            Self::Write(Proposal::Plain(Command::KvDelete { key }), None, _)
+                if is_long(request, key) =>
+            {
+                false
+            }
+            Self::Write(proposal, ..) => proposal.violation(log.model(0)).is_some(),
+            Self::Read(Query::Key(key)) => reads::may_be_invalid(request, key),
+            _ => matches!(self, Self::Invalid(_)),
+        }
+    }
+
     fn check(&self, request: &Request, response: &ResponseBody) -> Result<(), String> {
         let (world, result) = (&request.world, outcome(request, response));
         let log = &world.ledger.borrow().metadata;
@@ -211,17 +225,7 @@ impl Ask {
                 .try_for_each(|it| super::keys::settle(world, it, Err(error)))?;
         }
         if result.as_ref().is_err_and(is_verdict) {
-            let is_invalid = match self {
-                Self::Write(Proposal::Plain(Command::KvDelete { key }), None, _)
-                    if is_long(request, key) =>
-                {
-                    false
-                }
-                Self::Write(proposal, ..) => proposal.violation(log.model(0)).is_some(),
-                Self::Read(Query::Key(key)) => reads::may_be_invalid(request, key),
-                _ => matches!(self, Self::Invalid(_)),
-            };
-            ensure!(is_invalid, "a valid request is rejected");
+            ensure!(self.may_be_invalid(request), "a valid request is rejected");
             return Ok(());
         }
         let is_recent =

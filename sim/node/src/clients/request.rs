@@ -288,15 +288,8 @@ impl Request {
     }
 
     /// Sends a write. With an idempotency key, it is sent to other nodes while its outcome is unknown.
+    /// A rejection with a code in `stored` is as final as a success.
     pub(crate) async fn retry(
-        self,
-        operation: impl AsyncFnOnce(&Service, Context) -> Result<Value, Error> + Clone + 'static,
-    ) -> Result<Value, Error> {
-        self.retry_storing(&[], operation).await
-    }
-
-    /// Like [`Self::retry`], for a write whose rejection with a code in `stored` is as final as its success.
-    pub(crate) async fn retry_storing(
         self,
         stored: &'static [&'static str],
         operation: impl AsyncFnOnce(&Service, Context) -> Result<Value, Error> + Clone + 'static,

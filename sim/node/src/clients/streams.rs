@@ -184,8 +184,7 @@ impl Write {
                 request.claim(Right::stream(Level::Write, &name)),
                 request.world.writes.borrow_mut(),
             );
-            let padding = last.len().saturating_sub(format!("v{}", writes.0.len()).len());
-            *last = writes.begin_padded(claim, None, padding);
+            *last = writes.begin_sized(claim, None, last.len());
         }
         let floor = request.world.ledger.borrow().streams.end();
         Self { name, incarnation: None, creates: false, floor, operation }

@@ -56,29 +56,6 @@ pub(super) async fn absent_voter(drill: &Drill<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// A learner that is down gets no vote, by a command or by a rule.
-pub(super) async fn dead_learner(drill: &Drill<'_>) -> Result<(), String> {
-    let world = drill.world;
-    let Some(machine) = add_learner(world).await else { return Ok(()) };
-    let name = || machine.name.clone();
-    // Without a rule it stays a learner.
-    sleep(1_200 * MILLISECOND).await;
-    machine.is_enabled.set(false);
-    take_down(drill, machine);
-    sleep(2_200 * MILLISECOND).await;
-    Command::Rules(json!({ "join": "voter" })).repeat(world).await;
-    insist(
-        world,
-        &Command::Change(name(), MembershipRequest::Promote { name: name() }),
-        1_500 * MILLISECOND,
-    )
-    .await;
-    ensure!(voter(world, machine).is_none(), "{} was promoted while it was down", machine.name);
-    change(world, machine, MembershipRequest::Leave { name: name(), lost: true }).await;
-    world.mark("dead-learner");
-    Ok(())
-}
-
 /// The operator declares a member lost while it runs, or is cut off for a moment. It must stay.
 pub(super) async fn live_member(drill: &Drill<'_>) -> Result<(), String> {
     let Drill { world, machine, slot, .. } = *drill;

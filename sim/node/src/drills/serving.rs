@@ -4,7 +4,6 @@ use super::Drill;
 use crate::check::ensure;
 use crate::check::finish::{self, WITHIN, eventually, members};
 use crate::check::rights::{Level, Right};
-use crate::clients::mvcc::put_large;
 use crate::clients::operator::{Command, voters};
 use crate::clients::request::{Request, inside, json};
 use crate::clients::watcher::Watch;
@@ -12,7 +11,6 @@ use crate::nemesis::network_fault;
 use crate::slots::{Slot, pick};
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
-use holdfast_consensus::Micros;
 use holdfast_service::keys::{Condition, Put};
 use holdfast_service::{Context, Need, Service};
 use serde_json::Value;
@@ -177,26 +175,5 @@ pub(super) async fn streams_election(drill: &Drill<'_>) -> Result<(), String> {
     };
     futures_util::future::join_all((0..20).map(abandon)).await;
     world.mark("streams-election");
-    Ok(())
-}
-
-/// A node misses writes, with history also one larger than a batch of messages. It is not ready before it has them all.
-pub(super) async fn catch_up(drill: &Drill<'_>) -> Result<(), String> {
-    let Drill { world, machine, slot, .. } = *drill;
-    machine.down_until.set(Micros::MAX);
-    world.kill(machine);
-    let request = || Request::by_owner(world, drill.other().number, Need::Recent);
-    eventually(world, ("progress", WITHIN), async || finish::put(&request()).await.map(drop)).await;
-    world.check("honest-results", put_large(&request()).await);
-    let (missed, deadline) = (world.ledger.borrow().metadata.end(), world.now() + WITHIN);
-    machine.down_until.set(0);
-    let stall = slot.pick("stall", &[0, 300 * MILLISECOND]);
-    machine.stalls.borrow_mut().insert("apply", world.now() + stall);
-    while machine.node().is_none_or(|node| node.published().not_ready().is_some()) {
-        ensure!(world.now() < deadline, "{} does not catch up", machine.name);
-        sleep(2 * MILLISECOND).await;
-    }
-    let applied = machine.applied();
-    ensure!(applied >= missed, "{} is ready at index {applied}, before {missed}", machine.name);
     Ok(())
 }

@@ -10,6 +10,7 @@ use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_host::Phase;
 use holdfast_node::node::Node;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 /// Each field must have its value from one of the states. A state that omits a field allows any value.
 pub(super) fn compare(found: &Value, states: &[&Value]) -> Result<(), String> {
@@ -78,21 +79,14 @@ pub(super) fn expected(world: &World, machine: &Machine, query: &Query) -> Optio
             json!({ "told_by_leader": it.role == RoleKind::Leader, "changing": !it.membership.outgoing.is_empty(), "members": members(it, false) })
         }
         // Two members have one name during a replacement, and a node lists itself even after its removal.
-        ("endpoints", Some(it))
-            if is_ready
-                && it
-                    .membership
-                    .names
-                    .values()
-                    .all(|a| it.membership.names.values().filter(|b| a == *b).count() == 1) =>
-        {
-            members(it, true)
-        }
+        ("endpoints", Some(it)) if is_ready && !has_namesakes(it) => members(it, true),
         ("status", Some(it)) if query.flag && runs => {
             let mut own = replica(it, !has_alarm);
             (own["name"], own["snapshot_index"]) = (json!(machine.name), json!(it.snapshot));
-            own["peers"] = it.peers.iter().map(|peer| json!({ "name": it.membership.name_of(peer.member), "match_index": peer.match_index, "silent_ms": peer.silent.map(|it| it / 1000) })).collect();
-            own["history"] = json!(log.model(applied).head().map(|it| json!({ "revision": it.revision, "floor": it.floor, "bytes": it.bytes, "leases": it.leases })));
+            own["peers"] = peers(it);
+            own["history"] = json!(log.model(applied).head().map(|it| json!({
+                "revision": it.revision, "floor": it.floor, "bytes": it.bytes, "leases": it.leases,
+            })));
             if let Some(streams) = streams {
                 own["groups"] = json!([replica(
                     streams,
@@ -111,6 +105,20 @@ fn has_joined(node: &ReplicaStatus, streams: &ReplicaStatus) -> bool {
     let members = &streams.membership;
     let voters = if members.outgoing.is_empty() { &members.voters } else { &members.outgoing };
     !node.membership.is_voter(node.member) || voters.contains(&streams.member)
+}
+
+fn has_namesakes(status: &ReplicaStatus) -> bool {
+    let names = &status.membership.names;
+    BTreeSet::from_iter(names.values()).len() < names.len()
+}
+
+fn peers(status: &ReplicaStatus) -> Value {
+    let rows = status.peers.iter().map(|it| {
+        let (name, silent_ms) =
+            (status.membership.name_of(it.member), it.silent.map(|it| it / 1000));
+        json!({ "name": name, "match_index": it.match_index, "silent_ms": silent_ms })
+    });
+    rows.collect()
 }
 
 fn replica(it: &ReplicaStatus, is_fit: bool) -> Value {

@@ -106,10 +106,9 @@ pub(super) async fn campaign(request: &Request, slot: &Slot) -> Result<(), Strin
     );
     // Other clients may attach keys to a lease that the call has granted.
     let is_open = lease == 0 && is_denied(&response);
-    let right = if is_open {
-        Right::Prefix(Level::Write, String::new())
-    } else {
-        right(request, &command, is_denied(&response))
+    let right = match is_open {
+        true => Right::Prefix(Level::Write, String::new()),
+        false => right(request, &command, is_denied(&response)),
     };
     if !matches!(response, Ok(Err(_))) {
         request.check_right(right, request.oldest(), &response);

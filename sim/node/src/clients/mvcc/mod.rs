@@ -14,8 +14,6 @@ mod leases;
 mod txns;
 mod watcher;
 
-pub(crate) use txns::put_large;
-
 use super::arguments::{self, generate, is_denied};
 use super::calls::Family;
 use super::operator::rules;

@@ -1,6 +1,6 @@
 //! Transactions over ranges, and the sizes of their responses.
 
-use super::{oldest_read, records, rejection, revision, was_committed, was_read};
+use super::{oldest_read, records, rejection, was_committed, was_read};
 use crate::check::ensure;
 use crate::check::rights::{Level, Right};
 use crate::clients::arguments::{RESERVED, check_denial, generate, identify, text};
@@ -87,26 +87,16 @@ pub(super) async fn write(request: &Request, slot: &Slot) -> Result<(), String> 
     identify_all(request, slot, &mut txn);
     match operations(&txn).iter().all(|op| matches!(op, Op::Range(_))) {
         true => query(request, txn, None).await,
-        false => commit(request, txn, "revision-written").await,
+        false => commit(request, txn).await,
     }
 }
 
-async fn commit(request: &Request, txn: Txn, mark: &'static str) -> Result<(), String> {
+async fn commit(request: &Request, txn: Txn) -> Result<(), String> {
     let level = request.level;
     let response = send!(request, [txn], |service, cx| service.txn(&cx, txn, level).await);
-    response.iter().flatten().for_each(|_| request.world.mark(mark));
+    response.iter().flatten().for_each(|_| request.world.mark("revision-written"));
     let response = response.map(|it| it.map(MvccAnswer::Txn));
     was_committed(request, &MvccCommand::Txn(txn), &response, Some).map(drop)
-}
-
-/// Writes a value that is too large for the older commands.
-pub(crate) async fn put_large(request: &Request) -> Result<(), String> {
-    if revision(&request.world).is_none() {
-        return Ok(());
-    }
-    let claim = request.claim(Right::key(Level::Write, "large"));
-    let value = request.world.writes.borrow_mut().begin_padded(claim, None, 300 << 10);
-    commit(request, Txn::of(Op::Put(Put::new("large", value))), "large-value").await
 }
 
 pub(super) async fn read(request: &Request, slot: &Slot) -> Result<(), String> {

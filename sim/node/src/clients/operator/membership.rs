@@ -35,6 +35,7 @@ pub(crate) fn start_empty(world: &World, machine: &Machine, keeps_data: bool) {
 /// Repeats a request until it is done, and checks that every group has followed.
 pub(crate) async fn change(world: &Rc<World>, machine: &Machine, request: MembershipRequest) {
     let command = Command::Change(machine.name.clone(), request.clone());
+    crate::nemesis::before_command(world, machine).await;
     let mut last = command.repeat(world).await;
     // A leader that has removed itself may learn of the commit before the ledger does.
     if last.machine == machine.number && matches!(request, MembershipRequest::Leave { .. }) {
