@@ -116,6 +116,17 @@ fn unsynced_file_survives_independently_of_directory_rename() {
 }
 
 #[test]
+fn synced_file_survives_in_a_directory_that_was_created_again() {
+    let disk = built();
+    disk.unlink("tmp/x/stamp").expect("unlink");
+    disk.remove_dir("tmp/x").expect("remove dir");
+    disk.make_dir("tmp/x").expect("dir");
+    put(&disk, "tmp/x/new");
+    ["tmp/x", "tmp"].iter().for_each(|dir| disk.sync_dir(dir).expect("sync dir"));
+    assert_eq!(paths(&disk.crash(&mut LoseAll)), ["tmp/x/new"]);
+}
+
+#[test]
 fn lost_directory_creation_undoes_its_rename() {
     let disk = MemDisk::new();
     for dir in ["tmp", "live"] {

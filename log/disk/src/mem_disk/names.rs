@@ -116,7 +116,12 @@ fn after_moves(path: &str, ops: &[NameOp]) -> String {
 /// True if `ops[later]` changes a name that `ops[earlier]` made, moved or removed.
 pub(super) fn depends_on(ops: &[NameOp], later: usize, earlier: usize) -> bool {
     let theirs = ops[earlier].names().map(|name| after_moves(name, &ops[earlier + 1..later]));
-    ops[later].names().iter().any(|name| theirs.iter().any(|other| other == name))
+    // A name beneath a removed directory belongs to a new one, which the removal must not empty.
+    let is_removal = matches!(ops[earlier], NameOp::RemoveDir(_));
+    let follows = |name: &str, other: &str| {
+        other == name || is_removal && relocated(name, other, "").is_some()
+    };
+    ops[later].names().iter().any(|name| theirs.iter().any(|other| follows(name, other)))
 }
 
 /// True if `ops[at]` changed the directory that is now called `dir`.
