@@ -104,6 +104,28 @@ fn copy_is_created_with_stamp_and_listed() {
 }
 
 #[test]
+fn records_are_durable_after_an_interrupted_creation() {
+    let (_, copy, ..) = placed();
+    for operations in 1..10 {
+        let disk = MemDisk::new();
+        let storage = open_storage(&disk);
+        disk.set_fuse(Some(operations));
+        assert!(storage.create(&copy).is_ok() || disk.is_blown());
+        let disk = disk.kill();
+        disk.set_fuse(None);
+        let storage = open_storage(&disk);
+        if storage.list().expect("a listing").is_empty() {
+            storage.create(&copy).expect("created");
+        }
+        write_record(&disk, &Place::of(&copy), b"precious");
+        assert!(
+            has_record(&disk.crash(&mut LoseAll), &Place::of(&copy).dir()),
+            "killed after {operations} operations"
+        );
+    }
+}
+
+#[test]
 fn copy_paths_are_unique_ignoring_case() {
     let (_machine, copy, _disk, _storage) = placed();
     let path = |copy: &CopyStamp| Place::of(copy).dir().to_ascii_lowercase();

@@ -141,8 +141,11 @@ impl<D: Disk> PartitionStorage<D> {
         for dir in DATA_DIRS {
             disk.make_dir(dir)?;
         }
-        disk.sync_dir("")?;
-        disk.sync_dir(DATA_DIR)?;
+        // Invariant: a copy that this process finds has a durable name. An earlier process may have been killed
+        // between a rename and its sync.
+        for dir in ["", DATA_DIR, TOPICS_DIR, TRASH_DIR] {
+            disk.sync_dir(dir)?;
+        }
         files::remove_all(&disk, TMP_DIR)?;
         let storage = Self {
             disk,
