@@ -34,19 +34,24 @@ fn the_tapes_of_past_faults_hold_every_property() {
     assert!(!tapes.is_empty());
     for path in tapes {
         let tape = Tape::parse(&fs::read_to_string(&path).expect("a file")).expect("a tape");
-        assert_eq!(run(&Source::Tape(tape)).violation, None, "{}", path.display());
+        let run = run(&Source::Tape(tape.clone()));
+        assert_eq!(run.violation, None, "{}", path.display());
+        assert_eq!(tape.describe_unused(&run.tape), None, "record {} again", path.display());
     }
 }
 
 #[test]
-fn a_large_revision_reaches_a_lagging_node_and_survives_a_recovery() {
-    let text = "holdfast-tape 1\nsetup: history snapshot-entries=5 kept-entries=1\n\
-        op c31 40: kind=enable_history\nop c31 80: kind=campaign\n\
-        act 1: kind=catch-up\nact 0: kind=recover\n";
-    let run = run(&Source::Tape(Tape::parse(text).expect("a tape")));
-    assert_eq!(run.violation, None);
-    for mark in ["elected-at-once", "revision-watched", "large-value", "recovered"] {
-        assert!(run.marks.contains_key(mark), "{mark} is not in {:?}", run.marks);
+fn a_lost_cluster_continues_from_an_export_or_a_disk() {
+    for (remedy, result) in [("import", "imported"), ("recover", "recovered")] {
+        let text = format!(
+            "holdfast-tape 1\nsetup: history doomed seconds=3 snapshot-entries=5 kept-entries=1\n\
+            op c31 40: kind=enable_history\nop c39 20: kind=append\nop c41 6: kind=export\nact 0: kind={remedy}\n"
+        );
+        let run = run(&Source::Tape(Tape::parse(&text).expect("a tape")));
+        assert_eq!(run.violation, None);
+        for mark in ["history-enabled", "exported", result] {
+            assert!(run.marks.contains_key(mark), "{mark} is not in {:?}", run.marks);
+        }
     }
 }
 
