@@ -7,6 +7,7 @@ mod crash;
 mod explore;
 mod explore_data_dir;
 mod failed_sync;
+mod large_writes;
 mod recovery;
 mod recycle;
 mod replicated;

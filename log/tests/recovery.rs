@@ -17,23 +17,23 @@ use std::collections::BTreeMap;
 const OPTIONS: LogOptions = LogOptions { segment_bytes: 32 << 10 };
 const OWNER: MemberId = MemberId(7);
 
-fn open<D: Disk>(disk: &D) -> Result<Log<D>, LogFault> {
+pub(crate) fn open<D: Disk>(disk: &D) -> Result<Log<D>, LogFault> {
     Log::open(disk.clone(), Owner { member: OWNER, ..Owner::default() }, OPTIONS)
 }
 
-fn command(term: u64, index: u64, len: usize) -> Entry {
+pub(crate) fn command(term: u64, index: u64, len: usize) -> Entry {
     let mut payload = vec![index.to_le_bytes()[0]; len.max(8)];
     payload[..8].copy_from_slice(&index.to_le_bytes());
     Entry { id: LogId::new(term, index), time: index, body: Body::Command(Bytes::from(payload)) }
 }
 
-fn batch(seq: u64, from: u64, to: u64, len: usize) -> Persist {
+pub(crate) fn batch(seq: u64, from: u64, to: u64, len: usize) -> Persist {
     let append = Entries::new((from..=to).map(|i| command(1, i, len)).collect()).unwrap();
     let hard = Some(HardState { term: Term(1), voted_for: Some(MemberId(3)) });
     Persist { seq: Seq(seq), truncate_from: None, append, hard }
 }
 
-fn append<D: Disk>(log: &mut Log<D>, seq: u64, from: u64, to: u64) {
+pub(crate) fn append<D: Disk>(log: &mut Log<D>, seq: u64, from: u64, to: u64) {
     assert_eq!(log.persist(&[batch(seq, from, to, 100)]), Ok(Seq(seq)));
 }
 
@@ -610,54 +610,6 @@ fn acknowledged_writes_survive_a_full_disk() {
         let log = open(&disk.crash(&mut KeepAll)).unwrap_or_else(|e| panic!("room {room}: {e}"));
         assert!(log.recovered().last.index >= Index(acknowledged), "room {room}");
     }
-}
-
-#[test]
-fn an_entry_larger_than_a_segment_gets_one_of_its_own() {
-    let disk = MemDisk::new();
-    let mut log = open(&disk).unwrap();
-    append(&mut log, 1, 1, 1);
-    assert_eq!(log.persist(&[batch(2, 2, 3, 200_000)]), Ok(Seq(2)));
-    append(&mut log, 3, 4, 4);
-    drop(log);
-    let log = open(&disk.crash(&mut LoseAll)).unwrap();
-    let read = log.reader().read(Index(1), Index(4), usize::MAX).unwrap();
-    assert_eq!(read.as_slice()[2], command(1, 3, 200_000));
-    assert_eq!(read.len(), 4);
-}
-
-#[test]
-fn one_write_takes_any_mix_of_small_and_oversized_entries() {
-    for mix in 0..81 {
-        let sizes = [1, 3, 9, 27].map(|digit| [100, 70_000, 200_000][mix / digit % 3]);
-        let batches = Vec::from_iter((1..).zip(sizes).map(|(at, size)| batch(at, at, at, size)));
-        let disk = MemDisk::new();
-        assert_eq!(open(&disk).unwrap().persist(&batches), Ok(Seq(4)), "{sizes:?}");
-        let log = open(&disk.crash(&mut LoseAll)).unwrap();
-        assert_eq!(log.reader().read(Index(1), Index(4), usize::MAX).unwrap().len(), 4);
-    }
-}
-
-#[test]
-fn one_write_can_roll_truncate_and_append_an_oversized_entry() {
-    for from in 30..=80 {
-        let replace = Persist { truncate_from: Some(Index(from)), ..batch(2, from, from, 200_000) };
-        let disk = MemDisk::new();
-        assert_eq!(open(&disk).unwrap().persist(&[batch(1, 1, 80, 1500), replace]), Ok(Seq(2)));
-        let log = open(&disk.crash(&mut LoseAll)).unwrap();
-        let read = log.reader().read(Index(from), Index(from), usize::MAX).unwrap();
-        assert_eq!(read.as_slice(), [command(1, from, 200_000)]);
-    }
-}
-
-#[test]
-fn a_batch_larger_than_a_segment_is_split_over_several() {
-    let disk = MemDisk::new();
-    let mut log = open(&disk).unwrap();
-    assert_eq!(log.persist(&[batch(1, 1, 100, 2000)]), Ok(Seq(1)));
-    drop(log);
-    let log = open(&disk.crash(&mut LoseAll)).unwrap();
-    assert_eq!(log.reader().read(Index(1), Index(100), usize::MAX).unwrap().len(), 100);
 }
 
 #[test]
