@@ -68,6 +68,8 @@ fn has_other_reason(request: &Request, truth: &Truth, sent: Micros, error: &Erro
         // The guard declines to decide.
         Some(reason) if error.code == "unknown" && reason != "no-answer" => true,
         _ if says("rights changed") => log.access_states(request.applied).count() > 1,
+        // A follower has relayed without the members' secret, which it had not applied yet.
+        _ if says("relayed") && log.access_states(request.applied).count() > 1 => true,
         _ if says("just elected") => {
             peers.any(|it| members.names.values().any(|name| *name == it.name))
         }

@@ -22,7 +22,8 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// How long a client waits after the timeout of its request. It then disconnects, which cancels the request.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// A wrong password costs a second whatever the timeout, and one request may check up to four.
+const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Operations are boxed, so that the code that carries them is compiled once.
 type Operation<T> = Box<dyn FnOnce(Service, Context) -> LocalBoxFuture<'static, Result<T, Error>>>;

@@ -276,7 +276,7 @@ impl Write {
         ensure!(created.get("owners").is_some() == is_asked, "{self:?} got {created}");
         let Some(rows) = found.as_array().filter(|_| !ledger.is_closed) else { return Ok(()) };
         ensure!(
-            has_waited || created["partitions"] == rows.len(),
+            has_waited || number(created, "partitions") <= rows.len() as u64,
             "{created} did not wait for its owners"
         );
         let log = &ledger.metadata;

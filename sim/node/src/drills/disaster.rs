@@ -55,7 +55,7 @@ pub(super) async fn lose_cluster(world: &World) -> Lost {
         world.cut_power(machine);
     }
     // The faults and the clients' retries end meanwhile.
-    sleep(20 * SECOND).await;
+    sleep(40 * SECOND).await;
     for machine in &world.machines {
         machine.is_enabled.set(false);
         machine.down_until.set(0);
@@ -96,9 +96,9 @@ pub(super) async fn import(drill: &Drill<'_>, backup: Backup, old: Lost) {
         import_on(world, rival, backup.image).await;
         rival.may_fail.set(true);
         rival.is_enabled.set(true);
-        for _ in 0..15 {
+        for _ in 0..40 {
             sleep(SECOND / 10).await;
-            if is_ready(rival).is_ok() {
+            if finish::put(&Request::by_owner(world, rival.number, Need::Recent)).await.is_ok() {
                 world.fail("backup", format!("{} serves a second restored cluster", rival.name));
             }
         }
@@ -204,7 +204,8 @@ async fn continue_from(drill: &Drill<'_>, expected: &[Log; 2], old: Lost) {
         .filter(|it| it.number != first.number)
         .for_each(|it| drop(it.owner.take()));
     let second = &world.machines[(first.number + 1) % world.machines.len()];
-    if drill.slot.one_in("an old member returns", 2) && !second.disk().files().is_empty() {
+    let was_member = Survivor::read(second, 0).is_ok_and(|it| it.last.index.0 > 0);
+    if drill.slot.one_in("an old member returns", 2) && was_member {
         second.may_fail.set(true);
         second.is_enabled.set(true);
         sleep(SECOND).await;
