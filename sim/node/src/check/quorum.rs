@@ -1,6 +1,6 @@
 //! The ground truth about faults: since when each node has had a working quorum, or has had none.
 //!
-//! It follows from the state of the machines and links, whoever has changed that. After a fault, and during an
+//! It is derived from the state of the machines and links, so it also covers drills. After a fault, and during an
 //! election, a node is in neither state, and no rule applies to it.
 
 use crate::world::machine::Machine;
