@@ -1,7 +1,9 @@
 //! The duties of a leader. It commits only what a quorum of voters has acknowledged to it. It steps
 //! down when it loses that quorum (dissertation 6.2) or when its own disk stalls. It transfers
-//! leadership only to a voter that has the entry named in the request (dissertation 3.10).
+//! leadership only to a voter that has the entry named in the request (dissertation 3.10). It
+//! starts no membership change that depends on a member which is down.
 
+use super::configurations::is_quorum_by;
 use super::responses::Responses;
 use super::step::{Effect, Input, Step};
 use super::{Verdict, commit_rule};
@@ -44,6 +46,7 @@ impl Leadership {
         if !step.before.leads() || !step.after.leads() {
             return Ok(());
         }
+        check_change(step, responses)?;
         let commit = step.after.commit;
         if commit > step.before.commit
             && !step.has_quorum(|peer| responses.peer(peer).matched >= commit)
@@ -72,6 +75,23 @@ impl Leadership {
             _ => Ok(()),
         }
     }
+}
+
+fn check_change(step: &Step<'_, impl StateMachine>, responses: &Responses) -> Verdict {
+    let [old, new] = step.memberships;
+    if step.before.configured == step.after.configured || !old.outgoing.is_empty() {
+        return Ok(());
+    }
+    let responds = |member| {
+        let peer = responses.peer(member);
+        member == step.config.member
+            || peer.is_up() && peer.last_contact + step.config.election_max >= step.now
+    };
+    let is_fit = |voter| old.voters.contains(voter) || responses.peer(*voter).is_up();
+    if is_quorum_by(new, responds) && new.voters.iter().all(is_fit) {
+        return Ok(());
+    }
+    step.violates(PROPERTY, format!("starts a change that needs a member which is down: {new:?}"))
 }
 
 fn check_transfers(step: &Step<'_, impl StateMachine>, responses: &Responses) -> Verdict {

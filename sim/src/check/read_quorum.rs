@@ -4,6 +4,8 @@
 //! - as the leader, a quorum of voters answered a round that it sent after the request arrived;
 //! - as the leader, it held a lease (reads only);
 //! - the leader answered a request that it forwarded after this one arrived.
+//!
+//! A follower answers only rounds that it has received in the term of its reply.
 
 use super::Verdict;
 use super::responses::Responses;
@@ -37,6 +39,8 @@ pub(super) struct Reads {
     pending: BTreeMap<Request, Pending>,
     /// The latest request that was forwarded to a leader. These tickets increase.
     forwarded: Ticket,
+    /// The highest round received in each term.
+    rounds: BTreeMap<Term, u64>,
 }
 
 impl Reads {
@@ -50,6 +54,11 @@ impl Reads {
             Input::Call { ticket, call: Call::Barrier, .. } => ((None, *ticket), true),
             Input::Call { ticket, call: Call::Confirm { .. }, .. } => ((None, *ticket), false),
             Input::Message { from, message } => match message {
+                Message::Append { term, round, .. } => {
+                    let highest = self.rounds.entry(*term).or_default();
+                    *highest = (*round).max(*highest);
+                    return;
+                }
                 Message::ReadIndex { ticket, .. } => ((Some(*from), *ticket), true),
                 Message::Confirm { ticket, .. } => ((Some(*from), *ticket), false),
                 Message::ReadIndexReply { ticket, result: Ok(_) }
@@ -82,6 +91,12 @@ impl Reads {
             let (request, index) = match effect {
                 Effect::Answer { ticket, outcome } => ((None, *ticket), index_of(outcome)),
                 Effect::Send { to, message, .. } => match message {
+                    Message::AppendReply { term, round, .. }
+                        if round > self.rounds.get(term).unwrap_or(&0) =>
+                    {
+                        let what = format!("answers round {round} of {term} without a request");
+                        return step.violates(PROPERTY, what);
+                    }
                     Message::ReadIndexReply { ticket, result } => {
                         ((Some(*to), *ticket), result.as_ref().ok().copied())
                     }

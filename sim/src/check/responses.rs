@@ -18,6 +18,15 @@ pub(super) struct Peer {
     pub(super) last_contact: Micros,
     /// Until when the leader may rely on its lease grants.
     pub(super) lease: Micros,
+    /// The latest round when its process was last reported down.
+    down_after: Option<u64>,
+}
+
+impl Peer {
+    /// False if it was reported down, and has answered no later round.
+    pub(super) fn is_up(&self) -> bool {
+        self.down_after < Some(self.round)
+    }
 }
 
 /// The latest term in which a process was the leader.
@@ -56,6 +65,10 @@ impl Responses {
         self.transferred.map_or(end, |at| end.min(at + 1))
     }
 
+    pub(super) fn on_reset(&mut self, member: MemberId) {
+        self.peers.entry(member).or_default().down_after = Some(self.latest_round().1);
+    }
+
     pub(super) fn on_message(&mut self, from: MemberId, message: &Message, now: Micros) {
         let Message::AppendReply { term, round, result, promise, .. } = *message else { return };
         if term != self.term {
@@ -82,7 +95,8 @@ impl Responses {
         if elected || step.before.configured != step.after.configured {
             let [old, new] = step.memberships.map(|membership| membership.members());
             for member in new.into_iter().filter(|member| elected || !old.contains(member)) {
-                self.peers.entry(member).or_default().last_contact = step.now;
+                let peer = self.peers.entry(member).or_default();
+                (peer.last_contact, peer.down_after) = (step.now, None);
             }
         }
         for (_, message) in step.sent() {

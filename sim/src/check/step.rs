@@ -108,6 +108,8 @@ impl StepCheckers {
         if let Input::Message { from, message } = input {
             self.responses.on_message(*from, message, now);
             self.grants.on_message(message);
+        } else if let Input::PeerReset(peer) = input {
+            self.responses.on_reset(*peer);
         }
     }
 

@@ -114,9 +114,9 @@ fn lease_lasts_nine_tenths_of_a_grant() {
 fn grant_blocks_acknowledgements_to_later_leaders() {
     let acknowledges_at = |now| {
         let mut fixture = Fixture::follower();
-        assert_eq!(fixture.step(&Input::Wake, &[send(2, ack(2, 1, 1_000))]), None);
+        assert_eq!(fixture.step(&Input::Wake, &[send(2, ack(2, 0, 1_000))]), None);
         fixture.now = now;
-        fixture.step(&Input::Wake, &[send(3, ack(3, 1, 1_000))])
+        fixture.step(&Input::Wake, &[send(3, ack(3, 0, 1_000))])
     };
     assert_eq!(acknowledges_at(999), Some("leases"));
     assert_eq!(acknowledges_at(1_000), None);
@@ -126,8 +126,8 @@ fn grant_blocks_acknowledgements_to_later_leaders() {
 fn transfer_releases_a_grant_of_the_same_step() {
     let mut fixture = Fixture::follower();
     let vote = Message::Vote { term: Term(3), pre: false, last: LogId::new(2, 9), transfer: true };
-    assert_eq!(fixture.step(&from(3, vote), &[send(2, ack(2, 1, 1_000))]), None);
-    assert_eq!(fixture.step(&Input::Wake, &[send(3, ack(3, 1, 1_000))]), None);
+    assert_eq!(fixture.step(&from(3, vote), &[send(2, ack(2, 0, 1_000))]), None);
+    assert_eq!(fixture.step(&Input::Wake, &[send(3, ack(3, 0, 1_000))]), None);
 }
 
 #[test]
@@ -213,4 +213,13 @@ fn compaction_stays_within_the_snapshot_and_the_checkpoint() {
     };
     assert_eq!(compact(5, 5), None);
     assert_eq!((compact(4, 5), compact(5, 4)), (Some("compaction"), Some("compaction")));
+}
+
+#[test]
+fn reply_needs_a_request_of_its_term_and_round() {
+    let reply = |term, round| {
+        Fixture::follower().step(&from(2, append(4)), &[send(2, ack(term, round, 0))])
+    };
+    assert_eq!([reply(2, 4), reply(3, 0)], [None; 2]);
+    assert_eq!([reply(2, 5), reply(3, 4)], [Some("read-quorum"); 2]);
 }
