@@ -16,7 +16,7 @@ use tracing_subscriber::fmt::format::Writer;
 
 #[derive(clap::Args)]
 pub(crate) struct Campaign {
-    /// The seeds, as A..B without B.
+    /// One seed, or a range A..B that excludes B.
     #[arg(long, value_parser = parse_seeds, default_value = "0..20")]
     seeds: Range<u64>,
     /// The number of threads. It does not affect the results.
@@ -25,7 +25,7 @@ pub(crate) struct Campaign {
     /// Continue after a violation.
     #[arg(long)]
     keep_going: bool,
-    /// Fail if no seed reaches one of the coverage marks.
+    /// Fail if no seed reaches one of the coverage marks. This needs about a thousand seeds.
     #[arg(long)]
     require_marks: bool,
     /// Print one JSON object.

@@ -10,6 +10,7 @@ pub const MARKS: &[&str] = &[
     "change-watched",
     "changed-by-a-rule",
     "confirmed-gone",
+    "cloned",
     "contact-lost",
     "current-read",
     "cut-off",

@@ -56,7 +56,7 @@ const AIMS: &[&str] = &[
 ];
 
 /// Milliseconds for which a fault lasts: from less than an election to beyond the bounds on staleness.
-const DURATIONS: (u64, u64) = (40, 10_000);
+const DURATIONS: (u64, u64) = (40, 20_000);
 
 /// The faults that wait for an event.
 #[derive(Default)]

@@ -66,7 +66,7 @@ impl Setup {
         snapshot_policy.min_log_bytes =
             choices.choose("log-kib", (1, 32 << 10), &[32 << 10, 8, 200]) << 10;
         let is_spread = nodes >= 3 && choices.chance("spread", 120);
-        let distances: &[_] = if is_spread { &[40_000, 110_000] } else { &[0] };
+        let distances: &[_] = if is_spread { &[40_000, 110_000, 110_000] } else { &[0] };
         let setup = Self {
             seed: choices.bits("seed"),
             nodes,

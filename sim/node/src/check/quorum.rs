@@ -62,6 +62,8 @@ pub(crate) struct Replica {
     pub(crate) id: Option<MemberId>,
     pub(crate) term: Term,
     pub(crate) elected_at: Option<Micros>,
+    /// When it last was the leader.
+    pub(crate) leads_at: Micros,
     is_member: bool,
     /// When it has caught up after a fault, an election or its admission, or must have, and with which index.
     catches_up: (Micros, Index),
@@ -312,6 +314,9 @@ impl Truth {
                 && latest[*leader].is_none_or(|it| group.has_quorum(it, responds))
         }));
         for (machine, replica) in group.replicas.iter_mut().enumerate() {
+            if replica.elected_at.is_some() {
+                replica.leads_at = now;
+            }
             let is_unknown = has_backlog || hosts[machine].absent_at == now;
             let mut heard = leaders.iter().filter(|it| reaches(**it, machine)).peekable();
             if is_unknown || heard.peek().is_some() {

@@ -1,7 +1,7 @@
 //! Checks a membership change when a leader starts it, against what that leader must know by then.
 
 use super::ensure;
-use super::quorum::{GROUPS, truth};
+use super::quorum::{GROUPS, service_time, truth};
 use crate::world::{MILLISECOND, SECOND, World};
 use holdfast_consensus::{MemberId, Membership, Micros};
 
@@ -59,6 +59,12 @@ pub(super) fn on_start(
             );
         }
     }
+    if group == 0 {
+        let planned = now.saturating_sub(3 * service_time(world));
+        let planned = if truth.works(0, leader, planned) { planned.max(since) } else { since };
+        let mut removed = old.voters.iter().filter(|it| !new.voters.contains(it));
+        removed.try_for_each(|it| is_announced(world, *it, planned))?;
+    }
     // The plan follows a barrier, which has a timeout.
     let recent = now.saturating_sub(world.setup.write_timeout_ms * MILLISECOND);
     let since = if truth.hosts[leader].sound_from <= recent { since.max(recent) } else { since };
@@ -67,6 +73,17 @@ pub(super) fn on_start(
     changed
         .filter(|_| group > 0)
         .try_for_each(|it| follows_node(world, *it, [old, new], since.saturating_sub(SECOND / 2)))
+}
+
+/// A group that waits to bootstrap learns of a removal first, or it could bootstrap with the removed voter.
+fn is_announced(world: &World, node: MemberId, since: Micros) -> Result<(), String> {
+    let (log, key) = (&world.ledger.borrow().metadata, format!("groups/{}", GROUPS[1]));
+    ensure!(
+        log.records(&key, log.end_at(since))
+            .any(|it| it.is_null() || it["founded"].is_object() || it["leaving"]["node"] == node.0),
+        "removes {node} without telling the streams group, which is about to bootstrap"
+    );
+    Ok(())
 }
 
 /// Zero for a stranger or an outgoing voter, one for a learner and two for a voter.

@@ -7,8 +7,10 @@ use crate::world::machine::Machine;
 use crate::world::{ProcessId, SECOND, World};
 use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::replica::ReplicaStatus;
-use holdfast_consensus::{LogId, Micros, Term};
+use holdfast_consensus::{LogId, MemberId, Membership, Micros, Term};
+use holdfast_fsm::command::kind;
 use holdfast_host::{Phase, Published};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// What one process has published for one group.
@@ -22,6 +24,9 @@ pub(super) struct Reported {
     current_at: Micros,
     /// When it started, or last started a membership change.
     planned_at: Micros,
+    /// The members whose builds it has had time to store, each with the generation of its files.
+    met: BTreeSet<(u64, MemberId)>,
+    builds_due: Micros,
 }
 
 impl Reported {
@@ -42,6 +47,8 @@ impl Reported {
                 missed,
                 current_at: now,
                 planned_at: now,
+                met: std::mem::take(&mut self.met),
+                builds_due: 0,
             };
         }
         let published = published(machine, group).filter(|it| it.phase == Phase::Running);
@@ -72,7 +79,40 @@ impl Reported {
                 verdict.map_err(|why| format!("{} {why}: {change:?}", machine.name)),
             );
         }
+        if group == 0 && now >= self.builds_due {
+            self.builds_due = now + SECOND / 4;
+            self.check_builds(world, machine, &status.membership)?;
+        }
         self.compare(world, (machine, group), published, [last, status])
+    }
+
+    /// A node knows the build of each member that it reaches, and a restart does not make it forget them.
+    fn check_builds(
+        &mut self,
+        world: &World,
+        machine: &Machine,
+        members: &Membership,
+    ) -> Result<(), String> {
+        let (truth, since) =
+            (truth(world), world.now().saturating_sub(SECOND / 2 + service_time(world)));
+        let levels = machine.node().map(|it| it.levels()).unwrap_or_default();
+        for (peer, replica) in world.machines.iter().zip(&truth.groups[0].replicas) {
+            let Some(id) = replica.id.filter(|it| members.names.contains_key(it)) else { continue };
+            let named = Vec::from_iter(levels.iter().filter(|it| it.name == peer.name));
+            let [level] = named[..] else { continue };
+            let (newest, key) =
+                (level.runs.as_ref().map(|it| it.1), (machine.generation.get(), id));
+            if truth.paths[peer.number][machine.number].sound_from <= since
+                && [machine, peer].iter().all(|it| truth.works(0, it.number, since))
+            {
+                let is_outdated = newest.map(|it| it < kind::NEWEST);
+                ensure!(is_outdated == Some(peer.outdated_until.get() > 0), "reports {level:?}");
+                self.met.insert(key);
+            }
+            let may_forget = machine.excused_until.get() > 0 || !self.met.contains(&key);
+            ensure!(newest.is_some() || may_forget, "has forgotten the build of {}", peer.name);
+        }
+        Ok(())
     }
 
     /// The rules that depend on what it has published before.

@@ -25,9 +25,10 @@ pub(crate) mod streams;
 mod topics;
 pub(crate) mod watcher;
 
-use crate::world::World;
+use crate::world::{World, sleep};
 use calls::Family;
 use futures_util::future::join_all;
+use holdfast_consensus::Micros;
 use holdfast_sim::choices::{Actor, Stream};
 use std::rc::Rc;
 
@@ -57,8 +58,9 @@ fn families() -> impl Iterator<Item = &'static Family> {
     GROUPS.iter().flat_map(|(_, families)| *families)
 }
 
-/// For each family, the chance in thousandths that it is active.
-fn shares(world: &World) -> Vec<u64> {
+/// For each family, the chance in thousandths that it is active, and when it starts. A feature that is first used late
+/// meets faults and membership changes while it is being set up.
+fn shares(world: &World) -> Vec<(u64, Micros)> {
     let (mut choices, setup, mut shares) = (world.choices.borrow_mut(), &world.setup, Vec::new());
     choices.enter_at(Stream::Op, Actor::World, 0);
     for (name, families) in GROUPS {
@@ -69,7 +71,9 @@ fn shares(world: &World) -> Vec<u64> {
             _ => !choices.chance(*name, 1000 - setup.actors.max(250)),
         };
         let share = if families.len() > 2 { setup.actors.max(750) } else { 1000 };
-        shares.extend(families.iter().map(|_| u64::from(is_active) * share));
+        let start =
+            setup.duration / 8 * choices.choose("start", (0, 8), &[0, 0, 0, 0, 0, 0, 2, 3, 4]);
+        shares.extend(families.iter().map(|_| (u64::from(is_active) * share, start)));
     }
     choices.leave();
     shares
@@ -79,7 +83,10 @@ fn shares(world: &World) -> Vec<u64> {
 pub(crate) async fn run(world: Rc<World>) {
     let world = &world;
     let clients = (FIRST_CLIENT..).zip(families()).zip(shares(world));
-    let clients = clients.map(|((client, family), share)| family.run(world, client, share));
+    let clients = clients.map(|((client, family), (share, start))| async move {
+        sleep(start).await;
+        family.run(world, client, share).await;
+    });
     tokio::join!(bursts::run(world, 19), join_all(clients));
     leases::finish(world).await;
 }

@@ -3,7 +3,7 @@
 use super::{Drill, insist};
 use crate::check::ensure;
 use crate::check::entries::{after, envelope};
-use crate::check::finish::{is_ready, settle};
+use crate::check::finish::{eventually, is_ready, settle};
 use crate::check::membership::SILENCE;
 use crate::clients::operator::{Command, change, drain, leave, start_empty};
 use crate::nemesis::network_fault;
@@ -60,12 +60,19 @@ pub(super) async fn absent_voter(drill: &Drill<'_>) -> Result<(), String> {
 pub(super) async fn live_member(drill: &Drill<'_>) -> Result<(), String> {
     let Drill { world, machine, slot, .. } = *drill;
     let (name, before) = (machine.name.clone(), voter(world, machine));
-    let request = MembershipRequest::Leave { name: name.clone(), lost: true };
+    let spare = if slot.one_in("has a spare", 3) { add_learner(world).await } else { None };
+    let request = match spare.or(slot.one_in("by a voter", 4).then(|| drill.other())) {
+        Some(by) => MembershipRequest::Replace { name: name.clone(), by: by.name.clone() },
+        None => MembershipRequest::Leave { name: name.clone(), lost: true },
+    };
     let (command, fault) = (Command::Change(name, request), Slot { kind: "isolate", ..slot });
     let outage =
         network_fault(world, &fault, machine.number, slot.pick("outage", &[0, 700 * MILLISECOND]));
     tokio::join!(outage, insist(world, &command, 2 * SECOND));
     ensure!(voter(world, machine) == before, "{} was removed as lost while it ran", machine.name);
+    if let Some(spare) = spare {
+        leave(world, spare.number).await;
+    }
     world.mark("live-member");
     Ok(())
 }
@@ -174,5 +181,26 @@ pub(super) async fn wiped_founder(drill: &Drill<'_>) -> Result<(), String> {
     machine.bootstraps.set(false);
     let name = || machine.name.clone();
     change(world, machine, MembershipRequest::Replace { name: name(), by: name() }).await;
+    Ok(())
+}
+
+/// A copy of a running member starts on another machine. It must not take part, and the original keeps its place.
+pub(super) async fn clone(drill: &Drill<'_>) -> Result<(), String> {
+    let Drill { world, machine, .. } = *drill;
+    let Some(copy) = world.machines.iter().find(|it| !it.is_enabled.get()) else { return Ok(()) };
+    // Every member has connected to the original by then.
+    sleep(2 * SECOND).await;
+    // The other checkers assume one machine for each member.
+    world.ledger.borrow_mut().is_closed = true;
+    start_empty(world, copy, false);
+    world.replace_files(copy, machine.disk().files());
+    copy.acts_as.set(machine.number);
+    copy.may_fail.set(true);
+    for _ in 0..100 {
+        sleep(25 * MILLISECOND).await;
+        ensure!(is_ready(copy).is_err(), "a copy of {} serves beside it", machine.name);
+    }
+    eventually(world, ("identity", 5 * SECOND), async || is_ready(machine)).await;
+    world.mark("cloned");
     Ok(())
 }

@@ -45,7 +45,8 @@ const DRILLS: &[(&str, u64)] = &[
 ];
 
 /// These end the run.
-const ROLLBACKS: &[(&str, u64)] = &[("none", 12), ("rollback", 3), ("rollback-of-streams", 2)];
+const ROLLBACKS: &[(&str, u64)] =
+    &[("none", 12), ("rollback", 3), ("rollback-of-streams", 2), ("clone", 1)];
 
 /// One drill, with the voter that it concerns.
 struct Drill<'a> {
@@ -131,6 +132,9 @@ pub(crate) async fn run(world: &Rc<World>) {
         finish::settle(world).await;
     }
     if let Some(drill) = Drill::draw(world, 0, ROLLBACKS).filter(|it| it.voters >= 3) {
-        rollback::run(&drill).await;
+        match drill.slot.kind {
+            "clone" => world.check("identity", members::clone(&drill).await),
+            _ => rollback::run(&drill).await,
+        }
     }
 }

@@ -25,6 +25,8 @@ const MILLION: u64 = 1_000_000;
 pub(crate) struct Machine {
     pub(crate) number: usize,
     pub(crate) name: String,
+    /// The machine whose name its node has. That is another one only for a clone.
+    pub(crate) acts_as: Cell<usize>,
     pub(super) disk: RefCell<MemDisk>,
     pub(super) process: Cell<Option<ProcessId>>,
     /// The last process that was asked to stop.
@@ -72,6 +74,7 @@ impl Machine {
         Self {
             number,
             name: format!("n{}", number + 1),
+            acts_as: Cell::new(number),
             disk: RefCell::default(),
             process: Cell::new(None),
             stopped: Cell::new(None),

@@ -48,7 +48,7 @@ impl World {
         };
         let listed = if bootstraps { setup.nodes } else { setup.machines };
         Config {
-            name: machine.name.clone(),
+            name: self.machines[machine.acts_as.get()].name.clone(),
             data_dir: DATA_DIR.into(),
             http_addr: machine.address(7600),
             http_advertise: machine.endpoint(),

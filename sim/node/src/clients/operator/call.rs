@@ -3,6 +3,7 @@
 use super::Command;
 use crate::check::ensure;
 use crate::check::ledger::Log;
+use crate::check::quorum::truth;
 use crate::check::rights::{Level, Right};
 use crate::clients::calls::Call;
 use crate::clients::request::{Request, number};
@@ -48,7 +49,11 @@ impl Call for Operation {
         let (partition, of) = slot.pick("partition", &rows);
         let of = slot.pick("move", &[of, of, 0, u64::MAX]);
         let command = match slot.kind {
-            "change_member" if slot.one_in("leads", 6) => Command::Lead(name),
+            "change_member" if slot.one_in("leads", 6) => {
+                // The timers are too short for a leader on the distant machine.
+                let near = &world.machines[slot.target % (world.machines.len() - 1)];
+                Command::Lead(if flag { name } else { near.name.clone() })
+            }
             "change_member" => Command::Change(
                 name.clone(),
                 match slot.draw("change") % 4 {
@@ -126,7 +131,13 @@ impl Operation {
         };
         match &self.0 {
             Command::Change(name, change) => is_changed(log, at, (name, change), response),
-            Command::Lead(name) => is_member(log, at, name) && says("leader", name.clone().into()),
+            Command::Lead(name) => {
+                let truth = truth(&request.world);
+                let mut replicas = request.world.machines.iter().zip(&truth.groups[0].replicas);
+                replicas.any(|(it, replica)| {
+                    it.name == *name && replica.leads_at + truth.slack >= request.begun
+                }) && says("leader", name.clone().into())
+            }
             Command::Drain { node, .. } => {
                 !owns(log, at, node) && (0..=at).any(|it| is_member(log, it, node))
             }
@@ -190,6 +201,7 @@ fn is_changed(
                 || response.is_null()
                 || response["unknown_member"] == true && response["changed"] == false
         }
+        Replace { by, .. } if by != name => is_member(log, at, by) && !is_member(log, at, name),
         _ => is_member(log, at, name) && response["unknown_member"].is_null(),
     }
 }

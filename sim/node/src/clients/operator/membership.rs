@@ -46,7 +46,7 @@ pub(crate) async fn change(world: &Rc<World>, machine: &Machine, request: Member
     if !world.ledger.borrow().is_closed {
         world.check(
             "membership",
-            has_followed(world, &machine.name, &request, last.begun)
+            has_followed(world, request.newcomer().unwrap_or(&machine.name), &request, last.begun)
                 .map_err(|why| format!("{request:?} is done, but {why}")),
         );
     }
@@ -59,7 +59,7 @@ fn voter_names(members: &Membership) -> BTreeSet<String> {
 /// Both groups had the requested voters at some time since the last attempt began.
 fn has_followed(
     world: &World,
-    name: &String,
+    name: &str,
     request: &MembershipRequest,
     begun: u64,
 ) -> Result<(), String> {
@@ -114,6 +114,9 @@ pub(crate) async fn join(world: &Rc<World>, slot: &Slot) {
         sleep(slot.pick("waits", &[0, 0, 3 * SECOND / 2])).await;
         change(world, machine, MembershipRequest::Join { name: name.clone(), votes: false }).await;
         sleep(slot.variant as u64 * 2_000).await;
+        if world.setup.distance == 0 && world.is_turbulent() && slot.one_in("leaves again", 4) {
+            return leave(world, machine.number).await;
+        }
         change(world, machine, MembershipRequest::Promote { name: name.clone() }).await;
     }
     change(world, machine, MembershipRequest::Join { name: name.clone(), votes: true }).await;
@@ -123,8 +126,11 @@ pub(crate) async fn join(world: &Rc<World>, slot: &Slot) {
 pub(crate) async fn leave(world: &Rc<World>, number: usize) {
     let machine = &world.machines[number];
     partitions::drain(world, number, false).await;
-    change(world, machine, MembershipRequest::Leave { name: machine.name.clone(), lost: false })
-        .await;
+    // A request may name a member by its id.
+    let members = world.ledger.borrow().metadata.members().names;
+    let id = members.iter().find(|(id, name)| **name == machine.name && id.0.is_multiple_of(3));
+    let name = id.map_or_else(|| machine.name.clone(), |(id, _)| id.to_string());
+    change(world, machine, MembershipRequest::Leave { name, lost: false }).await;
     let rows = world.ledger.borrow().metadata.latest().assignments();
     if let Some(row) = rows.iter().find(|row| row.owner.node == machine.name) {
         world.fail(
@@ -141,14 +147,25 @@ pub(crate) async fn leave(world: &Rc<World>, number: usize) {
     world.mark("left");
 }
 
-/// Destroys a voter, and continues without it.
-pub(super) async fn lose(world: &Rc<World>, number: usize) {
+/// Destroys a voter, and continues without it or with a node of another name.
+pub(super) async fn lose(world: &Rc<World>, number: usize, slot: &Slot) {
+    // A voter cannot replace another, so no rule may promote the spare node first.
+    let has_rule =
+        world.ledger.borrow().metadata.records("members", 0).any(|it| it["join"] == "voter");
+    let spare = world.machines.iter().find(|it| !it.is_enabled.get());
     let machine = &world.machines[number];
     machine.is_enabled.set(false);
     world.cut_power(machine);
     machine.owner.take();
-    change(world, machine, MembershipRequest::Leave { name: machine.name.clone(), lost: true })
-        .await;
+    let name = machine.name.clone();
+    let request = match spare.filter(|_| !has_rule && slot.one_in("has a successor", 2)) {
+        Some(spare) => {
+            start_empty(world, spare, false);
+            MembershipRequest::Replace { name, by: spare.name.clone() }
+        }
+        None => MembershipRequest::Leave { name, lost: true },
+    };
+    change(world, machine, request).await;
     partitions::abort_stranded_moves(world).await;
     let rows = world.ledger.borrow().metadata.latest().assignments();
     if rows.iter().any(|row| row.owner.node == machine.name) {
@@ -168,6 +185,12 @@ pub(super) async fn replace(world: &Rc<World>, number: usize, slot: &Slot) {
         [ledger.metadata.members(), ledger.streams.members()].map(id)
     };
     start_empty(world, machine, keeps_data);
+    if slot.one_in("joins by mistake", 4) {
+        sleep(slot.duration("waits", (500, 2_500))).await;
+        // This records no intent, so it must have no effect, whatever the response.
+        let join = MembershipRequest::Join { name: name.clone(), votes: true };
+        Command::Change(name.clone(), join).attempt(world, 1, 300).await.ok();
+    }
     change(world, machine, MembershipRequest::Replace { name: name.clone(), by: name.clone() })
         .await;
     let now = {

@@ -12,6 +12,7 @@ pub(crate) use partitions::{drain, resume};
 
 use crate::slots::{Slot, Slots, pick};
 use crate::world::{MILLISECOND, World};
+use holdfast_host::MembershipRequest;
 use holdfast_sim::choices::{Actor, Stream};
 use serde_json::json;
 use std::rc::Rc;
@@ -45,11 +46,19 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
         match slot.kind {
             "join" => membership::join(&world, &slot).await,
             // The timers are too short for a quorum that needs the distant machine.
-            _ if world.setup.distance > 0 => {}
-            "leave" if voters.len() > 2 && slot.one_in("lost", 4) => {
-                membership::lose(&world, voter).await
+            _ if world.setup.distance > 0 => membership::join(&world, &slot).await,
+            "leave" if voters.len() > 2 && slot.one_in("lost", 3) => {
+                membership::lose(&world, voter, &slot).await;
             }
             "leave" if voters.len() > 1 => membership::leave(&world, voter).await,
+            "leave" => {
+                let name = world.machines[voter].name.clone();
+                let request =
+                    MembershipRequest::Leave { name: name.clone(), lost: slot.one_in("lost", 3) };
+                if Command::Change(name, request).attempt(&world, 1, 300).await.is_ok() {
+                    world.fail("membership", "the only voter has left");
+                }
+            }
             "replace" if voters.len() > 2 => membership::replace(&world, voter, &slot).await,
             "transfer" => {
                 let transfer = Command::Lead(world.machines[voter].name.clone());
