@@ -115,6 +115,8 @@ pub struct PartitionStorage<D: Disk> {
     seen: Mutex<BTreeMap<String, Micros>>,
     /// Numbers files in `tmp` and notes in the trash.
     next: Mutex<u64>,
+    /// True if a copy was renamed and the sync failed.
+    needs_sync: Mutex<bool>,
 }
 
 #[doc(hidden)]
@@ -155,6 +157,7 @@ impl<D: Disk> PartitionStorage<D> {
             names: Mutex::default(),
             seen: Mutex::default(),
             next: Mutex::new(0),
+            needs_sync: Mutex::new(false),
         };
         let bytes = storage.volume.encode()?;
         if files::read(&storage.disk, VOLUME_FILE)?.as_ref() != Some(&bytes) {
@@ -208,6 +211,29 @@ impl<D: Disk> PartitionStorage<D> {
         let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
         *next += 1;
         *next
+    }
+
+    /// Makes the rename of a copy between two directories durable.
+    fn sync_rename(&self, dirs: [&str; 2]) -> io::Result<()> {
+        let synced = dirs.into_iter().try_for_each(|dir| self.disk.sync_dir(dir));
+        if synced.is_err() {
+            *self.needs_sync.lock().unwrap_or_else(PoisonError::into_inner) = true;
+            // Retry at once, because a broker in another process can already see the copy.
+            self.retry_failed_sync()?;
+        }
+        synced
+    }
+
+    /// Must succeed before a caller learns where a copy is, because a power loss undoes an unsynced rename.
+    fn retry_failed_sync(&self) -> io::Result<()> {
+        let mut needs_sync = self.needs_sync.lock().unwrap_or_else(PoisonError::into_inner);
+        if *needs_sync {
+            for dir in [TOPICS_DIR, TRASH_DIR, TMP_DIR] {
+                self.disk.sync_dir(dir)?;
+            }
+            *needs_sync = false;
+        }
+        Ok(())
     }
 
     /// Writes a file in `dir` so that a crash leaves the old content or the new.

@@ -447,3 +447,20 @@ fn cursor_of_deleted_link_is_trashed() {
     assert_eq!(reconciler.plane().cursors(&copy(0)), Ok(Vec::new()));
     assert_eq!(reconciler.plane().trashed().unwrap().len(), 1);
 }
+
+#[test]
+fn failed_sync_of_a_new_copy_is_retried_before_the_copy_is_used() {
+    let uses: [fn(&PartitionStorage<MemDisk>) -> bool; 3] =
+        [|it| it.create(&copy(0)).is_ok(), |it| it.lease(&copy(0)).is_ok(), |it| it.list().is_ok()];
+    for (failures, succeeds) in [1, 3].into_iter().flat_map(|count| uses.map(|it| (count, it))) {
+        let disk = MemDisk::new();
+        let storage = PartitionStorage::open(disk.clone(), CLUSTER, "n1", DISK).unwrap();
+        (0..failures).for_each(|_| disk.fail_next(Op::SyncDir, "data/topics"));
+        assert!(storage.create(&copy(0)).is_err());
+        if failures > 1 {
+            assert_eq!([succeeds(&storage), succeeds(&storage)], [false, true]);
+        }
+        let stamp = format!("{}/stamp", Place::of(&copy(0)).dir());
+        assert!(disk.synced(&["data/"]).files().contains_key(&stamp), "{failures} failures");
+    }
+}

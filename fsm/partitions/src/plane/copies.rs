@@ -54,6 +54,7 @@ impl<D: Disk> PartitionStorage<D> {
     }
 
     fn create_locked(&self, copy: &CopyStamp, place: &Place) -> Result<(), PlaneError> {
+        self.retry_failed_sync()?;
         if files::exists(&self.disk, &place.dir())? {
             return self
                 .same_stamp(&place.dir(), copy)
@@ -72,8 +73,7 @@ impl<D: Disk> PartitionStorage<D> {
         files::write_new(&self.disk, &stamp_file(&tmp), &copy.encode()?)?;
         self.disk.sync_dir(&tmp)?;
         self.disk.rename(&tmp, &place.dir())?;
-        self.disk.sync_dir(TOPICS_DIR)?;
-        self.disk.sync_dir(TMP_DIR)?;
+        self.sync_rename([TOPICS_DIR, TMP_DIR])?;
         Ok(())
     }
 
@@ -83,6 +83,7 @@ impl<D: Disk> PartitionStorage<D> {
     /// # Errors
     /// [`PlaneError::Disk`].
     pub fn list(&self) -> Result<Vec<Found>, PlaneError> {
+        self.retry_failed_sync()?;
         let names = self.disk.list(TOPICS_DIR)?.into_iter();
         Ok(names
             .map(|name| {
@@ -100,6 +101,7 @@ impl<D: Disk> PartitionStorage<D> {
     pub fn lease(&self, copy: &CopyStamp) -> Result<Lease, PlaneError> {
         let place = Place::of(copy);
         self.locked(&copy.topic.name, || {
+            self.retry_failed_sync()?;
             if !files::exists(&self.disk, &place.dir())? {
                 return Err(PlaneError::Missing(place.clone()));
             }
@@ -190,8 +192,7 @@ impl<D: Disk> PartitionStorage<D> {
         let path = format!("{TRASH_DIR}/{}", place.reason_name());
         self.replace(TRASH_DIR, &path, &reason).map_err(disk)?;
         self.disk.rename(&place.dir(), &place.trash_dir()).map_err(disk)?;
-        self.disk.sync_dir(TOPICS_DIR).map_err(disk)?;
-        self.disk.sync_dir(TRASH_DIR).map_err(disk)
+        self.sync_rename([TOPICS_DIR, TRASH_DIR]).map_err(disk)
     }
 
     /// Runs one pass over all copies. Each copy for which `permit` returns a permit is moved to the

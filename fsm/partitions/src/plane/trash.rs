@@ -59,6 +59,7 @@ impl<D: Disk> PartitionStorage<D> {
     /// # Errors
     /// [`PlaneError::Disk`].
     pub fn trashed(&self) -> Result<Vec<Trashed>, PlaneError> {
+        self.retry_failed_sync()?;
         let mut all = Vec::new();
         for name in self.disk.list(TRASH_DIR)? {
             if note_number(&name).is_some() {
@@ -95,8 +96,7 @@ impl<D: Disk> PartitionStorage<D> {
                 return Err(Keep::Occupied);
             }
             self.disk.rename(&place.trash_dir(), &place.dir()).map_err(disk)?;
-            self.disk.sync_dir(TOPICS_DIR).map_err(disk)?;
-            self.disk.sync_dir(TRASH_DIR).map_err(disk)?;
+            self.sync_rename([TOPICS_DIR, TRASH_DIR]).map_err(disk)?;
             self.remove_reason(&place)?;
             self.forget(&place.to_string());
             Ok(())
@@ -124,8 +124,7 @@ impl<D: Disk> PartitionStorage<D> {
             self.old_enough(&place.to_string(), now, delay)?;
             let tmp = format!("{TMP_DIR}/{}", self.number());
             self.disk.rename(&place.trash_dir(), &tmp).map_err(disk)?;
-            self.disk.sync_dir(TRASH_DIR).map_err(disk)?;
-            self.disk.sync_dir(TMP_DIR).map_err(disk)?;
+            self.sync_rename([TRASH_DIR, TMP_DIR]).map_err(disk)?;
             self.forget(&place.to_string());
             files::remove_all(&self.disk, &tmp).map_err(disk)?;
             self.disk.remove_dir(&tmp).map_err(disk)?;
