@@ -252,8 +252,7 @@ pub(super) fn on_record(world: &World, log: &Log, name: &str) -> Result<(), Stri
 /// A broker may write to a partition's directory as soon as it exists. Its topic, stamp and volume come first.
 pub(super) fn check_partitions(world: &World, machine: &Machine) -> Result<(), String> {
     let names = machine.disk().list(&format!("{DATA_DIR}/data/topics")).unwrap_or_default();
-    // After a failed sync the directory exists, but its creation has not succeeded.
-    if names.is_empty() || machine.excused_until.get() > 0 {
+    if names.is_empty() {
         return Ok(());
     }
     let (disk, end) = (synced((machine, 0), &["data/"])?, world.ledger.borrow().metadata.end());
