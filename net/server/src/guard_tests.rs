@@ -13,7 +13,7 @@ use holdfast_node::auth::PresentedCredentials;
 use holdfast_node::auth::access_file::LocalAccess;
 use holdfast_node::auth::caller::{Origin, Principal};
 use holdfast_node::auth::grants::Grant;
-use holdfast_node::auth::records::Strangers;
+use holdfast_node::auth::records::{self, Strangers};
 use holdfast_node::client::{Answer, Client, once_as};
 use holdfast_node::config::{Config, Settings};
 use holdfast_node::node::Node;
@@ -469,7 +469,7 @@ async fn first_administrator_is_unique_and_the_last_is_kept() {
     let node = &single.node;
     assert_eq!(code(change::add_user(node, new("bob", false)).await), Err("no_administrator"));
     // A new cluster has no policy for a moment.
-    let key = holdfast_node::auth::records::STATE_KEY;
+    let key = records::STATE_KEY;
     let policy = || node.view().expect("a store").kv_get(key.as_bytes()).expect("a read").value;
     single.until(|_| policy().is_some()).await;
     let delete = holdfast_fsm::Command::KvDelete { key: key.into() };
@@ -494,6 +494,29 @@ async fn first_administrator_is_unique_and_the_last_is_kept() {
     let both = tokio::join!(change::remove_user(node, first), change::remove_user(node, "c"));
     let both = [code(both.0), code(both.1)];
     assert_eq!(both.iter().filter(|gone| gone.is_ok()).count(), 1, "{both:?}");
+    single.stop().await;
+}
+
+#[tokio::test]
+async fn removed_user_does_not_count_as_an_administrator() {
+    let single = SingleNode::start().await;
+    let node = &single.node;
+    single.user("admin", &["admin:cluster"]).await;
+    single.user("bob", &[]).await;
+    let (promoted, removed) = tokio::join!(
+        change::set_roles(node, "bob", Vec::new(), true),
+        change::remove_user(node, "bob")
+    );
+    assert!(removed.is_ok() && promoted.err().is_none_or(|why| why.code == "not_found"));
+    let state = records::read::<records::State>(node.view().expect("a store"), records::STATE_KEY);
+    let state = state.expect("a read").expect("a policy").record;
+    assert_eq!(Vec::from_iter(state.administrators.into_keys()), ["admin"]);
+    // The same race leaves this state if the node stops before it has cleaned up.
+    single.user("carol", &["admin:cluster"]).await;
+    let delete = holdfast_fsm::Command::KvDelete { key: records::user_key("carol").into() };
+    holdfast_node::store::propose(node, &delete, None).await.expect("deleted");
+    let rejected = change::remove_user(node, "admin").await.err();
+    assert_eq!(rejected.map(|why| why.code), Some("last_administrator"));
     single.stop().await;
 }
 

@@ -100,11 +100,41 @@ async fn remove(node: &Node, key: String) -> Result<bool, Error> {
     Ok(removed == Answer::KvDeleted)
 }
 
+/// Returns a listed administrator whose user was removed. A promotion that races with the removal leaves one.
+async fn stale_administrator(node: &Node, state: &State) -> Result<Option<String>, Error> {
+    for (name, id) in &state.administrators {
+        if find::<User>(node, &user_key(name)).await?.is_none_or(|user| user.record.id != *id) {
+            return Ok(Some(name.clone()));
+        }
+    }
+    Ok(None)
+}
+
+/// Runs after a promotion and after a removal. If the two race, the later one sees both writes.
+async fn drop_stale_administrators(node: &Node) -> Result<(), Error> {
+    match find::<State>(node, STATE_KEY).await? {
+        Some(stored) if stored.record.administrators.len() > 1 => {
+            change_state(node, |_, _| Ok(())).await
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Lists a user as an administrator. A delayed promotion must not displace a newer user with the same name.
+fn promote(state: &mut State, removed: Option<&str>, name: &str, id: &str) {
+    if removed == Some(name) || !state.administrators.contains_key(name) {
+        state.administrators.insert(name.to_owned(), id.to_owned());
+    }
+}
+
 /// Changes the cluster's access record, and retries after a lost race. `change` can reject the
 /// change.
+///
+/// Stale administrators are dropped first, so that they do not count as remaining ones. The last entry stays, because
+/// it keeps authentication on. If it is stale, `change` gets its name.
 async fn change_state(
     node: &Node,
-    change: impl Fn(&mut State) -> Result<(), Error>,
+    change: impl Fn(&mut State, Option<&str>) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let secret = random(token::random_hex::<32>())?;
     for _ in 0..TRIES {
@@ -113,10 +143,18 @@ async fn change_state(
             Some(stored) => (stored.record, Some(stored.bytes)),
             None => (State::default(), None),
         };
+        let removed = stale_administrator(node, &state).await?;
+        if let Some(name) = &removed
+            && state.administrators.len() > 1
+        {
+            state.administrators.remove(name);
+            put(node, STATE_KEY.to_owned(), expected, &state).await?;
+            continue;
+        }
         // Always write a missing record, because the policy without one may differ from the
         // record's defaults.
         let before = expected.as_ref().map(|_| state.clone());
-        change(&mut state)?;
+        change(&mut state, removed.as_deref())?;
         if !state.administrators.is_empty() || state.strangers == Strangers::Refused {
             // Members without a peer token authenticate each other with this secret.
             state.members.get_or_insert_with(|| secret.clone());
@@ -173,13 +211,13 @@ pub async fn add_user(node: &Node, new: NewUser) -> Result<UserRights, Error> {
         return Err(conflict("user_exists", format!("user {name} already exists")));
     }
     if administrator {
-        let made = change_state(node, |state| {
+        let made = change_state(node, |state, removed| {
             if is_first && !state.administrators.is_empty() {
                 let why =
                     "another request has just created the first administrator; log in as that user";
                 return Err(conflict("administrator_exists", why));
             }
-            state.administrators.insert(name.clone(), id.clone());
+            promote(state, removed, &name, &id);
             Ok(())
         });
         if let Err(why) = made.await {
@@ -189,6 +227,7 @@ pub async fn add_user(node: &Node, new: NewUser) -> Result<UserRights, Error> {
             }
             return Err(why);
         }
+        drop_stale_administrators(node).await?;
     }
     Ok(UserRights { administrator, name, open_members: None, roles: user.roles })
 }
@@ -199,7 +238,7 @@ async fn revoke_administrator(node: &Node, name: &str) -> Result<(), Error> {
     if find::<State>(node, STATE_KEY).await?.is_none() {
         return Ok(());
     }
-    change_state(node, |state| {
+    change_state(node, |state, _| {
         if state.administrators.remove(name).is_some() && state.administrators.is_empty() {
             let why = format!(
                 "{name} is the last administrator: create another one first (`holdfast user add NAME --admin`)"
@@ -217,6 +256,7 @@ pub async fn remove_user(node: &Node, name: &str) -> Result<UserRemoved, Error> 
     let stored = find::<User>(node, &user_key(name)).await?.ok_or_else(|| missing("user", name))?;
     revoke_administrator(node, name).await?;
     remove(node, user_key(name)).await?;
+    drop_stale_administrators(node).await?;
     // This is only cleanup, because tokens are invalid without their user.
     let mut revoked = 0;
     for (hash, token) in all::<Token>(node, token_key("")).await? {
@@ -270,11 +310,12 @@ pub async fn set_roles(
     }
     let user = change_user(node, name, |user| user.roles.clone_from(&roles)).await?;
     if administrator {
-        change_state(node, |state| {
-            state.administrators.insert(name.to_owned(), user.id.clone());
+        change_state(node, |state, removed| {
+            promote(state, removed, name, &user.id);
             Ok(())
         })
         .await?;
+        drop_stale_administrators(node).await?;
     }
     Ok(UserRights { administrator, name: name.to_owned(), open_members: None, roles })
 }
@@ -425,7 +466,7 @@ pub(crate) async fn remove_token(
 
 /// Sets whether callers from other hosts need credentials while there is no administrator.
 pub async fn set_strangers(node: &Node, strangers: Strangers) -> Result<AccessPolicy, Error> {
-    change_state(node, |state| {
+    change_state(node, |state, _| {
         if !state.administrators.is_empty() {
             let why = "the cluster has an administrator, so authentication is always required";
             return Err(conflict("administrator_exists", why));
