@@ -1,6 +1,6 @@
 //! Links: which topic is fed from which. A child has one parent, and the brokers forward the records.
 
-use super::read::PAGE;
+use super::read::{PAGE, filtered_page};
 use super::topics::{existing, not_found, other_incarnation, wrong_tails};
 use super::{Consistency, Context, Need, Read, Service, page_size};
 use holdfast_fsm::command::{AttachChild, DetachChild};
@@ -84,30 +84,25 @@ impl Service {
         &self,
         cx: &Context,
         parent: Option<String>,
-        mut after: Option<String>,
+        after: Option<String>,
         limit: Option<usize>,
         consistency: Consistency,
     ) -> Result<Read<Links>, Error> {
         let limit = page_size(limit)?;
         let read = |view: View, caller: Arc<Caller>| async move {
-            let is_wanted = |link: &records::Link| {
+            let is_wanted = move |link: &records::Link| {
                 is_visible(link, &caller)
                     && parent.as_ref().is_none_or(|name| link.parent.name == *name)
             };
-            // The scan continues until the page is full, because `next` must not name a hidden topic.
-            let mut links = Vec::new();
-            loop {
-                let from = after.take();
-                let found = reading(&view, move |view| view.links(from.as_deref(), PAGE)).await??;
-                let (room, applied) = (limit - links.len(), found.applied.0);
-                after = found.value.last().map(|link| link.child.name.clone());
-                links.extend(found.value.into_iter().filter(is_wanted).take(room).map(Link::from));
-                let full = links.len() == limit;
-                if full || after.is_none() {
-                    let next = links.last().filter(|_| full).map(|link| link.child.clone());
-                    return Ok((applied, Links { applied, links, next }));
-                }
-            }
+            let page = move |view: &View| {
+                let scan = |after: Option<&str>| view.links(after, PAGE);
+                filtered_page(after, limit, scan, |link| link.child.name.clone(), is_wanted)
+            };
+            let found = reading(&view, page).await??;
+            let next = found.value.get(limit - 1).map(|link| link.child.name.clone());
+            let (applied, links) =
+                (found.applied.0, found.value.into_iter().map(Link::from).collect());
+            Ok((applied, Links { applied, links, next }))
         };
         self.read(cx, consistency, |_| Ok(()), read).await
     }

@@ -1,7 +1,7 @@
 //! Read consistency: when a local read is enough, and how stale its result may be.
 
 use super::{Context, Need, Service};
-use holdfast_fsm::View;
+use holdfast_fsm::{At, ReadError, View};
 use holdfast_node::auth::caller::Caller;
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::Node;
@@ -19,6 +19,30 @@ pub(crate) fn page_size(limit: Option<usize>) -> Result<usize, Error> {
     match limit {
         Some(0) => Err(Error::invalid("limit must be at least 1")),
         _ => Ok(limit.unwrap_or(PAGE).min(PAGE)),
+    }
+}
+
+/// Collects up to `limit` wanted rows. `scan` returns the rows that follow a name. It is called until the page is
+/// full, because the position of the next page must not name a hidden row.
+///
+/// The index is that of the first scan, so that no row is older than the index.
+pub(super) fn filtered_page<T>(
+    mut after: Option<String>,
+    limit: usize,
+    scan: impl Fn(Option<&str>) -> Result<At<Vec<T>>, ReadError>,
+    name: impl Fn(&T) -> String,
+    is_wanted: impl Fn(&T) -> bool,
+) -> Result<At<Vec<T>>, ReadError> {
+    let At { value: mut rows, applied } = scan(after.as_deref())?;
+    let mut page = Vec::new();
+    loop {
+        after = rows.last().map(&name);
+        let room = limit - page.len();
+        page.extend(rows.into_iter().filter(&is_wanted).take(room));
+        if page.len() == limit || after.is_none() {
+            return Ok(At { value: page, applied });
+        }
+        rows = scan(after.as_deref())?.value;
     }
 }
 
@@ -111,6 +135,23 @@ impl Service {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_consensus::Index;
+
+    #[test]
+    fn page_of_several_scans_has_the_index_of_the_first() {
+        let scan = |after: Option<&str>| {
+            let (value, index) = match after {
+                None => (vec![1_u8, 2], 7),
+                Some("2") => (vec![3, 4], 8),
+                Some(_) => (Vec::new(), 9),
+            };
+            Ok(At { value, applied: Index(index) })
+        };
+        for (limit, value) in [(1, vec![1]), (2, vec![1, 3]), (9, vec![1, 3, 4])] {
+            let page = filtered_page(None, limit, scan, u8::to_string, |row| *row != 2);
+            assert_eq!(page.expect("a page"), At { value, applied: Index(7) });
+        }
+    }
 
     #[test]
     fn an_age_is_rounded_up_and_an_unknown_age_satisfies_no_bound() {

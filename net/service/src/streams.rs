@@ -4,7 +4,7 @@ mod calls;
 pub mod events;
 mod quorum;
 
-use super::read::PAGE;
+use super::read::{PAGE, filtered_page};
 use super::{Consistency, page_size};
 use super::{Context, Need, Service};
 use calls::{GroupRequest, broken, done, not_found};
@@ -21,6 +21,7 @@ use holdfast_node::store::{self, newest_view, reading};
 use quorum::Verdict;
 use schemars::JsonSchema;
 use serde::Serialize;
+use std::sync::Arc;
 
 /// The stream that a request writes to.
 pub struct StreamRef {
@@ -272,7 +273,7 @@ impl Service {
     pub async fn streams(
         &self,
         cx: &Context,
-        mut after: Option<String>,
+        after: Option<String>,
         limit: Option<usize>,
         level: Consistency,
     ) -> Result<Streams, Error> {
@@ -281,23 +282,18 @@ impl Service {
         let (group_request, mut page) = (GroupRequest::new(node, timeout_ms), Streams::default());
         if let Some(group) = group_request.group().await? {
             group_request.fresh(&group, level).await?;
-            // The scan continues until the page is full, because `next` must not name a hidden
-            // stream.
-            while page.next.is_none() {
-                let from = after.take();
-                let read = move |view: &View| view.streams(from.as_deref(), PAGE);
-                let found = reading(group.view(), read).await??;
-                (after, page.applied) =
-                    (found.value.last().map(|it| it.0.clone()), found.applied.0);
-                let may =
-                    |(name, _): &(String, _)| caller.may(Access::Read, Subject::Stream(name, None));
-                let shown = found.value.into_iter().filter(may).take(limit - page.streams.len());
-                page.streams.extend(shown.map(|(name, stream)| Listed::of(name, &stream)));
-                page.next = page.streams.get(limit - 1).map(|last| last.name.clone());
-                if after.is_none() {
-                    break;
-                }
-            }
+            let caller = Arc::clone(caller);
+            let read = move |view: &View| {
+                let scan = |after: Option<&str>| view.streams(after, PAGE);
+                let may = |(name, _): &(String, Stream)| {
+                    caller.may(Access::Read, Subject::Stream(name, None))
+                };
+                filtered_page(after, limit, scan, |(name, _)| name.clone(), may)
+            };
+            let found = reading(group.view(), read).await??;
+            page.applied = found.applied.0;
+            page.streams.extend(found.value.into_iter().map(|(name, it)| Listed::of(name, &it)));
+            page.next = page.streams.get(limit - 1).map(|last| last.name.clone());
         }
         cx.recheck(node).await?;
         Ok(page)
