@@ -2,7 +2,8 @@
 
 use crate::common;
 use crate::common::{
-    Dev, Process, binary, eventually, free_ports, holdfast, http, kill, metric, stderr, wait_ready,
+    Dev, Process, binary, eventually, free_ports, holdfast, http, kill, metric, stderr,
+    wait_for_log, wait_not_ready, wait_ready,
 };
 use holdfast_consensus::wire::{Frame, FrameKind, encode_frame};
 use holdfast_consensus::{ClusterId, MemberId};
@@ -111,8 +112,8 @@ fn an_invalid_frame_is_rejected_and_counted() {
         let versions = metric(dev.http, "holdfast_peer_rejected_total{reason=\"frame_version\"}");
         (frames == 4 && versions == 1).then_some(())
     });
-    let log = std::fs::read_to_string(dir.path().join("n1.log")).expect("a log");
-    assert!(log.contains("exceeds") && log.contains("frame version 99"), "{log}");
+    wait_for_log(&dir.path().join("n1.log"), "exceeds");
+    wait_for_log(&dir.path().join("n1.log"), "frame version 99");
     assert_eq!(http(dev.http, "PUT", "/v1/kv/a", b"b").0, 200);
     dev.stop();
 }
@@ -228,9 +229,9 @@ fn nodes_with_different_tokens_do_not_connect() {
     for (i, node) in nodes.iter().enumerate() {
         node.wait_for_line("the refusal", |line| line.contains("the peer token differs"));
         let port = ports + u16::try_from(i).expect("small");
-        let (status, body) = http(port, "GET", "/readyz", b"");
-        assert!(status == 503 && body.contains("waiting for"), "{status} {body}");
-        assert!(metric(port, "holdfast_peer_rejected_total{reason=\"token\"}") > 0);
+        wait_not_ready(port, &["waiting for"]);
+        let counter = "holdfast_peer_rejected_total{reason=\"token\"}";
+        eventually("the refusal is counted", || (metric(port, counter) > 0).then_some(()));
     }
 }
 

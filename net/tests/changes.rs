@@ -3,6 +3,7 @@
 use crate::common::{
     Cluster, NODES, Process, binary, eventually, holdfast, http, kill, listens, stderr,
 };
+use crate::monitoring::labelled;
 use rustix::process::Signal;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -183,7 +184,8 @@ fn one_known_address_reconnects_a_cluster_after_all_addresses_change() {
     (0..3).for_each(|node| cluster.ready(node));
     (0..3).for_each(|node| Writer::finds(cluster.port + node, written));
     // The two others have found each other through it.
-    std::thread::sleep(Duration::from_millis(500));
+    let up = || labelled(cluster.port + 1, "holdfast_member_up", "member=\"n3\"");
+    eventually("n2 is connected to n3", || (up() == Some(1)).then_some(()));
     cluster.stop(0);
     eventually("they go on without it", || {
         let put = || http(cluster.port + 1, "PUT", "/v1/kv/a?timeout_ms=1000", b"b").0;

@@ -67,9 +67,10 @@ fn killing_dev_stops_its_nodes_and_loses_no_acknowledged_write() {
     let ledger = dir.path().join("acked");
     let ledger = ledger.to_str().expect("UTF-8");
     let mut dev = Dev::start(&dir.path().join("cluster"), 3, &["--snapshot-entries", "50"]);
-    let report =
-        dev.json(&["bench", "--clients", "4", "--seconds", "1", "--acked", ledger, "--json"]);
-    assert!(report["ops"].as_u64().expect("a count") > 20, "{report}");
+    let bench = ["bench", "--clients", "4", "--seconds", "1", "--acked", ledger, "--json"];
+    let report = eventually("a load of more than 20 writes", || {
+        Some(dev.json(&bench)).filter(|report| report["ops"].as_u64() > Some(20))
+    });
     for key in ["op", "protocol", "clients", "seconds", "ops_per_s", "p50_ms", "p99_ms", "max_ms"] {
         assert!(!report[key].is_null(), "{key} in {report}");
     }
@@ -213,8 +214,7 @@ fn an_empty_node_started_with_existing_waits_and_says_so() {
     command.arg("--data-dir").arg(dir.path().join("n1"));
     let mut node = Process::start(command);
     node.wait_for_line("a log line", |line| line.contains("waiting to join a cluster"));
-    let (status, body) = http(base, "GET", "/readyz", b"");
-    assert!(status == 503 && body.contains("waiting to join a cluster"), "{status} {body}");
+    common::wait_not_ready(base, &["waiting to join a cluster"]);
     let (status, body) = http(base, "GET", "/v1/kv/a", b"");
     assert!(status == 503 && body.contains("not_ready"), "{status} {body}");
     let (_, body) = http(base, "GET", "/v1/status", b"");

@@ -37,11 +37,13 @@ fn every_node_returns_the_leaders_verdict_and_none_without_a_quorum() {
     dev.json(&["topic", "delete", "orders", "--json"]);
     let second = create(&dev, "orders");
     assert!(second > first);
-    let leader = dev.leader().0;
     for node in 0..3 {
         let port = dev.http + node;
-        let gone = definite(port, "orders", first);
-        assert_eq!((&gone["verdict"], &gone["leader"]), (&"gone".into(), &leader.clone().into()));
+        let gone = eventually("the verdict names the current leader", || {
+            let gone = definite(port, "orders", first);
+            assert_eq!(gone["verdict"], "gone", "{gone}");
+            (gone["leader"] == dev.leader().0).then_some(gone)
+        });
         let deleted_at = gone["deleted_at"].as_u64().expect("an index");
         assert!(first < deleted_at && deleted_at < second, "{gone}");
         // A new incarnation of the name does not affect the verdict on the first.

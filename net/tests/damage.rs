@@ -26,6 +26,7 @@ fn cluster(dir: &Path) -> (Dev, Vec<String>) {
     for i in 0..40 {
         assert_eq!(http(dev.http, "PUT", &format!("/v1/kv/k{i}"), &[b'v'; 100]).0, 200);
     }
+    common::wait_for_key(&dev, "k39");
     // Two watermarks after the last write mark it as durable.
     std::thread::sleep(std::time::Duration::from_millis(1500));
     let lines = killed(&dev);
@@ -178,8 +179,7 @@ fn a_single_voter_continues_after_finding_unrepairable_corruption() {
     eventually("the scrub has found it", || {
         (metric(dev.http, "holdfast_log_scrub_damaged_total") == 1).then_some(())
     });
-    let log = std::fs::read_to_string(dir.path().join("n1.log")).expect("a log");
-    assert!(log.contains("the only voter: it keeps running"), "{log}");
+    common::wait_for_log(&dir.path().join("n1.log"), "the only voter: it keeps running");
     assert_eq!(http(dev.http, "PUT", "/v1/kv/after", b"x").0, 200);
     assert_eq!(http(dev.http, "GET", "/v1/kv/k1", b"").1.as_bytes(), value);
     dev.stop();

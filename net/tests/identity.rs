@@ -105,6 +105,7 @@ fn a_wiped_member_is_detected_and_works_once_restored() {
         assert!(ready.contains(part), "{part}: {ready}");
     }
     assert!(!ready.contains("form a new"), "{ready}");
+    empty.wait_for_line("the warning", |line| line.contains("under another member id"));
     assert_eq!(empty.text().matches("under another member id").count(), 1, "{}", empty.text());
     let (status, body) = http(dev.http + 1, "PUT", "/v1/kv/color", b"blue");
     assert!(status == 503 && body.contains("\"code\":\"not_ready\""), "{status} {body}");
@@ -195,8 +196,7 @@ fn dev_rejects_a_directory_in_use_and_reports_changed_settings() {
     assert_eq!(configurations(dir.path()), before);
 
     let dev = Dev::start_at(dir.path(), 3, ports, &[]);
-    let text = dev.process.text();
-    assert!(text.contains("n1.toml changes: http_addr from "), "{text}");
+    dev.process.wait_for_line("the change", |it| it.contains("n1.toml changes: http_addr from "));
     assert_eq!(http(dev.http + 2, "GET", "/v1/kv/color", b""), (200, "green".to_owned()));
     eventually("the same cluster, elsewhere", || all_healthy(&dev));
     dev.stop();

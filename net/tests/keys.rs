@@ -60,7 +60,7 @@ fn transactions_and_expiries_survive_failover_and_are_watched_in_order() {
     let gone = |key| dev.run(&["kv", "get", key, "--linearizable"]).status.code() == Some(1);
     eventually("the first one goes", || gone("app/short").then_some(()));
     assert!(lease("app/long", "4s").status.success());
-    let left = dev.json(&["kv", "get", "app/long", "--json"])["ttl_ms"].as_u64();
+    let left = dev.json(&["kv", "get", "app/long", "--linearizable", "--json"])["ttl_ms"].as_u64();
     assert!(left.is_some_and(|left| left <= 4000), "{left:?}");
 
     let (_, pid, _) = dev.leader();
@@ -129,7 +129,7 @@ fn a_killed_holders_lock_passes_on_with_a_higher_fencing_token() {
         let mut third =
             start(&dev, &["lock", "job", "--wait", "30s"], &["--", "sh", "-c", &script]);
         assert_eq!(third.ended(), Some(status), "{}", third.text());
-        assert_eq!(dev.run(&["kv", "get", "locks/job"]).status.code(), Some(1));
+        assert_eq!(dev.run(&["kv", "get", "locks/job", "--linearizable"]).status.code(), Some(1));
     }
     dev.stop();
 }
@@ -182,7 +182,7 @@ fn a_lock_has_its_full_ttl_after_a_lost_acquire_response() {
     command.args(["--endpoint", &forgetful(dev.http), "--", "sh", "-c", "echo begun; sleep 60"]);
     let holder = Process::start(command);
     holder.wait_for_line("the command begins", |line| line == "begun");
-    assert!(holder.text().contains("still waiting for lock job"), "{}", holder.text());
+    holder.wait_for_line("the retry", |line| line.contains("still waiting for lock job"));
     let left = dev.json(&["kv", "get", "locks/job", "--json"])["ttl_ms"].as_u64();
     assert!(left.is_some_and(|left| left > 4500), "{left:?} ms, and others may take it");
     drop(holder);

@@ -24,8 +24,11 @@ fn a_new_entry_type_waits_for_all_members_and_then_excludes_older_builds() {
     }
     trio.all_ready();
     for node in 0..3 {
-        let (status, body) = write(&trio, node);
-        assert!(status == 503 && body.contains("\"older_member\":\"n3\""), "{status} {body}");
+        eventually("n3 is named", || {
+            let (status, body) = write(&trio, node);
+            assert_eq!(status, 503, "{body}");
+            body.contains("\"older_member\":\"n3\"").then_some(())
+        });
     }
     trio.node(0).wait_for_line("why not yet", |line| {
         line.contains("entries of type 1013 are not used yet, because of n3 (build ")

@@ -1,6 +1,6 @@
 //! Topic links through the command line and HTTP, on real processes.
 
-use crate::common::{Dev, http, stderr, stdout};
+use crate::common::{Dev, eventually, http, stderr, stdout};
 use serde_json::{Value, json};
 
 fn call(dev: &Dev, method: &str, path: &str, body: &Value) -> (u16, Value) {
@@ -50,7 +50,8 @@ fn links_are_created_listed_and_removed_and_a_stale_detach_is_harmless() {
     assert_eq!(page("limit=5"), json!([["audit"], null]));
     let asked =
         json!({ "kind": "attachment", "name": "retries", "incarnation": second["attachment"] });
-    assert_eq!(call(&dev, "POST", "/v1/confirm", &asked).1["verdict"], "gone");
+    let confirm = || Some(call(&dev, "POST", "/v1/confirm", &asked)).filter(|it| it.0 != 503);
+    assert_eq!(eventually("a verdict", confirm).1["verdict"], "gone");
     dev.stop();
 }
 

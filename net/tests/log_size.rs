@@ -24,7 +24,7 @@ fn rewriting_a_large_value_keeps_the_log_within_its_documented_size() {
             scope.spawn(rewrite);
         }
     });
-    assert!(metric(dev.http, "holdfast_snapshot_index") > 0, "100 MiB of log cause a snapshot");
+    eventually("a snapshot", || (metric(port, "holdfast_snapshot_index") > 0).then_some(()));
     eventually("the log is compacted", || {
         let files = fs::read_dir(dir.path().join("n1/log")).expect("the log's directory");
         let bytes: u64 = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum();

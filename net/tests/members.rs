@@ -1,7 +1,9 @@
 //! Membership and addresses. The log defines the members; the configured list only bootstraps the
 //! cluster and supplies addresses. An unreachable member is reported with its address.
 
-use crate::common::{Cluster, PATIENCE, Process, binary, eventually, http, kill, listens};
+use crate::common::{
+    Cluster, PATIENCE, Process, binary, eventually, http, kill, listens, wait_not_ready,
+};
 use crate::watch_faults::write;
 use holdfast_consensus::handshake::{Hello, PROTOCOL_VERSION};
 use holdfast_consensus::message::{Message, SendLane};
@@ -24,15 +26,6 @@ fn formed(dir: &Path) -> Cluster {
     (0..3).for_each(|node| three.serve(node, &["--cluster-state", "new", MEMBERS, &list]));
     three.all_ready();
     three
-}
-
-/// Waits until a node is not ready, for a reason that contains all of these words.
-fn not_ready(cluster: &Cluster, node: u16, words: &[&str]) -> String {
-    let port = cluster.port + node;
-    eventually(&format!("n{} reports {words:?}", node + 1), || {
-        let (status, why) = listens(port).then(|| http(port, "GET", "/readyz", b""))?;
-        (status == 503 && words.iter().all(|word| why.contains(word))).then_some(why)
-    })
 }
 
 fn accepts_writes(cluster: &Cluster, node: u16) {
@@ -60,6 +53,7 @@ fn once_a_cluster_has_formed_the_list_may_be_left_out() {
     (0..3).for_each(|node| three.serve(node, &[]));
     (0..3).for_each(|node| three.ready(node));
     accepts_writes(&three, 2);
+    three.node(0).wait_for_line("the warning", |line| line.contains("initial_members differs"));
     let said = three.node(0).text().matches("initial_members differs").count();
     assert_eq!(said, 1, "{}", three.node(0).text());
 }
@@ -79,7 +73,7 @@ fn peers_dial_a_node_with_a_short_list_and_no_saved_addresses() {
     }
     let alone = format!("n1={}", three.peer(0));
     three.serve(0, &[MEMBERS, &alone]);
-    let why = not_ready(&three, 0, &["initial_members", "no address of it is known"]);
+    let why = wait_not_ready(three.port, &["initial_members", "no address of it is known"]);
     assert!(why.contains("n2") && why.contains("n3"), "{why}");
     three.serve(1, &[MEMBERS, &list]);
     // n2 dials n1, which knows from that where n2 is.
@@ -109,7 +103,7 @@ fn an_unreachable_peer_is_reported_with_its_address_and_error() {
     let list = three.list();
     three.serve(0, &["--cluster-state", "new", MEMBERS, &list]);
     let n2 = format!("n2 at {}: Connection refused", three.peer(1));
-    not_ready(&three, 0, &["waiting for n2, n3 to form a cluster", &n2, "initial_members"]);
+    wait_not_ready(three.port, &["waiting for n2, n3 to form a cluster", &n2, "initial_members"]);
     three.node(0).wait_for_line("the log says it, too", |line| {
         line.contains("no connection with peer") && line.contains(&n2)
     });
@@ -117,7 +111,7 @@ fn an_unreachable_peer_is_reported_with_its_address_and_error() {
     (1..3).for_each(|node| three.serve(node, &["--cluster-state", "new", MEMBERS, &list]));
     (0..3).for_each(|node| three.ready(node));
     (three.nodes[1], three.nodes[2]) = (None, None);
-    not_ready(&three, 0, &["no leader is known", &n2]);
+    wait_not_ready(three.port, &["no leader is known", &n2]);
 }
 
 #[test]

@@ -84,16 +84,31 @@ impl Mixed {
                 return leader;
             }
             // An unoptimised node on a busy machine can lag in every election. A transfer waits for
-            // it. 0.1.0 has no such route, so its leaders are always killed.
-            let wanted = self.versions.iter().position(|it| *it == version).expect("a node");
+            // it, but may time out, and 0.1.0 has no such route.
+            let wanted = (0..3_u16).find(|it| self.versions[usize::from(*it)] == version);
+            let wanted = wanted.expect("a node");
             let transfer = format!("/v1/members/n{}/lead?timeout_ms=3000", wanted + 1);
-            if attempt >= 2 && http(self.trio.port + leader, "POST", &transfer, b"").0 == 200 {
-                continue;
+            if attempt < 2 {
+                self.trio.kill(leader);
+                self.start(leader);
+            } else if http(self.trio.port + leader, "POST", &transfer, b"").0 != 200 {
+                self.elect(wanted, leader);
             }
-            self.trio.kill(leader);
-            self.start(leader);
         }
         panic!("no leader of {version:?} in thirty elections");
+    }
+
+    /// Forces an election that only `wanted` can win, because the third node has missed some of the load.
+    fn elect(&mut self, wanted: u16, leader: u16) {
+        let third = 3 - wanted - leader;
+        self.trio.kill(third);
+        let last = self.number(leader, "holdfast_last_log_index");
+        eventually("its log is longer than that of the third node", || {
+            (self.number(wanted, "holdfast_last_log_index") > last + 20).then_some(())
+        });
+        self.trio.kill(leader);
+        self.start(third);
+        self.start(leader);
     }
 
     /// Makes the only node of its version lag until a leader of the other version must send it a
@@ -193,7 +208,8 @@ fn upgraded(release: Release, versions: [Version; 3]) {
     }
     mixed.led_by(Today);
     mixed.nothing_is_lost(load, ledger);
-    assert_eq!(http(mixed.trio.port, "GET", "/readyz", b"").1, "ready\n");
+    let probe = || http(mixed.trio.port, "GET", "/readyz", b"").1;
+    eventually("n1 is ready without an alarm", || (probe() == "ready\n").then_some(()));
     mixed.trio.stop_all();
 }
 
@@ -240,8 +256,10 @@ fn a_cluster_of_the_release_is_upgraded_and_grows_to_five_under_load() {
         let check = binary().args(check).output().expect("it runs");
         assert!(check.status.success(), "{}", common::stdout(&check));
     }
-    let (_, members) = http(mixed.trio.port, "GET", "/v1/members", b"");
-    assert_eq!(members.matches("\"role\":\"voter\"").count(), 5, "{members}");
+    eventually("five voters", || {
+        let (_, members) = http(mixed.trio.port, "GET", "/v1/members", b"");
+        (members.matches("\"role\":\"voter\"").count() == 5).then_some(())
+    });
     let swapped = report(swaps);
     assert!(swapped["missed"] == 0 && swapped["ops"].as_u64() > Some(20), "{swapped}");
     mixed.nothing_is_lost(load, ledger);

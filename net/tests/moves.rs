@@ -224,7 +224,7 @@ fn a_forced_move_waits_as_long_as_a_forced_drain() {
     let dir = tempfile::tempdir().expect("a directory");
     let dev = Dev::start(dir.path(), 3, &[]);
     dev.json(&["topic", "create", "orders", "--partitions", "3", "--json"]);
-    let shown = dev.json(&["partition", "list", "--node", "n3", "--json"]);
+    let shown = dev.json(&["partition", "list", "--node", "n3", "--json", "--linearizable"]);
     let partition = format!("orders/{}", shown["partitions"][0]["partition"]);
     let begun = Instant::now();
     killed(&dev, "n3");
@@ -252,7 +252,7 @@ fn a_broker_copies_records_before_a_move_and_releases_the_old_copy() {
         let place = row["here"]["dir"].as_str()?.to_owned();
         Some((row, dir.path().join(node).join(place)))
     };
-    let shown = dev.json(&["partition", "list", "--json"]);
+    let shown = dev.json(&["partition", "list", "--json", "--linearizable"]);
     let owner = shown["partitions"][0]["node"].as_str().expect("an owner").to_owned();
     let target = if owner == "n1" { "n2" } else { "n1" };
     let (_, old) = eventually("its directory", || here(&owner));

@@ -70,9 +70,9 @@ fn partitions_are_spread_over_the_nodes_and_a_deleted_topic_goes_to_the_trash_of
         assert_eq!(placed.iter().filter(|owner| **owner == name).count(), 2, "{created}");
         eventually("its copies", || (copies(dir.path(), node, "orders").len() == 2).then_some(()));
     }
-    let shown = dev.json(&["topic", "describe", "orders", "--json"]);
+    let shown = dev.json(&["topic", "describe", "orders", "--linearizable", "--json"]);
     assert_eq!(owners(&shown), placed);
-    let text = stdout(&dev.run(&["topic", "describe", "orders"]));
+    let text = stdout(&dev.run(&["topic", "describe", "orders", "--linearizable"]));
     assert!(text.contains("OWNER") && text.contains("n3"), "{text}");
     dev.json(&["topic", "create", "payments", "--json"]);
     let kept: usize = (1..=3).map(|node| copies(dir.path(), node, "payments").len()).sum();

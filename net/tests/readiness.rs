@@ -17,6 +17,8 @@ fn a_restarted_node_is_ready_only_after_catching_up() {
     trio.all_ready();
     for round in 0..3 {
         trio.kill(2);
+        // An election could otherwise take the whole second of load.
+        crate::watch_faults::write(trio.port, "PUT", "/v1/kv/elected", b"");
         // Another snapshot is taken after 100 entries: in some rounds the node needs one.
         let report: Value = common::json(
             &trio

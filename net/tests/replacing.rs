@@ -102,6 +102,7 @@ fn membership_commands_are_idempotent_and_need_a_majority() {
     assert!(!said.contains(EITHER), "{said}");
     cluster.ready(1);
     let second_voter = twice(&cluster, &["promote", "n2"]);
+    cluster.node(0).wait_for_line("the warning", |line| line.contains(EITHER));
     let log = cluster.node(0).text();
     cluster.start_seeded(2, &[]);
     twice(&cluster, &["join", "n3", "--learner"]);

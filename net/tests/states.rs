@@ -73,7 +73,7 @@ fn a_diverged_node_stops_and_rebuilds_its_store() {
         let (status, value) = http(dev.http + 2, "GET", "/v1/kv/k39", b"");
         (status == 200 && value == "written").then_some(())
     });
-    assert!(third.text().contains("the store is set aside and rebuilt"), "{}", third.text());
+    third.wait_for_line("the rebuild", |line| line.contains("the store is set aside and rebuilt"));
     assert!(dir.path().join("n3/store/stale-1.redb").exists(), "it can be looked at");
 }
 

@@ -87,6 +87,7 @@ fn a_hung_node_does_not_consume_the_whole_timeout() {
     let dir = tempfile::tempdir().expect("a directory");
     let dev = Dev::start(dir.path(), 3, &[]);
     assert_eq!(http(dev.http, "PUT", "/v1/kv/a", b"b").0, 200);
+    common::wait_for_key(&dev, "a");
     let (_, _, leader) = dev.leader();
     let hung = (leader + 1) % 3;
     let members = dev.status()["members"].clone();

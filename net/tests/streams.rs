@@ -195,6 +195,9 @@ fn a_broken_streams_group_is_reported_and_can_be_abandoned() {
         said["incarnation"].as_u64().expect("a number")
     };
     let first = created(&trio);
+    for node in 0..3 {
+        eventually("it runs the group", || group(&trio, node).filter(|it| it["healthy"] == true));
+    }
     assert!(stderr(&run(&trio, "abandon --group 1000")).contains("has a majority"));
     trio.stop_all();
     for node in 0..3 {

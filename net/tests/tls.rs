@@ -2,7 +2,7 @@
 
 use crate::common::{
     Dev, PATIENCE, Process, binary, eventually, holdfast, http, kill, metric, single_command,
-    stderr,
+    stderr, wait_for_log,
 };
 use holdfast_client::tls::{Files, Tls, provider};
 use holdfast_client::{Client, Options};
@@ -83,9 +83,10 @@ fn reload(dev: &Dev, dir: &Path) {
 }
 
 fn healthy(dev: &Dev) {
-    let status = dev.status();
-    let members = status["members"].as_array().expect("members");
-    assert!(members.iter().all(|member| member["healthy"] == true), "{status}");
+    eventually("all are healthy", || {
+        let status = dev.status();
+        status["members"].as_array()?.iter().all(|member| member["healthy"] == true).then_some(())
+    });
 }
 
 /// Writes without a pause until it is told to stop; the last number counts calls that failed.
@@ -142,11 +143,7 @@ async fn certificates_and_authorities_rotate_under_load() {
         line.contains("holdfast serve --config ") && line.contains(&format!("n{}", at + 1))
     });
     let _again = crate::common::restart(&line);
-    eventually("all are healthy again", || {
-        let status = dev.status();
-        let members = status["members"].as_array()?;
-        members.iter().all(|member| member["healthy"] == true).then_some(())
-    });
+    healthy(&dev);
     dev.stop();
 }
 
@@ -279,8 +276,7 @@ async fn a_tls_and_plain_text_mismatch_is_reported() {
     stream.shutdown(std::net::Shutdown::Write).expect("open");
     stream.read_to_string(&mut answer).expect("an answer");
     assert!(answer.contains("tls_not_spoken"), "{answer}");
-    let log = std::fs::read_to_string(plain.path().join("n1.log")).expect("a log");
-    assert!(log.contains("it speaks TLS, and this port does not"), "{log}");
+    wait_for_log(&plain.path().join("n1.log"), "it speaks TLS, and this port does not");
     dev.stop();
 }
 
@@ -346,10 +342,7 @@ fn a_cluster_moves_to_tls_one_node_at_a_time() {
                 assert!(until > 1_800_000_000, "{until}");
             }
             if node == 0 && plaintext == "accept" {
-                eventually("n2 says what is different", || {
-                    let log = std::fs::read_to_string(dir.join("n2.log")).expect("a log");
-                    log.contains("it speaks TLS, and this node does not").then_some(())
-                });
+                wait_for_log(&dir.join("n2.log"), "it speaks TLS, and this node does not");
             }
             eventually("all members answer", || {
                 let output = holdfast(&["status", "--json", "--endpoint", &url, "--ca", &ca]);

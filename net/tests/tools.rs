@@ -1,7 +1,9 @@
 //! The inspection tools, run on data directories of real nodes.
 
 use crate::common;
-use crate::common::{Dev, eventually, holdfast, http, killed, listens, restart, stderr, stdout};
+use crate::common::{
+    Dev, eventually, holdfast, http, killed, listens, restart, stderr, stdout, wait_for_key,
+};
 use holdfast_consensus::io::Persist;
 use holdfast_consensus::traits::LogStore;
 use holdfast_consensus::{Entries, Entry, HardState, LogId, MemberId, Seq};
@@ -71,6 +73,7 @@ fn two_members_are_compared_while_running_and_after_diverging() {
     for i in 0..20 {
         assert_eq!(http(dev.http, "PUT", &format!("/v1/kv/k{i}"), b"v").0, 200);
     }
+    wait_for_key(&dev, "k19");
     let (one, two) = (dir.path().join("n1"), dir.path().join("n2"));
     let (code, found) = diff(&one, &two);
     assert_eq!((code, found["verdict"].as_str()), (Some(0), Some("same")), "{found}");
@@ -212,6 +215,7 @@ fn the_startup_plan_is_shown_for_a_live_node_and_matches_the_restart() {
     for i in 0..30 {
         assert_eq!(http(dev.http, "PUT", &format!("/v1/kv/k{i}"), &[b'v'; 100]).0, 200);
     }
+    wait_for_key(&dev, "k29");
     // Two watermarks after the last write mark it as durable.
     std::thread::sleep(std::time::Duration::from_millis(1500));
     let data: Vec<_> = (1..=3).map(|n| dir.path().join(format!("n{n}"))).collect();

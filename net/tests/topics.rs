@@ -76,7 +76,7 @@ fn a_topic_grows_through_a_follower_while_its_leader_is_killed_and_every_partiti
     let fewer = dev.run(&["topic", "alter", "orders", "--partitions", "6", "--retention", "1d"]);
     assert_eq!(fewer.status.code(), Some(1));
     assert!(stderr(&fewer).contains("fewer_partitions"), "{}", stderr(&fewer));
-    let text = stdout(&dev.run(&["topic", "describe", "orders"]));
+    let text = stdout(&dev.run(&["topic", "describe", "orders", "--linearizable"]));
     assert!(text.contains("7 d") && text.contains("label: team=shop"), "{text}");
     assert_eq!(dev.run(&["topic", "alter", "orders"]).status.code(), Some(2));
 }

@@ -82,15 +82,18 @@ fn creating_the_first_administrator_locally_enables_authentication() {
     done(&run(&["user", "password", "alice", "--data-dir", &data], "another horse"));
     done(&run(&["login", "alice", "--print", "--endpoint", &url], "another horse"));
 
-    let audit =
-        std::fs::read_to_string(Path::new(&data).join("audit.jsonl")).expect("an audit log");
-    let did: Vec<Value> =
-        audit.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
-    let by = |who: &str, what: &str| {
-        did.iter().any(|d| d["who"] == who && d["did"] == what && d["outcome"] == "done")
-    };
-    assert!(by("owner of the data directory", "PUT /v1/users/alice"), "{audit}");
-    assert!(by("alice", "PUT /v1/roles/reader") && by("alice", "POST /v1/tokens"), "{audit}");
+    for (who, what) in [
+        ("owner of the data directory", "PUT /v1/users/alice"),
+        ("alice", "PUT /v1/roles/reader"),
+        ("alice", "POST /v1/tokens"),
+    ] {
+        eventually(what, || {
+            let audit = std::fs::read_to_string(Path::new(&data).join("audit.jsonl")).ok()?;
+            let lines = audit.rsplit_once('\n')?.0.lines();
+            let mut did = lines.map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+            did.find(|d| d["who"] == who && d["did"] == what && d["outcome"] == "done")
+        });
+    }
     dev.stop();
     for secret in [PASSWORD, "another horse", &token] {
         assert!(!contains(&dir.path().join("dev"), secret), "{secret} is on the disk of a node");

@@ -56,6 +56,14 @@ pub(crate) fn wait_ready(port: u16) {
     });
 }
 
+/// Waits until a node is not ready, for a reason that contains all of these words.
+pub(crate) fn wait_not_ready(port: u16, words: &[&str]) -> String {
+    eventually(&format!("the node at port {port} reports {words:?}"), || {
+        let (status, why) = listens(port).then(|| http(port, "GET", "/readyz", b""))?;
+        (status == 503 && words.iter().all(|word| why.contains(word))).then_some(why)
+    })
+}
+
 pub(crate) fn address(port: u16) -> String {
     format!("127.0.0.1:{port}")
 }

@@ -4,7 +4,8 @@
 mod cluster;
 
 pub(crate) use cluster::{
-    Cluster, NODES, address, serve, single, single_after, single_command, wait_ready,
+    Cluster, NODES, address, serve, single, single_after, single_command, wait_not_ready,
+    wait_ready,
 };
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -60,6 +61,11 @@ pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) 
         assert!(Instant::now() < until, "not within {PATIENCE:?}: {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
+}
+
+/// Waits until a log file contains `text`.
+pub(crate) fn wait_for_log(file: &Path, text: &str) {
+    eventually(text, || std::fs::read_to_string(file).ok().filter(|log| log.contains(text)));
 }
 
 /// The first of `count` consecutive free ports. The process id keeps concurrent test binaries
@@ -122,9 +128,15 @@ impl Process {
         u64::from(self.child.id())
     }
 
-    /// Waits for the end and returns the exit status.
+    /// Waits for the end and for the last lines, and returns the exit status.
     pub(crate) fn ended(&mut self) -> Option<i32> {
-        eventually("the process ends", || self.child.try_wait().expect("a child")).code()
+        let status = eventually("the process ends", || self.child.try_wait().expect("a child"));
+        // Each reader holds a reference until its pipe closes. A surviving descendant may keep a pipe open.
+        let until = Instant::now() + PATIENCE / 6;
+        eventually("its output is read", || {
+            (Arc::strong_count(&self.lines) == 1 || Instant::now() > until).then_some(())
+        });
+        status.code()
     }
 
     pub(crate) fn wait_for_line(&self, what: &str, wanted: impl Fn(&str) -> bool) -> String {
@@ -300,6 +312,14 @@ pub(crate) fn metric(port: u16, name: &str) -> u64 {
     let (_, text) = http(port, "GET", "/metrics", b"");
     let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     line.map_or(0, |value| value.trim().parse().expect("a number"))
+}
+
+/// Waits until every node has this key. A write is acknowledged as soon as a quorum has it.
+pub(crate) fn wait_for_key(dev: &Dev, key: &str) {
+    let path = format!("/v1/kv/{key}");
+    for port in dev.http..dev.http + dev.nodes {
+        eventually(&path, || (http(port, "GET", &path, b"").0 == 200).then_some(()));
+    }
 }
 
 /// Kills every node of `dev`, and returns their restart commands in node order.
