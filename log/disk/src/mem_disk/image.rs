@@ -162,7 +162,8 @@ pub(super) struct Image {
     /// The error kind for a full disk, if it is not `StorageFull`.
     pub(super) full_kind: Option<io::ErrorKind>,
     pub(super) used: u64,
-    pub(super) planned: Vec<(Op, String)>,
+    /// Each failure, with the number of matching operations that succeed before it.
+    pub(super) planned: Vec<(Op, String, u64)>,
     pub(super) write_faults: Vec<(WriteFault, String)>,
     pub(super) counts: DiskCounts,
     pub(super) hash: u64,
@@ -315,8 +316,12 @@ impl Image {
             return Ok(());
         }
         let path = path(self);
-        let hit = self.planned.iter().position(|(o, part)| *o == op && path.contains(part));
+        let hit = self.planned.iter().position(|(o, part, _)| *o == op && path.contains(part));
         let Some(hit) = hit else { return Ok(()) };
+        if let Some(left) = self.planned[hit].2.checked_sub(1) {
+            self.planned[hit].2 = left;
+            return Ok(());
+        }
         self.planned.remove(hit);
         self.counts.failed += 1;
         self.hash = mix(self.hash, 0xfa11);

@@ -240,7 +240,13 @@ impl MemDisk {
 
     /// Makes the next operation of this kind fail on a path that contains `path_part`.
     pub fn fail_next(&self, op: Op, path_part: &str) {
-        self.image().planned.push((op, path_part.to_owned()));
+        self.fail_after(op, path_part, 0);
+    }
+
+    /// Like [`MemDisk::fail_next`], but this many matching operations succeed first. An operation
+    /// counts only for the oldest pending failure that it matches.
+    pub fn fail_after(&self, op: Op, path_part: &str, successes: u64) {
+        self.image().planned.push((op, path_part.to_owned(), successes));
     }
 
     /// Cancels every pending [`MemDisk::fail_next`].

@@ -151,6 +151,8 @@ mod tests {
         disk.fail_next(Op::Read, "log/");
         assert!(file.read_at(0, &mut [0; 4]).is_err());
         assert!(file.read_at(0, &mut [0; 4]).is_ok(), "once");
+        disk.fail_after(Op::Read, "log/", 2);
+        assert_eq!([0; 4].map(|at| file.read_at(at, &mut [0]).is_ok()), [true, true, false, true]);
         disk.set_budget(Some(disk.used()));
         for full in [disk.rename("log/a", "log/b"), disk.make_dir("d")] {
             assert_eq!(full.expect_err("full").kind(), io::ErrorKind::StorageFull);
