@@ -14,6 +14,7 @@ pub(crate) use registry::StoreRegistry;
 #[doc(hidden)]
 pub use registry::{is_taken, record_key};
 
+use crate::node::store::store_options;
 use crate::node::{Node, RealStore, plan_text, prepare_store};
 use holdfast_fsm::{Started, StoreOptions};
 use holdfast_log::{DataDir, Identity, RealDisk};
@@ -33,7 +34,7 @@ pub(crate) async fn open_store(
     let metrics = Arc::clone(node.metrics());
     let open = move |home: DataDir<RealDisk>, disk: &RealDisk| {
         let Identity { cluster, epoch, .. } = *home.identity();
-        let options = StoreOptions { group, ..StoreOptions::new(cluster, epoch) };
+        let options = StoreOptions { group, ..store_options(cluster, epoch) };
         let started = holdfast_fsm::start(home, disk.clone(), options);
         let Started { lock, log, mut store, plan, .. } = started.map_err(|e| e.to_string())?;
         tracing::info!(group, "group {group}: {}", plan_text(&plan));

@@ -3,7 +3,7 @@
 use super::walk;
 use super::{private, restored};
 use crate::node::history::History;
-use crate::node::store::{diverged, prepare_store, report_plan};
+use crate::node::store::{diverged, prepare_store, report_plan, store_options};
 use crate::node::worker::Worker;
 use crate::node::{Node, NodeError};
 use holdfast_consensus::fault::StopReason;
@@ -99,14 +99,14 @@ pub(super) async fn run(
 /// The member id is durable before the first handshake, so a node that restarts during bootstrap presents the same one.
 fn open_directory(node: &Node, disk: RealDisk) -> Result<Directory<RealDisk>, NodeError> {
     let options = node.host.settings.home().map_err(NodeError::Random)?;
-    Directory::open(disk, &options, StoreOptions::new, Partitions::Here).map_err(|refusal| {
-        match refusal {
+    Directory::open(disk, &options, store_options, Partitions::Here).map_err(
+        |refusal| match refusal {
             Refusal::Directory { why: error, .. } => {
                 NodeError::Home { dir: node.config.data_dir.display().to_string(), error }
             }
             other => other.into(),
-        }
-    })
+        },
+    )
 }
 
 /// A node that acts as an older build does not touch what that build could not read.
