@@ -86,7 +86,7 @@ impl<M: StateMachine> Group<M> {
             let (lock, _, log) = home.into_parts();
             machine(disk).map(|machine| (lock, log, machine))
         };
-        start(host.core(), number, parts).await
+        start(host.core(), number, parts, None).await
     }
 
     /// Its number.

@@ -16,6 +16,7 @@ use crate::runner::link::Link;
 use crate::runner::rollback::RollbackDetector;
 use crate::runner::{Opened, RealLog, Runner};
 use holdfast_consensus::ClusterId;
+use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::replica::Replica;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_env as env;
@@ -59,11 +60,15 @@ async fn blocking<T: Send + 'static>(
 /// The lock of a directory.
 type Lock = Box<dyn Send + Sync>;
 
+/// Marks a closed state machine that a majority has contradicted with this evidence. Returns the reason to report.
+type OnDivergence = fn(&RealDisk, &str) -> StopReason;
+
 /// Opens a group. `storage` returns the lock of its directory, its log and its state machine.
 pub async fn start<M: StateMachine, E: Display>(
     host: &Arc<HostCore>,
     group: u64,
     storage: impl FnOnce(DataDir<RealDisk>, &RealDisk) -> Result<(Lock, RealLog, M), E> + Send + 'static,
+    on_divergence: Option<OnDivergence>,
 ) -> Result<Group<M>, GroupError> {
     if group == 0 {
         return Err(GroupError::Zero);
@@ -104,7 +109,7 @@ pub async fn start<M: StateMachine, E: Display>(
     let runner = Runner::start(opened, link, handle.clone(), workers);
     host.groups.register(group, &handle);
     env::spawn(reconcile::run(Arc::clone(host), local, handle.clone()));
-    env::spawn(run(runner, inbox, handle.clone(), (disk, lock), reservation));
+    env::spawn(run(runner, inbox, handle.clone(), (disk, lock), reservation, on_divergence));
     Ok(Group { number: group, host: Arc::clone(host), view, handle })
 }
 
@@ -115,11 +120,18 @@ async fn run<M: StateMachine>(
     handle: Handle,
     (disk, lock): (RealDisk, Lock),
     reservation: Reservation,
+    on_divergence: Option<OnDivergence>,
 ) {
     let (mut stopped, group) = (runner.run(inbox).await, reservation.group);
     stopped.join().await;
     let closed = env::blocking(move || {
-        let closed = stopped.close(&disk);
+        let divergence = on_divergence.zip(stopped.divergence().map(str::to_owned));
+        let closed = match (stopped.close(&disk), divergence) {
+            (Err(HostError::Stopped(_)), Some((mark, evidence))) => {
+                Err(HostError::Stopped(mark(&disk, &evidence)))
+            }
+            (closed, _) => closed,
+        };
         drop(lock);
         closed
     });

@@ -14,7 +14,7 @@ pub(crate) use registry::StoreRegistry;
 #[doc(hidden)]
 pub use registry::{is_taken, record_key};
 
-use crate::node::store::store_options;
+use crate::node::store::{diverged, store_options};
 use crate::node::{Node, RealStore, plan_text, prepare_store};
 use holdfast_fsm::{Started, StoreOptions};
 use holdfast_log::{DataDir, Identity, RealDisk};
@@ -42,5 +42,5 @@ pub(crate) async fn open_store(
             .map_err(|e| format!("cannot start a thread: {e}"))?;
         Ok::<_, String>((lock, log, store))
     };
-    holdfast_host::group::start(node.host(), group, open).await
+    holdfast_host::group::start(node.host(), group, open, Some(diverged)).await
 }
