@@ -10,6 +10,7 @@
 //! | `clients` | callers, watchers, brokers and the operator; each checks the responses that it receives |
 //! | `check` | the committed logs with their model, the specification of rights, and the final checks |
 //! | `nemesis` | faults |
+//! | `storage` | disk errors, corruption and its remedies |
 //! | `drills` | situations that a seed plays out after the faults, with exact expectations |
 //!
 //! This crate has no stable interface.
@@ -24,6 +25,7 @@ mod run;
 mod setup;
 mod shrink;
 mod slots;
+mod storage;
 mod world;
 
 pub use clients::generated_methods;

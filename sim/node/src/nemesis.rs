@@ -1,11 +1,11 @@
 //! Injects faults, at random times and on protocol events.
 
 use crate::slots::{Slot, Slots, pick};
+use crate::storage::errors::disk_fault;
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
 use holdfast_consensus::event::{Event, RoleKind};
-use holdfast_log::mem_disk::Op;
 use holdfast_sim::choices::{Actor, Stream};
 use std::rc::Rc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ const FAULTS: &[(&str, u64)] = &[
     ("stall-streams", 2),
     ("stall-pool", 1),
     ("disk-full", 2),
-    ("disk-error", 1),
+    ("disk-error", 2),
 ];
 
 /// What may strike the same node or another one while a fault lasts.
@@ -195,21 +195,6 @@ async fn strike(world: &World, victim: &Machine, slot: Slot) {
         "stall-pool" => stall("blocking"),
         _ => network_fault(world, &slot, victim.number, lasts).await,
     }
-}
-
-async fn disk_fault(world: &World, victim: &Machine, slot: &Slot, lasts: Micros) {
-    let disk = victim.disk();
-    victim.excused_until.update(|until| until.max(world.now() + lasts + 3 * SECOND));
-    match slot.kind {
-        "disk-full" => disk.set_budget(Some(disk.used() + slot.pick("room", &[0, 0, 100, 5_000]))),
-        _ => disk.fail_next(
-            slot.pick("operation", &[Op::Write, Op::Sync, Op::Rename, Op::Create, Op::SyncDir]),
-            "",
-        ),
-    }
-    sleep(lasts).await;
-    victim.disk().set_budget(None);
-    victim.disk().clear_failures();
 }
 
 pub(crate) async fn network_fault(world: &World, slot: &Slot, victim: usize, lasts: Micros) {

@@ -50,6 +50,10 @@ pub(crate) struct Setup {
     pub(crate) snapshot_policy: SnapshotPolicy,
     /// The whole cluster is lost just before the workload ends, while the faults last.
     pub(crate) is_doomed: bool,
+    /// Replicas are corrupted, during the workload and in place of the drills.
+    pub(crate) has_corruption: bool,
+    /// The cache of each store, which also limits its overlay and sets its threshold for compaction.
+    pub(crate) cache_kib: u64,
 }
 
 impl Setup {
@@ -65,6 +69,10 @@ impl Setup {
         let mut snapshot_policy = SnapshotPolicy::for_counts(snapshot_entries, kept_entries);
         snapshot_policy.min_log_bytes =
             choices.choose("log-kib", (1, 32 << 10), &[32 << 10, 8, 200]) << 10;
+        let segment_kib = choices.choose("segment-kib", (64, 1024), &[64, 64, 256, 1024, 1024]);
+        // The drill of full disks uses large segments, which must fill up before the overlay does.
+        let caches: &[_] =
+            if segment_kib < 1024 { &[65_536, 256, 256, 512, 2048] } else { &[65_536] };
         let is_spread = nodes >= 3 && choices.chance("spread", 120);
         let distances: &[_] = if is_spread { &[40_000, 110_000, 110_000] } else { &[0] };
         let setup = Self {
@@ -97,8 +105,7 @@ impl Setup {
             has_users: !choices.chance("no-users", 700 - actors / 2),
             has_history: choices.chance("history", 350),
             distance: choices.choose("distance-micros", (0, SECOND), distances),
-            segment_bytes: choices.choose("segment-kib", (64, 1024), &[64, 64, 256, 1024, 1024])
-                << 10,
+            segment_bytes: segment_kib << 10,
             is_large: choices.chance("large", 150),
             actors,
             timing: timing(choices),
@@ -111,6 +118,8 @@ impl Setup {
             ready_lag: ready_lag(choices),
             snapshot_policy,
             is_doomed: choices.chance("doomed", 200),
+            has_corruption: choices.chance("corruption", 250) && nodes >= 3,
+            cache_kib: choices.choose("cache-kib", (256, 65_536), caches),
         };
         choices.leave();
         setup

@@ -9,19 +9,21 @@ use holdfast_consensus::message::Message;
 use holdfast_consensus::{LogId, MemberId, Micros, Recovered};
 use holdfast_fsm::store::STORE_FILE;
 use holdfast_fsm::{Metastore, StoreOptions};
-use holdfast_log::home::group_dir;
-use holdfast_log::{Disk, DiskFile, Identity, IdentityState, MemDisk, Mode, inspect, promise};
+use holdfast_log::{Disk, DiskFile, Identity, IdentityState, Mode, inspect, promise};
 use holdfast_sim::check::durable_promises;
 use holdfast_sim::check::ground_truth::GroundTruth;
 use std::fmt::Display;
 
 /// Recovering a log is too slow for each acknowledgement, so one in this many is checked.
 const SAMPLED: u64 = 64;
+const FILES: &[&str] = &["identity", "formed", "promise", "log/", "snap/", STORE_FILE];
 
 /// What the directory of one replica held when it last changed.
 #[derive(Default)]
 pub(super) struct Durable {
     generation: u64,
+    /// The files were not read at their last change, because they may have been corrupt.
+    is_unknown: bool,
     /// The names of its files, and the start of the store, which each commit rewrites.
     names: Vec<String>,
     superblock: Vec<u8>,
@@ -39,16 +41,8 @@ fn unreadable(why: impl Display) -> String {
     format!("could not start after a power loss: {why}")
 }
 
-/// The synced files of a group whose paths start with one of these prefixes.
-fn synced((machine, group): (&Machine, usize), prefixes: &[&str]) -> Result<MemDisk, String> {
-    let dir = format!("{DATA_DIR}/{}", group_dir(GROUPS[group]));
-    let dir = dir.trim_end_matches('/');
-    let paths = Vec::from_iter(prefixes.iter().map(|it| format!("{dir}/{it}")));
-    machine
-        .disk()
-        .synced(&Vec::from_iter(paths.iter().map(String::as_str)))
-        .within(dir)
-        .map_err(unreadable)
+fn is_exempt(machine: &Machine) -> bool {
+    machine.may_fail.get() || machine.is_scarred.get()
 }
 
 impl Durable {
@@ -59,13 +53,14 @@ impl Durable {
         at @ (machine, group): (&Machine, usize),
         is_due: bool,
     ) -> Result<(), String> {
-        if self.generation != machine.generation.get() || machine.may_fail.get() {
+        if self.generation != machine.generation.get() || is_exempt(machine) {
             *self = Self { generation: machine.generation.get(), ..Self::default() };
         }
-        if machine.may_fail.get() {
+        self.is_unknown = is_exempt(machine);
+        if self.is_unknown {
             return Ok(());
         }
-        let disk = synced(at, &["identity", "formed", "promise", "log/", "snap/", STORE_FILE])?;
+        let disk = machine.synced(group, FILES).map_err(unreadable)?;
         self.lease = promise::longest(&disk);
         self.covers_leases(world)?;
         let identity = inspect::identity(&disk).map_err(unreadable)?;
@@ -73,10 +68,8 @@ impl Durable {
         let names = ["", "log", "snap"].map(|dir| disk.list(dir).unwrap_or_default()).concat();
         let mut superblock = Vec::new();
         if let Ok(file) = disk.open(STORE_FILE, Mode::Read) {
-            superblock.resize(
-                file.len().map_err(unreadable)?.min(512).try_into().map_err(unreadable)?,
-                0,
-            );
+            let length = file.len().map_err(unreadable)?.min(512);
+            superblock.resize(length.try_into().map_err(unreadable)?, 0);
             file.read_at(0, &mut superblock).map_err(unreadable)?;
         }
         if !is_due
@@ -177,7 +170,8 @@ impl Durable {
 
     /// The identity, the checkpoint and the snapshot that a replica reports are on its disk.
     pub(super) fn check_claims(&self, (machine, group): (&Machine, usize)) -> Result<(), String> {
-        let published = published(machine, group).filter(|_| !machine.may_fail.get());
+        let published =
+            published(machine, group).filter(|_| !is_exempt(machine) && !self.is_unknown);
         let Some(status) = published.as_ref().and_then(|it| it.replica.as_ref()) else {
             return Ok(());
         };
@@ -233,7 +227,7 @@ pub(super) fn on_record(world: &World, log: &Log, name: &str) -> Result<(), Stri
     for machine in world.machines.iter().filter(|it| !it.may_fail.get()) {
         let id = |group| {
             Ok::<_, String>(
-                inspect::identity(&synced((machine, group), &["identity"])?)
+                inspect::identity(&machine.synced(group, &["identity"]).map_err(unreadable)?)
                     .map_err(unreadable)?
                     .map_or(0, |it| it.member.0),
             )
@@ -255,7 +249,8 @@ pub(super) fn check_partitions(world: &World, machine: &Machine) -> Result<(), S
     if names.is_empty() {
         return Ok(());
     }
-    let (disk, end) = (synced((machine, 0), &["data/"])?, world.ledger.borrow().metadata.end());
+    let (disk, end) =
+        (machine.synced(0, &["data/"]).map_err(unreadable)?, world.ledger.borrow().metadata.end());
     let is_synced =
         |path: &str| disk.open(path, Mode::Read).and_then(|it| it.len()).is_ok_and(|it| it > 0);
     let is_early = |name: &&String| {

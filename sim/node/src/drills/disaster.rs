@@ -11,6 +11,7 @@ use crate::clients::operator::{self, Command, start_empty, voters};
 use crate::clients::request::{Request, json};
 use crate::clients::streams;
 use crate::clients::watcher::Watch;
+use crate::storage::errors::plan_failure;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{SECOND, World, sleep};
 use holdfast_client::watch::Position;
@@ -64,46 +65,58 @@ pub(super) async fn lose_cluster(world: &World) -> Lost {
     Lost { position: Position { index: 1, history }, state_epoch, applied }
 }
 
-async fn import_on(world: &World, machine: &Machine, image: Vec<u8>) {
-    world.replace_files(machine, BTreeMap::new());
-    let name = machine.name.clone();
-    let new =
-        History { cluster: Some(ClusterId(machine.random().into())), epoch: machine.random() | 1 };
-    let command = move || {
-        holdfast_env::create_disk(Path::new(DATA_DIR)).map_err(|e| e.to_string())?;
-        restore(&mut &image[..], Path::new(DATA_DIR), &name, new)
-            .map(drop)
-            .map_err(|e| e.to_string())
-    };
-    let imported = world.run_command(machine, command).await;
-    world.check("backup", imported.unwrap_or_else(|| Err("the import was interrupted".to_owned())));
+/// Imports a corrupt copy of the image, which must be rejected, and then the image.
+async fn import_on(world: &World, machine: &Machine, image: &[u8], cluster: Option<ClusterId>) {
+    let mut corrupt = image.to_vec();
+    match usize::try_from(machine.random() % image.len() as u64).expect("it is in memory") {
+        at if at % 2 == 0 => corrupt[at] ^= 4,
+        at => corrupt.truncate(at),
+    }
+    for (image, is_intact) in [(corrupt, false), (image.to_vec(), true)] {
+        world.replace_files(machine, BTreeMap::new());
+        let (name, new) = (machine.name.clone(), History { cluster, epoch: machine.random() | 1 });
+        let command = move || {
+            holdfast_env::create_disk(Path::new(DATA_DIR))?;
+            restore(&mut &image[..], Path::new(DATA_DIR), &name, new).map(drop)
+        };
+        let result = world.run_command(machine, command).await;
+        if matches!(result, Some(Ok(()))) != is_intact {
+            world.fail("backup", format!("an import (intact: {is_intact}) ends with {result:?}"));
+        }
+    }
     world.cut_power(machine);
     machine.bootstraps.set(false);
 }
 
 pub(super) async fn import(drill: &Drill<'_>, backup: Backup, old: Lost) {
-    let world = drill.world;
-    let expected = {
-        let ledger = world.ledger.borrow();
-        [(&ledger.metadata, backup.metadata), (&ledger.streams, backup.streams)]
-            .map(|(log, end)| replay(log, &[], end).expect("an export has only committed entries"))
-    };
-    import_on(world, drill.machine, backup.image.clone()).await;
-    continue_from(drill, &expected, old).await;
-    world.mark("imported");
-    // A second import would be a second writable cluster.
-    if let Some(rival) = world.machines.iter().find(|it| !it.is_enabled.get()) {
-        import_on(world, rival, backup.image).await;
-        rival.may_fail.set(true);
-        rival.is_enabled.set(true);
-        for _ in 0..40 {
-            sleep(SECOND / 10).await;
-            if finish::put(&Request::by_owner(world, rival.number, Need::Recent)).await.is_ok() {
-                world.fail("backup", format!("{} serves a second restored cluster", rival.name));
-            }
-        }
-        world.mark("second-restore-stopped");
+    let expected = [(0, backup.metadata), (1, backup.streams)].map(|(group, end)| {
+        replay(drill.world.ledger.borrow().log(group), &[], end).expect("they are committed")
+    });
+    restart(drill, &backup.image, &expected, old).await;
+}
+
+/// Continues with the state of an image. A second node that restores it too must refuse to start.
+async fn restart(drill: &Drill<'_>, image: &[u8], expected: &[Log; 2], old: Lost) {
+    let Drill { world, machine, slot, .. } = *drill;
+    let cluster = || (slot.kind == "import").then(|| ClusterId(machine.random().into()));
+    if slot.kind == "import" {
+        import_on(world, machine, image, cluster()).await;
+        world.mark("imported");
     }
+    continue_from(drill, expected, old).await;
+    let Some(rival) = world.machines.iter().find(|it| !it.is_enabled.get()) else { return };
+    import_on(world, rival, image, cluster()).await;
+    rival.may_fail.set(true);
+    rival.is_enabled.set(true);
+    // The second start must not forget what the first one has found.
+    for _ in 0..2 {
+        let refuses = async || {
+            let why = rival.last_error.take().filter(|it| it.contains("was restored"));
+            why.map(drop).ok_or(format!("{} runs a second restored cluster", rival.name))
+        };
+        eventually(world, ("backup", WITHIN), refuses).await;
+    }
+    world.mark("second-restore-stopped");
 }
 
 /// The voter with the longest log, which the manual tells operators to recover. It must have every committed entry.
@@ -121,27 +134,28 @@ fn best_voter(world: &World) -> Result<&Machine, String> {
     Ok(&world.machines[best])
 }
 
-/// Recovers one member. Its machine loses power again and again, at any disk operation of the command.
+/// Recovers one member. Again and again a disk operation of the command fails, or its machine loses power.
 pub(super) async fn recover_from(drill: Drill<'_>, old: Lost) -> Result<(), String> {
     let (world, best) = (drill.world, best_voter(drill.world)?);
     let is_usable = Survivor::read(drill.machine, 0)?.last.index.0 > 1;
     let machine = if is_usable && drill.slot.one_in("any voter", 2) { drill.machine } else { best };
     if drill.slot.one_in("lacks streams", 6) {
-        let mut rest = machine.disk().files();
-        rest.retain(|path, _| !path.starts_with(&format!("{DATA_DIR}/groups/")));
-        world.replace_files(machine, rest);
+        world.remove_streams(machine);
     }
-    let [metadata, streams] = [Survivor::read(machine, 0)?, Survivor::read(machine, 1000)?];
+    let [metadata, streams] = [Survivor::read(machine, 0)?, Survivor::read(machine, 1)?];
     let mut consent =
         Consent { others_are_lost: false, accept_loss: drill.slot.one_in("accepts", 4) };
-    let record = loop {
+    let (record, folder) = loop {
         let is_interrupted = consent.others_are_lost && machine.random().is_multiple_of(2);
         machine.disk().set_fuse(is_interrupted.then(|| 1 + machine.random() % 150));
+        let failed = machine.disk().counts().failed;
+        (0..machine.random() % 3).for_each(|_| plan_failure(machine));
         let command = move || {
             recover(Path::new(DATA_DIR), consent, &mut |_, _| {}).map_err(|why| why.to_string())
         };
         match world.run_command(machine, command).await {
-            Some(Ok((record, _))) => break record,
+            Some(Ok(done)) => break done,
+            Some(Err(_)) if machine.disk().counts().failed > failed => {}
             Some(Err(_)) if !consent.others_are_lost => consent.others_are_lost = true,
             Some(Err(why)) if !consent.accept_loss && why.contains("--accept-loss") => {
                 consent.accept_loss = true
@@ -172,7 +186,8 @@ pub(super) async fn recover_from(drill: Drill<'_>, old: Lost) -> Result<(), Stri
         };
         [metadata.history(&ledger.metadata, through)?, events]
     };
-    continue_from(&Drill { machine, ..drill }, &expected, old).await;
+    let image = machine.disk().files().remove(&format!("{DATA_DIR}/{folder}/recovery.image"));
+    restart(&Drill { machine, ..drill }, &image.ok_or("no image is kept")?, &expected, old).await;
     world.mark("recovered");
     Ok(())
 }

@@ -16,6 +16,7 @@ use crate::check::finish;
 use crate::clients::export::Backup;
 use crate::clients::operator::{self, Command, voters};
 use crate::slots::{self, Slot, pick};
+use crate::storage;
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, World, sleep};
 use holdfast_consensus::Micros;
@@ -101,6 +102,10 @@ pub(crate) async fn run(world: &Rc<World>) {
     if world.setup.distance > 0 {
         return;
     }
+    if world.setup.has_corruption {
+        return storage::run(world).await;
+    }
+    storage::space::run(world).await;
     for number in 1..=2 {
         let Some(mut drill) = Drill::draw(world, number, DRILLS) else { continue };
         // Most drills take a voter away.

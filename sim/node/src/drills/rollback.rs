@@ -3,9 +3,10 @@
 use super::Drill;
 use crate::check::ensure;
 use crate::check::finish::{self, eventually, members};
+use crate::check::quorum::published;
 use crate::clients::request::Request;
 use crate::clients::streams;
-use crate::world::machine::DATA_DIR;
+use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, sleep};
 use holdfast_host::Phase;
 use holdfast_service::Need;
@@ -13,7 +14,7 @@ use holdfast_service::Need;
 pub(super) async fn run(drill: &Drill<'_>) {
     let Drill { world, machine, slot, .. } = *drill;
     let of_streams = slot.kind == "rollback-of-streams" && world.ledger.borrow().streams.end() > 0;
-    let prefix = format!("{DATA_DIR}/{}", if of_streams { "groups/" } else { "" });
+    let prefix = Machine::directory(of_streams.into());
     let request = || Request::by_owner(world, machine.number, Need::Recent);
     let write = async || {
         finish::put(&request()).await?;
@@ -58,16 +59,8 @@ pub(super) async fn run(drill: &Drill<'_>) {
 async fn expect_fence(drill: &Drill<'_>, of_streams: bool, peers: &str) {
     let Drill { world, machine, .. } = *drill;
     let is_fenced = || {
-        let node = machine.node()?;
-        let replica = match of_streams {
-            false => node
-                .published()
-                .replica
-                .clone()
-                .filter(|_| node.published().phase == Phase::Running),
-            true => node.groups().statuses().first().map(|group| group.replica.clone()),
-        };
-        replica.map(|it| it.held.is_some())
+        let running = published(machine, of_streams.into()).filter(|it| it.phase == Phase::Running);
+        Some(running?.replica.as_ref()?.held.is_some())
     };
     let hears_all = !of_streams
         && matches!(peers, "run" | "are slow")

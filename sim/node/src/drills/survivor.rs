@@ -2,11 +2,11 @@
 
 use crate::check::ensure;
 use crate::check::ledger::Log;
-use crate::world::machine::{DATA_DIR, Machine};
+use crate::check::quorum::GROUPS;
+use crate::world::machine::Machine;
 use holdfast_consensus::traits::{LogReader, LogStore};
 use holdfast_consensus::{Entry, LogId, MemberId};
-use holdfast_log::home::group_dir;
-use holdfast_log::{DataDir, HomeOptions, LogOptions, MemDisk};
+use holdfast_log::{DataDir, HomeOptions, LogOptions};
 
 /// The log of one group on one disk.
 pub(super) struct Survivor {
@@ -16,19 +16,12 @@ pub(super) struct Survivor {
 
 impl Survivor {
     /// Reads a copy of the files.
-    pub(super) fn read(machine: &Machine, group: u64) -> Result<Self, String> {
-        let dir = if group == 0 {
-            format!("{DATA_DIR}/")
-        } else {
-            format!("{DATA_DIR}/{}/", group_dir(group))
-        };
-        let inside =
-            |(path, bytes): (String, _)| Some((path.strip_prefix(&dir)?.to_owned(), bytes));
-        let copy =
-            MemDisk::from_files(machine.disk().files().into_iter().filter_map(inside).collect());
+    pub(super) fn read(machine: &Machine, group: usize) -> Result<Self, String> {
+        let copy = machine.synced(group, &[""]).map_err(|why| why.to_string())?;
         let log = LogOptions { segment_bytes: 64 << 10 };
         let options = HomeOptions { name: machine.name.clone(), fresh_member: MemberId(1), log };
-        let mut home = DataDir::open_group(copy, group, &options).map_err(|why| why.to_string())?;
+        let mut home =
+            DataDir::open_group(copy, GROUPS[group], &options).map_err(|why| why.to_string())?;
         let (found, mut entries) = (home.log().recovered(), Vec::<Entry>::new());
         loop {
             let next = entries.last().map_or(found.first, |it| it.id.index.next());

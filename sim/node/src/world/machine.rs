@@ -1,11 +1,13 @@
 //! A machine: its disk, its clocks and the node that runs on it.
 
 use super::{ProcessId, SECOND};
+use crate::check::quorum::GROUPS;
 use crate::setup::Setup;
 use holdfast_consensus::Micros;
 use holdfast_consensus::rng::SplitMix64;
 use holdfast_fsm::records::Owner;
 use holdfast_log::MemDisk;
+use holdfast_log::home::group_dir;
 use holdfast_node::node::Node;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -42,6 +44,10 @@ pub(crate) struct Machine {
     pub(crate) peer_token: Cell<Option<char>>,
     /// The node has a reason to be fenced or to refuse to run.
     pub(crate) may_fail: Cell<bool>,
+    /// Why its last failed process ended.
+    pub(crate) last_error: RefCell<Option<String>>,
+    /// A log or a snapshot was corrupted. A repair does not overwrite the corrupt bytes.
+    pub(crate) is_scarred: Cell<bool>,
     /// Its disk has a fault, or had one recently, until this time.
     pub(crate) excused_until: Cell<Micros>,
     /// Rises whenever its files are replaced.
@@ -84,6 +90,8 @@ impl Machine {
             outdated_until: Cell::new(if number == 0 { setup.upgrade_at } else { 0 }),
             peer_token: Cell::new(setup.has_peer_token.then_some('a')),
             may_fail: Cell::new(false),
+            last_error: RefCell::default(),
+            is_scarred: Cell::new(false),
             excused_until: Cell::new(0),
             generation: Cell::new(0),
             last_read: Cell::new(0),
@@ -105,6 +113,18 @@ impl Machine {
 
     pub(crate) fn disk(&self) -> MemDisk {
         self.disk.borrow().clone()
+    }
+
+    /// The path of the replica in the group at this position.
+    pub(crate) fn directory(group: usize) -> String {
+        format!("{DATA_DIR}/{}", group_dir(GROUPS[group])).trim_end_matches('/').to_owned()
+    }
+
+    /// A copy of the synced files of a replica whose paths start with one of these prefixes.
+    pub(crate) fn synced(&self, group: usize, prefixes: &[&str]) -> std::io::Result<MemDisk> {
+        let dir = Self::directory(group);
+        let paths = Vec::from_iter(prefixes.iter().map(|it| format!("{dir}/{it}")));
+        self.disk().synced(&Vec::from_iter(paths.iter().map(String::as_str))).within(&dir)
     }
 
     pub(crate) fn process(&self) -> Option<ProcessId> {

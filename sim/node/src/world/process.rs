@@ -106,6 +106,10 @@ impl World {
             if machine.disk().is_blown() {
                 return;
             }
+            if let Err(error) = &end {
+                tracing::info!("fails: {error}");
+                machine.last_error.replace(Some(error.to_string()));
+            }
             match end {
                 _ if machine.may_fail.get() => {}
                 Ok(()) => steps::on_exit(&world),
@@ -159,6 +163,15 @@ impl World {
         self.end_process(machine, machine.disk().with_files(files));
         machine.generation.update(|it| it + 1);
         machine.last_read.set(0);
+        machine.last_error.take();
+        machine.is_scarred.set(false);
+    }
+
+    /// Kills the process, and removes its replica of the streams.
+    pub(crate) fn remove_streams(&self, machine: &Machine) {
+        let mut files = machine.disk().files();
+        files.retain(|path, _| !path.starts_with(&Machine::directory(1)));
+        self.replace_files(machine, files);
     }
 
     /// The old disk is dead by now, so destructors can write nothing.

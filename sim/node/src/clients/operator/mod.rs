@@ -41,6 +41,16 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
         if voters.is_empty() {
             continue;
         }
+        // The operator attends to a corrupt replica, and destroys no other one meanwhile.
+        let setup = &world.setup;
+        if setup.has_corruption
+            && !setup.is_doomed
+            && setup.distance == 0
+            && slot.one_in("corrupts", 2)
+        {
+            crate::storage::corrupt(&world, 100 + slot.number).await;
+            continue;
+        }
         let voter = pick(&voters, slot.target);
         tracing::info!("OPERATOR {} {}", slot.kind, world.machines[voter].name);
         match slot.kind {

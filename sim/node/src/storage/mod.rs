@@ -1,0 +1,261 @@
+//! Storage faults. One replica at a time is corrupt. It repairs itself, or it stops and the manual's remedy works.
+
+mod damage;
+pub(crate) mod errors;
+pub(crate) mod space;
+
+use crate::check::ensure;
+use crate::check::finish::{self, WITHIN, members};
+use crate::check::quorum::{GROUPS, published};
+use crate::clients::operator::{change, start_empty, voters};
+use crate::slots::{self, pick};
+use crate::world::machine::{DATA_DIR, Machine};
+use crate::world::{MILLISECOND, SECOND, World, sleep};
+use damage::{Failure, KINDS, Promise, Victim};
+use holdfast_consensus::Micros;
+use holdfast_fsm::Trust;
+use holdfast_host::{MembershipRequest, Phase};
+use holdfast_log::{Disk, inspect, whole};
+use holdfast_node::restore::recover::{Consent, recover};
+use holdfast_sim::choices::{Actor, Stream};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::rc::Rc;
+
+/// Corrupts replicas of an idle cluster.
+pub(crate) async fn run(world: &Rc<World>) {
+    for number in 10..15 {
+        corrupt(world, number).await;
+        finish::settle(world).await;
+    }
+    finish::run(world).await;
+}
+
+/// Draws a corruption, and waits until the replica is healthy again. The members must not change meanwhile.
+pub(crate) async fn corrupt(world: &Rc<World>, number: u64) {
+    let Some(slot) = slots::draw(world, (Stream::Act, Actor::World), number, KINDS) else { return };
+    let (machine, streams) = (
+        &world.machines[pick(&voters(world), slot.target)],
+        world.ledger.borrow().streams.members().voters.len(),
+    );
+    let victim = Victim { machine, group: usize::from(streams > 0 && slot.caller % 2 == 1), slot };
+    let is_minority = voters(world).len() > 2 && (streams == 0 || streams > 2);
+    // Until a divergence is detected, clients would read the wrong state.
+    let is_exposed = world.is_turbulent() && slot.kind == "diverged-store";
+    if is_minority && !is_exposed && !machine.is_scarred.get() && victim.is_healthy(world).is_ok() {
+        machine.may_fail.set(true);
+        let what =
+            format!("{} in group {} after `{}`", machine.name, GROUPS[victim.group], slot.kind);
+        tracing::info!("FAULT corruption of {what}");
+        world.check(
+            "corruption",
+            victim.strike(world).await.map_err(|why| format!("{what}: {why}")),
+        );
+        machine.may_fail.set(false);
+    }
+}
+
+/// Why a replica is fenced, or has stopped or refused to start.
+fn complaint(machine: &Machine, group: usize) -> Option<String> {
+    let fence = published(machine, group).and_then(|it| it.replica.as_ref()?.held.clone());
+    fence.or_else(|| match group {
+        0 => machine.last_error.borrow().clone(),
+        _ => Some(machine.node()?.streams().missing(&[])?.1)
+            .filter(|it| !it.starts_with("it is starting")),
+    })
+}
+
+impl Victim<'_> {
+    async fn strike(&self, world: &Rc<World>) -> Result<(), Failure> {
+        let (machine, slot, is_idle) = (self.machine, self.slot, !world.is_turbulent());
+        // The store verifies its pages only when it is opened.
+        let is_live =
+            slot.kind == "sealed-entry" || slot.kind == "snapshot" && slot.one_in("runs", 2);
+        let is_scrubbed = is_idle && slot.kind == "sealed-entry" && world.setup.scrub_mib_per_s > 0;
+        if is_scrubbed || !is_live {
+            world.cut_power(machine);
+        }
+        if is_scrubbed {
+            self.until(world, || self.is_healthy(world)).await?;
+        }
+        let (before, promise) = (self.directory()?.files(), self.damage(world)?);
+        if is_scrubbed {
+            self.pause(world, 10 * SECOND * u64::from(machine.is_scarred.get())).await;
+            self.until(world, || self.is_healthy(world)).await?;
+        } else if is_live {
+            self.pause(world, slot.duration("unnoticed", (200, 4_000))).await;
+            world.kill(machine);
+        }
+        machine.last_error.take();
+        if let Promise::Refuses(file) = promise {
+            self.refuses(world, file, before.get(file)).await?;
+        } else if slot.kind == "diverged-store" && slot.one_in("disputed", 2) {
+            self.disputes(world).await?;
+        }
+        // A snapshot that was taken before the divergence was detected has the wrong state too.
+        let is_tainted = || {
+            slot.kind == "diverged-store"
+                && machine
+                    .synced(self.group, &["snap/"])
+                    .is_ok_and(|it| it.files().keys().any(|it| !before.contains_key(it)))
+        };
+        let is_lost = || {
+            complaint(machine, self.group).is_some()
+                && (promise == Promise::HealsOrStops || is_tainted())
+        };
+        // A repair is durable, and the manual asks for a restart after a store was rebuilt.
+        for is_restarted in [false, true] {
+            if is_restarted {
+                world.kill(machine);
+            }
+            self.until(world, || if is_lost() { Ok(()) } else { self.is_healthy(world) }).await?;
+            if is_lost() {
+                return self.replace(world).await;
+            }
+            if is_idle && !is_restarted && self.group == 0 {
+                self.check_trust(&before)?;
+            }
+        }
+        world.mark("corruption-healed");
+        Ok(())
+    }
+
+    /// A store that was rebuilt from the log permits no deletion until the next start.
+    fn check_trust(&self, before: &BTreeMap<String, Vec<u8>>) -> Result<(), String> {
+        let files = self
+            .machine
+            .synced(0, &["store/stale-", "snap/"])
+            .map_err(|why| why.to_string())?
+            .files();
+        let is_rebuilt = files.keys().all(|it| it.starts_with("store/"))
+            && files.keys().any(|it| !before.contains_key(it));
+        let trust = self.machine.node().and_then(|it| it.view()?.trust().ok());
+        ensure!(!is_rebuilt || trust == Some(Trust::Rebuilt), "its rebuilt store is {trust:?}");
+        Ok(())
+    }
+
+    async fn pause(&self, world: &World, time: Micros) {
+        self.machine.excused_until.update(|it| it.max(world.now() + time + 3 * SECOND));
+        sleep(time).await;
+    }
+
+    async fn until(
+        &self,
+        world: &World,
+        check: impl Fn() -> Result<(), String>,
+    ) -> Result<(), String> {
+        // The slowest scrub pauses for a second after each segment.
+        let segments = self.machine.disk().used() / world.setup.segment_bytes;
+        let deadline = world.now().max(world.setup.duration) + WITHIN + segments * SECOND;
+        while let Err(why) = check() {
+            ensure!(
+                world.now() < deadline,
+                "{why}; it says {:?}",
+                complaint(self.machine, self.group)
+            );
+            self.pause(world, 100 * MILLISECOND).await;
+        }
+        Ok(())
+    }
+
+    /// It is a ready voter with an intact log and the model's state.
+    fn is_healthy(&self, world: &World) -> Result<(), String> {
+        let (node, ledger) = (self.machine.node().ok_or("it is down")?, world.ledger.borrow());
+        let published = published(self.machine, self.group).filter(|it| it.phase == Phase::Running);
+        let status =
+            published.as_ref().and_then(|it| it.replica.as_ref()).ok_or("it does not run")?;
+        let (log, members) = (ledger.log(self.group), ledger.log(self.group).members());
+        let is_only = members.names.values().filter(|it| **it == self.machine.name).count() == 1;
+        let votes = is_only && members.outgoing.is_empty() && members.is_voter(status.member);
+        ensure!(votes && status.not_ready.is_none(), "it reports {status:?}");
+        let disk = self.machine.synced(self.group, &["log/"]).map_err(|why| why.to_string())?;
+        let holes = inspect::proved(&disk).map_err(|why| why.to_string())?.holes;
+        ensure!(holes.iter().all(|it| it.index < status.first), "its log lacks {holes:?}");
+        let views = [node.view().cloned(), node.streams().running().map(|it| it.view().clone())];
+        let view = views[self.group].as_ref().ok_or("it has no store")?;
+        log.model(view.applied().map_err(|why| why.to_string())?.0.index.0)
+            .compare(view)
+            .map_err(|why| why.to_string())
+    }
+
+    /// Waits for a refusal to start, and puts the file back.
+    async fn refuses(
+        &self,
+        world: &World,
+        file: &str,
+        original: Option<&Vec<u8>>,
+    ) -> Result<(), Failure> {
+        // An additional group opens its log before it checks its store.
+        let is_inert = self.group == 0 && !world.is_turbulent();
+        let is_kept = |path: &String| path != "lock" && is_inert || path == file;
+        let files = || {
+            self.directory()
+                .map(|it| Vec::from_iter(it.files().into_iter().filter(|it| is_kept(&it.0))))
+        };
+        let damaged = files()?;
+        self.until(world, || {
+            complaint(self.machine, self.group).map(drop).ok_or(format!("it accepts {file}"))
+        })
+        .await?;
+        world.kill(self.machine);
+        if let Some((path, _)) = files()?.iter().find(|it| !damaged.contains(it)) {
+            return Err(format!("it refuses to start, but has written {path}").into());
+        }
+        world.mark("corruption-refused");
+        let disk = self.directory()?;
+        Ok(match original {
+            Some(bytes) => whole::replace(&disk, file, bytes),
+            None => disk.unlink(file).and_then(|()| disk.sync_dir("")),
+        }?)
+    }
+
+    /// While one of three voters is down, the other two report their difference and keep running.
+    async fn disputes(&self, world: &World) -> Result<(), String> {
+        let peers = Vec::from_iter(members(world).filter(|it| it.number != self.machine.number));
+        // A snapshot from the leader would settle the dispute, rightly or wrongly.
+        let is_whole = |it| {
+            published(it, 0)
+                .is_some_and(|it| it.replica.as_ref().is_some_and(|it| it.snapshot.0 == 0))
+        };
+        let [witness, absent] = peers[..] else { return Ok(()) };
+        if self.group > 0 || !is_whole(witness) || world.setup.kept_entries < 8192 {
+            return Ok(());
+        }
+        let reports = |machine: &Machine, is_disputed: bool| {
+            let dispute = machine.node().map(|it| it.dispute());
+            ensure!(
+                dispute.as_ref().map(Option::is_some) == Some(is_disputed),
+                "{} reports the dispute {dispute:?}",
+                machine.name
+            );
+            Ok(())
+        };
+        absent.down_until.set(Micros::MAX);
+        world.kill(absent);
+        self.until(world, || reports(witness, true).and(reports(self.machine, true))).await?;
+        absent.down_until.set(0);
+        self.until(world, || reports(witness, false)).await
+    }
+
+    async fn replace(&self, world: &Rc<World>) -> Result<(), Failure> {
+        let (machine, name) = (self.machine, self.machine.name.clone());
+        let is_fenced = published(machine, self.group)
+            .is_some_and(|it| it.replica.as_ref().is_some_and(|it| it.held.is_some()));
+        if is_fenced && !world.is_turbulent() {
+            world.kill(machine);
+            let consent = Consent { others_are_lost: true, accept_loss: false };
+            let command = move || recover(Path::new(DATA_DIR), consent, &mut |_, _| {}).is_ok();
+            if world.run_command(machine, command).await == Some(true) {
+                return Err("it is fenced, but was recovered without --accept-loss".into());
+            }
+        }
+        if self.group == 0 {
+            start_empty(world, machine, true);
+            change(world, machine, MembershipRequest::Replace { by: name.clone(), name }).await;
+        } else {
+            world.remove_streams(machine);
+        }
+        world.mark("corruption-replaced");
+        Ok(self.until(world, || self.is_healthy(world)).await?)
+    }
+}
