@@ -274,7 +274,7 @@ fn a_second_node_restored_from_the_same_cluster_does_not_start() {
 }
 
 #[test]
-fn recover_does_not_take_a_full_disk_for_lost_streams() {
+fn recover_does_not_take_a_full_or_failing_disk_for_lost_streams() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = founded(dir.path(), &[]);
     said(&trio, "create orders");
@@ -294,6 +294,12 @@ fn recover_does_not_take_a_full_disk_for_lost_streams() {
     limited.args(["-c", "trap '' XFSZ; ulimit -f 4096; exec \"$0\" \"$@\""]);
     let failed = limited.arg(binary().get_program()).args(recover).output().expect("it runs");
     assert_eq!(failed.status.code(), Some(3), "{}{}", stdout(&failed), stderr(&failed));
+    // Reading a directory fails like reading a bad sector.
+    let (identity, aside) = (data.join("groups/1000/identity"), dir.path().join("identity"));
+    fs::rename(&identity, &aside).and_then(|()| fs::create_dir(&identity)).expect("replaced");
+    let failed = holdfast(&recover);
+    assert_eq!(failed.status.code(), Some(3), "{}{}", stdout(&failed), stderr(&failed));
+    fs::remove_dir(&identity).and_then(|()| fs::rename(&aside, &identity)).expect("put back");
     assert!(!done(&holdfast(&recover)).contains("without its streams"));
     trio.start(0, binary(), &[]);
     must(&trio, "stream describe orders");

@@ -2,12 +2,12 @@
 
 use super::{RestoreError, home, owned};
 use crate::group::{record_key, was_bootstrapped};
-use holdfast_consensus::fault::StoreFault;
+use holdfast_consensus::fault::{LogFault, StoreFault};
 use holdfast_env as env;
 use holdfast_fsm::StoreOptions;
 use holdfast_fsm::backup::{BackupError, LastState, last_state_of};
 use holdfast_log::home::group_dir;
-use holdfast_log::{Disk, HomeError, IdentityState, RealDisk, inspect};
+use holdfast_log::{Disk, HomeError, IdentityState, Mode, RealDisk, inspect};
 use std::path::Path;
 
 pub type State = LastState<RealDisk>;
@@ -29,7 +29,14 @@ fn open(
         RestoreError::Environment(format!("data directory {}: {e}", dir.display()))
     };
     let disk = env::open_disk(&dir).map_err(|e| unread(&e))?;
-    let identity = inspect::identity(&disk).map_err(|e| unread(&e))?;
+    let identity = match inspect::identity(&disk) {
+        Ok(identity) => identity,
+        // The file can be opened, so its content is corrupt.
+        Err(e @ LogFault::Refused(_)) if disk.open("identity", Mode::Read).is_ok() => {
+            return Err(unread(&e));
+        }
+        Err(e) => return Ok(Err(BackupError::Home(HomeError::Disk(unread(&e).to_string())))),
+    };
     // Opening an empty directory would give it an identity.
     let identity = identity.filter(|identity| identity.state == IdentityState::Formed);
     let identity = identity.ok_or_else(|| {
