@@ -4,7 +4,7 @@ use crate::check::rights::{Caller, Claim, Right, WRITE_GRACE, has_administrator}
 use crate::check::{availability, ensure};
 use crate::slots::{Slot, pick};
 use crate::world::machine::Machine;
-use crate::world::{MILLISECOND, World, sleep};
+use crate::world::{MILLISECOND, ProcessId, World, sleep};
 use futures_util::future::LocalBoxFuture;
 use holdfast_consensus::Micros;
 use holdfast_node::auth::caller::Origin;
@@ -114,6 +114,8 @@ pub(crate) struct Request {
     pub(crate) floor: u64,
     /// The index of the metadata that the node had applied at that time.
     pub(crate) applied: u64,
+    /// The node's process at that time.
+    pub(crate) process: Option<ProcessId>,
     /// The highest index that a client had read at the node by then.
     pub(crate) seen: u64,
 }
@@ -133,6 +135,7 @@ impl Request {
             begun: world.now(),
             floor: world.ledger.borrow().metadata.end(),
             applied: world.machines[machine].applied(),
+            process: world.machines[machine].process(),
             seen: world.machines[machine].last_read.get(),
         }
     }
@@ -202,6 +205,10 @@ impl Request {
     ) -> Result<(), String> {
         let (world, claim) = (&self.world, self.claim(right));
         let log = &world.ledger.borrow().metadata;
+        // A node that has restarted or was wiped meanwhile may have had an older state.
+        if self.need <= Need::Read && world.machines[self.machine].process() != self.process {
+            return Ok(());
+        }
         match result {
             Err(error) if matches!(error.kind, Kind::Forbidden | Kind::Unauthenticated) => {
                 // An unknown token is rejected only after a barrier, except by a status call.
