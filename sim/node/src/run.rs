@@ -1,7 +1,7 @@
 //! One run: faults and workload, the final checks, and drills.
 
-use crate::check::finish;
-use crate::clients::{self, broker, operator};
+use crate::check::{copies, finish};
+use crate::clients::{self, operator};
 use crate::world::{SECOND, World, sleep, try_world};
 use crate::{drills, nemesis};
 use holdfast_consensus::Micros;
@@ -62,7 +62,7 @@ async fn script(world: Rc<World>) {
     let world = &world;
     let shared = || Rc::clone(world);
     world.spawn(nemesis::run(shared()));
-    world.spawn(broker::audit(shared()));
+    world.spawn(copies::audit(shared()));
     let workload = async { tokio::join!(clients::run(shared()), operator::run(shared(), 10)) };
     let doom = async {
         sleep(world.setup.duration - SECOND / 10).await;

@@ -2,7 +2,7 @@
 
 use super::ensure;
 use super::rights::{Level, Right};
-use crate::clients::broker::{Activity, directory, places};
+use crate::clients::broker::{Activity, directory};
 use crate::clients::operator::{rules, voters};
 use crate::clients::request::{Request, json};
 use crate::clients::watcher::Watch;
@@ -133,7 +133,7 @@ fn has_expired(world: &World) -> Result<(), String> {
     left.map_or(Ok(()), |(key, _)| Err(format!("{key:?} has not expired")))
 }
 
-/// Every partition has a voter as its owner and a directory there, and no directory of a deleted topic is left.
+/// Every partition has a voter as its owner and a directory there, and no removable directory is left.
 pub(crate) fn is_placed(world: &World) -> Result<(), String> {
     let ledger = world.ledger.borrow();
     let (rows, partitions) =
@@ -152,16 +152,8 @@ pub(crate) fn is_placed(world: &World) -> Result<(), String> {
         );
         ensure!(directory(world, row, &row.owner).is_some(), "{owner} has no directory for {name}");
     }
-    for machine in members(world) {
-        let is_live = |topic: &u64| rows.iter().any(|row| row.topic.incarnation == *topic);
-        let orphan = places(machine, "topics").into_iter().find(|topic| !is_live(topic));
-        ensure!(
-            orphan.is_none(),
-            "{} keeps a directory of the deleted topic {orphan:?}",
-            machine.name
-        );
-    }
-    Ok(())
+    super::placement::has_met_goals(&ledger.metadata)?;
+    members(world).try_for_each(|it| super::copies::is_swept(ledger.metadata.latest(), it))
 }
 
 /// The preferred leader leads, and retention has removed old events and tombstones.
@@ -183,7 +175,8 @@ pub(crate) fn follows_rules(world: &World) -> Result<(), String> {
     }
     let tombstones = world.ledger.borrow().metadata.latest().tombstones();
     // A directory stays in the trash for a day, and needs its tombstone until then.
-    let has_trash = members(world).any(|machine| !places(machine, "trash").is_empty());
+    let has_trash =
+        members(world).any(|machine| !super::copies::names(machine, "trash").is_empty());
     ensure!(
         rules["keep_tombstones_ms"] != 1 || has_trash || tombstones == 0,
         "{tombstones} tombstones outlive their retention"

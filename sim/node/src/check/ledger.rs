@@ -213,6 +213,9 @@ fn on_commit(world: &World, ledger: &Ledger, entry: &Entry) {
     }
     match entry.body {
         Body::Membership(_) => world.check("membership", membership::on_commit(world, ledger)),
+        _ if changes.iter().filter_map(reserved).eq(["partitions"]) => {
+            world.check("placement", placement::on_goals(world, log))
+        }
         _ if changes.is_empty() => world.check("placement", placement::on_commit(world, log)),
         _ => {}
     }

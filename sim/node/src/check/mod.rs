@@ -1,6 +1,7 @@
 //! The checkers of the node simulator.
 
 pub(crate) mod availability;
+pub(crate) mod copies;
 mod durable;
 pub(crate) mod elections;
 pub(crate) mod entries;

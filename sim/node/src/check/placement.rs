@@ -2,9 +2,12 @@
 
 use super::ensure;
 use super::ledger::Log;
+use super::quorum::service_time;
+use super::rights::texts;
+use crate::clients::broker::machine_of;
 use crate::world::{SECOND, World};
 use holdfast_consensus::Micros;
-use holdfast_fsm::records::Assignment;
+use holdfast_fsm::records::{Assignment, Owner};
 
 /// The leader aborts a move whose target has been silent for this long, less the drift of clocks.
 const ABORT_AFTER: Micros = 29 * SECOND;
@@ -28,6 +31,110 @@ pub(crate) fn votes(log: &Log, node: &str, index: u64) -> bool {
     members.any(|it| it.names.iter().any(|(id, name)| name == node && it.is_voter(*id)))
 }
 
+/// The nodes that may get partitions.
+fn eligible(log: &Log, at: u64) -> Vec<&String> {
+    let names = log.configurations(at..=at).flat_map(|it| it.names.values());
+    names
+        .filter(|it| votes(log, it, at) && !drains(log, it, at) && !has_dead_broker(log, it, at))
+        .collect()
+}
+
+/// The oldest state on which the last entry may have been planned, if all members have been healthy since then.
+fn calm_since(world: &World, log: &Log) -> Option<u64> {
+    let since = world.now().checked_sub(2 * service_time(world))?;
+    let (truth, members) = (world.truth.borrow(), log.members());
+    let mut machines =
+        world.machines.iter().filter(|it| members.names.values().any(|name| *name == it.name));
+    let is_calm = truth.groups[0].reconfigured_at < since
+        && machines.all(|it| truth.works(0, it.number, since));
+    let is_present = |row: &Assignment| {
+        [&row.owner, holder(row)].iter().all(|it| machine_of(world, it).is_some())
+    };
+    let first = log.end_at(since);
+    (is_calm && log.model(first).assignments().iter().all(is_present)).then_some(first)
+}
+
+/// The owner once the move is complete.
+fn holder(row: &Assignment) -> &Owner {
+    row.target.as_ref().map_or(&row.owner, |it| &it.owner)
+}
+
+fn load(rows: &[Assignment], node: &str) -> usize {
+    rows.iter().filter(|it| holder(it).node == node).count()
+}
+
+/// The partitions on a node that `row` should avoid: those that stay there, and those that leave.
+fn conflicts(log: &Log, at: u64, rows: &[Assignment], row: &Assignment, node: &str) -> [usize; 2] {
+    let (mut links, rule) =
+        (log.model(at).links(), &log.record("members", at)["separate_children"]);
+    links.retain(|it| *rule == true || it.stamp.incarnation == it.child.incarnation);
+    let feeds = |a: &Assignment, b: &Assignment| {
+        links.iter().any(|it| it.parent == a.topic && it.child == b.topic)
+    };
+    let linked = rows
+        .iter()
+        .filter(|it| it.partition == row.partition && (feeds(it, row) || feeds(row, it)));
+    let leaving = linked.clone().filter(|it| it.target.is_some() && it.owner.node == node);
+    [linked.filter(|it| holder(it).node == node).count(), leaving.count()]
+}
+
+/// True if a pass over the state `at` may choose the node of this row, after the choices that were committed since.
+fn is_best(log: &Log, at: u64, new: &Assignment) -> bool {
+    let (mut rows, is_move) = (log.model(at).assignments(), new.target.is_some());
+    for index in at + 1..log.end() {
+        let is_chosen = |it: &Assignment| {
+            it.target.is_some() == is_move
+                && it.target.as_ref().map_or(&it.stamp, |it| &it.stamp).incarnation == index
+        };
+        for row in log.model(index).assignments().into_iter().filter(is_chosen) {
+            rows.retain(|it| it.stamp != row.stamp);
+            rows.push(row);
+        }
+    }
+    let cost = |node: &String| {
+        let owned = rows.iter().filter(|it| it.owner.node == *node).count();
+        (conflicts(log, at, &rows, new, node), if is_move { load(&rows, node) } else { owned })
+    };
+    let (from, chosen) = (&new.owner.node, cost(&holder(new).node));
+    match is_move && !drains(log, from, at) {
+        true => chosen.0 == [0, 0] && chosen.1 + 1 < load(&rows, from),
+        false => eligible(log, at).into_iter().all(|node| chosen <= cost(node)),
+    }
+}
+
+/// True if one of the fullest nodes cannot narrow a gap without a conflict.
+pub(crate) fn is_balanced(log: &Log, at: u64) -> bool {
+    let (rows, nodes) = (log.model(at).assignments(), eligible(log, at));
+    let Some(most) = nodes.iter().map(|it| load(&rows, it)).max() else { return true };
+    let can_move = |row| {
+        nodes
+            .iter()
+            .any(|to| load(&rows, to) + 1 < most && conflicts(log, at, &rows, row, to) == [0, 0])
+    };
+    let mut fullest = nodes.iter().filter(|it| load(&rows, it) == most);
+    fullest.any(|node| !rows.iter().any(|row| row.owner.node == **node && can_move(row)))
+}
+
+pub(super) fn on_goals(world: &World, log: &Log) -> Result<(), String> {
+    let runs = |at| log.record("partitions", at)["rebalance"] == true;
+    if let Some(first) = calm_since(world, log).filter(|_| runs(log.end() - 1) && !runs(log.end()))
+    {
+        let is_done = (first..log.end()).any(|at| runs(at) && is_balanced(log, at));
+        ensure!(is_done, "a rebalance has ended with {:?}", log.latest().assignments());
+    }
+    Ok(())
+}
+
+/// Every voter has taken part in a rebalance, if the rules ask for that.
+pub(super) fn has_met_goals(log: &Log) -> Result<(), String> {
+    let (goals, nodes) = (log.record("partitions", log.end()), eligible(log, log.end()));
+    let is_wanted = log.record("members", log.end())["rebalance_on_join"] == true;
+    for (id, name) in log.members().names.iter().filter(|it| is_wanted && nodes.contains(&it.1)) {
+        ensure!(texts(&goals["rebalanced"]).any(|it| it == id.to_string()), "{name} has no share");
+    }
+    Ok(())
+}
+
 pub(super) fn on_commit(world: &World, log: &Log) -> Result<(), String> {
     let (before, after) = (log.model(log.end() - 1), log.latest());
     let is_reaping = log.records("members", 0).any(|rules| rules["keep_tombstones_ms"] == 1);
@@ -44,7 +151,7 @@ pub(super) fn on_commit(world: &World, log: &Log) -> Result<(), String> {
     Ok(())
 }
 
-/// A leader plans on a state that has the row's previous version, and perhaps nothing later.
+/// A leader plans on a state that has the row's previous version. After a fault it may have nothing later.
 fn check(
     world: &World,
     log: &Log,
@@ -52,18 +159,33 @@ fn check(
     new: &Assignment,
 ) -> Result<(), String> {
     let (intents, partition) = (world.intents.borrow(), (new.topic.name.clone(), new.partition));
-    let is_eligible = |node, at| {
-        votes(log, node, at) && !drains(log, node, at) && !has_dead_broker(log, node, at)
+    let is_eligible = |node: &String, at| eligible(log, at).contains(&node);
+    let (calm, first) =
+        (calm_since(world, log), old.map_or(&new.topic, |it| &it.stamp).incarnation);
+    let planned = first.max(calm.unwrap_or(0))..log.end();
+    // A pass also counts its choices that a deletion or the operator has made void.
+    let lasts = |at| {
+        log.model(at)
+            .topics()
+            .iter()
+            .all(|it| log.latest().topics().iter().any(|now| now.topic.stamp == it.topic.stamp))
     };
-    let Some(old) = old else {
-        let node = &new.owner.node;
+    let is_choice = old.is_none() || new.target.is_some() && intents.moves.is_empty();
+    if is_choice && calm.is_some() && planned.clone().all(lasts) {
+        world.mark("placed-evenly");
         ensure!(
-            (new.topic.incarnation..log.end()).any(|at| is_eligible(node, at)),
-            "was assigned to {node}, which drains, has a dead broker or is no voter"
+            planned.clone().rev().any(|at| is_best(log, at, new)),
+            "has a better node than {new:?}"
+        );
+    }
+    let from = &old.unwrap_or(new).owner.node;
+    let Some(old) = old else {
+        ensure!(
+            planned.clone().any(|at| is_eligible(from, at)),
+            "was assigned to ineligible {from}"
         );
         return Ok(());
     };
-    let (from, planned) = (&old.owner.node, old.stamp.incarnation..log.end());
     let serves_goal = planned.clone().any(|at| {
         let goals = log.record("partitions", at);
         goals["rebalance"] == true || goals["draining"][from].is_object()
@@ -91,7 +213,7 @@ fn check(
         }
         _ if new.forced_at.is_some() && new.forced_at != old.forced_at => {
             ensure!(
-                intents.lost.contains(from),
+                intents.lost.contains(from) && calm.is_none(),
                 "moved without the records of {from}, which is not lost"
             );
             world.records.borrow_mut().remove(&(new.topic.incarnation, new.partition));

@@ -4,8 +4,6 @@
 use super::calls::execute;
 use super::operator::{Command, Operation};
 use super::request::Request;
-use crate::check::ensure;
-use crate::check::finish::members;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{MILLISECOND, World, sleep};
 use holdfast_fsm::records::{Assignment, Owner};
@@ -18,7 +16,7 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
-const RECORDS: &str = "records";
+pub(crate) const RECORDS: &str = "records";
 
 #[derive(Copy, Clone, PartialEq, Eq)]
 pub(crate) enum Activity {
@@ -40,18 +38,13 @@ pub(crate) fn directory(world: &World, row: &Assignment, owner: &Owner) -> Optio
     disk.is_dir(&path).and_then(|_| disk.within(&path)).ok()
 }
 
-/// The incarnations of the topics that have a directory in `data/topics` or `data/trash`.
-pub(crate) fn places(machine: &Machine, area: &str) -> Vec<u64> {
-    let names = machine.disk().list(&format!("{DATA_DIR}/data/{area}")).unwrap_or_default();
-    names
-        .iter()
-        .map(|name| {
-            u64::from_str_radix(&name[..16], 16).expect("a name starts with the incarnation")
-        })
-        .collect()
+/// The number of records in a copy that is empty or closed.
+pub(crate) fn length(machine: &Machine, dir: &str) -> Option<u64> {
+    let directory = machine.disk().within(&format!("{DATA_DIR}/{dir}")).ok()?;
+    if directory.list("").ok()? == ["stamp"] { Some(0) } else { number(&directory, "closed") }
 }
 
-fn number(directory: &MemDisk, file: &str) -> Option<u64> {
+pub(crate) fn number(directory: &MemDisk, file: &str) -> Option<u64> {
     String::from_utf8(whole::read(directory, file, 32).ok()??).ok()?.parse().ok()
 }
 
@@ -128,57 +121,10 @@ fn take_over(world: &Rc<World>, machine: usize, me: &Owner, row: &Assignment) ->
 }
 
 /// Reports that the move `of` is complete.
-pub(crate) async fn complete(request: Request, partition: (String, u32), of: u64, length: u64) {
+async fn complete(request: Request, partition: (String, u32), of: u64, length: u64) {
     let (world, command) =
         (Rc::clone(&request.world), Command::Complete { partition, of, length, forced: false });
     if execute(request, Operation::new(&world, command, false)).await.is_ok() {
         world.mark("records-moved");
     }
-}
-
-/// Checks again and again that the owner of each partition has every acknowledged record, and that no tombstone
-/// is removed too early.
-pub(crate) async fn audit(world: Rc<World>) {
-    while !world.ledger.borrow().is_closed {
-        let rows = world.ledger.borrow().metadata.latest().assignments();
-        world.check("no-data-loss", rows.iter().try_for_each(|row| has_records(&world, row)));
-        world.check(
-            "tombstones",
-            members(&world).try_for_each(|machine| has_tombstones(&world, machine)),
-        );
-        sleep(250 * MILLISECOND).await;
-    }
-}
-
-fn has_records(world: &World, row: &Assignment) -> Result<(), String> {
-    let partition = (row.topic.incarnation, row.partition);
-    // The operator has destroyed the volume.
-    if machine_of(world, &row.owner).is_none() {
-        world.records.borrow_mut().remove(&partition);
-    }
-    let acknowledged = world.records.borrow().get(&partition).copied();
-    let found = directory(world, row, &row.owner).and_then(|directory| number(&directory, RECORDS));
-    let (topic, owner) = (&row.topic.name, &row.owner.node);
-    ensure!(
-        found >= acknowledged,
-        "{owner} has {found:?} of the {acknowledged:?} records of {topic}/{}",
-        row.partition
-    );
-    Ok(())
-}
-
-/// Without its topic's tombstone, a directory could never be removed.
-fn has_tombstones(world: &World, machine: &Machine) -> Result<(), String> {
-    if !world.ledger.borrow().metadata.members().names.values().any(|name| *name == machine.name) {
-        return Ok(());
-    }
-    let mut topics = ["topics", "trash"].into_iter().flat_map(|area| places(machine, area));
-    let forgotten =
-        topics.find(|topic| !world.ledger.borrow().metadata.latest().knows_topic(*topic));
-    ensure!(
-        forgotten.is_none(),
-        "{} has a directory of the topic {forgotten:?}, whose tombstone is gone",
-        machine.name
-    );
-    Ok(())
 }

@@ -4,8 +4,9 @@ use super::calls::Call;
 use super::oracle::{self, INVALID, require};
 use super::request::{Request, body, json, number};
 use crate::check::rights::{Level, Right};
+use crate::check::{copies, ensure};
 use crate::slots::Slot;
-use holdfast_fsm::records::{ResourceKind, Stamp};
+use holdfast_fsm::records::ResourceKind;
 use holdfast_node::error::Error;
 use holdfast_service::{Consistency, Context, Need, Service};
 use holdfast_sim::model::{Model, Resource};
@@ -21,13 +22,7 @@ pub(super) struct Question {
 }
 
 fn live(model: &Model) -> Vec<Resource> {
-    let mut all = Vec::from_iter(model.topics().into_iter().map(|it| it.topic.stamp));
-    all.extend(model.links().into_iter().map(|it| it.stamp));
-    for row in model.assignments() {
-        all.extend([row.stamp].into_iter().chain(row.target.map(|it| it.stamp)));
-    }
-    let resource = |Stamp { kind, name, incarnation, .. }| Resource { kind, name, incarnation };
-    all.into_iter().map(resource).collect()
+    copies::live(model).iter().map(copies::resource).collect()
 }
 
 impl Call for Question {
@@ -75,6 +70,16 @@ impl Call for Question {
         let (found, Resource { kind, name, incarnation }) = (oracle::fields(result), &self.about);
         let (index, term) =
             (number(&found, "index"), |at| log.step(at).map_or(0, |it| it.entry.id.term.0));
+        if oracle::is_steady(request) && self.field.is_none_or(|it| it.1 == "ours") {
+            let knows =
+                |it: &Model| it.deleted_at(&self.about).is_some() || live(it).contains(&self.about);
+            let is_known = (request.floor..=log.end()).all(|at| knows(log.model(at)));
+            let is_decided = found["reason"].as_str().is_none_or(|it| it == "no-answer");
+            ensure!(is_decided || !is_known, "a healthy cluster responds {result:?}");
+            let names_leader =
+                world.machines.iter().any(|it| it.leads() && found["leader"] == it.name);
+            ensure!(result.is_err() || names_leader, "{found} names the wrong leader");
+        }
         let outcome = || {
             require(
                 name.len() < 4_096 && !matches!(self.field, Some(("kind", _) | (_, "+0" | "x"))),

@@ -1,14 +1,16 @@
 //! Reads streams and their events.
 
-use super::calls::Call;
+use super::calls::{Call, Family, execute};
 use super::oracle::{self, INVALID, Outcome, Row, rejection, require};
 use super::request::{Request, json, number};
 use super::streams::{NAMES, right};
 use crate::check::ensure;
+use crate::check::quorum::{service_time, truth};
 use crate::check::rights::{Level, Right};
 use crate::slots::Slot;
-use crate::world::world;
+use crate::world::{MILLISECOND, World, world};
 use bytes::Bytes;
+use holdfast_consensus::Micros;
 use holdfast_env::clock;
 use holdfast_fsm::records::Event;
 use holdfast_node::auth::grants::Access;
@@ -18,7 +20,44 @@ use holdfast_service::streams::events::ReadEvents;
 use holdfast_service::{Consistency, Context, Need, Service};
 use holdfast_sim::model::{Stream, is_name};
 use serde_json::{Value, json};
+use std::rc::Rc;
 use std::time::Duration;
+
+/// A read that waits confirms this often that its node has a quorum. The rest allows for drift.
+const CONFIRMS_EVERY: Micros = 5_100 * MILLISECOND;
+
+pub(super) const FAMILY: Family = Family {
+    call: |world, slot| Box::pin(call(world, slot)),
+    ..Family::of::<Query>(70 * MILLISECOND)
+};
+
+/// Some reads are those of a consumer, which catches up on the longest stream or waits until the workload ends.
+async fn call(world: Rc<World>, slot: Slot) {
+    let mut request = Request::draw(&world, &slot, Need::Read);
+    let mut query = Query::draw(&request, &slot);
+    let longest = world
+        .ledger
+        .borrow()
+        .streams
+        .latest()
+        .streams()
+        .iter()
+        .map(|(name, it)| (it.version, name.clone()))
+        .max();
+    if let Some((version, name)) =
+        longest.filter(|_| slot.kind == "read_events" && slot.one_in("follows", 2))
+    {
+        let positions = [0, version.saturating_sub(1_001), version, version + 9, u64::MAX];
+        let (after, limit) = (Some(slot.pick("from", &positions)), query.limit.map(|_| 1_001));
+        let left_ms = world.setup.duration.saturating_sub(world.now()) / MILLISECOND;
+        let wait_ms = left_ms.min(slot.pick("long wait", &[6_500, 9_000]));
+        request.timeout_ms += wait_ms;
+        query = Query { name, after, limit, wait_ms: Some(wait_ms), ..query };
+        (query.consumer, query.incarnation) = (None, None);
+    }
+    // The result is checked, and nothing else depends on it.
+    drop(execute(request, query).await);
+}
 
 /// The arguments of all methods. Each uses some of them.
 #[derive(Clone, Debug)]
@@ -127,7 +166,7 @@ impl Call for Query {
         let machine = world.current_machine().expect("a call runs in a node");
         let mut call = std::pin::pin!(self.read(service, &cx));
         let (applied, value) = loop {
-            samples.push((machine.applied_in_streams(), machine.applied()));
+            samples.push((machine.applied_in_streams(), machine.applied(), world.now()));
             if let Ok(result) = holdfast_env::timeout(Duration::from_millis(40), &mut call).await {
                 break result?;
             }
@@ -137,6 +176,14 @@ impl Call for Query {
             && !machine.stalls.borrow().contains_key("blocking")
             && group.is_some_and(|it| it.status().not_ready().is_none());
         let before = samples.iter().rfind(|it| (1..applied).contains(&it.0)).unwrap_or(&samples[0]);
+        let (truth, idle) = (truth(&world), samples.iter().find(|it| it.0 >= applied));
+        let contact =
+            truth.groups[1].replicas[machine.number].contact_at + truth.lease + truth.slack;
+        let since = idle.map_or(world.now(), |it| it.2).max(truth.hosts[machine.number].sound_from);
+        let is_overdue = world.now() > since.max(contact) + CONFIRMS_EVERY + service_time(&world);
+        if is_overdue && self.level != Consistency::Local && value["events"] == json!([]) {
+            world.fail("availability", format!("{} has waited without a quorum", machine.name));
+        }
         Ok(json!({
             "value": value, "applied": applied, "first": samples[0].0, "metadata": before.1,
             "is_early": is_sound && clock::since(begun) < Duration::from_millis(self.wait_ms.unwrap_or(0)),

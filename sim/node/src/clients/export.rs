@@ -2,6 +2,7 @@
 
 use super::calls::Call;
 use super::catalog::{encoded, index_of};
+use super::oracle::is_steady;
 use super::request::{Request, is_verdict};
 use crate::check::ensure;
 use crate::check::rights::Right;
@@ -72,6 +73,8 @@ impl Call for Export {
 
     fn check(&self, request: &Request, result: &Result<Value, Error>) -> Result<(), String> {
         ensure!(!result.as_ref().is_err_and(is_verdict), "an export was rejected: {result:?}");
+        let must_end = self.stall_timeout.as_secs() > 0 && is_steady(request);
+        ensure!(!(must_end && matches!(result, Ok(Value::Null))), "an export was cut short");
         let Ok(read @ Value::Object(_)) = result else { return Ok(()) };
         let (world, log) = (&request.world, &request.world.ledger.borrow().metadata);
         let (index, image) = (index_of(request, read)?, self.image.take());

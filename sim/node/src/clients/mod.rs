@@ -17,12 +17,13 @@ pub(crate) mod members;
 pub(crate) mod mvcc;
 pub(crate) mod operator;
 mod oracle;
+mod permits;
 pub(crate) mod pipeline;
 mod reads;
 mod remotes;
 pub(crate) mod request;
 pub(crate) mod streams;
-mod topics;
+pub(crate) mod topics;
 pub(crate) mod watcher;
 
 use crate::world::{World, sleep};
@@ -38,12 +39,12 @@ const GROUPS: &[(&str, &[Family])] = &[
     (
         "no-topics",
         &[
-            Family::of::<topics::Write>(55_000),
+            topics::FAMILY,
             Family::of::<catalog::Query>(55_000),
             Family::of::<confirm::Question>(180_000),
         ],
     ),
-    ("no-streams", &[Family::of::<streams::Write>(60_000), Family::of::<events::Query>(70_000)]),
+    ("no-streams", &[Family::of::<streams::Write>(60_000), events::FAMILY]),
     ("no-exports", &[Family::of::<export::Export>(400_000)]),
     ("no-access", &[access::FAMILY]),
     ("no-brokers", &[leases::FAMILY]),
@@ -87,7 +88,7 @@ pub(crate) async fn run(world: Rc<World>) {
         sleep(start).await;
         family.run(world, client, share).await;
     });
-    tokio::join!(bursts::run(world, 19), join_all(clients));
+    tokio::join!(bursts::run(world, 19), permits::FAMILY.run(world, 21, 700), join_all(clients));
     leases::finish(world).await;
 }
 

@@ -1,7 +1,9 @@
 //! Compares a whole response with the outcomes that the model allows for a call about topics or streams.
 
 use super::request::{Request, is_verdict, json};
+use crate::check::finish::members;
 use crate::check::ledger::Log;
+use crate::check::quorum::truth;
 use crate::check::rights::Right;
 use crate::slots::Slot;
 use crate::world::MILLISECOND;
@@ -56,6 +58,16 @@ pub(super) fn require_incarnation(pinned: Option<u64>, current: u64) -> Result<(
 /// The right for a call that is rejected for its form, before the caller is authorized.
 pub(super) fn everybody() -> Right {
     Right::All(Vec::new()).or(Right::Member)
+}
+
+/// True if no node can have lacked a quorum or a scanned store during the request.
+pub(super) fn is_steady(Request { world, begun, machine, .. }: &Request) -> bool {
+    let (truth, since) = (truth(world), begun.saturating_sub(1_000 * MILLISECOND));
+    let mut machines = members(world).chain([&world.machines[*machine]]);
+    // With a short log, a snapshot may replace a store at any time.
+    world.setup.kept_entries > 1_000
+        && !world.setup.is_large
+        && machines.all(|it| it.excused_until.get() == 0 && truth.works(0, it.number, since))
 }
 
 /// The closest time to `stored` that a node's clock may have shown during the request.

@@ -54,10 +54,9 @@ impl Call for Write {
 
     fn draw(request: &Request, slot: &Slot) -> Self {
         let log = &request.world.ledger.borrow().streams;
-        let size =
+        let (version, bytes) =
             log.latest().streams().get(NAMES[1]).map_or((0, 0), |it| (it.version, it.bytes()));
-        let fills =
-            slot.is_large && size.0 <= 1_000 && size.1 < 800 << 10 && slot.one_in("fills", 2);
+        let fills = slot.is_large && version <= 1_100 && !slot.one_in("fills", 3);
         slot.generate(log, &NAMES, |draw| {
             let name = if fills { NAMES[1].to_owned() } else { draw.name() };
             let is_kept = NAMES[..=usize::from(slot.is_large)].contains(&name.as_str());
@@ -76,7 +75,7 @@ impl Call for Write {
             let mut operation = draw.stream_operation(&name, Some(kind));
             match &mut operation {
                 Alter(it) if is_kept => (it.retention_ms, it.retention_bytes) = (None, None),
-                StreamOperation::Append(it) if fills => *it = filling(request, slot),
+                StreamOperation::Append(it) if fills => *it = filling(bytes, slot),
                 StreamOperation::Append(it) if is_kept => it.events.truncate(3),
                 StreamOperation::Append(it) if slot.one_in("binary", 4) => {
                     it.events.insert(0, vec![0xff, 0x0a].into())
@@ -163,13 +162,13 @@ impl Call for Write {
     }
 }
 
-/// An append that brings a stream closer to a limit of a page: in some runs that of events, in the others that of bytes.
-fn filling(request: &Request, slot: &Slot) -> Append {
+/// An append that brings a stream closer to a limit of a page: first that of bytes, then that of events.
+fn filling(bytes: u64, slot: &Slot) -> Append {
     let large = |byte, length| Bytes::from(vec![byte; length]);
     let mut events = vec![Bytes::from_static(b"e"); 128];
-    if request.world.setup.seed.is_multiple_of(2) {
-        events = vec![large(1, 16 << 10); 13];
-        events.extend([large(slot.pick("byte", b"\"\\\xff"), 40 << 10), large(b'e', 1)]);
+    if bytes < 700 << 10 {
+        events = vec![large(1, 16 << 10); 15];
+        events.extend([large(slot.pick("byte", b"\"\\\xff"), 15 << 10), large(b'e', 1)]);
     }
     Append { events, ..Append::default() }
 }

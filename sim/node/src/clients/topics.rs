@@ -1,14 +1,16 @@
 //! Writes to topics and their links.
 
-use super::calls::Call;
-use super::catalog::owners;
+use super::calls::{Call, Family};
+use super::catalog::{Query, owners};
+use super::export::Export;
 use super::oracle::{self, INVALID, Outcome, Rejection, apply, rejection, require};
 use super::request::{Request, body, json, number};
 use crate::check::ensure;
 use crate::check::ledger::Log;
+use crate::check::placement::drains;
 use crate::check::rights::{Caller, Level, Right};
 use crate::slots::Slot;
-use crate::world::world;
+use crate::world::{MILLISECOND, World, sleep, world};
 use holdfast_env::clock;
 use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::command::{AttachChild, DetachChild};
@@ -22,9 +24,47 @@ use holdfast_sim::generator::Draw;
 use holdfast_sim::model::{Model, is_name};
 use serde::Serialize;
 use serde_json::{Value, json};
+use std::rc::Rc;
 
 /// Brokers write records only to the topics that start with `data`.
 pub(crate) const NAMES: &[&str] = &["data-1", "data-2", "empty"];
+const USERS: &str = "access/users/";
+const DAY_MS: u64 = 86_400_000;
+
+pub(super) const FAMILY: Family =
+    Family { call: |world, slot| Box::pin(call(world, slot)), ..WRITES };
+const WRITES: Family = Family::of::<Write>(55 * MILLISECOND);
+
+/// Some calls wait for a change of the users, and then go to the node that lags most.
+async fn call(world: Rc<World>, mut slot: Slot) {
+    let end = || world.ledger.borrow().metadata.end();
+    let waits = world.setup.has_users && slot.one_in("follows", 3);
+    for _ in (0..if waits { 100 } else { 0 }).take_while(|_| world.is_turbulent()) {
+        let seen = end();
+        sleep(3 * MILLISECOND).await;
+        if changed_user(&world.ledger.borrow().metadata, seen).is_some() {
+            let running = world.machines.iter().filter(|it| it.node().is_some());
+            slot.aim = running.min_by_key(|it| (it.applied(), !it.lags())).map(|it| it.number);
+            break;
+        }
+    }
+    (WRITES.call)(world, slot).await;
+}
+
+/// A user that was added or removed after this index.
+fn changed_user(log: &Log, since: u64) -> Option<&str> {
+    let id = |name, at| &log.record(&format!("{USERS}{name}"), at)["id"];
+    let mut names = super::access::USERS.iter().copied();
+    names.find(|name| since < log.end() && id(*name, since) != id(*name, log.end()))
+}
+
+/// Makes one call that writes, reads or exports topics.
+pub(crate) async fn any_call(world: &Rc<World>, slot: Slot) {
+    let (reads, exports) = (Family::of::<Query>(0), Family::of::<Export>(0));
+    let family = slot.pick("family", &[WRITES, WRITES, WRITES, reads, exports]);
+    (family.call)(Rc::clone(world), Slot { kind: slot.pick("method", family.methods).0, ..slot })
+        .await;
+}
 
 /// The arguments of all methods. Each uses some of them.
 #[derive(Clone, Debug)]
@@ -51,7 +91,7 @@ struct Link {
 
 impl Call for Write {
     const METHODS: &[(&str, u64)] = &[
-        ("create_topic", 1),
+        ("create_topic", 3),
         ("alter_topic", 8),
         ("delete_topic", 3),
         ("add_schema", 1),
@@ -62,13 +102,23 @@ impl Call for Write {
     fn draw(request: &Request, slot: &Slot) -> Self {
         let log = &request.world.ledger.borrow().metadata;
         let mut write = slot.generate(log, NAMES, |draw| Self::generate(draw, slot));
-        let users = log.records_in("access/users/", log.end().saturating_sub(4));
+        let users = log.records_in(USERS, log.end().saturating_sub(4));
         let name = match users.is_empty() || slot.one_in("no user", 8) {
             true => slot.one_in("unknown user", 4).then(|| slot.pick("user", &["nobody", ""])),
             false => Some(slot.pick("user", &users).0),
         };
-        let owner = name.map(|name| TopicOwner { name: name.to_owned(), id: String::new() });
-        write.change.owner = slot.one_in("owned", 2).then_some(owner);
+        let unknown = changed_user(log, request.applied);
+        let owner =
+            unknown.or(name).map(|name| TopicOwner { name: name.to_owned(), id: String::new() });
+        write.change.owner = (unknown.is_some() || slot.one_in("owned", 2)).then_some(owner);
+        // Each partition costs an entry and a directory, unless no node may take it.
+        let is_free = !request.world.is_turbulent()
+            && log.members().names.values().all(|it| drains(log, it, log.end()));
+        write.change.partitions = write.change.partitions.map(|count| match count {
+            100_001.. => count,
+            _ if is_free => slot.pick("partitions", &[count, 1_001, 99_999, 100_000, 100_000]),
+            _ => count.min(4),
+        });
         write
     }
 
@@ -174,8 +224,9 @@ impl Write {
             change.partitions = Some(draw.partitions(2));
             change.labels.retain(|_, value| value.is_some());
         }
-        // Each partition costs an entry and a directory.
-        change.partitions = change.partitions.map(|it| if it > 100_000 { it } else { it.min(4) });
+        if slot.one_in("retention of a feed", 6) {
+            change.retention_ms = Some(Some(draw.around("day", DAY_MS)));
+        }
         let mut new = draw.attachment(name.clone());
         match draw.model.links().into_iter().find(|it| it.child.name == name) {
             Some(old) if method == "detach" => {
@@ -243,7 +294,7 @@ impl Write {
     fn change_at(&self, log: &Log, index: u64) -> Result<TopicChange, Rejection> {
         let mut change = self.change.clone();
         if let Some(Some(owner)) = &mut change.owner {
-            let id = log.record(&format!("access/users/{}", owner.name), index)["id"].as_str();
+            let id = log.record(&format!("{USERS}{}", owner.name), index)["id"].as_str();
             owner.id = id.ok_or_else(|| rejection("not_found"))?.to_owned();
         }
         Ok(change)

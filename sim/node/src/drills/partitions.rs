@@ -1,11 +1,15 @@
 //! Drills for placement, moves and the trash.
 
 use super::{Drill, insist};
+use crate::check::copies::{holds, names};
 use crate::check::ensure;
 use crate::check::finish::{WITHIN, eventually, follows_rules, is_placed, members, settle};
-use crate::clients::broker::{Activity, complete, places};
+use crate::check::placement::is_balanced;
+use crate::clients::broker::Activity;
 use crate::clients::operator::{Command, drain, resume, voters};
 use crate::clients::request::{Request, body};
+use crate::clients::topics::any_call;
+use crate::slots::Slot;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
 use holdfast_fsm::DeleteTopic;
@@ -98,10 +102,6 @@ pub(super) async fn lost_volume(drill: &Drill<'_>) -> Result<(), String> {
         "wait" => {
             insist(world, &Command::Drain { node: machine.name.clone(), lost: false }, 6 * SECOND)
                 .await;
-            // A delayed abort of an earlier move leaves the current one alone.
-            for row in rows(world, "").into_iter().filter(|row| row.target.is_some()).take(1) {
-                Command::Abort((row.topic.name, row.partition), Some(1)).repeat(world).await;
-            }
             drain(world, machine.number, true).await;
         }
         "drain" => drain(world, machine.number, true).await,
@@ -117,36 +117,39 @@ pub(super) async fn lost_volume(drill: &Drill<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// A move is aborted and started again. Delayed messages about the first move do not affect the second.
-pub(super) async fn aborted_move(drill: &Drill<'_>) -> Result<(), String> {
+async fn delete_topics(drill: &Drill<'_>) {
     let world = drill.world;
-    let Some(Command::Move { partition, to, .. }) = partition_with_records(drill).await else {
-        return Ok(());
+    let delete = async || {
+        let topics = world.ledger.borrow().metadata.latest().topics();
+        for name in topics.into_iter().map(|it| it.topic.stamp.name) {
+            let request = Request::by_owner(world, drill.machine.number, Need::Recent);
+            let delete = DeleteTopic { name, incarnation: None };
+            let send = async |it: &Service, cx: Context| it.delete_topic(&cx, delete).await;
+            request.send(send).await.map_err(|error| error.message)?;
+        }
+        is_placed(world)
     };
-    world.brokers.set(Activity::Stopped);
-    let start = Command::Move { partition: partition.clone(), to, lost: false };
-    let running = || {
-        let row = rows(world, &partition.0).into_iter().find(|it| it.partition == partition.1)?;
-        Some(row.target?.stamp.incarnation)
-    };
-    let begin = async || {
-        start.intend(world);
-        insist(world, &start, 100 * MILLISECOND).await;
-        running()
-    };
-    if let Some(first) = begin().await {
-        let of = drill.slot.pick("named", &[None, Some(first)]);
-        Command::Abort(partition.clone(), of).repeat(world).await;
-        ensure!(running() != Some(first), "the move {first} was aborted, but continues");
-        let second = if drill.slot.one_in("again", 2) { begin().await } else { None };
-        let request = Request::by_owner(world, drill.other().number, Need::Recent);
-        complete(request, partition.clone(), first, 0).await;
-        Command::Abort(partition.clone(), Some(first)).repeat(world).await;
-        ensure!(second.is_none() || running() == second, "the move {first} has ended {second:?}");
-        world.mark("move-aborted");
+    eventually(world, ("placement", WITHIN), delete).await;
+}
+
+/// While all voters drain, partitions get no owners. Generated calls can then afford as many as the limit allows.
+pub(super) async fn limits(drill: &Drill<'_>) -> Result<(), String> {
+    let world = drill.world;
+    delete_topics(drill).await;
+    for voter in voters(world) {
+        drain(world, voter, false).await;
     }
-    world.brokers.set(Activity::Copying);
-    eventually(world, ("placement", WITHIN), async || is_placed(world)).await;
+    for variant in 0..40 {
+        any_call(world, Slot { variant, ..drill.slot }).await;
+    }
+    // Duplicates and calls that have timed out may still take effect.
+    sleep(SECOND).await;
+    ensure!(rows(world, "").is_empty(), "a draining node has got a partition");
+    delete_topics(drill).await;
+    for voter in voters(world) {
+        resume(world, voter).await;
+    }
+    world.mark("limits");
     Ok(())
 }
 
@@ -168,52 +171,36 @@ pub(super) async fn spread(drill: &Drill<'_>) -> Result<(), String> {
     }
     Command::Rebalance.repeat(world).await;
     world.mark("rebalanced");
-    let all = rows(world, "");
-    let count = |voter: usize| {
-        all.iter().filter(|row| row.owner.node == world.machines[voter].name).count()
-    };
-    let counts = Vec::from_iter(voters(world).into_iter().map(count));
-    let is_even = counts.iter().all(|one| counts.iter().all(|other| one.abs_diff(*other) <= 1));
-    ensure!(
-        is_even && is_apart(),
-        "a rebalance is done, but the nodes own {counts:?} partitions: {all:?}"
-    );
+    let log = &world.ledger.borrow().metadata;
+    ensure!(is_balanced(log, log.end()) && is_apart(), "a rebalance leaves {:?}", rows(world, ""));
     Ok(())
 }
 
-/// A deleted topic stays in the trash for a day, and is then removed.
+/// The trash is emptied after a day. The audit of the directories objects if that happens earlier.
 pub(super) async fn next_day(drill: &Drill<'_>) -> Result<(), String> {
-    let world = drill.world;
-    let name = create(drill, "data-doomed", Value::Null).await;
-    let incarnation = rows(world, &name).first().map(|row| row.topic.incarnation);
-    let copies = || {
-        members(world)
-            .flat_map(|it| places(it, "trash"))
-            .filter(|it| Some(*it) == incarnation)
-            .count()
-    };
-    let request = Request::by_owner(world, drill.machine.number, Need::Recent);
-    let delete = DeleteTopic { name, incarnation };
-    if request
-        .send(async |service: &Service, cx: Context| service.delete_topic(&cx, delete).await)
-        .await
-        .is_err()
-    {
-        return Ok(());
+    let (world, mut due) = (drill.world, Vec::new());
+    if drill.slot.one_in("deletes", 2) {
+        create(drill, "data-doomed", Value::Null).await;
+        delete_topics(drill).await;
     }
-    eventually(world, ("placement", WITHIN), async || is_placed(world)).await;
-    sleep(SECOND / 2).await;
-    let trashed = copies();
+    for machine in members(world) {
+        let partitions = machine.node().and_then(|it| it.partitions()).ok_or("a node is down")?;
+        let trash = partitions.plane().trashed().map_err(|e| e.to_string())?;
+        due.extend(
+            trash.into_iter().filter_map(|it| Some((machine, it.name, it.reason.ok()?.claim))),
+        );
+    }
+    let is_true = |claim: &_| holds(world.ledger.borrow().metadata.latest(), claim);
+    due.retain(|it| is_true(&it.2));
+    // The day starts with the first pass that finds an entry.
+    create(drill, "empty", Value::Null).await;
     world.executor.skip(23 * HOUR);
     sleep(3 * SECOND / 2).await;
-    ensure!(
-        trashed > 0 && copies() == trashed,
-        "{} of {trashed} copies are in the trash after 23 hours",
-        copies()
-    );
     world.executor.skip(2 * HOUR);
     let is_gone = async || {
-        ensure!(copies() == 0, "the trash is not emptied");
+        for (machine, name, _) in due.iter().filter(|it| is_true(&it.2)) {
+            ensure!(!names(machine, "trash").contains(name), "{} keeps {name}", machine.name);
+        }
         follows_rules(world)
     };
     eventually(world, ("duties", WITHIN), is_gone).await;

@@ -24,7 +24,7 @@ const KINDS: &[(&str, u64)] = &[
     ("transfer", 2),
     ("drain", 2),
     ("rebalance", 1),
-    ("move", 3),
+    ("move", 6),
     ("rules", 4),
 ];
 
@@ -104,6 +104,7 @@ async fn set_rules(world: &Rc<World>, preferred: usize, slot: &Slot) {
         "replace_after_s": 60,
         "check_owners": slot.machine.is_multiple_of(2),
         "rebalance_on_join": slot.machine.is_multiple_of(3),
+        "separate_children": slot.one_in("separate", 2),
         "ready_after_sweep": slot.machine.is_multiple_of(5),
     });
     if world.setup.has_history {

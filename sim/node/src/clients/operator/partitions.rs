@@ -1,11 +1,19 @@
 //! Drains nodes, rebalances and moves partitions.
 
-use super::Command;
+use super::{Command, Operation, voters};
+use crate::check::ensure;
+use crate::check::placement::{drains, votes};
+use crate::check::quorum::truth;
+use crate::clients::arguments::part;
 use crate::clients::broker::machine_of;
+use crate::clients::calls::execute;
+use crate::clients::request::Request;
 use crate::slots::{Slot, pick};
 use crate::world::World;
-use holdfast_fsm::records::Owner;
+use holdfast_fsm::records::{Assignment, Owner};
+use holdfast_node::error::Kind;
 use std::rc::Rc;
+use std::time::Duration;
 
 /// With `lost`, the partitions of the node's earlier volume move without their records.
 pub(crate) async fn drain(world: &Rc<World>, machine: usize, lost: bool) {
@@ -18,25 +26,87 @@ pub(crate) async fn resume(world: &Rc<World>, machine: usize) {
     Command::Resume(world.machines[machine].name.clone()).repeat(world).await;
 }
 
-/// Starts a move without waiting for long, and sometimes aborts it.
+/// Sends several commands about the moves of a partition, and sometimes drains their usual target meanwhile.
 pub(super) async fn move_one(world: &Rc<World>, to: usize, slot: &Slot) {
-    let mut rows = world.ledger.borrow().metadata.latest().assignments();
-    rows.retain(|row| machine_of(world, &row.owner).is_some());
-    if rows.is_empty() {
-        return;
-    }
-    let (row, to) = (pick(&rows, slot.caller), &world.machines[to].name);
-    let partition = (row.topic.name, row.partition);
-    let command = Command::Move { partition: partition.clone(), to: to.clone(), lost: false };
-    command.intend(world);
-    match command.attempt(world, slot.machine, 100 + slot.variant as u64).await {
-        Ok(_) => world.mark("partition-moved"),
-        Err(_) => {
-            // An abort that names an earlier move has no effect.
-            let of = slot.pick("abort", &[None, Some(row.stamp.incarnation), Some(1), Some(1)]);
-            Command::Abort(partition, of).repeat(world).await;
+    let drains_at = Some(slot.draw("drain") % 24).filter(|it| *it < 6 && voters(world).len() > 1);
+    // The numbers of earlier moves, as delayed messages would name them.
+    let mut moves = vec![1];
+    for (number, step) in (0..6).map(|number| (number, part(slot, number))) {
+        if drains_at == Some(number) {
+            drain(world, to, false).await;
         }
+        let mut rows = world.ledger.borrow().metadata.latest().assignments();
+        rows.retain(|row| machine_of(world, &row.owner).is_some());
+        if rows.is_empty() || !world.is_turbulent() {
+            break;
+        }
+        let row = rows.iter().find(|it| it.target.is_some()).cloned();
+        let row = row.unwrap_or_else(|| pick(&rows, slot.caller));
+        let running = row.target.as_ref().map(|it| it.stamp.incarnation);
+        let earlier = moves.iter().copied().rfind(|it| Some(*it) != running).unwrap_or(0);
+        moves.extend(running);
+        let of = step.pick("move", &[earlier, earlier, row.stamp.incarnation]);
+        let (partition, flag) = ((row.topic.name.clone(), row.partition), step.one_in("flag", 5));
+        let command = match step.draw("command") % if running.is_some() { 5 } else { 12 } {
+            0 | 1 => Command::Abort(partition, step.pick("abort", &[None, running, Some(of)])),
+            2 => Command::Complete { partition, of, length: 0, forced: flag },
+            _ => {
+                let to = step.pick("to", &[to, to, step.draw("other") % world.machines.len()]);
+                let owner = machine_of(world, &row.owner).filter(|_| flag && running.is_none());
+                let lost = owner.is_some_and(|it| truth(world).works(0, it.number, world.now()));
+                Command::Move { partition, to: world.machines[to].name.clone(), lost }
+            }
+        };
+        world.check("honest-results", send(world, &step, &row, &command).await);
     }
+    if drains_at.is_some() {
+        resume(world, to).await;
+    }
+}
+
+/// Sends a command about this row. While the row stays as it is, it determines whether there is a conflict.
+async fn send(
+    world: &Rc<World>,
+    slot: &Slot,
+    row: &Assignment,
+    command: &Command,
+) -> Result<(), String> {
+    let mut request = Request::draw(world, slot, command.need());
+    let leader = world.machines.iter().find(|it| it.leads() && slot.one_in("at leader", 2));
+    if let Some(leader) = leader {
+        request = Request::draw(world, &slot.at(leader.number), command.need());
+    }
+    request.timeout_ms = slot.pick("patience", &[40, 40, 150, 700]);
+    command.intend(world);
+    let mut call =
+        std::pin::pin!(execute(request.clone(), Operation::new(world, command.clone(), true)));
+    let early = holdfast_env::timeout(Duration::from_secs(3), &mut call).await;
+    // From now on, the owner may have been silent for long enough.
+    if matches!(command, Command::Move { lost: true, .. }) {
+        world.intents.borrow_mut().lost.insert(row.owner.node.clone());
+    }
+    let result = if let Ok(result) = early { result } else { call.await };
+    let is_conflict = result.as_ref().is_err_and(|it| it.kind == Kind::Conflict);
+    let log = &world.ledger.borrow().metadata;
+    let may_conflict = |at| match command {
+        _ if !log.model(at).assignments().contains(row) => true,
+        Command::Move { to, lost, .. } => match &row.target {
+            Some(target) => target.owner.node != *to,
+            None => *lost || !votes(log, to, at) || drains(log, to, at),
+        },
+        Command::Complete { of, .. } => *of != row.stamp.incarnation,
+        _ => matches!(command, Command::Abort(_, Some(of)) if *of == row.stamp.incarnation),
+    };
+    let is_right = !is_conflict || (request.floor..=log.end()).any(may_conflict);
+    ensure!(is_right, "{command:?} got {result:?} for {row:?}");
+    if result.is_ok_and(|it| it["changed"] == true) {
+        world.mark(if matches!(command, Command::Abort(..)) {
+            "move-aborted"
+        } else {
+            "partition-moved"
+        });
+    }
+    Ok(())
 }
 
 /// Aborts the moves to volumes that were destroyed. The cluster leaves that to the operator who started them.

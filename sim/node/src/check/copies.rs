@@ -1,0 +1,166 @@
+//! Specifies when data in a partition's directory may be destroyed, and audits the directories.
+
+use super::ensure;
+use super::finish::members;
+use crate::clients::broker::{RECORDS, directory, length, machine_of, number};
+use crate::world::machine::{DATA_DIR, Machine};
+use crate::world::{MILLISECOND, SECOND, World, sleep};
+use holdfast_consensus::Micros;
+use holdfast_fsm::records::{Assignment, Stamp};
+use holdfast_log::Disk;
+use holdfast_partitions::guard::Claim;
+use holdfast_partitions::plane::Place;
+use holdfast_sim::model::{Model, Resource};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// The trash keeps its entries for a day, less the drift of clocks.
+const KEPT_FOR: Micros = 86_000 * SECOND;
+
+pub(crate) fn resource(stamp: &Stamp) -> Resource {
+    Resource { kind: stamp.kind, name: stamp.name.clone(), incarnation: stamp.incarnation }
+}
+
+/// The topics, links, placements and moves of a state.
+pub(crate) fn live(model: &Model) -> Vec<Stamp> {
+    let mut all = Vec::from_iter(model.topics().into_iter().map(|it| it.topic.stamp));
+    all.extend(model.links().into_iter().map(|it| it.stamp));
+    for row in model.assignments() {
+        all.extend([row.stamp].into_iter().chain(row.target.map(|it| it.stamp)));
+    }
+    all
+}
+
+/// True if a state justifies a claim about this cluster.
+pub(crate) fn holds(model: &Model, claim: &Claim) -> bool {
+    let is_gone = |stamp| model.deleted_at(&resource(stamp)).is_some();
+    match claim {
+        Claim::Gone(stamp) => is_gone(stamp),
+        Claim::CopyGone(copy) => is_gone(&copy.topic) || is_gone(&copy.placed),
+        Claim::MovedAway { copy, length } => model.assignments().iter().any(|row| {
+            (resource(&row.topic), row.partition) == (resource(&copy.topic), copy.partition)
+                && row.stamp.incarnation > copy.placed.incarnation
+                && row.owner.volume != copy.volume
+                && row.length >= *length
+                && row.forced_at <= Some(copy.placed.incarnation)
+        }),
+        Claim::Current { attachment, file } => {
+            let is_older =
+                |it: &Stamp| it.name == attachment.name && it.incarnation <= attachment.incarnation;
+            file.as_ref().is_none_or(is_older)
+                && model.links().iter().any(|it| resource(&it.stamp) == resource(attachment))
+        }
+    }
+}
+
+/// The names in `data/topics` or `data/trash`.
+pub(crate) fn names(machine: &Machine, area: &str) -> Vec<String> {
+    machine.disk().list(&format!("{DATA_DIR}/data/{area}")).unwrap_or_default()
+}
+
+/// Checks the directories of all members again and again.
+pub(crate) async fn audit(world: Rc<World>) {
+    let (mut trash, mut previous) = (BTreeMap::new(), 0);
+    while !world.ledger.borrow().is_closed {
+        let rows = world.ledger.borrow().metadata.latest().assignments();
+        world.check("no-data-loss", rows.iter().try_for_each(|row| has_records(&world, row)));
+        for machine in members(&world) {
+            let seen = trash.entry((machine.number, machine.generation.get())).or_default();
+            let of = |why| format!("{} {why}", machine.name);
+            world.check("tombstones", has_tombstones(&world, machine).map_err(of));
+            world.check("no-data-loss", keeps_trash(&world, machine, (seen, previous)).map_err(of));
+            world.check("durable-order", is_durable(machine).map_err(of));
+        }
+        previous = world.now();
+        sleep(250 * MILLISECOND).await;
+    }
+}
+
+fn has_records(world: &World, row: &Assignment) -> Result<(), String> {
+    let partition = (row.topic.incarnation, row.partition);
+    // The operator has destroyed the volume.
+    if machine_of(world, &row.owner).is_none() {
+        world.records.borrow_mut().remove(&partition);
+    }
+    let acknowledged = world.records.borrow().get(&partition).copied();
+    let found = directory(world, row, &row.owner).and_then(|directory| number(&directory, RECORDS));
+    ensure!(found >= acknowledged, "{found:?} of {acknowledged:?} records are left of {row:?}");
+    Ok(())
+}
+
+/// Without its topic's tombstone, a directory could never be removed.
+fn has_tombstones(world: &World, machine: &Machine) -> Result<(), String> {
+    let log = &world.ledger.borrow().metadata;
+    let is_member = log.members().names.values().any(|name| *name == machine.name);
+    for name in ["topics", "trash"].into_iter().flat_map(|area| names(machine, area)) {
+        let topic = u64::from_str_radix(&name[..16], 16).ok().filter(|_| is_member);
+        ensure!(topic.is_none_or(|it| log.latest().knows_topic(it)), "needs one for {name}");
+    }
+    Ok(())
+}
+
+/// Records enter the trash only with a true claim, and everything stays for a day unless it is restored.
+/// New entries have appeared since the `previous` audit.
+fn keeps_trash(
+    world: &World,
+    machine: &Machine,
+    (seen, previous): (&mut BTreeMap<String, Micros>, Micros),
+) -> Result<(), String> {
+    let (mut trash, log) = (names(machine, "trash"), &world.ledger.borrow().metadata);
+    // After a failed sync, a note may be lost.
+    let has_notes = machine.excused_until.get() == 0;
+    trash.retain(|it| !it.ends_with("reason") || has_notes && it.starts_with("note"));
+    for (name, since) in seen.extract_if(.., |name, _| !trash.contains(name)) {
+        let is_due = world.now() >= since + KEPT_FOR || !has_notes;
+        ensure!(is_due || names(machine, "topics").contains(&name), "has removed {name} early");
+    }
+    let partitions = machine.node().and_then(|it| it.partitions());
+    let entries = partitions.filter(|_| trash.len() > seen.len()).map(|it| it.plane().trashed());
+    for entry in entries.into_iter().flatten().flatten().filter(|it| trash.contains(&it.name)) {
+        if !seen.contains_key(&entry.name)
+            && let (Some(Ok(copy)), Ok(_)) = (entry.copy, entry.reason)
+        {
+            let length = length(machine, &format!("data/trash/{}", entry.name)).unwrap_or(u64::MAX);
+            let claims = [Claim::CopyGone(copy.clone()), Claim::MovedAway { copy, length }];
+            let is_true = |at| claims.iter().any(|claim| holds(log.model(at), claim));
+            let is_excused = machine.is_excused(world.now());
+            ensure!(is_excused || (1..=log.end()).rev().any(is_true), "has trashed {}", entry.name);
+        }
+        seen.entry(entry.name).or_insert(previous);
+    }
+    Ok(())
+}
+
+/// Between two jobs, every stamp and every reason is durable, unless a sync has failed.
+fn is_durable(machine: &Machine) -> Result<(), String> {
+    let is_open = machine.node().is_some_and(|it| it.partitions().is_some());
+    for area in ["topics", "trash"] {
+        let (names, dir) = (names(machine, area), format!("{DATA_DIR}/data/{area}"));
+        if is_open && machine.excused_until.get() == 0 && !names.is_empty() {
+            let synced = machine.disk().synced(&[&dir]).files();
+            for path in names.iter().map(|name| format!("{dir}/{name}")) {
+                let file = synced.get(&path).or_else(|| synced.get(&format!("{path}/stamp")));
+                ensure!(file.is_some_and(|it| !it.is_empty()), "has not synced {path}");
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The machine has no copy that it may remove, and no cursor that it never could.
+pub(crate) fn is_swept(model: &Model, machine: &Machine) -> Result<(), String> {
+    let partitions = machine.node().and_then(|it| it.partitions()).ok_or("a node is starting")?;
+    for found in partitions.plane().list().map_err(|e| e.to_string())? {
+        let copy = found.stamp.map_err(|e| e.to_string())?;
+        for (_, cursor) in partitions.plane().cursors(&copy).map_err(|e| e.to_string())? {
+            let current = Claim::Current { attachment: cursor.attachment.clone(), file: None };
+            let is_known = holds(model, &current) || holds(model, &Claim::Gone(cursor.attachment));
+            ensure!(is_known, "{} lacks the tombstone for {current:?}", machine.name);
+        }
+        let length = length(machine, &Place::of(&copy).dir()).unwrap_or(u64::MAX);
+        for claim in [Claim::CopyGone(copy.clone()), Claim::MovedAway { copy, length }] {
+            ensure!(!holds(model, &claim), "{} keeps a copy despite {claim:?}", machine.name);
+        }
+    }
+    Ok(())
+}
