@@ -58,6 +58,13 @@ impl Family {
         }
     }
 
+    /// Makes one call of any of its methods.
+    pub(crate) async fn any(self, world: &Rc<World>, slot: Slot) {
+        let kinds = self.methods.iter().flat_map(|(kind, weight)| (0..*weight).map(|_| *kind));
+        let kind = slot.pick("method", &Vec::from_iter(kinds));
+        (self.call)(Rc::clone(world), Slot { kind, ..slot }).await;
+    }
+
     /// Makes calls until the workload ends. A slow node does not keep the client from calling the others.
     pub(crate) async fn run(self, world: &Rc<World>, client: usize, share: u64) {
         let slots = Slots::new(

@@ -35,12 +35,18 @@ impl Call for Question {
         let name =
             slot.pick("name", super::topics::NAMES).repeat(slot.pick("length", &[1, 1, 1_000]));
         known.push(Resource { kind: ResourceKind::Topic, name, incarnation: index });
+        let is_gone = |it: &Resource| {
+            request.world.ledger.borrow().metadata.latest().deleted_at(it).is_some()
+        };
+        if known.iter().any(is_gone) && !slot.one_in("any", 3) {
+            known.retain(is_gone);
+        }
         let field = slot.pick("field", &["cluster", "cluster", "epoch", "epoch", "kind"]);
         let text = slot.pick("text", &["ours", "ours", "abc", "abc", "+0", "x"]);
         Self {
             need: if request.level == Consistency::Local { Need::Recent } else { Need::Read },
             about: slot.pick("about", &known),
-            field: slot.one_in("set", 2).then_some((field, text)),
+            field: slot.one_in("set", 3).then_some((field, text)),
         }
     }
 

@@ -17,7 +17,7 @@ pub(crate) mod members;
 pub(crate) mod mvcc;
 pub(crate) mod operator;
 mod oracle;
-mod permits;
+pub(crate) mod permits;
 pub(crate) mod pipeline;
 mod reads;
 mod remotes;

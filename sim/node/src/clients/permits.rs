@@ -19,7 +19,7 @@ use holdfast_partitions::stamp::CopyStamp;
 use holdfast_service::Need;
 use std::rc::Rc;
 
-pub(super) const FAMILY: Family = Family {
+pub(crate) const FAMILY: Family = Family {
     methods: &[
         ("replace_cursor", 16),
         ("advance_cursor", 8),
@@ -65,8 +65,9 @@ impl Use {
         let (world, plane) = (world(), partitions.plane());
         let log = &world.ledger.borrow().metadata;
         let copies = Vec::from_iter(plane.list().ok()?.into_iter().filter_map(|it| it.stamp.ok()));
-        // Most calls use the oldest copy, so that they meet each other's cursors.
-        let copy = copies.first().filter(|_| slot.one_in("oldest", 2));
+        // Most cursors are in one copy, so that their calls meet.
+        let copy = copies.iter().find(|it| it.topic.name.starts_with("data"));
+        let copy = copy.filter(|_| slot.kind.contains("cursor") && !slot.one_in("any", 5));
         let copy = copy.or(copies.get(slot.draw("copy") % copies.len().max(1)))?.clone();
         let known = live(log.model(log.end().saturating_sub(slot.pick("age", &[0, 0, 6, 25, 90]))));
         let stamp = |kind| {

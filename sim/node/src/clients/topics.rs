@@ -2,6 +2,7 @@
 
 use super::calls::{Call, Family};
 use super::catalog::{Query, owners};
+use super::confirm::Question;
 use super::export::Export;
 use super::oracle::{self, INVALID, Outcome, Rejection, apply, rejection, require};
 use super::request::{Request, body, json, number};
@@ -58,12 +59,12 @@ fn changed_user(log: &Log, since: u64) -> Option<&str> {
     names.find(|name| since < log.end() && id(*name, since) != id(*name, log.end()))
 }
 
-/// Makes one call that writes, reads or exports topics.
+/// Makes one call that writes, reads, confirms or exports topics.
 pub(crate) async fn any_call(world: &Rc<World>, slot: Slot) {
     let (reads, exports) = (Family::of::<Query>(0), Family::of::<Export>(0));
-    let family = slot.pick("family", &[WRITES, WRITES, WRITES, reads, exports]);
-    (family.call)(Rc::clone(world), Slot { kind: slot.pick("method", family.methods).0, ..slot })
-        .await;
+    let questions = Family::of::<Question>(0);
+    let families = [WRITES, WRITES, WRITES, WRITES, reads, reads, questions, exports];
+    slot.pick("family", &families).any(world, slot).await;
 }
 
 /// The arguments of all methods. Each uses some of them.
@@ -119,6 +120,12 @@ impl Call for Write {
             _ if is_free => slot.pick("partitions", &[count, 1_001, 99_999, 100_000, 100_000]),
             _ => count.min(4),
         });
+        // Otherwise few calls would meet all of their conditions.
+        if slot.one_in("unconditional", 3) {
+            (write.pinned, write.conditions.matches, write.conditions.none_match) =
+                (None, None, None);
+            write.link = write.link.map(|it| Link { parent_incarnation: None, tails: None, ..it });
+        }
         write
     }
 

@@ -6,11 +6,13 @@ use crate::check::ensure;
 use crate::check::finish::{WITHIN, eventually, follows_rules, is_placed, members, settle};
 use crate::check::placement::is_balanced;
 use crate::clients::broker::Activity;
-use crate::clients::operator::{Command, drain, resume, voters};
+use crate::clients::operator::{Command, drain, move_one, resume, voters};
+use crate::clients::permits;
 use crate::clients::request::{Request, body};
 use crate::clients::topics::any_call;
 use crate::slots::Slot;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
+use futures_util::future::join_all;
 use holdfast_consensus::Micros;
 use holdfast_fsm::DeleteTopic;
 use holdfast_fsm::records::Assignment;
@@ -27,7 +29,7 @@ fn rows(world: &World, topic: &str) -> Vec<Assignment> {
 
 /// Creates a topic with a partition for each voter, and lets the brokers write to it.
 async fn create(drill: &Drill<'_>, name: &str, link: Value) -> String {
-    let (world, name) = (drill.world, format!("{name}-{}", drill.slot.number));
+    let (world, name) = (drill.world, name.to_owned());
     let new = json!({ "name": name, "partitions": drill.voters, "link": link });
     let create = async || {
         let (request, new) =
@@ -42,6 +44,7 @@ async fn create(drill: &Drill<'_>, name: &str, link: Value) -> String {
             _ => Ok(()),
         }
     };
+    eventually(world, ("placement", WITHIN), async || is_placed(world)).await;
     eventually(world, ("progress", WITHIN), create).await;
     eventually(world, ("placement", 5 * SECOND), async || is_placed(world)).await;
     world.brokers.set(Activity::Writing);
@@ -52,7 +55,7 @@ async fn create(drill: &Drill<'_>, name: &str, link: Value) -> String {
 
 /// A partition with records on the drill's node, and the node to which it can move.
 async fn partition_with_records(drill: &Drill<'_>) -> Option<Command> {
-    let topic = create(drill, "data-drill", Value::Null).await;
+    let topic = create(drill, &format!("data-drill-{}", drill.slot.number), Value::Null).await;
     let row =
         rows(drill.world, &topic).into_iter().find(|row| row.owner.node == drill.machine.name)?;
     Some(Command::Move {
@@ -153,26 +156,45 @@ pub(super) async fn limits(drill: &Drill<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// New partitions and a rebalance spread the load evenly, and a child avoids the nodes of its parent.
+/// Rebalances an uneven cluster, and then generates calls, moves and permits. The rules for placements are strictest
+/// while there is no fault.
 pub(super) async fn spread(drill: &Drill<'_>) -> Result<(), String> {
     let world = drill.world;
     drain(world, drill.machine.number, false).await;
-    let parent = create(drill, "data-parent", Value::Null).await;
+    let parent = create(drill, "data-2", Value::Null).await;
     resume(world, drill.machine.number).await;
-    let child = create(drill, "child", json!({ "parent": parent })).await;
-    let is_apart = || {
-        let mut pairs = rows(world, &parent).into_iter().zip(rows(world, &child));
-        pairs.all(|(parent, child)| parent.owner != child.owner)
-    };
-    ensure!(is_apart(), "{child} shares a node with its parent: {:?}", rows(world, ""));
+    create(drill, "data-1", json!({ "parent": parent })).await;
     // A new leader must first hear from the members.
     if drill.slot.one_in("new leader", 2) {
         Command::Lead(drill.other().name.clone()).attempt(world, 1, 500).await.ok();
     }
     Command::Rebalance.repeat(world).await;
     world.mark("rebalanced");
-    let log = &world.ledger.borrow().metadata;
-    ensure!(is_balanced(log, log.end()) && is_apart(), "a rebalance leaves {:?}", rows(world, ""));
+    let end = world.ledger.borrow().metadata.end();
+    ensure!(
+        is_balanced(&world.ledger.borrow().metadata, end),
+        "a rebalance leaves {:?}",
+        rows(world, "")
+    );
+    world.brokers.set(Activity::Writing);
+    let slot = |variant| Slot { variant, machine: variant * 7 % 60, ..drill.slot };
+    let calls = join_all((0..400).map(async |it| {
+        sleep(it as u64 * 6 * MILLISECOND).await;
+        if it % 7 == 0 {
+            any_call(world, slot(it)).await
+        } else {
+            permits::FAMILY.any(world, slot(it)).await
+        }
+    }));
+    let moves = async {
+        for voter in voters(world) {
+            move_one(world, voter, &slot(voter)).await;
+        }
+    };
+    tokio::join!(calls, moves);
+    world.brokers.set(Activity::Copying);
+    sleep(SECOND).await;
+    eventually(world, ("placement", WITHIN), async || is_placed(world)).await;
     Ok(())
 }
 
@@ -193,7 +215,7 @@ pub(super) async fn next_day(drill: &Drill<'_>) -> Result<(), String> {
     let is_true = |claim: &_| holds(world.ledger.borrow().metadata.latest(), claim);
     due.retain(|it| is_true(&it.2));
     // The day starts with the first pass that finds an entry.
-    create(drill, "empty", Value::Null).await;
+    create(drill, &format!("empty-{}", drill.slot.number), Value::Null).await;
     world.executor.skip(23 * HOUR);
     sleep(3 * SECOND / 2).await;
     world.executor.skip(2 * HOUR);

@@ -8,7 +8,7 @@ mod partitions;
 pub(crate) use call::Operation;
 pub(crate) use command::Command;
 pub(crate) use membership::{change, join, leave, start_empty};
-pub(crate) use partitions::{drain, resume};
+pub(crate) use partitions::{drain, move_one, resume};
 
 use crate::slots::{Slot, Slots, pick};
 use crate::world::{MILLISECOND, World};

@@ -4,6 +4,7 @@ use super::{Command, Operation, voters};
 use crate::check::ensure;
 use crate::check::placement::{drains, votes};
 use crate::check::quorum::truth;
+use crate::check::rights::Caller;
 use crate::clients::arguments::part;
 use crate::clients::broker::machine_of;
 use crate::clients::calls::execute;
@@ -27,7 +28,7 @@ pub(crate) async fn resume(world: &Rc<World>, machine: usize) {
 }
 
 /// Sends several commands about the moves of a partition, and sometimes drains their usual target meanwhile.
-pub(super) async fn move_one(world: &Rc<World>, to: usize, slot: &Slot) {
+pub(crate) async fn move_one(world: &Rc<World>, to: usize, slot: &Slot) {
     let drains_at = Some(slot.draw("drain") % 24).filter(|it| *it < 6 && voters(world).len() > 1);
     // The numbers of earlier moves, as delayed messages would name them.
     let mut moves = vec![1];
@@ -37,7 +38,7 @@ pub(super) async fn move_one(world: &Rc<World>, to: usize, slot: &Slot) {
         }
         let mut rows = world.ledger.borrow().metadata.latest().assignments();
         rows.retain(|row| machine_of(world, &row.owner).is_some());
-        if rows.is_empty() || !world.is_turbulent() {
+        if rows.is_empty() {
             break;
         }
         let row = rows.iter().find(|it| it.target.is_some()).cloned();
@@ -75,6 +76,9 @@ async fn send(
     let leader = world.machines.iter().find(|it| it.leads() && slot.one_in("at leader", 2));
     if let Some(leader) = leader {
         request = Request::draw(world, &slot.at(leader.number), command.need());
+    }
+    if slot.one_in("by owner", 2) {
+        request.caller = Caller::Owner;
     }
     request.timeout_ms = slot.pick("patience", &[40, 40, 150, 700]);
     command.intend(world);
