@@ -154,7 +154,8 @@ async fn strike(world: &World, victim: &Machine, slot: Slot) {
     if !world.is_turbulent() {
         return;
     }
-    let lasts = slot.duration("lasts", DURATIONS).min(world.setup.duration - world.now());
+    let lasts = slot.duration("lasts", DURATIONS) * world.setup.stretch.pow(2);
+    let lasts = lasts.min(world.setup.duration - world.now());
     let until = world.now() + lasts;
     tracing::info!("FAULT {} {} for {} ms", slot.kind, victim.name, lasts / MILLISECOND);
     let keep_down = |machine: &Machine| machine.down_until.set(machine.down_until.get().max(until));

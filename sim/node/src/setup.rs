@@ -18,6 +18,8 @@ pub(crate) struct Setup {
     pub(crate) machines: usize,
     /// How long the faults and the workload last.
     pub(crate) duration: Micros,
+    /// Spreads the same number of calls and faults over a longer time, so that they meet the longer timers.
+    pub(crate) stretch: u64,
     /// The faults start at this time, so that many runs have users, topics and streams by then.
     pub(crate) calm_until: Micros,
     pub(crate) network_latency: Micros,
@@ -63,6 +65,8 @@ impl Setup {
         let nodes = usize::try_from(nodes).expect("it is at most five");
         let actors = choices.choose("actors", (0, 1000), &[1000, 400, 400, 150, 150]);
         let seconds: &[_] = if actors < 400 { &[6, 3, 9, 14, 20] } else { &[6, 4, 6, 9] };
+        let stretch =
+            choices.choose("stretch", (1, 10), if actors < 400 { &[1] } else { &[1, 1, 1, 1, 3] });
         let snapshot_entries =
             choices.choose("snapshot-entries", (5, 8192), &[8192, 8192, 12, 30, 100]);
         let kept_entries = choices.choose("kept-entries", (1, 8192), &[8192, 1, 5, 40]);
@@ -79,7 +83,8 @@ impl Setup {
             seed: choices.bits("seed"),
             nodes,
             machines: nodes.max(3) + 1,
-            duration: SECOND * choices.choose("seconds", (1, 600), seconds),
+            stretch,
+            duration: stretch * SECOND * choices.choose("seconds", (1, 600), seconds),
             calm_until: SECOND * choices.choose("calm-seconds", (0, 5), &[0, 2, 2]),
             network_latency: choices.choose(
                 "network-micros",

@@ -105,8 +105,8 @@ impl Slots {
         let (mut choices, is_small) = (world.choices.borrow_mut(), world.setup.actors < 400);
         choices.enter_at(place.0, place.1, 0);
         let is_active = !choices.chance("off", 1000 - share);
-        let period =
-            period / choices.choose("pace", (1, 8), if is_small { &[1, 1, 2, 3] } else { &[1] });
+        let period = period * world.setup.stretch
+            / choices.choose("pace", (1, 8), if is_small { &[1, 1, 2, 3] } else { &[1] });
         let only = (is_small && place.0 == Stream::Nemesis)
             .then(|| [(); 2].map(|()| kinds[choices.among("only", kinds)].0));
         let mut vary = |(kind, weight): &(&'static str, u64)| match only {

@@ -3,7 +3,7 @@
 use super::ensure;
 use super::placement::has_dead_broker;
 use super::quorum::{Truth, service_time, truth};
-use super::rights::WRITE_GRACE;
+use super::rights::{Caller, WRITE_GRACE};
 use crate::clients::request::Request;
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
@@ -67,6 +67,7 @@ fn has_other_reason(request: &Request, truth: &Truth, sent: Micros, error: &Erro
     match error.details.get("reason").and_then(|it| it.as_str()) {
         // The guard declines to decide.
         Some(reason) if error.code == "unknown" && reason != "no-answer" => true,
+        _ if says("certificate has") => matches!(request.caller, Caller::Certificate(_, false)),
         _ if says("rights changed") => log.access_states(request.applied).count() > 1,
         // A follower has relayed without the members' secret, which it had not applied yet.
         _ if says("relayed") && log.access_states(request.applied).count() > 1 => true,

@@ -79,10 +79,8 @@ impl Proposal {
             }
         };
         let is_once = envelope.kind == kind::ONCE;
-        match (
-            asked,
-            if is_once { Once::open(envelope).map(|it| it.1) } else { envelope.command() },
-        ) {
+        let found = if is_once { Once::open(envelope).map(|it| it.1) } else { envelope.command() };
+        match (asked, found) {
             // The node sets the time.
             (Command::CreateTopic(asked), Ok(Command::CreateTopic(found))) => {
                 found.created_at_ms >= (WALL_ORIGIN - SKEW_MAX) / MILLISECOND
@@ -112,24 +110,18 @@ impl Proposal {
         use TransactionRule::{Bytes, Common, Parts, Reads};
         let rule = match self {
             // The model specifies no entry for an internal key, but its value has the same limit.
-            Self::Plain(Command::KvPut { key, value } | Command::KvCas { key, value, .. })
-                if key.starts_with(b"_holdfast/") && value.len() > 64 << 10 =>
-            {
-                Common(Rule::KvValue)
-            }
-            Self::Plain(Command::KvCas { key, expected: Some(old), .. })
-                if key.starts_with(b"_holdfast/") && old.len() > 64 << 10 =>
-            {
-                Common(Rule::KvValue)
-            }
+            Self::Plain(
+                Command::KvPut { key, value }
+                | Command::KvCas { key, value, .. }
+                | Command::KvCas { key, expected: Some(value), .. },
+            ) if key.starts_with(b"_holdfast/") && value.len() > 64 << 10 => Common(Rule::KvValue),
             Self::Plain(it) => match Answer::decode(&dry_run(model, it.encode(None))?) {
                 Ok(Answer::Invalid(rule)) => Common(rule),
                 _ => return None,
             },
             Self::Transaction(it) => {
-                match TransactionAnswer::decode(
-                    &executed(0, &dry_run(model, it.encode(None, 0))?)?.1,
-                ) {
+                let (_, answer) = executed(0, &dry_run(model, it.encode(None, 0))?)?;
+                match TransactionAnswer::decode(&answer) {
                     Ok(TransactionAnswer::Invalid(rule)) => rule,
                     // The decoder enforces the number of parts.
                     Ok(TransactionAnswer::Undecodable) => Parts,

@@ -93,7 +93,7 @@ pub(crate) async fn settle(world: &World) {
 /// Writes a key, and returns the index.
 pub(crate) async fn put(request: &Request) -> Result<u64, String> {
     let value =
-        request.world.writes.borrow_mut().begin(request.claim(Right::key(Level::Write, "z")), None);
+        request.world.writes.borrow_mut().begin(request.claim(Right::key(Level::Write, "z")), 6);
     let put = Put { key: "z".to_owned(), value, condition: Condition::None, ttl_ms: None };
     let written =
         request.send(async |service: &Service, cx: Context| service.put(&cx, put).await).await;

@@ -25,6 +25,8 @@ pub(crate) enum Caller {
     Token(String),
     /// A name and a password.
     Password(String, String),
+    /// The name in a verified certificate, and whether that is still valid.
+    Certificate(&'static str, bool),
     /// The proof with which members call each other.
     Member,
     /// A member's proof for another request.
@@ -218,7 +220,8 @@ impl Claim {
                 };
                 return is_open.then_some(Identity::Anybody);
             }
-            Caller::Anonymous => return None,
+            Caller::Anonymous | Caller::Certificate(_, false) => return None,
+            Caller::Certificate(name, true) => (*name, &Value::Null),
             Caller::Token(token) => {
                 let token = record(log, &token_record(token), index);
                 (token["user"].as_str()?, token)
@@ -230,6 +233,7 @@ impl Claim {
         let has_expired = token["expires_ms"].as_u64().is_some_and(|at| at <= slowest_clock_ms);
         let is_valid = match &self.caller {
             Caller::Password(_, password) => has_password(world, user, password),
+            Caller::Certificate(..) => !user.is_null(),
             _ => user["id"] == token["user_id"] && !has_expired,
         };
         let roles = texts(&user["roles"]).map(|role| record(log, &format!("roles/{role}"), index));

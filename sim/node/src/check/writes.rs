@@ -16,8 +16,6 @@ use std::collections::BTreeMap;
 /// A value that a client has sent.
 pub(crate) struct Write {
     claim: Claim,
-    /// The retention of an event.
-    pub(crate) ttl_ms: Option<u64>,
     /// The entry that made it take effect.
     pub(crate) index: Option<u64>,
     /// The client was told that it has no effect.
@@ -29,36 +27,11 @@ pub(crate) struct Write {
 pub(crate) struct Writes(pub(crate) BTreeMap<Bytes, Write>, BTreeMap<u64, Micros>);
 
 impl Writes {
-    /// Returns a new value for a request that starts now.
-    pub(crate) fn begin(&mut self, claim: Claim, ttl_ms: Option<u64>) -> Bytes {
-        self.begin_padded(claim, ttl_ms, 0)
-    }
-
-    /// The same with a value that is longer by this many bytes.
-    pub(crate) fn begin_padded(
-        &mut self,
-        claim: Claim,
-        ttl_ms: Option<u64>,
-        padding: usize,
-    ) -> Bytes {
-        self.begin_sized(claim, ttl_ms, padding + 6)
-    }
-
-    /// The same with a value of this length, unless that is too short to be unique.
-    pub(crate) fn begin_sized(
-        &mut self,
-        claim: Claim,
-        ttl_ms: Option<u64>,
-        length: usize,
-    ) -> Bytes {
+    /// Returns a new value for a request that starts now. It has this length, unless that is too short to be unique.
+    pub(crate) fn begin(&mut self, claim: Claim, length: usize) -> Bytes {
         let name = if length == 0 { String::new() } else { format!("v{}", self.0.len()) };
         let value = Bytes::from(format!("{name}{}", ".".repeat(length.saturating_sub(name.len()))));
-        self.0.entry(value.clone()).or_insert(Write {
-            claim,
-            ttl_ms,
-            index: None,
-            is_rejected: false,
-        });
+        self.0.entry(value.clone()).or_insert(Write { claim, index: None, is_rejected: false });
         value
     }
 
@@ -72,35 +45,29 @@ impl Writes {
         self.1.range(..=index).next_back().map_or(0, |(_, begun)| *begun) + shortest(duration)
     }
 
-    /// The same for the TTL that a key has at an index.
-    pub(crate) fn key_end(&self, log: &Log, key: &[u8], index: u64) -> Option<Micros> {
-        let expires = log.model(index).expires(key)?;
-        let since = (1..=index).rfind(|at| log.model(at - 1).expires(key) != Some(expires))?;
-        Some(self.end(since, expires - log.model(since).time()))
-    }
-
-    pub(crate) fn lease_end(&self, log: &Log, id: LeaseId, index: u64) -> Micros {
-        lease_term(log, id, index).map_or(0, |(since, ttl)| self.end(since, ttl * SECOND))
-    }
-
-    /// The client was told that the value took effect at this index.
-    pub(crate) fn acknowledged(&self, value: &Bytes, index: u64) -> Result<(), String> {
-        let actual = self.0[value].index;
-        ensure!(
-            actual == Some(index),
-            "{value:?} was acknowledged at index {index}, but took effect at {actual:?}"
-        );
-        Ok(())
-    }
-
     /// The client was told that the value has no effect and never will.
     pub(crate) fn rejected(&mut self, value: &Bytes) -> Result<(), String> {
         let write = self.0.get_mut(value).expect("the value came from `begin`");
         write.is_rejected = true;
-        write.index.map_or(Ok(()), |index| {
-            Err(format!("{value:?} was rejected, but took effect at index {index}"))
-        })
+        ensure!(
+            write.index.is_none(),
+            "{value:?} was rejected, but took effect at {:?}",
+            write.index
+        );
+        Ok(())
     }
+}
+
+/// The earliest true time at which the TTL ends that a key has at an index.
+pub(crate) fn key_end(world: &World, log: &Log, key: &[u8], index: u64) -> Option<Micros> {
+    let expires = log.model(index).expires(key)?;
+    let since = (1..=index).rfind(|at| log.model(at - 1).expires(key) != Some(expires))?;
+    Some(world.writes.borrow().end(since, expires - log.model(since).time()))
+}
+
+pub(crate) fn lease_end(world: &World, log: &Log, id: LeaseId, index: u64) -> Micros {
+    let end = |(since, ttl)| world.writes.borrow().end(since, ttl * SECOND);
+    lease_term(log, id, index).map_or(0, end)
 }
 
 /// A duration on the fastest clock, in true time.
@@ -117,11 +84,8 @@ pub(crate) fn lease_term(log: &Log, id: LeaseId, index: u64) -> Option<(u64, u64
             _ => return None,
         };
         let answer = MvccAnswer::decode(log.step(at)?.response.as_ref()?);
-        if let Ok(MvccAnswer::Leased { ttls, .. }) = answer {
-            Some((at, ttls[position]))
-        } else {
-            None
-        }
+        let Ok(MvccAnswer::Leased { ttls, .. }) = answer else { return None };
+        Some((at, ttls[position]))
     };
     log.model(index).leases().contains(&id).then(|| (1..=index).rev().find_map(term))?
 }
@@ -143,16 +107,11 @@ pub(super) fn on_commit(world: &World, metadata: &Log, streams: Option<&Log>) {
                 removed.filter(|it| new.settings.retention_bytes.is_none() && it.value[0] == b'v')
             {
                 world.mark("event-expired");
-                world
-                    .writes
-                    .borrow_mut()
-                    .0
-                    .entry(event.value.clone())
-                    .and_modify(|it| it.ttl_ms = new.settings.retention_ms);
-                world.check("expiry", has_lived(world, &event.value));
+                world.check("expiry", has_lived(world, &event.value, new.settings.retention_ms));
             }
         }
     } else {
+        world.commits.notify_one();
         world.check("expiry", on_keys(world, log, step));
     }
 }
@@ -174,11 +133,8 @@ fn on_keys(world: &World, log: &Log, step: &Step) -> Result<(), String> {
             }
             Change::Delete { key } if kind == Some(kind::EXPIRE) => {
                 world.mark("key-expired");
-                let end = world.writes.borrow().key_end(log, key, index - 1);
-                ensure!(
-                    end <= Some(world.now()),
-                    "{key:?} expired at index {index}, before {end:?}"
-                );
+                let end = key_end(world, log, key, index - 1);
+                ensure!(end <= Some(world.now()), "{key:?} expired before {end:?}");
             }
             _ => {}
         }
@@ -188,7 +144,7 @@ fn on_keys(world: &World, log: &Log, step: &Step) -> Result<(), String> {
         Some(other) if step.model.revision().is_none() => world
             .fail("honest-results", format!("{other:?} prevents a downgrade while history is off")),
         Some(MvccCommand::Expire(id)) if !step.model.leases().contains(&id) => {
-            let end = world.writes.borrow().lease_end(log, id, index - 1);
+            let end = lease_end(world, log, id, index - 1);
             ensure!(end <= world.now(), "the lease {id} expired at index {index}, before {end}");
         }
         Some(_) => {}
@@ -198,33 +154,21 @@ fn on_keys(world: &World, log: &Log, step: &Step) -> Result<(), String> {
 
 fn take_effect(world: &World, metadata: &Log, value: &Bytes, index: u64) {
     let mut writes = world.writes.borrow_mut();
-    let Some(write) = writes.0.get_mut(value) else {
-        return world.fail(
-            "honest-results",
-            format!("nobody wrote {value:?}, which took effect at index {index}"),
-        );
+    let fail =
+        |property, why| world.fail(property, format!("entry {index} stores {value:?}, {why}"));
+    let Some(write) = writes.0.get_mut(value).filter(|it| !it.is_rejected) else {
+        return fail("honest-results", "which was rejected or never sent".to_owned());
     };
     if let Some(earlier) = write.index.replace(index) {
-        world.fail(
-            "exactly-once",
-            format!("{value:?} took effect at the indexes {earlier} and {index}"),
-        );
-    }
-    if write.is_rejected {
-        world.fail(
-            "honest-results",
-            format!("{value:?} was rejected, but took effect at index {index}"),
-        );
+        fail("exactly-once", format!("as entry {earlier} did"));
     }
     world.check("authorization", write.claim.for_write(world, metadata));
 }
 
 /// Requires that the retention of an event has passed in true time.
-fn has_lived(world: &World, value: &Bytes) -> Result<(), String> {
-    let writes = world.writes.borrow();
-    let Write { ttl_ms, claim, .. } = &writes.0[value];
+fn has_lived(world: &World, value: &Bytes, ttl_ms: Option<u64>) -> Result<(), String> {
     let ttl = ttl_ms.ok_or_else(|| format!("{value:?} expired without a TTL"))? * MILLISECOND;
-    let lived = world.now() - claim.at;
+    let lived = world.now() - world.writes.borrow().0[value].claim.at;
     ensure!(lived >= shortest(ttl), "{value:?} expired after {lived} of its {ttl} microseconds");
     Ok(())
 }

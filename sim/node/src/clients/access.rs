@@ -27,7 +27,7 @@ pub(super) const FAMILY: Family = Family {
     },
 };
 pub(super) const USERS: &[&str] = &["ann", "bob", "cat"];
-const KEYS: &[&str] = &["a/1", "a/1", "a/2", "b/1", "c/1"];
+pub(super) const KEYS: &[&str] = &["a/1", "a/1", "a/2", "b/1", "c/1"];
 const ROLES: &[&str] = &["staff", "guest", "staff", "guest", "spare"];
 const PASSWORDS: &[&str] = &["12345678", "12345678", "12345678", "another password"];
 const INVALID_GRANTS: &[&str] =
@@ -58,7 +58,8 @@ const fn hashes(world: &World) -> bool {
 }
 
 async fn call(world: &Rc<World>, slot: Slot) {
-    let (mut request, user) = (Request::draw(world, &slot, Need::Current), slot.pick("as", USERS));
+    let draw = if slot.one_in("favoured", 3) { super::arguments::request } else { Request::draw };
+    let (mut request, user) = (draw(world, &slot, Need::Current), slot.pick("as", USERS));
     let record = At::start(&request, &world.ledger.borrow().metadata).record(USER, user).clone();
     if slot.kind == "log_in" {
         // Its credentials are its arguments.
@@ -143,6 +144,7 @@ fn grants(slot: &Slot) -> Vec<String> {
         (slot.one_in(&of("presence"), 5) == is_second).then(|| format!("{level}:{kind}:{pattern}"))
     };
     let others = [
+        ("write:keys:a/*", 3),
         ("read:cluster", 3),
         ("read:export", 4),
         ("admin:cluster", 20),
@@ -197,6 +199,7 @@ impl Call for Access {
                     .to_owned()
             }
             ("add_token", Caller::Password(name, _)) if flag == Some(true) => name.clone(),
+            ("add_token", Caller::Certificate(name, _)) if flag == Some(true) => (*name).into(),
             ("add_token", Caller::Token(token)) if flag == Some(true) => {
                 let log = &world.ledger.borrow().metadata;
                 text(&At::start(request, log).record("access/", &token_record(token))["user"])
@@ -332,10 +335,8 @@ impl Access {
         let lacks =
             |place: usize| self.roles.get(place).is_some_and(|it| at.record(ROLE, it).is_null());
         let is_last = administrators(at).as_object().is_some_and(|all| all.keys().eq([name]));
-        let is_used = log
-            .records_in(USER, index)
-            .iter()
-            .any(|(_, it)| texts(&it["roles"]).any(|it| it == name));
+        let users = log.records_in(USER, index);
+        let is_used = users.iter().any(|(_, it)| texts(&it["roles"]).any(|it| it == name));
         let (was_on, is_on) =
             (has_administrator(log, request.floor), has_administrator(log, index));
         // The loser of a race for the first administrator removes its user again.
@@ -378,10 +379,8 @@ impl Access {
         // The caller and the administrators are read before the records.
         let mut earlier = log.access_states(request.applied).take_while(|it| *it <= index);
         earlier.any(|earlier| {
-            let who = request
-                .claim(Right::AnyUser)
-                .identity(&request.world, log, earlier)
-                .unwrap_or_default();
+            let who = request.claim(Right::AnyUser).identity(&request.world, log, earlier);
+            let who = who.unwrap_or_default();
             let sees_all = who["administrator"] == true;
             let row = |(name, it): &(&str, &Value)| match self.method {
                 "roles" => Some(json!({ "name": name, "grants": it["grants"] })),
@@ -466,18 +465,12 @@ impl Access {
                 let changes = (request.floor + 1..=log.end()).flat_map(|it| log.changes(it));
                 let most = changes.filter(|it| it.name().starts_with(b"_holdfast/access/tokens/"));
                 let count = number(response, "tokens_revoked").min(most.count() as u64);
-                (
-                    json!({ "name": name, "tokens_revoked": count }),
-                    vec![user.is_null(), !is_listed, revokes],
-                )
+                let steps = vec![user.is_null(), !is_listed, revokes];
+                (json!({ "name": name, "tokens_revoked": count }), steps)
             }
             "set_role" => {
-                let grants = Value::from_iter(
-                    self.grants
-                        .iter()
-                        .map(String::as_str)
-                        .filter(|it| !INVALID_GRANTS.contains(it)),
-                );
+                let grants = self.grants.iter().map(String::as_str);
+                let grants = Value::from_iter(grants.filter(|it| !INVALID_GRANTS.contains(it)));
                 let is_set = at.writes(ROLE, name)
                     && at.record(ROLE, name)["grants"] == grants
                     && self.flag != Some(at.at(index - 1).record(ROLE, name).is_null());

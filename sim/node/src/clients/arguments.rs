@@ -1,7 +1,8 @@
 //! Adapts the shared grammar of keys to a cluster with users, and specifies the rights to keys.
 
 use super::request::Request;
-use super::topics;
+use super::{access, topics};
+use crate::check::entries::after;
 use crate::check::rights::{Caller, Level, Right, has_administrator, token_record};
 use crate::slots::Slot;
 use crate::world::World;
@@ -11,6 +12,7 @@ use holdfast_fsm::transaction::{Compare, Operation, Transaction};
 use holdfast_node::error::{Error, Kind};
 use holdfast_service::Need;
 use holdfast_sim::generator::Draw;
+use holdfast_sim::model::Change;
 use serde_json::Value;
 use std::rc::Rc;
 use std::sync::LazyLock;
@@ -24,36 +26,58 @@ const RESERVED_KEYS: [&str; 5] =
     ["_holdfast/x", "_holdfast/mvcc/x", STREAMS_KEY, "_holdfast/topics/x", "_holdfast/ttl/x"];
 /// Only a transaction with revisions can write this key.
 static LONG: LazyLock<String> = LazyLock::new(|| format!("{:.<257}", "a/"));
-/// The later lists lie within one narrow grant. Repetition makes the odd keys rare.
-static KEYS: LazyLock<[Vec<&str>; 3]> = LazyLock::new(|| {
-    let ordinary = ["a/1", "b/1", "a/2", "a", "b/10", "c/1"].repeat(10);
-    let all = [&ordinary[..], &RESERVED_KEYS, &[LONG.as_str(); 2]].concat();
-    [all, ["a/1", "a/2"].repeat(20), ["a/1", LONG.as_str()].repeat(20)]
+/// The later lists lie within one narrow grant, or have one main key. Repetition makes the odd keys rare.
+static KEYS: LazyLock<Vec<Vec<&str>>> = LazyLock::new(|| {
+    let ordinary = ["a/1", "b/1", "a/2", "a", "b/10", "c/1"];
+    let all = [&ordinary.repeat(10)[..], &RESERVED_KEYS, &[LONG.as_str(); 2]].concat();
+    let lists = [all, ["a/1", "a/2"].repeat(20), ["a/1", LONG.as_str()].repeat(20)];
+    let main = |key| [vec!["a/1", "a/2"], vec![key; 30]].concat();
+    lists.into_iter().chain(ordinary.into_iter().chain([LONG.as_str()]).map(main)).collect()
 });
 
+/// Half of the calls prefer a key whose last change their node has not applied, or else one that only
+/// etcd's API can have written.
 pub(super) fn generate<T>(request: &Request, slot: &Slot, draw: impl FnOnce(&mut Draw) -> T) -> T {
-    let setup = &request.world.setup;
+    let (setup, log) = (&request.world.setup, &request.world.ledger.borrow().metadata);
     let has_long_keys = setup.has_history && setup.seed % 3 == 1;
     let names = &KEYS[slot.pick("keys", if has_long_keys { &[0, 1, 2, 2] } else { &[0, 0, 1] })];
-    slot.generate(&request.world.ledger.borrow().metadata, names, draw)
+    let missed = after(log, request.applied).flat_map(|it| &it.1.changes).map(Change::name);
+    let is_large = |key: &&[u8]| {
+        log.value(key, log.end()).is_some_and(|it| key.len() > 256 || it.1.len() > 64 << 10)
+    };
+    let mut hot = missed.chain(KEYS[3..].iter().map(|it| it[2].as_bytes()).filter(is_large));
+    let hot = hot.find_map(|key| KEYS[3..].iter().find(|it| it[2].as_bytes() == key));
+    slot.generate(log, hot.filter(|_| slot.one_in("hot", 2)).unwrap_or(names), draw)
 }
 
-/// Like [`Request::draw`], but it favours the users that may access some keys and not others.
+/// Like [`Request::draw`], but it favours the users that may access some keys and not others, and those whose rights
+/// have changed in an entry that the node has not applied.
 pub(super) fn request(world: &Rc<World>, slot: &Slot, need: Need) -> Request {
     let (request, log) = (Request::draw(world, slot, need), &world.ledger.borrow().metadata);
-    let Some(level) = slot.pick(
-        "favours",
-        &[None, None, None, Some(Level::Read), Some(Level::Write), Some(Level::Write)],
-    ) else {
-        return request;
-    };
+    let level = slot.pick("favours", &[Level::Read, Level::Write, Level::Write]);
     let is_limited = |it: &Request| {
         let has = |right| it.claim(right).holds_at(world, log, it.floor);
         has(Right::SomeName(level, "keys", String::new()))
             && !has(Right::Prefix(level, String::new()))
     };
-    let by = |token: &String| Request { caller: Caller::Token(token.clone()), ..request.clone() };
-    world.tokens.borrow().iter().rev().take(8).map(by).find(is_limited).unwrap_or(request)
+    let has_changed = |it: &Request| {
+        let who = |index| it.claim(Right::AnyUser).identity(world, log, index);
+        log.access_states(it.applied).count() > 1 && who(it.applied) != who(it.floor)
+    };
+    let (tokens, user) = (world.tokens.borrow(), slot.pick("certified", access::USERS));
+    let callers = tokens.iter().rev().take(8).cloned().map(Caller::Token);
+    let callers = callers.chain([Caller::Certificate(user, true)]);
+    let mut all = callers.map(|caller| Request { caller, ..request.clone() });
+    let favoured = match slot.draw("favour") % 20 {
+        _ if !has_administrator(log, request.floor) => None,
+        0 => Some(Request {
+            caller: Caller::Certificate(user, !slot.one_in("expired", 4)),
+            ..request.clone()
+        }),
+        1..11 => all.clone().find(has_changed).or_else(|| all.find(is_limited)),
+        _ => None,
+    };
+    favoured.unwrap_or(request)
 }
 
 /// Independent decisions for one part of a call.
@@ -77,7 +101,7 @@ pub(super) fn identify(request: &Request, slot: &Slot, key: &[u8], value: &mut B
     let grows = slot.is_large && value.len() < 8 && slot.one_in("grows", 4);
     let length = if grows { (64 << 10) + slot.draw("above") % 2 } else { value.len() };
     let claim = request.claim(key_right(Level::Write, key));
-    *value = request.world.writes.borrow_mut().begin_sized(claim, None, length);
+    *value = request.world.writes.borrow_mut().begin(claim, length);
 }
 
 /// A write of one key, or of a topic.
@@ -121,12 +145,9 @@ pub(super) fn transaction(request: &Request, slot: &Slot) -> Transaction {
             other => other,
         });
         // Only in a short transaction does the right to each part decide.
-        let [then, otherwise] = [0, 1].map(|_| draw.maybe("branch", 600, Draw::operations));
-        Transaction {
-            compare,
-            then: then.unwrap_or_default(),
-            otherwise: otherwise.unwrap_or_default(),
-        }
+        let branch = |_| draw.maybe("branch", 600, Draw::operations).unwrap_or_default();
+        let [then, otherwise] = [0, 1].map(branch);
+        Transaction { compare, then, otherwise }
     });
     for operation in it.then.iter_mut().chain(&mut it.otherwise) {
         match operation {

@@ -2,29 +2,36 @@
 //!
 //! Such a moment lasts for milliseconds, so the clients that act at random times seldom meet one.
 
-use super::families;
+use super::GROUPS;
+use super::calls::Family;
+use crate::check::ledger::Step;
 use crate::slots::{self, Slot};
 use crate::world::executor::ProcessId;
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use futures_util::future::join_all;
 use futures_util::{FutureExt, StreamExt, stream};
+use holdfast_consensus::{Body, Term};
 use holdfast_sim::choices::{Actor, Stream};
+use holdfast_sim::model::Change;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 /// How often the nodes are examined.
 const PERIOD: u64 = 8 * MILLISECOND;
 /// The number of requests in a burst.
 const SIZE: u64 = 6;
+/// The least time between two bursts for one kind of entry.
+const REST: u64 = 700 * MILLISECOND;
 
 /// A reason for a burst. It differs for each occasion.
 #[derive(Copy, Clone, PartialEq, Eq)]
 enum Moment {
     /// This process has not heard from a leader.
     Started(ProcessId),
-    /// The node has not applied the change of rights at this index.
-    MissesRights(u64),
+    /// The log of the node ends with an entry of this term that will be overwritten.
+    Diverges(Term),
     /// The node does not run the streams group, which exists.
     MissesStreams,
 }
@@ -34,15 +41,16 @@ fn moment(world: &World, machine: &Machine) -> Option<Moment> {
     if node.published().replica.as_ref().is_none_or(|replica| replica.contact.is_none()) {
         return machine.process().map(Moment::Started);
     }
-    let rights = ledger.metadata.access_states(machine.applied()).nth(1);
+    let last = node.published().replica.as_ref()?.durable;
+    let other = ledger.metadata.step(last.index.0).filter(|it| it.entry.id != last);
     let lacks_streams = ledger.streams.end() > 0 && node.streams().running().is_none();
-    rights.map(Moment::MissesRights).or(lacks_streams.then_some(Moment::MissesStreams))
+    other.map(|_| Moment::Diverges(last.term)).or(lacks_streams.then_some(Moment::MissesStreams))
 }
 
 /// Every method, weighted by how often its families call it.
-fn methods() -> Vec<(&'static str, u64)> {
+fn methods(families: &[&Family]) -> Vec<(&'static str, u64)> {
     let mut rates = BTreeMap::new();
-    for family in families() {
+    for family in families {
         let total: u64 = family.methods.iter().map(|(_, weight)| weight).sum();
         for (method, weight) in family.methods {
             *rates.entry(*method).or_default() += 1_000 * SECOND * weight / total / family.period;
@@ -64,26 +72,88 @@ async fn next_target(world: &World, last: &mut [Option<Moment>]) -> Option<usize
     None
 }
 
-pub(super) async fn run(world: &Rc<World>, client: usize) {
-    let (methods, place) = (methods(), (Stream::Op, Actor::Client(client)));
-    world.choices.borrow_mut().enter_at(place.0, place.1, 0);
-    let is_off = world.choices.borrow_mut().chance("off", 1000 - world.setup.actors);
-    world.choices.borrow_mut().leave();
-    if is_off {
-        return;
+/// The groups of families that depend on an entry. The empty name stands for all.
+fn dependents(step: &Step) -> &'static [&'static str] {
+    let is = |prefix: &str| step.changes.iter().any(|it| it.name().starts_with(prefix.as_bytes()));
+    match step.changes.first() {
+        _ if matches!(step.entry.body, Body::Membership(_)) => {
+            &["brokers", "brokers", "status", ""]
+        }
+        _ if is("_holdfast/access/") => &["", "access"],
+        _ if is("_holdfast/brokers/") => &["brokers"],
+        _ if is("_holdfast/remotes/") => &["remotes"],
+        _ if is("_holdfast/") => &["status", "topics"],
+        Some(Change::Put { .. } | Change::Delete { .. }) => &["keys"],
+        None if step.mvcc_command().is_some() => &["keys"],
+        _ => &["topics"],
     }
+}
+
+/// Sends calls of a group of families to one machine at once.
+fn burst(
+    world: &Rc<World>,
+    (client, number): (usize, u64),
+    group: &str,
+    target: usize,
+) -> impl Future + use<> {
+    let groups = GROUPS.iter().filter(|it| it.0.ends_with(group));
+    let families = Vec::from_iter(groups.flat_map(|it| it.1));
+    let (methods, place) = (methods(&families), (Stream::Op, Actor::Client(client)));
     let call = |slot: Slot| {
-        let families = families().filter(|it| it.methods.iter().any(|it| it.0 == slot.kind));
-        (slot.pick("family", &Vec::from_iter(families)).call)(Rc::clone(world), slot)
+        let able = families.iter().filter(|it| it.methods.iter().any(|it| it.0 == slot.kind));
+        (slot.pick("family", &Vec::from_iter(able)).call)(Rc::clone(world), slot.at(target))
     };
-    let burst = |target| {
-        world.mark("burst");
-        let first = world.now() / PERIOD * SIZE;
-        let slots = (first..first + SIZE).filter_map(|it| slots::draw(world, place, it, &methods));
-        join_all(slots.map(|slot| call(slot.at(target)))).map(drop)
-    };
-    let targets = stream::unfold(vec![None; world.machines.len()], async |mut last| {
-        Some((next_target(world, &mut last).await?, last))
+    world.mark("burst");
+    let slots = (0..SIZE).filter_map(|it| slots::draw(world, place, number * SIZE + it, &methods));
+    join_all(Vec::from_iter(slots.map(call)))
+}
+
+/// Waits for a commit and delays it at one node. Returns that machine, the index, and the groups to call there.
+/// Each kind of entry but a configuration then rests, so that frequent kinds do not crowd out the others.
+async fn next_commit(
+    world: &World,
+    rests: &mut BTreeMap<&[&str], u64>,
+) -> Option<(usize, u64, &'static [&'static str])> {
+    loop {
+        let left = world.setup.duration.checked_sub(world.now() + SECOND / 2)?;
+        holdfast_env::timeout(Duration::from_micros(left), world.commits.notified()).await.ok()?;
+        let (log, now) = (&world.ledger.borrow().metadata, world.now());
+        let (step, members) = (log.step(log.end())?, log.members());
+        let follows = |it: &&Machine| {
+            it.node().is_some()
+                && !it.leads()
+                && members.names.values().any(|name| *name == it.name)
+        };
+        let rest = rests.entry(dependents(step)).or_default();
+        if let Some(machine) = world.machines.iter().rfind(follows)
+            && (*rest <= now || matches!(step.entry.body, Body::Membership(_)))
+        {
+            let (mut stalls, delay) =
+                (machine.stalls.borrow_mut(), PERIOD + 4 * world.setup.network_latency);
+            let stall = stalls.entry("apply").or_default();
+            (*rest, *stall) = (now + REST, (now + delay).max(*stall));
+            return Some((machine.number, log.end(), dependents(step)));
+        }
+    }
+}
+
+/// The bursts after commits use the next client's number.
+pub(super) async fn run(world: &Rc<World>, client: usize) {
+    world.choices.borrow_mut().enter_at(Stream::Op, Actor::Client(client), 0);
+    let is_off = world.choices.borrow_mut().chance("off", 1000 - world.setup.actors);
+    let share = if world.setup.has_leases { 900 } else { 400 };
+    let follows_commits = world.choices.borrow_mut().chance("after-commits", share);
+    world.choices.borrow_mut().leave();
+    let moments = stream::unfold(vec![None; world.machines.len()], async |mut last| {
+        let target = if is_off { None } else { next_target(world, &mut last).await }?;
+        Some((vec![burst(world, (client, world.now() / PERIOD), "", target)], last))
     });
-    targets.for_each_concurrent(None, burst).await;
+    let commits = stream::unfold(BTreeMap::new(), async |mut rests| {
+        let next = if follows_commits { next_commit(world, &mut rests).await } else { None };
+        let (target, index, groups) = next?;
+        let bursts =
+            (4 * index..).zip(groups).map(|(at, it)| burst(world, (client + 1, at), it, target));
+        Some((Vec::from_iter(bursts), rests))
+    });
+    stream::select(moments, commits).for_each_concurrent(None, |it| join_all(it).map(drop)).await;
 }

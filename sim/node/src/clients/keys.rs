@@ -5,10 +5,12 @@ use super::arguments::{
 };
 use super::calls::Family;
 use super::request::{Request, is_verdict, json, number};
+use super::waiting::check_failure;
 use crate::check::ensure;
 use crate::check::entries::{Proposal, after};
 use crate::check::ledger::Log;
-use crate::check::rights::{Level, Right};
+use crate::check::rights::{Caller, Level, Right};
+use crate::check::writes::key_end;
 use crate::slots::Slot;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use bytes::Bytes;
@@ -62,27 +64,16 @@ struct Store {
     ttl_ms: Option<u64>,
 }
 
-/// Compares the response to a write with what became of its value.
-pub(super) fn settle(
-    world: &World,
-    value: &Bytes,
-    result: Result<u64, &Error>,
-) -> Result<(), String> {
-    match result {
-        Ok(index) => world.writes.borrow().acknowledged(value, index),
-        Err(error) if error.is_in_doubt() => Ok(()),
-        Err(_) => world.writes.borrow_mut().rejected(value),
-    }
-}
-
 async fn call(world: &Rc<World>, slot: Slot) -> Result<(), String> {
-    let request = arguments::request(world, &slot, Need::Recent).with_key(&slot);
+    let request = arguments::request(world, &slot, Need::Recent);
+    // A certificate outlives its user, and a new user with that name has other idempotency keys.
+    let is_certified = matches!(request.caller, Caller::Certificate(..));
+    let request = if is_certified { request } else { request.with_key(&slot) };
     let writes = draw(&request, &slot);
     if let [Write::Renew(key, ..)] = &writes[..]
         && slot.one_in("races with the expiry", 2)
     {
-        let end =
-            world.writes.borrow().key_end(&world.ledger.borrow().metadata, key, request.floor);
+        let end = key_end(world, &world.ledger.borrow().metadata, key, request.floor);
         let late = end.unwrap_or(0) + slot.target as u64 * 2 * MILLISECOND;
         sleep(late.saturating_sub(world.now()).min(2 * SECOND)).await;
     }
@@ -124,18 +115,10 @@ fn draw(request: &Request, slot: &Slot) -> Vec<Write> {
         "delete_prefix" => Write::DeletePrefix(slot.pick("prefix", PREFIXES)),
         "transact" => Write::Transact(arguments::transaction(request, slot)),
         "renew_key" => {
-            let modified = request
-                .world
-                .ledger
-                .borrow()
-                .metadata
-                .value(&key, request.floor)
-                .map_or(0, |it| it.0);
-            Write::Renew(
-                key,
-                generate(request, &part(slot, 0), |it| it.near("index", modified)),
-                ttl_ms,
-            )
+            let log = &request.world.ledger.borrow().metadata;
+            let modified = log.value(&key, request.floor).map_or(0, |it| it.0);
+            let modified = generate(request, &part(slot, 0), |it| it.near("index", modified));
+            Write::Renew(key, modified, ttl_ms)
         }
         _ => {
             let mut put = generate(request, slot, Store::draw);
@@ -148,8 +131,7 @@ fn draw(request: &Request, slot: &Slot) -> Vec<Write> {
 fn draw_batch(request: &Request, slot: &Slot) -> Vec<Write> {
     let put = |key, value, expected| Write::Put(Store { key, value, expected, ..Store::default() });
     if slot.is_large && slot.one_in("on its limit", 12) {
-        let empty =
-            request.world.writes.borrow_mut().begin_sized(request.claim(Right::NOBODY), None, 0);
+        let empty = request.world.writes.borrow_mut().begin(request.claim(Right::NOBODY), 0);
         let one = |at| put(format!("b/{}", at % 140).into(), empty.clone(), None);
         return (0..256 + slot.draw("above") % 2).map(one).collect();
     }
@@ -193,20 +175,15 @@ async fn repeat(
     let (values, mut last) = (&mut *world.writes.borrow_mut(), std::collections::BTreeMap::new());
     for (at, write) in writes.iter().enumerate() {
         let proposal = write.proposal();
-        proposal
-            .values()
-            .iter()
-            .filter(|_| !may_commit[at])
-            .try_for_each(|it| values.rejected(it))?;
+        if !may_commit[at] {
+            proposal.values().iter().try_for_each(|it| values.rejected(it))?;
+        }
         let acknowledged = finals[at].as_ref().and_then(|it| gist(it).ok());
         if let Some(index) =
             acknowledged.or_else(|| values.0.get(*proposal.values().first()?)?.index)
         {
             let earlier = last.insert(write.target(), index);
-            ensure!(
-                earlier < Some(index),
-                "{write:?} at index {index} overtook {earlier:?} in its batch"
-            );
+            ensure!(earlier < Some(index), "{write:?} at {index} overtook {earlier:?}");
         }
     }
     Ok(finals)
@@ -240,14 +217,11 @@ async fn attempt(
         if found.is_some() {
             return Ok(responses);
         }
+        are_queued(request, writes, &responses)?;
     }
-    for (at, (write, response)) in writes.iter().zip(&responses).enumerate() {
+    for (write, response) in writes.iter().zip(&responses) {
         let is_justified = match response {
-            Err(error) if error.code == "refused" => {
-                let blocks =
-                    |it: usize| writes[it].target() == write.target() && responses[it].is_err();
-                request.key.is_some() && (0..at).any(blocks)
-            }
+            Err(error) if error.code == "refused" => is_batch && is_blocked(error),
             Err(error) if error.kind == Kind::Unprocessable => request.reuses_key,
             Err(error) if matches!(error.kind, Kind::Invalid | Kind::TooLarge) => {
                 let violates = |at| write.proposal().violation(log.model(at)) == Some(error.kind);
@@ -276,6 +250,31 @@ async fn attempt(
         }
     }
     Ok(responses)
+}
+
+fn is_blocked(error: &Error) -> bool {
+    error.message.contains("has the same target")
+}
+
+/// A write of a batch is held back if, and only if, an earlier one to its target may still take effect: because its
+/// outcome is unknown, or because a retry would execute it.
+fn are_queued(request: &Request, writes: &[Write], responses: &[Response]) -> Result<(), String> {
+    let mut last = std::collections::BTreeMap::new();
+    for (write, error) in writes.iter().zip(responses.iter().map(|it| it.as_ref().err())) {
+        let (is_topic, is_held) = (matches!(write, Write::Topic(_)), error.is_some_and(is_blocked));
+        let before = last.insert((is_topic, write.target()), error);
+        let must_be_held = match before.flatten() {
+            Some(it) if it.is_in_doubt() || is_blocked(it) => true,
+            // The node itself may have rejected the deletion of a topic, and has then stored no response.
+            Some(it) if is_verdict(it) => is_topic && is_held && request.key.is_some(),
+            Some(it) => request.key.is_some() && it.kind != Kind::Unprocessable,
+            None => false,
+        };
+        ensure!(is_held == must_be_held, "{write:?} got {error:?} after {before:?} in its batch");
+        // A later write gets only the rest of the timeout.
+        error.filter(|_| before.is_none()).inspect(|it| check_failure(request, it));
+    }
+    Ok(())
 }
 
 impl Write {
@@ -307,12 +306,10 @@ impl Write {
                 batch::Write::Put { key: text(&key), value, expected }
             }
             Self::Delete(key) => batch::Write::Delete { key: text(&key) },
-            Self::Topic(Command::CreateTopic(CreateTopic {
-                name,
-                partitions,
-                retention_ms,
-                ..
-            })) => batch::Write::CreateTopic { name, partitions, retention_ms },
+            Self::Topic(Command::CreateTopic(it)) => {
+                let CreateTopic { name, partitions, retention_ms, .. } = it;
+                batch::Write::CreateTopic { name, partitions, retention_ms }
+            }
             Self::Topic(Command::DeleteTopic(it)) => batch::Write::DeleteTopic(it),
             other => unreachable!("no batch has {other:?}"),
         })
@@ -332,18 +329,12 @@ impl Write {
     fn proposal(&self) -> Proposal {
         let (compare, then) = match self.clone() {
             Self::Put(Store { key, value, expected, ttl_ms: None, .. }) => {
-                return Proposal::Plain(Command::KvCas {
-                    key,
-                    expected: expected.flatten(),
-                    value,
-                });
+                let expected = expected.flatten();
+                return Proposal::Plain(Command::KvCas { key, expected, value });
             }
             Self::Put(Store { key, value, expected, ttl_ms, .. }) => {
-                let old = expected.flatten().unwrap_or_default();
-                (
-                    Compare::Value { key: key.clone(), value: old },
-                    Operation::Put { key, value, ttl_ms },
-                )
+                let put = Operation::Put { key: key.clone(), value, ttl_ms };
+                (Compare::Value { key, value: expected.flatten().unwrap_or_default() }, put)
             }
             Self::Renew(key, index, ttl_ms) => {
                 (Compare::Modified { key: key.clone(), index }, Operation::Renew { key, ttl_ms })
@@ -383,10 +374,8 @@ impl Write {
         let value = |at| log.value(key, at).map(|(_, value)| value);
         match (self, found["code"].as_str()) {
             (Self::Put(put), None) => {
-                let (model, change) = (
-                    log.model(index),
-                    Change::Put { key: put.key.clone(), value: put.value.clone() },
-                );
+                let model = log.model(index);
+                let change = Change::Put { key: put.key.clone(), value: put.value.clone() };
                 let expires = put.ttl_ms.map(|ms| model.time() + ms * MILLISECOND);
                 made(change) && put.holds(value(index - 1)) && model.expires(key) == expires
             }

@@ -27,16 +27,13 @@ pub(crate) struct Grant(&'static str, String, u64, Micros);
 
 /// While a broker may serve, its registration and its lease stay. No other broker can then get one.
 pub(crate) fn are_honoured(world: &World, log: &Log) -> Result<(), String> {
+    let revocations = &world.intents.borrow().revocations;
     for Grant(node, instance, fence, until) in &*world.leases.borrow() {
         let written = |key| log.value(format!("_holdfast/{key}{node}").as_bytes(), log.end());
         ensure!(
             *until <= world.now()
                 || [LEASE, RECORD].iter().all(|key| written(key).is_some_and(|it| it.0 == *fence))
-                || world
-                    .intents
-                    .borrow()
-                    .revocations
-                    .contains(&format!("leases/{fence}/{instance}")),
+                || revocations.contains(&format!("leases/{fence}/{instance}")),
             "{instance} may serve for {node} with the fence {fence}, but does not hold that lease"
         );
     }
@@ -108,13 +105,22 @@ impl Call for Lease {
         ("may_act_as_broker", 1),
         ("brokers", 3),
         ("register_broker", 6),
-        ("broker_heartbeat", 6),
+        ("broker_heartbeat", 9),
         ("release_broker", 2),
         ("forget_broker", 2),
     ];
 
     fn draw(request: &Request, slot: &Slot) -> Self {
         let node = NODES[slot.pick("node", &[0, 0, 0, 1, 1, 1, 2])];
+        // Most calls prefer a broker whose lease or member has changed in an entry that the node has not applied.
+        let log = &request.world.ledger.borrow().metadata;
+        let state = |index, node: &str| {
+            let at = At::start(request, log).at(index);
+            at.version(LEASE, node).map(|fence| (fence, named(at, node)))
+        };
+        let changed =
+            NODES.iter().find(|it| state(request.applied, it) != state(request.floor, it));
+        let node = changed.filter(|_| !slot.one_in("any broker", 4)).map_or(node, |it| *it);
         let node = if request.world.setup.has_leases { node } else { "none" };
         let holder = Self::of_holder(request, slot.kind, node);
         let odd = [None, Some(1_999), Some(2_509), Some(3_600_000), Some(3_600_001)];
@@ -122,7 +128,7 @@ impl Call for Lease {
             "instance": draw_text(slot, "instance", &["one", "two"], 256),
             "address": draw_text(slot, "address", &["here", "here", "there"], 256),
             "build": draw_text(slot, "build", &["1.0"], 256),
-            "lease_ms": if slot.one_in("odd lease", 4) { slot.pick("lease", &odd) } else { Some(2_000) },
+            "lease_ms": if slot.one_in("odd lease", 2) { slot.pick("lease", &odd) } else { Some(2_000) },
         });
         let is_rival = holder.fence == 0 || slot.one_in("rival", 2);
         let registration = if is_rival { rival } else { holder.registration };
@@ -156,11 +162,8 @@ impl Call for Lease {
             }
             "broker_heartbeat" => json!([false, service.broker_heartbeat(cx, node, fenced).await?]),
             "release_broker" => {
-                world()
-                    .intents
-                    .borrow_mut()
-                    .revocations
-                    .insert(format!("leases/{fence}/{instance}"));
+                let lease = format!("leases/{fence}/{instance}");
+                world().intents.borrow_mut().revocations.insert(lease);
                 json(&service.release_broker(cx, node, fenced).await?)
             }
             _ => json(&service.forget_broker(cx, node).await?),
@@ -248,12 +251,14 @@ impl Lease {
         let terms =
             json!({ "fence": fence, "serve_for_ms": ms / 5 * 4, "heartbeat_every_ms": ms / 6 });
         let was_free = before.version(LEASE, node).is_none();
+        // A heartbeat checks the member after its entry.
+        let checked = if self.method == "register_broker" { at.request.floor } else { at.index };
         let is_granted = self.holds(at)
             && at.index > at.request.floor
             && model.expires(format!("_holdfast/{LEASE}{node}").as_bytes())
                 == Some(model.time() + ms * MILLISECOND)
             && *response == json!([was_free, patched(lease, &terms)])
-            && (at.request.floor..=at.index).any(|it| is_of_member(at.at(it), node, record));
+            && (checked..=at.log.end()).any(|it| is_of_member(at.at(it), node, record));
         let ends = fence.is_none() && *response == json!({ "node": node, "index": at.index });
         let table = [
             ("brokers", "listing", *response == listing(at) && at.allows(Right::Cluster)),

@@ -24,6 +24,7 @@ mod remotes;
 pub(crate) mod request;
 pub(crate) mod streams;
 pub(crate) mod topics;
+mod waiting;
 pub(crate) mod watcher;
 
 use crate::world::{World, sleep};

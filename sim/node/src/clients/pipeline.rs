@@ -5,11 +5,13 @@ use super::arguments::{
 };
 use super::calls::Family;
 use super::reads::{self, Listing, is_visible};
-use super::request::{Request, credentials, inside, internal_error, is_verdict};
+use super::request::{Request, credentials, inside, is_verdict};
 use super::topics;
+use super::waiting::check_failure;
 use crate::check::ensure;
 use crate::check::entries::{Proposal, after, envelope};
 use crate::check::finish::WITHIN;
+use crate::check::quorum::truth;
 use crate::check::rights::{Level, Right};
 use crate::slots::Slot;
 use crate::world::{MILLISECOND, World, sleep};
@@ -49,56 +51,37 @@ enum Ask {
 /// Opens two connections, whose callers choose the same tickets.
 async fn call(world: &Rc<World>, slot: Slot) -> Result<(), String> {
     let connect = |slot: Slot| {
-        let request = Request::draw(world, &slot, Need::Recent);
+        let request = arguments::request(world, &slot, Need::Recent);
         let is_flood = slot.is_large && slot.one_in("flood", 30);
         let ask = |at| {
             let slot = part(&slot, at);
             let Request { level, timeout_ms, .. } = Request::draw(world, &slot, Need::Recent);
             let request = Request { level, timeout_ms, ..request.clone() };
-            (
-                if at < 40 {
-                    Ask::draw(&request, &slot)
-                } else {
-                    Ask::Read(Query::Key("a/1".into()))
-                },
-                request,
-            )
+            let drawn = (at < 40).then(|| Ask::draw(&request, &slot));
+            (drawn.unwrap_or(Ask::Read(Query::Key("a/1".into()))), request)
         };
         let count = if is_flood { 1100 } else { slot.pick("length", &[1, 1, 2, 3, 4, 6, 10]) };
         let pause = slot.pick("pause", &[0, 1, 30, 700]) * MILLISECOND;
-        exchange(
-            (0..count).map(ask).collect(),
-            slot.pick("group", &[2, 3, 3, 10]).max(count - count.min(10)),
-            pause,
-        )
+        let size = slot.pick("group", &[2, 3, 3, 10]).max(count - count.min(10));
+        exchange((0..count).map(ask).collect(), size, pause)
     };
     let (first, second) = tokio::join!(connect(slot), connect(part(&slot, 2000)));
     let (log, mut tickets) = (&world.ledger.borrow().metadata, Vec::new());
     for ((ask, request), response) in first?.into_iter().chain(second?) {
         ask.check(&request, &response).map_err(|why| format!("{why}: {response:?} for {ask:?}"))?;
-        if let (
-            Ask::Write(it @ Proposal::Transaction(_), _, given),
-            ResponseBody::Written { index, .. },
-        ) = (ask, response)
+        if let Ask::Write(it @ Proposal::Transaction(_), _, given) = ask
+            && let ResponseBody::Written { index, .. } = response
         {
             let bound = log.step(index).and_then(|it| Transaction::open(&envelope(it)?).ok()?.0);
             let [asked, found] = [given, bound].map(|it| it.map(|it| it.keeps_misses));
             ensure!(asked == found, "the ticket {given:?} became {bound:?}");
-            tickets.extend(
-                user(&request)
-                    .zip(given.map(|it| it.ticket.key))
-                    .zip(bound.map(|bound| (it, bound.ticket))),
-            );
+            let key = user(&request).zip(given.map(|it| it.ticket.key));
+            tickets.extend(key.zip(bound).map(|(key, bound)| (key, it, bound.ticket)));
         }
     }
     for (a, b) in tickets.iter().flat_map(|a| tickets.iter().map(move |b| (a, b))) {
-        let ((key, (asked, bound)), (other_key, (other, other_bound))) = (a, b);
-        let is_bound = (key == other_key, asked == other)
-            == (bound.key == other_bound.key, bound.request == other_bound.request);
-        ensure!(
-            is_bound,
-            "tickets must follow from the user, the key and the request: {a:?}, {b:?}"
-        );
+        let is_bound = (a.0 == b.0, a.1 == b.1) == (a.2.key == b.2.key, a.2.request == b.2.request);
+        ensure!(is_bound, "a ticket must follow from its user, key and request: {a:?}, {b:?}");
     }
     Ok(())
 }
@@ -117,10 +100,8 @@ impl Ask {
             5 if slot.one_in("closes", 3) => plain(Command::CloseSession { client: client() }),
             5 => plain(Command::RegisterSession),
             6..9 => {
-                let ticket = Ticket {
-                    key: slot.number + slot.pick("ticket", &[0, 0, 1]),
-                    request: sequence,
-                };
+                let key = slot.number + slot.pick("ticket", &[0, 0, 1]);
+                let ticket = Ticket { key, request: sequence };
                 let ticket = IdempotencyTicket { ticket, keeps_misses: slot.one_in("keeps", 2) };
                 let transaction = Proposal::Transaction(arguments::transaction(request, slot));
                 Self::Write(transaction, None, (!slot.one_in("no ticket", 3)).then_some(ticket))
@@ -140,17 +121,10 @@ impl Ask {
                 Self::Invalid(slot.pick("body", &[RequestBody::Write(Bytes::new()), read]))
             }
             _ => {
-                use kind::{CLOSE_SESSION, CREATE_TOPIC, DELETE_TOPIC, KV_CAS, KV_DELETE, KV_PUT};
-                let allowed = [
-                    CREATE_TOPIC,
-                    DELETE_TOPIC,
-                    KV_PUT,
-                    KV_CAS,
-                    KV_DELETE,
-                    CLOSE_SESSION,
-                    kind::REGISTER_SESSION,
-                    kind::TRANSACTION,
-                ];
+                let keys = [kind::KV_PUT, kind::KV_CAS, kind::KV_DELETE, kind::TRANSACTION];
+                let sessions = [kind::REGISTER_SESSION, kind::CLOSE_SESSION];
+                let allowed =
+                    [&keys[..], &sessions, &[kind::CREATE_TOPIC, kind::DELETE_TOPIC]].concat();
                 let is_mvcc = slot.one_in("history", 8);
                 let any = slot.generate(log, topics::NAMES, |it| {
                     if is_mvcc { it.mvcc_command() } else { it.command() }
@@ -169,10 +143,8 @@ impl Ask {
             Self::Write(Proposal::Transaction(it), _, ticket) => it.encode(ticket, 0),
             Self::List(Listing { prefix, after, limit, .. }) => {
                 let limit = limit.and_then(|it| it.try_into().ok()).unwrap_or(u32::MAX);
-                return RequestBody::Read(
-                    level,
-                    Query::Keys { prefix: prefix.into(), after, limit },
-                );
+                let prefix = prefix.into();
+                return RequestBody::Read(level, Query::Keys { prefix, after, limit });
             }
             Self::Read(query) => return RequestBody::Read(level, query),
             Self::Invalid(body) => return body,
@@ -192,10 +164,8 @@ impl Ask {
             Self::Read(Query::Key(key)) => key_right(Level::Read, key),
             Self::Read(Query::Topic(name)) => {
                 let states = result.as_ref().map_or(request.applied..=end, |at| *at..=*at);
-                in_some_state(
-                    is_denied(result),
-                    states.map(|at| Right::whole_topic(Level::Read, name, at..=at)),
-                )
+                let rights = states.map(|at| Right::whole_topic(Level::Read, name, at..=at));
+                in_some_state(is_denied(result), rights)
             }
             _ => Right::All(Vec::new()),
         }
@@ -216,13 +186,12 @@ impl Ask {
     }
 
     fn check(&self, request: &Request, response: &ResponseBody) -> Result<(), String> {
-        let (world, result) = (&request.world, outcome(request, response));
+        let (world, result) = (&request.world, outcome(response));
         let log = &world.ledger.borrow().metadata;
-        if let (Self::Write(proposal, ..), Err(error)) = (self, &result) {
-            proposal
-                .values()
-                .iter()
-                .try_for_each(|it| super::keys::settle(world, it, Err(error)))?;
+        if let Self::Write(proposal, ..) = self
+            && result.as_ref().is_err_and(|it| !it.is_in_doubt())
+        {
+            proposal.values().iter().try_for_each(|it| world.writes.borrow_mut().rejected(it))?;
         }
         if result.as_ref().is_err_and(is_verdict) {
             ensure!(self.may_be_invalid(request), "a valid request is rejected");
@@ -235,10 +204,8 @@ impl Ask {
         match (self, response) {
             (_, ResponseBody::Refused(_)) => {}
             (Self::Write(proposal, session, _), ResponseBody::Written { index, answer }) => {
-                let step = log
-                    .step(*index)
-                    .filter(|_| *index > request.floor)
-                    .ok_or("the entry is not new")?;
+                let step = log.step(*index).filter(|_| *index > request.floor);
+                let step = step.ok_or("the entry is not new")?;
                 let is_true = match proposal {
                     Proposal::Plain(Command::KvDelete { key }) if key.len() > 256 => {
                         let change =
@@ -262,10 +229,8 @@ impl Ask {
                 ResponseBody::Found { found: Found::Members(all), .. },
             ) => {
                 let exists = |it: &protocol::Member| {
-                    world
-                        .machines
-                        .iter()
-                        .any(|at| at.name == it.name && at.endpoint() == it.endpoint)
+                    let mut machines = world.machines.iter();
+                    machines.any(|at| at.name == it.name && at.endpoint() == it.endpoint)
                 };
                 let has_itself =
                     all.iter().any(|it| it.name == world.machines[request.machine].name);
@@ -326,7 +291,7 @@ impl Ask {
 }
 
 /// The index of a write or a read, or its error as the other protocols have it.
-fn outcome(request: &Request, response: &ResponseBody) -> Result<u64, Error> {
+fn outcome(response: &ResponseBody) -> Result<u64, Error> {
     let why = match response {
         ResponseBody::Written { index, .. } | ResponseBody::Found { applied: index, .. } => {
             return Ok(*index);
@@ -334,11 +299,9 @@ fn outcome(request: &Request, response: &ResponseBody) -> Result<u64, Error> {
         ResponseBody::Refused(why) => why,
         _ => return Err(Error::unavailable("it is a notice")),
     };
-    if why.code == "internal" {
-        let world = &request.world;
-        internal_error(world, &world.machines[request.machine], request.begun, &why.message);
-    }
     let kind = match &why.code[..] {
+        "internal" => Kind::Internal,
+        "busy" => Kind::Busy,
         "forbidden" => Kind::Forbidden,
         "unauthorized" => Kind::Unauthenticated,
         "invalid_argument" | "too_large" => Kind::Invalid,
@@ -352,7 +315,7 @@ pub(crate) async fn responds(request: &Request) -> Result<(), String> {
     let ask = |level| (Ask::Read(Query::Key("z".into())), Request { level, ..request.clone() });
     let asks = [Consistency::Local, Consistency::Linearizable, Consistency::Local].map(ask);
     let responses = Vec::from_iter(exchange(asks.into(), 3, 0).await?.into_iter().map(|it| it.1));
-    let served = responses.iter().filter(|it| outcome(request, it).is_ok());
+    let served = responses.iter().filter(|it| outcome(it).is_ok());
     ensure!(served.count() == 3, "a pipeline responds {responses:?}");
     Ok(())
 }
@@ -384,6 +347,15 @@ async fn exchange(
             responses.iter().map(|it| it.0).eq(0..ids.start),
             "{count} requests got {responses:?}"
         );
+        let results = Vec::from_iter(responses.iter().map(|it| outcome(&it.1)));
+        let (mut written, Request { world, begun, .. }) = (Vec::new(), &asks[0].1);
+        for ((ask, request), result) in asks.iter().zip(results) {
+            let index = result.inspect_err(|it| check_failure(request, it)).ok();
+            written.extend(index.filter(|_| matches!(ask, Ask::Write(..))));
+        }
+        // A write that is sent again after a fault may fall behind later ones.
+        let works = truth(world).works(0, machine, *begun);
+        ensure!(written.is_sorted() || !works, "a pipeline's writes have the order {written:?}");
         Ok(asks.into_iter().zip(responses.into_iter().map(|it| it.1)).collect())
     });
     let within = Duration::from_micros(world.setup.duration.saturating_sub(world.now()) + WITHIN);

@@ -99,11 +99,10 @@ pub(super) fn is_visible(request: &Request, right: Right, is_shown: bool) -> boo
     is_shown
 }
 
-pub(super) fn draw(world: &Rc<World>, slot: &Slot) -> (Request, Consistency) {
-    let request = Request::draw(world, slot, Need::Read);
-    let level = request.level;
-    let need = if level == Consistency::Local { Need::LocalRead } else { Need::Read };
-    (Request { need, ..request }, level)
+pub(super) fn draw(world: &Rc<World>, slot: &Slot) -> Request {
+    let request = super::arguments::request(world, slot, Need::Read);
+    let need = if request.level == Consistency::Local { Need::LocalRead } else { Need::Read };
+    Request { need, ..request }
 }
 
 pub(super) fn key(draw: &mut Draw) -> Bytes {
@@ -117,7 +116,7 @@ pub(super) fn may_be_invalid(request: &Request, key: &[u8]) -> bool {
 }
 
 async fn call(world: Rc<World>, slot: Slot) {
-    let (request, _) = draw(&world, &slot);
+    let request = draw(&world, &slot);
     let verdict = match slot.kind {
         "get" => get(&request, generate(&request, &slot, key)).await,
         _ => list(&request, generate(&request, &slot, Listing::draw)).await,

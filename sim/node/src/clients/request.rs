@@ -7,6 +7,7 @@ use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, ProcessId, World, sleep};
 use futures_util::future::LocalBoxFuture;
 use holdfast_consensus::Micros;
+use holdfast_host::tls::Certified;
 use holdfast_node::auth::caller::Origin;
 use holdfast_node::auth::{PresentedCredentials, members};
 use holdfast_node::error::{Error, Kind};
@@ -82,6 +83,10 @@ pub(crate) async fn credentials(node: &Node, caller: &Caller) -> Credentials {
         Caller::Token(token) => PresentedCredentials::Token(token.clone()),
         Caller::Password(name, password) => {
             PresentedCredentials::Password { name: name.clone(), password: password.clone() }
+        }
+        Caller::Certificate(name, is_valid) => {
+            let (name, expires_ms) = ((*name).to_owned(), if *is_valid { u64::MAX } else { 1 });
+            PresentedCredentials::Certificate(Arc::new(Certified { name, expires_ms }))
         }
         Caller::Member | Caller::Forger => {
             let path = if *caller == Caller::Member { "/" } else { "/other" };
@@ -213,8 +218,8 @@ impl Request {
             Err(error) if matches!(error.kind, Kind::Forbidden | Kind::Unauthenticated) => {
                 // An unknown token is rejected only after a barrier, except by a status call.
                 let is_unknown = error.kind == Kind::Unauthenticated;
-                let is_token =
-                    matches!(self.caller, Caller::Token(_)) && self.need > Need::LastKnown;
+                let is_token = matches!(self.caller, Caller::Token(_) | Caller::Certificate(..))
+                    && self.need > Need::LastKnown;
                 let first = if is_unknown && is_token { self.floor } else { self.applied };
                 let is_certain =
                     self.caller != Caller::Member && claim.is_certain(world, log, first);

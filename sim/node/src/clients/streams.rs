@@ -183,7 +183,7 @@ impl Write {
                 request.claim(Right::stream(Level::Write, &name)),
                 request.world.writes.borrow_mut(),
             );
-            *last = writes.begin_sized(claim, None, last.len());
+            *last = writes.begin(claim, last.len());
         }
         let floor = request.world.ledger.borrow().streams.end();
         Self { name, incarnation: None, creates: false, floor, operation }

@@ -1,13 +1,14 @@
 //! Watches the changes of keys and topics from any position.
 
-use super::arguments::{PREFIXES, check_denial, is_denied};
+use super::arguments::{self, PREFIXES, check_denial, is_denied, text};
 use super::calls::Family;
 use super::request::{Request, body, credentials, inside};
+use super::waiting::{check_failure, patiently};
+use super::{access, topics};
 use crate::check::ensure;
 use crate::check::rights::{Claim, Level, Right};
 use crate::slots::Slot;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
-use bytes::Bytes;
 use futures_util::StreamExt;
 use holdfast_client::watch::Position;
 use holdfast_consensus::{Index, Micros};
@@ -17,17 +18,15 @@ use holdfast_service::watch::{Encoder, Start};
 use holdfast_service::{Need, Service};
 use holdfast_sim::hash::of_bytes;
 use holdfast_sim::model::Change;
-use serde::{Deserialize, Serialize};
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) const FAMILY: Family = Family {
     methods: &[("watch", 1)],
-    period: 500 * MILLISECOND,
+    period: 300 * MILLISECOND,
     call: |world, slot| Box::pin(call(world, slot)),
 };
 
@@ -35,32 +34,30 @@ pub(super) const FAMILY: Family = Family {
 const TOKEN_GRACE: Micros = 5_020 * MILLISECOND;
 
 /// A change: its index, what happened, the key or topic, and a digest of the value.
-type Event = (u64, String, Bytes, u64);
+type Event = (u64, &'static str, Vec<u8>, u64);
 
-#[derive(Serialize, Deserialize)]
 enum Chunk {
-    /// All changes up to this index.
-    Changes(u64, Vec<Event>),
-    /// The position, and whether the caller may read only some of what it watches.
-    Progress(u64, bool),
-    /// The position from which the client resumes, and whether the log no longer has it.
-    End(u64, bool),
+    Changes(Vec<Event>),
+    /// Whether the caller may read only some of what it watches.
+    Progress(bool),
+    End(Error),
 }
 
-struct Cursor {
+/// Hands each chunk to the client together with its position, instead of encoding it.
+struct Cursor<'a> {
     next: Index,
     history: u64,
+    chunk: &'a Cell<Option<(u64, Chunk)>>,
 }
 
-fn encode(chunk: &Chunk) -> String {
-    serde_json::to_string(chunk).expect("a chunk is JSON")
+impl Cursor<'_> {
+    fn emit(&self, chunk: Chunk) -> String {
+        self.chunk.set(Some((self.position().index, chunk)));
+        "a chunk".to_owned()
+    }
 }
 
-fn event(index: u64, what: &str, name: &[u8], value: &[u8]) -> Event {
-    (index, what.to_owned(), Bytes::copy_from_slice(name), of_bytes(value))
-}
-
-impl Encoder for Cursor {
+impl Encoder for Cursor<'_> {
     fn next(&self) -> Index {
         self.next
     }
@@ -76,36 +73,28 @@ impl Encoder for Cursor {
     fn changes(&mut self, page: &Page, wanted: impl Fn(&Reported) -> bool) -> String {
         let mut events = Vec::new();
         for (index, changes) in page.changes.iter().filter(|(index, _)| *index >= self.next) {
-            events.extend(changes.iter().filter(|change| wanted(change)).map(
-                |change| match change {
-                    Reported::Put { key, value } => event(index.0, "put", key, value),
-                    Reported::Delete { key } => event(index.0, "delete", key, b""),
-                    Reported::CreateTopic { name, .. } => {
-                        event(index.0, "create topic", name.as_bytes(), b"")
-                    }
-                    Reported::AlterTopic { name, .. } | Reported::AddSchema { name } => {
-                        event(index.0, "alter topic", name.as_bytes(), b"")
-                    }
-                    Reported::DeleteTopic { name } => {
-                        event(index.0, "delete topic", name.as_bytes(), b"")
-                    }
-                },
-            ));
+            for change in changes.iter().filter(|change| wanted(change)) {
+                let (what, name, digest) = match change {
+                    Reported::Put { key, value } => ("put", &key[..], of_bytes(value)),
+                    Reported::Delete { key } => ("delete", &key[..], 0),
+                    Reported::CreateTopic { name, .. } => ("create", name.as_bytes(), 0),
+                    Reported::AlterTopic { name, .. } => ("alter", name.as_bytes(), 0),
+                    Reported::AddSchema { name } => ("alter", name.as_bytes(), 1),
+                    Reported::DeleteTopic { name } => ("drop", name.as_bytes(), 0),
+                };
+                events.push((index.0, what, name.to_vec(), digest));
+            }
         }
         self.next = page.through.next();
-        if events.is_empty() {
-            String::new()
-        } else {
-            encode(&Chunk::Changes(page.through.0, events))
-        }
+        if events.is_empty() { String::new() } else { self.emit(Chunk::Changes(events)) }
     }
 
     fn progress(&self, is_partial: bool) -> String {
-        encode(&Chunk::Progress(self.position().index, is_partial))
+        self.emit(Chunk::Progress(is_partial))
     }
 
     fn end(&self, why: &Error) -> String {
-        encode(&Chunk::End(self.position().index, why.kind == Kind::Gone))
+        self.emit(Chunk::End(why.clone()))
     }
 }
 
@@ -119,23 +108,25 @@ pub(crate) struct Watch {
     /// The parameter that carries the position.
     resumes_by: &'static str,
     /// The last index that the client has seen. `None` starts at the node's applied index.
-    position: Cell<Option<Position>>,
+    position: Option<Position>,
     /// How long the client takes for each chunk.
     pace: Micros,
+    /// The states from which the node may have read the caller's rights at the start.
+    granted: Vec<u64>,
+    /// The node has never said that it reports everything.
+    is_partial: bool,
+    reported: BTreeSet<Vec<u8>>,
 }
 
 async fn call(world: Rc<World>, slot: Slot) {
-    let request = Request::draw(&world, &slot, Need::Read);
+    let request = arguments::request(&world, &slot, Need::Read);
     let Some(own) = world.machines[request.machine].node().map(|it| it.history_id()) else {
         return;
     };
     let index =
         request.floor.saturating_add_signed(slot.pick("start", &[0, 0, -1, -4, -30, -200, 1, 20]));
-    let history = if slot.one_in("foreign", 10) {
-        Some(!own)
-    } else {
-        slot.pick("history", &[Some(own), None])
-    };
+    let history = slot.pick("history", &[Some(own), None]);
+    let history = if slot.one_in("foreign", 10) { Some(!own) } else { history };
     let position = (!slot.one_in("from now", 5)).then_some(Position { index, history });
     let watch = Watch {
         prefix: slot.pick("prefix", &[PREFIXES, &["", "", "", "", "data"]].concat()),
@@ -147,9 +138,7 @@ async fn call(world: Rc<World>, slot: Slot) {
     let stay = (slot.pick("stay", &[1, 3, 12]) * SECOND)
         .min(world.setup.duration.saturating_sub(world.now()));
     let ended = holdfast_env::timeout(Duration::from_micros(stay), watch.follow(u64::MAX)).await;
-    if ended
-        .is_ok_and(|it| it.is_err_and(|it| it.kind == Kind::Gone && it.code != "history_changed"))
-    {
+    if matches!(ended, Ok(Err(Error { code: "compacted", .. }))) {
         world.mark("watch-compacted");
     }
 }
@@ -163,12 +152,15 @@ pub(super) fn check_delivery(request: &Request, right: Right, index: u64, pulled
 
 impl Watch {
     pub(crate) fn of_all(request: Request, position: Option<Position>) -> Self {
-        let position = Cell::new(position);
-        Self { request, prefix: "", only: None, resumes_by: "last-event", position, pace: 0 }
+        let (prefix, only, pace, granted, reported) = Default::default();
+        // The shortest of the node's own timeouts in a watch.
+        let request = Request { timeout_ms: 1_000, ..request };
+        let (resumes_by, is_partial) = ("last-event", true);
+        Self { request, prefix, only, resumes_by, position, pace, granted, is_partial, reported }
     }
 
     fn start(&self) -> Start {
-        let by = |parameter| self.position.get().filter(|_| self.resumes_by == parameter);
+        let by = |parameter| self.position.filter(|_| self.resumes_by == parameter);
         let (last_event, from) = (by("last-event"), by("from").map(|seen| seen.index + 1));
         // A browser reconnects to its first URL.
         let first = last_event.map(|seen| Position { index: seen.index / 2, ..seen });
@@ -193,181 +185,156 @@ impl Watch {
             Ok(_) => !is_foreign(ledger.metadata.end()),
             Err(error) => error.code != "history_changed" || is_foreign(request.floor),
         };
-        ensure!(
-            is_true || ledger.is_closed,
-            "a watch after {:?} got {:?}",
-            self.position,
-            result.as_ref().err()
-        );
+        let error = result.as_ref().err();
+        ensure!(is_true || ledger.is_closed, "a watch after {:?} got {error:?}", self.position);
         Ok(())
     }
 
     /// Checks every chunk until the client has seen the index `until`. The error says why the watch ended before.
-    pub(crate) async fn follow(self, until: u64) -> Result<(), Error> {
+    pub(crate) async fn follow(mut self, until: u64) -> Result<(), Error> {
         let world = Rc::clone(&self.request.world);
         let machine = &world.machines[self.request.machine];
-        let followed = inside(&world, machine, async move |node| self.follow_at(node, until).await);
+        let followed = inside(&world, machine, async move |node| {
+            self.follow_at(node, until).await.inspect_err(|it| check_failure(&self.request, it))
+        });
         let followed = crate::check::availability::watch(&world, machine, followed).await;
         followed.unwrap_or_else(|| Err(Error::unavailable("the node is down")))
     }
 
-    async fn follow_at(self, node: Arc<Node>, until: u64) -> Result<(), Error> {
-        let (world, service) = (&self.request.world, Service::new(Arc::clone(&node)));
-        let applied =
-            || node.view().and_then(|view| view.applied().ok()).map(|(last, _)| last.index.0);
-        // The node reads the caller's rights from a state within `granted`. A confirmation lasts for one second.
-        let (oldest, mut confirmed) =
-            (applied().unwrap_or(0), world.now().saturating_sub(1_010 * MILLISECOND));
-        let cx = service
-            .authenticate(
-                credentials(&node, &self.request.caller).await,
-                Need::Read,
-                Duration::from_secs(1),
-            )
-            .await?;
-        let only = self.only.map(|only| body(only.into()));
-        let chunks = service
-            .watch(cx, self.prefix.to_owned(), only, self.start(), |next, history| Cursor {
-                next,
-                history,
-            })
-            .await;
+    async fn follow_at(&mut self, node: Arc<Node>, until: u64) -> Result<(), Error> {
+        let (request, service) =
+            (arguments::renewed(&self.request), Service::new(Arc::clone(&node)));
+        let (world, shown) = (&request.world, credentials(&node, &request.caller).await);
+        let cx = service.authenticate(shown, Need::Read, Duration::from_secs(1)).await?;
+        let (only, chunk) = (self.only.map(|only| body(only.into())), &Cell::new(None));
+        let cursor = |next, history| Cursor { next, history, chunk };
+        let chunks = service.watch(cx, self.prefix.to_owned(), only, self.start(), cursor).await;
         world.check("watch", self.check_start(node.history_id(), &chunks));
-        let (mut chunks, granted) =
-            (Box::pin(chunks?), oldest..=world.ledger.borrow().metadata.end());
-        let (mut pulled, mut is_partial, mut names) = (world.now(), true, BTreeSet::new());
-        while let Some(Ok(chunk)) = chunks.next().await {
-            let mut end = None;
-            let (through, events) =
-                match serde_json::from_str(&chunk).expect("the cursor has encoded it") {
-                    Chunk::Changes(through, events) => (through, events),
-                    Chunk::Progress(through, reported) => {
-                        is_partial &= reported;
-                        self.check_progress((through, reported), applied(), (pulled, confirmed));
-                        (through, Vec::new())
-                    }
-                    Chunk::End(through, is_gone) => {
-                        end = Some(if is_gone { Kind::Gone } else { Kind::Unavailable });
-                        (through, Vec::new())
-                    }
-                };
-            let seen = self
-                .position
-                .replace(Some(Position { index: through, history: Some(node.history_id()) }));
-            world.check(
-                "watch",
-                self.check(
-                    (seen.map_or(through.max(oldest), |seen| seen.index), through),
-                    &events,
-                    (Some(granted.clone()).filter(|_| is_partial), &mut names),
-                    pulled,
-                ),
-            );
-            if let Some(kind) = end {
-                return Err(Error::new(kind, "ended", "the watch ended"));
+        self.granted = world.ledger.borrow().metadata.access_states(request.applied).collect();
+        let (mut chunks, mut seen) = (Box::pin(chunks?), self.position.map(|it| it.index));
+        // A confirmation lasts for one second.
+        let mut confirmed = request.begun.saturating_sub(1_010 * MILLISECOND);
+        loop {
+            let pulled = world.now();
+            let next = patiently(&request, chunks.next(), |_, due| {
+                ensure!(world.now() < pulled + 9 * SECOND, "an idle watch gets no progress");
+                self.check((seen.unwrap_or(due), due), &[], pulled)
+            });
+            let next = next.await.and_then(|_| chunk.take());
+            let (through, chunk) = next.ok_or(Error::internal("a watch ends without a reason"))?;
+            let seen = seen.replace(through).unwrap_or(through.max(request.applied));
+            // Skipped entries are reported after one second instead of five.
+            if seen < through {
+                confirmed = confirmed.min(pulled.saturating_sub(50 * MILLISECOND));
             }
-            if through >= until {
-                return Ok(());
+            world.check("watch", self.receive(&node, (seen, through), &chunk, (pulled, confirmed)));
+            match chunk {
+                Chunk::End(why) => return Err(why),
+                _ if through >= until => return Ok(()),
+                _ => sleep(self.pace).await,
             }
-            sleep(self.pace).await;
-            // The next `progress` comes after five idle seconds.
-            (pulled, confirmed) = (world.now(), world.now() + 4 * SECOND - 50 * MILLISECOND);
+            confirmed = world.now() + 4 * SECOND - 50 * MILLISECOND;
         }
-        Err(Error::unavailable("the watch was aborted"))
     }
 
     /// A node that reports progress must have applied everything that was committed at `confirmed`.
-    fn check_progress(
-        &self,
-        (through, is_partial): (u64, bool),
-        applied: Option<u64>,
-        (pulled, mut confirmed): (Micros, Micros),
-    ) {
-        let world = &self.request.world;
-        if is_partial {
-            let all = if self.only == Some("keys") {
-                Right::Prefix(Level::Read, self.prefix.into())
-            } else {
-                Right::Operate
-            };
-            check_denial(&self.request, all, "its watch is partial");
+    fn receive(
+        &mut self,
+        node: &Node,
+        (seen, through): (u64, u64),
+        chunk: &Chunk,
+        (pulled, confirmed): (Micros, Micros),
+    ) -> Result<(), String> {
+        let request = &self.request.clone();
+        let (world, log) = (&request.world, &request.world.ledger.borrow().metadata);
+        let is_committed = (seen..=log.end().max(seen)).contains(&through);
+        ensure!(is_committed, "a watch went from {seen} to {through}, of {}", log.end());
+        // Watchers read the disk, which may hold entries of another term after the durable one.
+        let offered = node.history().map_or(Index(0), |it| it.readable());
+        let is_stored = node.published().replica.iter().all(|it| offered <= it.durable.index);
+        ensure!(is_stored, "watchers may read entry {offered}, which is not durable");
+        // Progress shows the rights of now, which may have grown since these entries were filtered.
+        let events = if let Chunk::Changes(events) = chunk { &events[..] } else { &[] };
+        self.check((seen, through), events, pulled)?;
+        match chunk {
+            Chunk::Progress(is_partial) => {
+                self.is_partial &= is_partial;
+                if *is_partial {
+                    let keys = Right::Prefix(Level::Read, self.prefix.into());
+                    let all = if self.only == Some("keys") { keys } else { Right::Operate };
+                    check_denial(request, all, "its watch is partial");
+                }
+                let (applied, due) =
+                    (world.machines[request.machine].applied(), log.end_at(confirmed));
+                ensure!(!(1..due).contains(&applied), "progress at {applied}, long after {due}");
+            }
+            Chunk::End(why) if matches!(why.kind, Kind::Forbidden | Kind::Unauthenticated) => {
+                let who = |index| request.claim(Right::AnyUser).identity(world, log, index);
+                if log.access_states(request.applied).all(|it| who(it) == who(request.applied)) {
+                    check_denial(request, Right::AnyUser, &why.message);
+                }
+            }
+            _ => {}
         }
-        // Skipped entries are reported after one second instead of five.
-        if self.position.get().is_some_and(|seen| seen.index < through) {
-            confirmed = confirmed.min(pulled.saturating_sub(50 * MILLISECOND));
+        // A watch ends when its caller loses the right to any of its names, even if that does not change.
+        for (kind, names) in [("keys", access::KEYS), ("topics", topics::NAMES)] {
+            let rights = names.iter().filter_map(|name| self.right(kind, name.as_bytes()));
+            let held = rights.filter(|it| seen < through && self.was_granted(it));
+            held.for_each(|right| check_delivery(request, right, through, pulled));
         }
-        let due = world.ledger.borrow().metadata.end_at(confirmed);
-        if let Some(applied) = applied.filter(|applied| *applied < due) {
-            let why = format!(
-                "a node reported progress at index {applied}, long after {due} was committed"
-            );
-            world.fail("watch", why);
-        }
+        Ok(())
+    }
+
+    /// The right to see a name, if the watch asks for it.
+    fn right(&self, kind: &'static str, name: &[u8]) -> Option<Right> {
+        let is_asked =
+            name.starts_with(self.prefix.as_bytes()) && self.only.unwrap_or(kind) == kind;
+        (is_asked && !name.starts_with(b"_holdfast/"))
+            .then(|| Right::Name(Level::Read, kind, text(name)))
+    }
+
+    fn was_granted(&self, right: &Right) -> bool {
+        let (world, claim) = (&self.request.world, self.request.claim(right.clone()));
+        self.granted.iter().all(|it| claim.holds_at(world, &world.ledger.borrow().metadata, *it))
     }
 
     /// `events` must be the committed changes after `seen`, in order. Only those that the caller could not read when
-    /// the watch began may be missing, and only if the node has said so and has not `reported` that name.
+    /// the watch began may be missing, and only if the node has said so and has not reported that name.
     fn check(
-        &self,
+        &mut self,
         (seen, through): (u64, u64),
         events: &[Event],
-        (granted, reported): (Option<RangeInclusive<u64>>, &mut BTreeSet<Bytes>),
         pulled: Micros,
     ) -> Result<(), String> {
-        let world = &self.request.world;
+        let world = Rc::clone(&self.request.world);
         let (log, mut events) = (&world.ledger.borrow().metadata, events.iter().peekable());
-        ensure!(
-            seen <= through && through <= log.end().max(seen),
-            "a watch went from {seen} to {through}, with {} committed",
-            log.end()
-        );
-        for (index, change) in (seen + 1..=through)
-            .flat_map(|index| log.changes(index).iter().map(move |it| (index, it)))
-        {
-            let (name, (kind, expected)) = (change.name(), expected(index, change));
-            if !name.starts_with(self.prefix.as_bytes())
-                || name.starts_with(b"_holdfast/")
-                || self.only.is_some_and(|only| only != kind)
-            {
-                continue;
-            }
-            let right = Right::Name(Level::Read, kind, String::from_utf8_lossy(name).into_owned());
-            let claim = self.request.claim(right.clone());
+        let changes = |index| log.changes(index).iter().map(move |it| (index, it));
+        for (index, change) in (seen + 1..=through).flat_map(changes) {
+            let (kind, what, digest) = match change {
+                Change::Put { value, .. } => ("keys", "put", of_bytes(value)),
+                Change::Delete { .. } => ("keys", "delete", 0),
+                Change::CreateTopic { .. } => ("topics", "create", 0),
+                Change::AlterTopic { .. } => ("topics", "alter", 0),
+                Change::AddSchema { .. } => ("topics", "alter", 1),
+                Change::DeleteTopic { .. } => ("topics", "drop", 0),
+            };
+            let Some(right) = self.right(kind, change.name()) else { continue };
+            let expected = (index, what, change.name().to_vec(), digest);
             if events.next_if_eq(&&expected).is_some() {
-                // A new topic's settings are reported as an alteration in the same entry.
-                events.next_if(|next| {
-                    (next.0, &next.1[..], &expected.1[..]) == (index, "alter topic", "create topic")
-                });
+                // A new topic's settings and schema are reported as alterations in the same entry.
+                while events
+                    .next_if(|it| (it.0, it.1, what) == (index, "alter", "create"))
+                    .is_some()
+                {}
                 world.mark("change-watched");
-                reported.insert(expected.2.clone());
+                self.reported.insert(expected.2);
                 check_delivery(&self.request, right, index, pulled);
             } else {
-                let may_lack = granted
-                    .clone()
-                    .into_iter()
-                    .flatten()
-                    .any(|index| !claim.holds_at(world, log, index));
-                ensure!(
-                    may_lack && !reported.contains(&expected.2),
-                    "a watch skipped {expected:?}; its next event is {:?}",
-                    events.peek()
-                );
+                let is_owed = self.was_granted(&right) || self.reported.contains(&expected.2);
+                ensure!(self.is_partial && !is_owed, "a watch omits {change:?} at index {index}");
             }
         }
-        events.next().map_or(Ok(()), |event| {
-            Err(format!("a watch reported {event:?}, which was not committed there"))
-        })
+        ensure!(events.peek().is_none(), "a watch reported the uncommitted {:?}", events.peek());
+        Ok(())
     }
-}
-
-/// The kind of the changed name, and the event that reports the change.
-fn expected(index: u64, change: &Change) -> (&'static str, Event) {
-    let (kind, what, value) = match change {
-        Change::Put { value, .. } => ("keys", "put", &value[..]),
-        Change::Delete { .. } => ("keys", "delete", &[][..]),
-        Change::CreateTopic { .. } => ("topics", "create topic", &[][..]),
-        Change::AlterTopic { .. } | Change::AddSchema { .. } => ("topics", "alter topic", &[][..]),
-        Change::DeleteTopic { .. } => ("topics", "delete topic", &[][..]),
-    };
-    (kind, event(index, what, change.name(), value))
 }

@@ -27,7 +27,7 @@ fn request(drill: &Drill<'_>) -> Request {
 async fn put(drill: &Drill<'_>, key: &'static str, padding: usize) -> Result<u64, Error> {
     let (request, ttl_ms) = (request(drill), Some(TTL_MS));
     let claim = request.claim(Right::key(Level::Write, key));
-    let value = drill.world.writes.borrow_mut().begin_padded(claim, ttl_ms, padding);
+    let value = drill.world.writes.borrow_mut().begin(claim, padding + 6);
     let put = Put { key: key.to_owned(), value, condition: Condition::None, ttl_ms };
     let written =
         request.send(async |service: &Service, cx: Context| service.put(&cx, put).await).await?;

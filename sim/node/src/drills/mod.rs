@@ -29,7 +29,7 @@ const DRILLS: &[(&str, u64)] = &[
     ("false-alarm", 12),
     ("lost-volume", 7),
     ("limits", 6),
-    ("spread", 20),
+    ("spread", 10),
     ("next-day", 6),
     ("absent-voter", 4),
     ("live-member", 6),

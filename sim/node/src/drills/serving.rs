@@ -24,10 +24,7 @@ pub(super) async fn idle_ttl(drill: &Drill<'_>) -> Result<(), String> {
         Request::by_owner(world, drill.machine.number, Need::Recent),
         if restarts { 12_000 } else { 3_000 },
     );
-    let value = world
-        .writes
-        .borrow_mut()
-        .begin(request.claim(Right::key(Level::Write, "idle")), Some(ttl_ms));
+    let value = world.writes.borrow_mut().begin(request.claim(Right::key(Level::Write, "idle")), 6);
     let put =
         Put { key: "idle".to_owned(), value, condition: Condition::None, ttl_ms: Some(ttl_ms) };
     if request
@@ -81,7 +78,7 @@ pub(super) async fn cut_off(drill: &Drill<'_>) -> Result<(), String> {
     let other = drill.other();
     eventually(world, ("health", WITHIN), async || health(world, other, "healthy").await).await;
     let watch = Watch::of_all(Request::by_owner(world, machine.number, Need::Read), None);
-    let watch = holdfast_env::timeout(Duration::from_secs(9), watch.follow(u64::MAX));
+    let watch = holdfast_env::timeout(Duration::from_secs(11), watch.follow(u64::MAX));
     let fault = Slot { kind: "isolate", ..slot };
     let checks = async {
         // A read lease lets a leader pass barriers for up to a second after the cut.
@@ -105,13 +102,12 @@ pub(super) async fn cut_off(drill: &Drill<'_>) -> Result<(), String> {
     };
     let outage = async {
         sleep(100 * MILLISECOND).await;
-        network_fault(world, &fault, machine.number, 9 * SECOND).await;
+        network_fault(world, &fault, machine.number, 11 * SECOND).await;
     };
     let (watched, verdict, ()) = tokio::join!(watch, checks, outage);
-    let ended =
-        watched.map_err(|_| format!("a watch stays open at {}, which is cut off", machine.name))?;
+    // The rule for availability objects if the watch stays open for too long.
     // On a slow network, the cut may come before the watch has opened.
-    if ended.is_err_and(|error| error.code == "ended") {
+    if matches!(watched, Ok(Err(error)) if error.code == "ended") {
         world.mark("cut-off");
     }
     verdict

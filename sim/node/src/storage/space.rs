@@ -27,11 +27,10 @@ pub(crate) async fn run(world: &Rc<World>) {
     let request = || Request::by_owner(world, first.number, Need::Recent);
     let put = async |number: u64, length| {
         let (key, request) = (format!("~{number:02}"), request());
-        let value = world.writes.borrow_mut().begin_padded(
-            request.claim(Right::key(Level::Write, &key)),
-            None,
-            length,
-        );
+        let value = world
+            .writes
+            .borrow_mut()
+            .begin(request.claim(Right::key(Level::Write, &key)), length + 6);
         let put = Put { key, value, condition: Condition::None, ttl_ms: None };
         let written =
             request.send(async |service: &Service, cx: Context| service.put(&cx, put).await);

@@ -55,6 +55,8 @@ pub(crate) struct World {
     pub(crate) machines: Vec<Machine>,
     pub(crate) network: RefCell<Network>,
     pub(crate) ledger: RefCell<Ledger>,
+    /// Signals each new entry of the metadata.
+    pub(crate) commits: tokio::sync::Notify,
     pub(crate) truth: RefCell<Truth>,
     pub(crate) steps: RefCell<Steps>,
     pub(crate) writes: RefCell<Writes>,
@@ -95,6 +97,7 @@ impl World {
             setup,
             choices: RefCell::new(choices),
             ledger: RefCell::default(),
+            commits: tokio::sync::Notify::new(),
             writes: RefCell::default(),
             intents: RefCell::default(),
             leases: RefCell::default(),

@@ -1,10 +1,13 @@
 //! Elections. The candidate with the oldest key leads, so no two lead at once.
 
-use super::{records, rejection, right, states, stay, was_committed, was_read};
+use super::{Response, records, rejection, right, states, stay, was_committed, was_read};
 use crate::check::ensure;
-use crate::check::rights::{Level, Right};
+use crate::check::ledger::Log;
+use crate::check::quorum::service_time;
+use crate::check::rights::{Caller, Level, Right};
 use crate::clients::arguments::{generate, identify, is_denied};
 use crate::clients::request::Request;
+use crate::clients::waiting::{due, patiently};
 use crate::clients::watcher::check_delivery;
 use crate::slots::Slot;
 use crate::world::{MILLISECOND, sleep};
@@ -45,33 +48,59 @@ fn value(request: &Request, slot: &Slot, key: &[u8]) -> Bytes {
     value
 }
 
+/// The record with which the campaign that carried this value has entered.
+fn entry(request: &Request, log: &Log, name: &str, value: &Bytes) -> Option<KeyValue> {
+    let entered = request.world.writes.borrow().0[value].index?;
+    records(log.model(entered), queue(name)).into_iter().find(|it| it.value == value)
+}
+
+/// Campaigns. A candidate waits only behind another one, and its node withdraws it if it disconnects.
+async fn wait_to_lead(
+    request: &Request,
+    slot: &Slot,
+    (name, lease, value): (&'static str, i64, &Bytes),
+) -> Response<Option<(u64, Candidate)>> {
+    let (world, sent) = (&request.world, value.clone());
+    let response =
+        stay(request, slot.pick("stay", &[5, 300, 3_000, 3_000]), async move |service, cx| {
+            unless(&Failure::SessionExpired, service.campaign(cx, name.into(), lease, sent).await)
+        });
+    let waiting = |log: &Log, index| records(log.model(index), queue(name)).into_iter().skip(1);
+    let response = patiently(request, response, |log, due| {
+        let own = entry(request, log, name, value).filter(|it| it.modified <= due);
+        let waits = own.iter().all(|own| waiting(log, due).any(|it| it.created == own.created));
+        ensure!(waits, "the campaign of {own:?} was decided by index {due}, but does not end");
+        Ok(())
+    });
+    let (response, ended) = (response.await, world.now());
+    // Only the owner is certain to keep the right to withdraw.
+    let withdraws = response.as_ref().is_err_and(|it| it.message.contains("disconnected"))
+        && request.caller == Caller::Owner
+        && request.timeout_ms * MILLISECOND > service_time(world);
+    sleep(300 * MILLISECOND + if withdraws { 2 * service_time(world) } else { 0 }).await;
+    let log = &world.ledger.borrow().metadata;
+    let own = entry(request, log, name, value)
+        .filter(|it| waiting(log, log.end()).any(|other| other == *it));
+    if withdraws && due(request, request.begun).is_some() && own.is_some_and(|it| it.version == 1) {
+        world.fail("election", format!("the candidate {value:?} left at {ended}, but still waits"));
+    }
+    response
+}
+
 pub(super) async fn campaign(request: &Request, slot: &Slot) -> Result<(), String> {
     let (world, name) = (&request.world, slot.pick("name", NAMES));
     let lease = generate(request, slot, |draw| draw.lease());
     let key = |lease| Bytes::from(format!("{name}/{lease:x}"));
     let value = value(request, slot, &key(lease));
-    let sent = value.clone();
-    let response =
-        stay(request, slot.pick("stay", &[5, 300, 3_000, 3_000]), async move |service, cx| {
-            unless(&Failure::SessionExpired, service.campaign(cx, name.into(), lease, sent).await)
-        });
-    let response = response.await;
-    // A withdrawal would follow by then.
-    sleep(300 * MILLISECOND).await;
-    let (log, entered) = (&world.ledger.borrow().metadata, world.writes.borrow().0[&value].index);
+    let response = wait_to_lead(request, slot, (name, lease, &value)).await;
+    let log = &world.ledger.borrow().metadata;
     let put = Op::Put(Put { lease: Some(lease), ..Put::new(key(lease), value.clone()) });
     let command =
         MvccCommand::Txn(Txn { success: vec![put, Op::Range(queue(name))], ..Txn::default() });
-    let own = entered.and_then(|at| {
-        records(log.model(at), queue(name)).into_iter().find(|it| it.value == value)
-    });
-    let is_true = match (&response, own) {
+    let is_true = match (&response, entry(request, log, name, &value)) {
         (Ok(Ok(Some((revision, winner)))), Some(own)) => {
-            world.mark(if *revision == own.modified {
-                "elected-at-once"
-            } else {
-                "elected-after-waiting"
-            });
+            let has_waited = *revision > own.modified;
+            world.mark(if has_waited { "elected-after-waiting" } else { "elected-at-once" });
             let end = (*revision..=log.end()).find(|at| log.value(&own.key, *at).is_none());
             let withdraws = |it: &Comparison| {
                 it.keys == KeyRange::single(own.key.clone())
@@ -100,10 +129,7 @@ pub(super) async fn campaign(request: &Request, slot: &Slot) -> Result<(), Strin
         (Err(error), own) => own.is_none() || error.may_commit != Some(false),
         _ => false,
     };
-    ensure!(
-        is_true,
-        "a campaign for {name} with lease {lease} entered at {entered:?}, and got {response:?}"
-    );
+    ensure!(is_true, "the campaign of {value:?} for {name} with lease {lease} got {response:?}");
     // Other clients may attach keys to a lease that the call has granted.
     let is_open = lease == 0 && is_denied(&response);
     let right = match is_open {
@@ -155,23 +181,28 @@ pub(super) async fn read(request: &Request, slot: &Slot) -> Result<(), String> {
         ))
     } else {
         let observe = stay(request, 3_000, async move |service, cx| {
-            let (mut leaders, mut last) = (Box::pin(service.observe(cx, name.into())?), None);
-            while let Some(next) = leaders.next().await.transpose()? {
+            let (mut leaders, mut last) =
+                (Box::pin(service.observe(cx, name.into())?), None::<(u64, KeyValue)>);
+            loop {
+                let next = patiently(&observer, leaders.next(), |log, due| {
+                    let lasting = leader(log.model(due), name)
+                        .filter(|it| leader(log.latest(), name).as_ref() == Some(it));
+                    let is_known =
+                        lasting.iter().all(|it| matches!(&last, Some((_, last)) if last == it));
+                    ensure!(is_known, "an observer does not learn of {lasting:?}");
+                    Ok(())
+                });
+                let next = next.await.ok_or(Failure::NoElected)??;
                 check_delivery(&observer, right(), next.0, observer.begun);
-                observer
-                    .world
-                    .check("election", follows(&observer, name, last.replace(next.clone()), next));
+                let verdict = follows(&observer, name, last.replace(next.clone()), next);
+                observer.world.check("election", verdict);
             }
-            Err(Failure::NoElected)
         });
         observe.await
     };
     was_read(request, (right(), request.floor), &response, |model, found| {
-        *found
-            == model
-                .revision()
-                .map(|it| Some(it).zip(leader(model, name)))
-                .ok_or(Rejection::Disabled)
+        let expected = model.revision().map(|it| Some(it).zip(leader(model, name)));
+        *found == expected.ok_or(Rejection::Disabled)
     })
 }
 

@@ -1,9 +1,10 @@
 //! Grants, renews, revokes and reads leases.
 
 use super::{records, revision_of, states, was_committed, was_read};
-use crate::check::entries::latest_estimate;
+use crate::check::ensure;
+use crate::check::entries::{after, latest_estimate};
 use crate::check::rights::{Caller, Level, Right};
-use crate::check::writes::lease_term;
+use crate::check::writes::{lease_end, lease_term};
 use crate::clients::arguments::{
     check_denial, generate, in_some_state, is_denied, key_right, renewed,
 };
@@ -72,7 +73,13 @@ pub(super) async fn write(request: &Request, slot: &Slot) -> Result<(), String> 
                 let log = &world.ledger.borrow().metadata;
                 let deleted =
                     log.changes(index).iter().map(|it| key_right(Level::Write, it.name()));
-                request.check_right(Right::All(deleted.collect()), request.oldest(), &response);
+                // Without a condition, the entry deletes whatever is attached while it is in flight.
+                let mut entries = after(log, request.floor).filter_map(|it| it.1.mvcc_command());
+                let is_guarded = entries
+                    .any(|it| matches!(it, MvccCommand::Revoke { unchanged_since: Some(_), .. }));
+                let all = (!is_guarded).then(|| Right::Prefix(Level::Write, String::new()));
+                let right = Right::All(deleted.chain(all).collect());
+                request.check_right(right, request.oldest(), &response);
             }
             Ok(())
         }
@@ -82,11 +89,7 @@ pub(super) async fn write(request: &Request, slot: &Slot) -> Result<(), String> 
                 false => draw.several("leases", Draw::lease),
             });
             if let Some(id) = ids.first().filter(|_| slot.one_in("races with the expiry", 3)) {
-                let end = world.writes.borrow().lease_end(
-                    &world.ledger.borrow().metadata,
-                    *id,
-                    request.floor,
-                );
+                let end = lease_end(world, &world.ledger.borrow().metadata, *id, request.floor);
                 let late = end + slot.target as u64 * 2 * MILLISECOND;
                 sleep(late.min(world.setup.duration).saturating_sub(world.now())).await;
             }
@@ -106,8 +109,17 @@ async fn renew(request: &Request, mut ids: Vec<LeaseId>) -> Result<(), String> {
         let mark = |it: &Leased| if it.ttl == 0 { "session-expired" } else { "session-renewed" };
         all.iter().for_each(|it| request.world.mark(mark(it)));
     }
-    was_committed(request, &MvccCommand::Renew(ids.clone()), &response, |it| leased(&ids, it))
-        .map(drop)
+    let (world, command) = (&request.world, MvccCommand::Renew(ids.clone()));
+    let index = was_committed(request, &command, &response, |it| leased(&ids, it))?;
+    // A full disk may reject the expiry that precedes a late renewal.
+    let is_excused = world.machines.iter().any(|it| it.is_excused(request.begun));
+    let Some(index) = index.filter(|_| !is_excused) else { return Ok(()) };
+    let log = &world.ledger.borrow().metadata;
+    for (since, ttl) in ids.iter().filter_map(|id| lease_term(log, *id, index - 1)) {
+        let is_over = log.model(since).time() + ttl * SECOND < log.model(request.applied).time();
+        ensure!(!is_over, "entry {index} revives a lease that its node knew to be over");
+    }
+    Ok(())
 }
 
 pub(super) async fn read(request: &Request, slot: &Slot) -> Result<(), String> {
@@ -119,11 +131,10 @@ pub(super) async fn read(request: &Request, slot: &Slot) -> Result<(), String> {
     match slot.kind {
         "leases" => {
             let response = send!(request, [], |service, cx| service.leases(&cx).await);
+            let log = &world.ledger.borrow().metadata;
             let ids = match &response {
                 Ok(found) => found.iter().flat_map(|it| it.1.clone()).collect(),
-                Err(_) => Vec::from_iter(
-                    states(&world.ledger.borrow().metadata, request.floor).flat_map(Model::leases),
-                ),
+                Err(_) => states(log, request.floor).flat_map(Model::leases).collect::<Vec<_>>(),
             };
             was_read(request, needs(&ids, is_denied(&response)), &response, |model, found| {
                 *found == model.revision().map(|it| (it, model.leases())).ok_or(Rejection::Disabled)

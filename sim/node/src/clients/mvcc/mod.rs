@@ -18,16 +18,19 @@ use super::arguments::{self, generate, is_denied};
 use super::calls::Family;
 use super::operator::rules;
 use super::reads;
-use super::request::{Request, credentials, inside, internal_error, is_verdict};
+use super::request::{Request, credentials, inside, is_verdict};
+use super::waiting::check_failure;
+use crate::check::availability::silence;
 use crate::check::ensure;
 use crate::check::entries::{after, dry_run_mvcc, mvcc_puts};
 use crate::check::finish::{WITHIN, eventually, members};
 use crate::check::ledger::{Log, Step};
+use crate::check::quorum::{service_time, truth};
 use crate::check::rights::{Level, Right};
 use crate::check::writes::lease_term;
 use crate::slots::Slot;
 use crate::world::{MILLISECOND, SECOND, World};
-use holdfast_node::error::{Error, Kind};
+use holdfast_node::error::Error;
 use holdfast_service::mvcc::{
     Failure, KeyRange, KeyValue, MvccAnswer, MvccCommand, Op, OpResult, Range, Rejection, Txn,
 };
@@ -82,11 +85,8 @@ async fn call(world: &Rc<World>, slot: Slot) -> Result<(), String> {
         "enable_history" => {
             // A line of a tape without further decisions must succeed.
             let is_plain = slot.caller + slot.variant == 0;
-            let request = &if is_plain {
-                Request::by_owner(world, 0, Need::Current)
-            } else {
-                draw(Need::Current)
-            };
+            let plain = is_plain.then(|| Request::by_owner(world, 0, Need::Current));
+            let request = &plain.unwrap_or_else(|| draw(Need::Current));
             let response = send!(request, [], |service, cx| service.enable_history(&cx).await);
             response.iter().flatten().for_each(|_| world.mark("history-enabled"));
             was_read(request, (Right::Operate, request.floor), &response, |model, found| {
@@ -117,7 +117,7 @@ async fn call(world: &Rc<World>, slot: Slot) -> Result<(), String> {
             was_committed(request, &MvccCommand::Compact(floor), &response, revision_of).map(drop)
         }
         "txn" if !slot.one_in("read-only", 4) => txns::write(&draw(Need::Recent), slot).await,
-        "txn" | "query" => txns::read(&reads::draw(world, slot).0, slot).await,
+        "txn" | "query" => txns::read(&reads::draw(world, slot), slot).await,
         "response_bytes" => txns::measure(&draw(Need::Recent), slot).await,
         "grant_lease" | "renew_leases" | "revoke_lease" => {
             leases::write(&draw(Need::Recent), slot).await
@@ -158,8 +158,15 @@ async fn stay<T: 'static>(
     });
     let left = world.setup.duration.saturating_sub(begun).max(SECOND) / MILLISECOND;
     let response = holdfast_env::timeout(Duration::from_millis(ms.min(left)), call).await;
-    if let Ok(Some(Err(Error { kind: Kind::Internal, message, .. }))) = &response {
-        internal_error(&world, &world.machines[machine], begun, message);
+    if let Ok(Some(Err(error))) = &response {
+        check_failure(request, error);
+    }
+    // A node gives up after four seconds without contact, unless it is the only member.
+    let open = world.now().saturating_sub(begun.max(truth(&world).hosts[machine].sound_from));
+    let has_peers =
+        || world.ledger.borrow().metadata.configurations(0..=u64::MAX).all(|it| it.names.len() > 1);
+    if silence(&world, machine).min(open) > 5 * SECOND + service_time(&world) && has_peers() {
+        world.fail("availability", "a stream stays open at a node that has long had no quorum");
     }
     let gone = Error { may_commit: Some(true), ..Error::unavailable("the client disconnected") };
     response.ok().flatten().unwrap_or(Err(gone))
@@ -258,10 +265,8 @@ fn was_committed<T: Debug + PartialEq>(
             answer => shown(answer).map(Ok),
         }
     };
-    let entry = response
-        .as_ref()
-        .ok()
-        .and_then(|found| after(log, floor).find(|it| answer(it.1).as_ref() == Some(found)));
+    let find = |found| after(log, floor).find(|it| answer(it.1).as_ref() == Some(found));
+    let entry = response.as_ref().ok().and_then(find);
     let is_true = entry.is_some()
         || match response {
             Ok(Ok(_)) => false,
@@ -271,11 +276,8 @@ fn was_committed<T: Debug + PartialEq>(
         };
     ensure!(is_true, "nothing since index {floor} explains {response:?} for {command:?}");
     if !matches!(response, Ok(Err(_))) {
-        request.check_right(
-            right(request, command, is_denied(response)),
-            request.oldest(),
-            response,
-        );
+        let right = right(request, command, is_denied(response));
+        request.check_right(right, request.oldest(), response);
     }
     let writes = &mut *world.writes.borrow_mut();
     if response.as_ref().map_or_else(|it| !it.is_in_doubt(), Result::is_err) {

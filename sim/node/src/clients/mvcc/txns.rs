@@ -19,10 +19,8 @@ pub(super) fn range_right(level: Level, KeyRange { start, end }: &KeyRange) -> R
         RangeEnd::Before(last) if *last != [start, &b"\0"[..]].concat() => {
             let covers =
                 |it: &&[u8]| last.starts_with(it) || KeyRange::prefix(it.to_vec()).end == *end;
-            (
-                (0..=start.len()).map(|length| &start[..length]).rfind(covers).unwrap_or_default(),
-                false,
-            )
+            let mut prefixes = (0..=start.len()).map(|length| &start[..length]);
+            (prefixes.rfind(covers).unwrap_or_default(), false)
         }
         _ => (&start[..], true),
     };

@@ -6,6 +6,7 @@ use crate::check::ensure;
 use crate::check::rights::{Level, Right};
 use crate::clients::arguments::{check_denial, generate};
 use crate::clients::request::Request;
+use crate::clients::waiting::{due, patiently};
 use crate::clients::watcher::check_delivery;
 use crate::slots::Slot;
 use crate::world::{MILLISECOND, sleep};
@@ -15,6 +16,7 @@ use holdfast_service::mvcc::{
     Failure, KeyRange, Notification, Rejection, WatchCommand, WatchRejection, WatchRequest,
 };
 use holdfast_sim::model::WatchClient;
+use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 
 /// Adds rights to the model's client.
@@ -23,6 +25,8 @@ struct Client {
     model: WatchClient,
     requested: VecDeque<WatchRequest>,
     rights: BTreeMap<i64, Right>,
+    /// When it sent its last command.
+    sent: Micros,
 }
 
 pub(super) async fn watch(request: &Request, slot: &Slot) -> Result<(), String> {
@@ -67,24 +71,30 @@ async fn follow(
     (ms, pace): (u64, Micros),
     until: u64,
 ) -> Response<()> {
-    let (mut client, own) = (Client::default(), request.clone());
-    for (_, command) in &commands {
-        match command {
-            WatchCommand::Create(it) => client.requested.push_back(it.clone()),
-            WatchCommand::Cancel(id) => client.model.on_cancel(*id),
-            WatchCommand::Progress => {}
-        }
-    }
+    let (client, own) = (RefCell::new(Client::default()), request.clone());
     let follow = stay(request, ms, async move |service, cx| {
         let commands = stream::iter(commands).then(async |(pause, command)| {
             sleep(pause).await;
+            let Client { model, requested, sent, .. } = &mut *client.borrow_mut();
+            match &command {
+                WatchCommand::Create(it) => requested.push_back(it.clone()),
+                WatchCommand::Cancel(id) => model.on_cancel(*id),
+                WatchCommand::Progress => model.on_progress_request(0),
+            }
+            *sent = own.world.now();
             command
         });
         let (mut stream, mut pulled) =
             (Box::pin(service.watch_revisions(cx, Box::pin(commands))?), own.begun);
         loop {
-            let next = stream.next().await.ok_or(Failure::SessionExpired)??;
-            own.world.check("watch", client.receive(&own, next.clone(), pulled));
+            let next = patiently(&own, stream.next(), |log, _| {
+                let Client { model, requested, sent, .. } = &*client.borrow();
+                let Some(index) = due(&own, pulled.max(*sent)) else { return Ok(()) };
+                ensure!(requested.is_empty(), "{requested:?} get no response");
+                model.check_complete(log.model(index)).map_err(|why| why.to_string())
+            });
+            let next = next.await.ok_or(Failure::SessionExpired)??;
+            own.world.check("watch", client.borrow_mut().receive(&own, next.clone(), pulled));
             if matches!(next, Notification::Progress { id: None, revision } if revision >= until) {
                 return Ok(());
             }
