@@ -49,6 +49,16 @@ pub async fn submit(
     committed(node, node.propose(command, timeout(node, timeout_ms)).await)
 }
 
+/// Fails unless this node has applied a write of its own. At its deadline a committed write returns without waiting
+/// for that, so a request that reads afterwards must check.
+pub fn require_applied(node: &Node, index: u64) -> Result<(), Error> {
+    if open_view(node, true)?.applied()?.0.index.0 >= index {
+        return Ok(());
+    }
+    let why = "this node has not applied the write in time; try again, or use another node";
+    Err(Error { may_commit: Some(true), ..Error::unavailable(why) })
+}
+
 /// Fails unless every member can apply the entry type of an encoded command.
 pub fn require_supported(node: &Node, command: &[u8]) -> Result<(), Error> {
     node.may_propose(command).map_err(Error::older_member)

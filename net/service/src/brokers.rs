@@ -14,7 +14,7 @@ use holdfast_node::auth::caller::Caller;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::Node;
-use holdfast_node::store::{newest_view, open_view, reading};
+use holdfast_node::store::{newest_view, open_view, reading, require_applied};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde::Serialize;
@@ -137,6 +137,7 @@ async fn while_held(
     is_held.then_some(at.index.0).ok_or_else(|| lease_lost(name, fence))
 }
 
+/// Succeeds only if this replica has applied the renewal, because the response depends on its state.
 async fn renew(
     node: &Node,
     name: &str,
@@ -145,7 +146,9 @@ async fn renew(
     timeout_ms: Option<u64>,
 ) -> Result<u64, Error> {
     let renewal = Operation::Renew { key: lease_key(name), ttl_ms: record.lease_ms };
-    while_held(node, (name, fence), renewal, timeout_ms).await
+    let index = while_held(node, (name, fence), renewal, timeout_ms).await?;
+    require_applied(node, index)?;
+    Ok(index)
 }
 
 /// Returns the calling broker's record, if its registration is the latest.
