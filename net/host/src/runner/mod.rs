@@ -39,7 +39,7 @@ use holdfast_log::{Log, RealDisk};
 use lanes::{Lanes, Workers, panicked};
 use link::{Link, reject_undelivered};
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -106,8 +106,9 @@ pub(crate) struct Runner<M: StateMachine> {
     to_wake: Vec<Arc<Outbox>>,
     /// Member names for log lines.
     names: Membership,
-    /// The members of every configuration that this process has known to be committed.
-    past_members: BTreeSet<MemberId>,
+    /// The members of every configuration that this process has known to be committed, and when each was
+    /// removed.
+    past_members: BTreeMap<MemberId, Option<Micros>>,
     has_been_ready: bool,
     leads_since: Option<Micros>,
     log_limiter: LogLimiter,
@@ -147,7 +148,7 @@ impl<M: StateMachine> Runner<M> {
             burst: Vec::new(),
             effects: Vec::new(),
             to_wake: Vec::new(),
-            past_members: BTreeSet::new(),
+            past_members: BTreeMap::new(),
             has_been_ready: false,
             leads_since: None,
             log_limiter: LogLimiter::default(),
@@ -392,7 +393,8 @@ impl<M: StateMachine> Runner<M> {
             why.push_str(&reach::unreachable_hint(&self.link.host.peers.missed()));
         }
         if self.replica.core().membership().0 <= status.commit {
-            self.past_members.extend(status.membership.names.keys());
+            self.past_members.values_mut().for_each(|at| *at = at.or(Some(self.now)));
+            self.past_members.extend(status.membership.names.keys().map(|id| (*id, None)));
         }
         let core = self.replica.core();
         self.handle.metrics.leased.store(core.leased(self.now).is_some().into(), Ordering::Relaxed);

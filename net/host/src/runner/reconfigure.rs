@@ -2,11 +2,13 @@
 
 use super::Runner;
 use crate::handle::membership::{PendingAttempt, Stage};
+use crate::peer::pace::PeerTimeouts;
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::change::{Change, ChangeRefusal, next_step};
 use holdfast_consensus::duty::membership::{Attempt, Leader, MembershipBlocker, Plan};
 use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{Membership, Micros};
+use std::time::Duration;
 
 /// How long the replica tracks a change. The change completes even after that.
 const CHANGE_TIMEOUT: Micros = 60_000_000;
@@ -27,12 +29,19 @@ impl<M: StateMachine> Runner<M> {
     fn attempt(&mut self, attempt: &Attempt) -> Result<Stage, MembershipBlocker> {
         let (host, status) = (&self.link.host, self.replica.status(self.now));
         // A removed member may still seem connected. It must not be taken for the empty node that gets its name.
-        // One that never received a configuration is still empty, and may join again.
+        // One that never received a configuration is still empty, and may join again. Its hello shows that only
+        // after the connections from before its removal have been closed.
+        let timing = host.settings.timing;
+        let linger = 2 * PeerTimeouts::new(timing.election_min_ms, timing.election_max_ms).silent;
+        let has_reconnected = |removed_at: Micros| {
+            Duration::from_micros(self.now.saturating_sub(removed_at)) > linger
+        };
         let mut peers = host.peers.acquaintances();
         peers.retain(|id, peer| {
             status.membership.names.contains_key(id)
-                || !self.past_members.contains(id)
+                || !self.past_members.contains_key(id)
                 || peer.hello.membership.names.is_empty()
+                    && self.past_members[id].is_some_and(has_reconnected)
         });
         let leader = Leader {
             status: &status,
