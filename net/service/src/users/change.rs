@@ -21,7 +21,7 @@ use holdfast_node::auth::records::{
 use holdfast_node::auth::token;
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::Node;
-use holdfast_node::store::{propose, reading};
+use holdfast_node::store::{open_view, propose, reading};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
@@ -102,21 +102,34 @@ async fn remove(node: &Node, key: String) -> Result<bool, Error> {
 
 /// Returns a listed administrator whose user was removed. A promotion that races with the removal leaves one.
 async fn stale_administrator(node: &Node, state: &State) -> Result<Option<String>, Error> {
-    for (name, id) in &state.administrators {
-        if find::<User>(node, &user_key(name)).await?.is_none_or(|user| user.record.id != *id) {
-            return Ok(Some(name.clone()));
+    let (view, listed) = (open_view(node, true)?, state.administrators.clone());
+    let find = move |view: &View| {
+        for (name, id) in listed {
+            match records::read::<User>(view, &user_key(&name)) {
+                Ok(Some(user)) if user.record.id == id => {}
+                Ok(_) => return Ok(Some(name)),
+                // One corrupt record must not block the changes of other users.
+                Err(RecordError::Broken { .. }) => {}
+                Err(error) => return Err(error),
+            }
         }
-    }
-    Ok(None)
+        Ok(None)
+    };
+    Ok(reading(&view, find).await??)
 }
 
 /// Runs after a promotion and after a removal. If the two race, the later one sees both writes.
-async fn drop_stale_administrators(node: &Node) -> Result<(), Error> {
-    match find::<State>(node, STATE_KEY).await? {
-        Some(stored) if stored.record.administrators.len() > 1 => {
+///
+/// A failure does not fail the request, which has taken effect. The next change of the access record cleans up too.
+async fn drop_stale_administrators(node: &Node) {
+    let dropped = match find::<State>(node, STATE_KEY).await {
+        Ok(Some(stored)) if stored.record.administrators.len() > 1 => {
             change_state(node, |_, _| Ok(())).await
         }
-        _ => Ok(()),
+        other => other.map(drop),
+    };
+    if let Err(error) = dropped {
+        tracing::warn!("cannot check the administrators for removed users: {}", error.message);
     }
 }
 
@@ -227,7 +240,7 @@ pub async fn add_user(node: &Node, new: NewUser) -> Result<UserRights, Error> {
             }
             return Err(why);
         }
-        drop_stale_administrators(node).await?;
+        drop_stale_administrators(node).await;
     }
     Ok(UserRights { administrator, name, open_members: None, roles: user.roles })
 }
@@ -256,7 +269,7 @@ pub async fn remove_user(node: &Node, name: &str) -> Result<UserRemoved, Error> 
     let stored = find::<User>(node, &user_key(name)).await?.ok_or_else(|| missing("user", name))?;
     revoke_administrator(node, name).await?;
     remove(node, user_key(name)).await?;
-    drop_stale_administrators(node).await?;
+    drop_stale_administrators(node).await;
     // This is only cleanup, because tokens are invalid without their user.
     let mut revoked = 0;
     for (hash, token) in all::<Token>(node, token_key("")).await? {
@@ -315,7 +328,7 @@ pub async fn set_roles(
             Ok(())
         })
         .await?;
-        drop_stale_administrators(node).await?;
+        drop_stale_administrators(node).await;
     }
     Ok(UserRights { administrator, name: name.to_owned(), open_members: None, roles })
 }
