@@ -12,8 +12,9 @@ use holdfast_consensus::fault::Refusal;
 use holdfast_node::error::{Error, Kind};
 use holdfast_service::Need;
 
-/// An idle watch starts a barrier after five seconds, and waits three for it.
-const WATCH_LIMIT: Micros = 8_100 * MILLISECOND;
+/// An idle watch starts a barrier after five seconds, and waits three for it. Before that it may have reused a
+/// confirmation for one second, and its client may read slowly.
+const WATCH_LIMIT: Micros = 9_800 * MILLISECOND;
 
 /// Checks the error of a request that reached its node at the time `sent`.
 pub(crate) fn on_error(request: &Request, sent: Micros, error: &Error) -> Result<(), String> {

@@ -111,7 +111,7 @@ fn keeps_trash(
     let has_notes = machine.excused_until.get() == 0;
     trash.retain(|it| !it.ends_with("reason") || has_notes && it.starts_with("note"));
     for (name, since) in seen.extract_if(.., |name, _| !trash.contains(name)) {
-        let is_due = world.now() >= since + KEPT_FOR || !has_notes;
+        let is_due = world.now() >= since + KEPT_FOR || !has_notes && name.starts_with("note");
         ensure!(is_due || names(machine, "topics").contains(&name), "has removed {name} early");
     }
     let partitions = machine.node().and_then(|it| it.partitions());

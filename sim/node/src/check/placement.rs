@@ -164,12 +164,8 @@ fn check(
         (calm_since(world, log), old.map_or(&new.topic, |it| &it.stamp).incarnation);
     let planned = first.max(calm.unwrap_or(0))..log.end();
     // A pass also counts its choices that a deletion or the operator has made void.
-    let lasts = |at| {
-        log.model(at)
-            .topics()
-            .iter()
-            .all(|it| log.latest().topics().iter().any(|now| now.topic.stamp == it.topic.stamp))
-    };
+    let exists = |stamp| log.latest().topics().iter().any(|it| it.topic.stamp == stamp);
+    let lasts = |at| log.model(at).topics().into_iter().map(|it| it.topic.stamp).all(exists);
     let is_choice = old.is_none() || new.target.is_some() && intents.moves.is_empty();
     if is_choice && calm.is_some() && planned.clone().all(lasts) {
         world.mark("placed-evenly");

@@ -196,10 +196,13 @@ pub(super) async fn clone(drill: &Drill<'_>) -> Result<(), String> {
     world.replace_files(copy, machine.disk().files());
     copy.acts_as.set(machine.number);
     copy.may_fail.set(true);
+    let mut has_opened = false;
     for _ in 0..100 {
+        has_opened |= copy.node().is_some_and(|it| it.view().is_some());
         sleep(25 * MILLISECOND).await;
         ensure!(is_ready(copy).is_err(), "a copy of {} serves beside it", machine.name);
     }
+    ensure!(has_opened, "the copy does not start: {:?}", copy.last_error.borrow());
     eventually(world, ("identity", 5 * SECOND), async || is_ready(machine)).await;
     world.mark("cloned");
     Ok(())

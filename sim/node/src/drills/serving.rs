@@ -78,7 +78,7 @@ pub(super) async fn cut_off(drill: &Drill<'_>) -> Result<(), String> {
     let other = drill.other();
     eventually(world, ("health", WITHIN), async || health(world, other, "healthy").await).await;
     let watch = Watch::of_all(Request::by_owner(world, machine.number, Need::Read), None);
-    let watch = holdfast_env::timeout(Duration::from_secs(11), watch.follow(u64::MAX));
+    let watch = holdfast_env::timeout(Duration::from_secs(12), watch.follow(u64::MAX));
     let fault = Slot { kind: "isolate", ..slot };
     let checks = async {
         // A read lease lets a leader pass barriers for up to a second after the cut.
@@ -102,7 +102,7 @@ pub(super) async fn cut_off(drill: &Drill<'_>) -> Result<(), String> {
     };
     let outage = async {
         sleep(100 * MILLISECOND).await;
-        network_fault(world, &fault, machine.number, 11 * SECOND).await;
+        network_fault(world, &fault, machine.number, 12 * SECOND).await;
     };
     let (watched, verdict, ()) = tokio::join!(watch, checks, outage);
     // The rule for availability objects if the watch stays open for too long.

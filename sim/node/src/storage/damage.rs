@@ -96,7 +96,7 @@ impl Victim<'_> {
                 let file = if self.group == 0 { file } else { "identity" };
                 let peer = members(world).find(|it| it.number != self.machine.number);
                 let theirs = peer.ok_or("it has no peer")?.synced(self.group, &[file])?;
-                whole::replace(&disk, file, &theirs.files().remove(file).unwrap_or_default())?;
+                whole::replace(&disk, file, &theirs.files().remove(file).unwrap_or(vec![b'?']))?;
                 return Ok(Promise::Refuses(file));
             }
             "foreign-store" => {

@@ -13,6 +13,10 @@ pub(crate) fn plan_failure(machine: &Machine) {
     // The checkers read the partitions from the same disk.
     let path = ["/log", "/snap", "/store", "", ""][draw(if op == Read { 3 } else { 5 })];
     let range = 1 << draw(if matches!(op, Read | Write) { 7 } else { 4 });
+    // Brokers see a new directory at once, and the node retries its sync only once before it reports an error.
+    if op == SyncDir && path.is_empty() {
+        machine.disk().clear_failures();
+    }
     machine.disk().fail_after(op, path, machine.random() % range);
 }
 

@@ -25,7 +25,7 @@ pub(crate) async fn run(world: &Rc<World>) {
     let applies = setup.cache_kib == CACHE_KIB && !setup.has_history && !setup.is_large;
     let Some(first) = members(world).next().filter(|_| applies) else { return };
     let request = || Request::by_owner(world, first.number, Need::Recent);
-    let put = async |number: u64, length| {
+    let put = async |number: u64, length: usize| {
         let (key, request) = (format!("~{number:02}"), request());
         let value = world
             .writes
