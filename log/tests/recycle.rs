@@ -6,7 +6,9 @@ use bytes::Bytes;
 use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::io::Persist;
 use holdfast_consensus::traits::{LogReader, LogStore, SpareWork};
-use holdfast_consensus::{Body, Entries, Entry, HardState, Index, LogId, MemberId, Seq, Term};
+use holdfast_consensus::{
+    Body, Entries, Entry, HardState, Index, LogId, MemberId, Seq, SnapshotMeta, Term,
+};
 use holdfast_log::inspect::verify;
 use holdfast_log::mem_disk::{LoseAll, RandomLoss};
 use holdfast_log::{Disk, DiskFile, Log, LogOptions, MemDisk, Mode, Owner, RealDisk};
@@ -175,5 +177,24 @@ fn full_disk_allows_roll_restart_and_compaction() {
         let used = disk.used();
         log.compact(last.index).expect("removing a segment needs no space");
         assert!(disk.used() < used, "a full disk gets the space back");
+    }
+}
+
+#[test]
+fn restarts_ignore_a_base_that_compaction_has_passed() {
+    let (disk, options) = (MemDisk::new(), LogOptions { segment_bytes: 1 << 20 });
+    let open =
+        || Log::open(disk.clone(), Owner::default(), options.clone()).expect("the log opens");
+    let mut log = open();
+    log.persist(&[crate::recovery::batch(1, 1, 52, 20_000)]).expect("it starts a second segment");
+    let snapshot = SnapshotMeta { last: LogId::new(1, 3), time: 3, ..SnapshotMeta::default() };
+    assert_eq!(log.reset(&snapshot), Ok(LogId::new(1, 52)));
+    let first = log.compact(Index(52)).expect("the first segment is removed");
+    assert!(first > Index(4), "{first}");
+    drop(log);
+    // The first restart copies the short segment, and the second reads that copy.
+    for _ in 0..2 {
+        let found = open().recovered();
+        assert_eq!((found.held, found.first, found.last), (None, first, LogId::new(1, 52)));
     }
 }

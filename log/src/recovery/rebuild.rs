@@ -119,7 +119,9 @@ impl NewSegment {
         let mut items: Vec<_> = copy_start.pending(analysis).take().into_iter().collect();
         items.push(Item::meta(&state.meta_at(prev)).map_err(too_large)?);
         let mut cleared = false;
+        // A base that compaction has passed is obsolete. Its copy would move the log back.
         if let Some((segment, offset, meta)) = &state.rebased
+            && meta.last.index >= state.base.index
             && !copy_start.keeps(analysis, *segment, *offset)
         {
             // If no entry after the base stays in place, the base record discards all earlier
