@@ -232,7 +232,14 @@ impl<D: Disk> Reserve<D> {
 
     /// True if this many bytes can be preallocated. A failed attempt on the store's own file would release its reserve.
     fn probe(&self, bytes: u64) -> io::Result<bool> {
-        let reserved = self.disk.open(PROBE_FILE, Mode::CreateNew)?.reserve(bytes);
+        let reserved = match self.disk.open(PROBE_FILE, Mode::CreateNew) {
+            // The last removal has failed.
+            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {
+                self.disk.open(PROBE_FILE, Mode::Write)
+            }
+            created => created,
+        }?
+        .reserve(bytes);
         self.disk.unlink(PROBE_FILE)?;
         reserved
     }
@@ -399,5 +406,22 @@ impl<D: Disk> SpareSpace for Reserve<D> {
             }
             released
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_log::mem_disk::{MemDisk, Op};
+
+    #[test]
+    fn probe_works_after_a_failed_removal() {
+        let disk = MemDisk::new();
+        disk.make_dir(crate::store::STORE_DIR).expect("a directory");
+        let reserve = Reserve::open(disk.clone());
+        disk.fail_next(Op::Unlink, PROBE_FILE);
+        reserve.probe(1).expect_err("the removal fails");
+        reserve.probe(1).expect("the disk works again");
+        assert!(disk.files().is_empty());
     }
 }
