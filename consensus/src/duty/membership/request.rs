@@ -223,7 +223,9 @@ impl PeerView {
     /// Fails unless the member is certainly lost. A member that responds after the request was made is up.
     fn ensure_lost(&self, member: MemberId, name: &str) -> Result<(), Unfulfilled> {
         let name = name.to_owned();
-        if member == self.me || self.confirmed_up.contains(&member) {
+        // A partition can delay the last messages of a dead process for longer, but its connections close after them.
+        let has_closed = self.peers.get(&member).is_some_and(|peer| peer.connections == 0);
+        if member == self.me || self.confirmed_up.contains(&member) && !has_closed {
             Err(Unfulfilled::Alive { name })
         } else if self.is_responsive(member) {
             Err(Unfulfilled::Unsure { name })
@@ -515,6 +517,16 @@ mod tests {
             "a live member keeps responding"
         );
         assert!(!is_confirmed_up(None, 5 * second, down_timeout));
+    }
+
+    #[test]
+    fn delayed_response_of_a_disconnected_member_does_not_complete_its_replacement() {
+        let (from, mut known) = three_voters(&[]);
+        known.peers.insert(LOST, KnownPeer { connections: 0, ..known_peer("n3", LOST.0, 7) });
+        known.responsive.push(LOST);
+        known.confirmed_up.push(LOST);
+        let request = MembershipRequest::Replace { name: "n3".into(), by: "n3".into() };
+        assert_eq!(request.target(&from, &known), Err(Unfulfilled::Unsure { name: "n3".into() }));
     }
 
     #[test]
