@@ -137,11 +137,14 @@ impl ClusterView {
         Ok(())
     }
 
-    /// Describes the remaining work of a drain, or returns `None` if the node owns nothing.
+    /// Describes the remaining work of a drain, or returns `None` if the node owns and expects nothing.
     fn left(&self, name: &str) -> Option<String> {
         let owned = self.ownership.owned_by(name);
         if owned == 0 {
-            return None;
+            // The leader aborts such a move, but the node may complete it first.
+            let expects =
+                self.ownership.held.iter().any(|(to, it)| to.node == name && it.count > 0);
+            return expects.then(|| format!("a partition is still moving to {name}"));
         }
         let partitions = |count| if count == 1 { "partition" } else { "partitions" };
         let stranded = self
@@ -384,6 +387,16 @@ mod tests {
         assert_eq!(cluster.ownership.drained(&cluster.live, 9).len(), 2);
         cluster.live = vec![n1, old, new];
         assert!(cluster.check("n3", true).is_err(), "all of its disks answer");
+    }
+
+    #[test]
+    fn drain_waits_for_a_move_to_the_node() {
+        let [n1, n2] = [owner("n1", 1), owner("n2", 2)];
+        for target in [None, Some(&n2)] {
+            let ownership = ownership([row(0, &n1, target)], &[("n2", &[])]);
+            let cluster = ClusterView { ownership, live: Vec::new(), members: BTreeSet::new() };
+            assert_eq!(cluster.left("n2").is_some(), target.is_some());
+        }
     }
 
     #[test]
