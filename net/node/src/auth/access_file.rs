@@ -12,6 +12,7 @@ use crate::client;
 use crate::config::Config;
 use holdfast_client::tls::{Files, Tls};
 use holdfast_env as env;
+use holdfast_fsm::store::STORE_DIR;
 use holdfast_host::peer::is_loopback;
 use holdfast_log::{Disk, whole};
 use serde::{Deserialize, Serialize};
@@ -124,7 +125,10 @@ impl LocalAccessFile {
         let dir = config.data_dir.clone();
         let before = LocalAccess::read(&dir).ok();
         let rejects_remote_callers = rejects_remote_callers(config, tls);
-        let is_new = before.is_none() && is_empty(&dir) && rejects_remote_callers;
+        // A node that waits for its cluster has written the file too.
+        let is_new = before.as_ref().is_none_or(|it| it.asks == Policy::Strangers)
+            && is_empty(&dir)
+            && rejects_remote_callers;
         let contents = LocalAccess {
             endpoint: match tls {
                 // Its certificate names the host that others use.
@@ -176,10 +180,10 @@ fn rejects_remote_callers(config: &Config, tls: bool) -> bool {
 }
 
 /// True if the directory has no Raft state. A replacement node keeps its predecessor's partitions in `data`.
+/// An interrupted first start leaves other files too, but no store.
 fn is_empty(dir: &Path) -> bool {
-    let is_unrelated = |name: &String| ["lost+found", "data"].contains(&name.as_str());
     match env::open_disk(dir).and_then(|disk| disk.list("")) {
-        Ok(names) => names.iter().all(is_unrelated),
+        Ok(names) => names.iter().all(|name| name != STORE_DIR),
         Err(e) => e.kind() == io::ErrorKind::NotFound,
     }
 }
@@ -216,9 +220,16 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let config = config(dir.path());
         fs::create_dir(dir.path().join("data")).expect("created");
+        fs::write(dir.path().join("lock"), "").expect("an interrupted start has written it");
         let access_file = LocalAccessFile::open(&config, false).expect("randomness");
         assert_eq!((access_file.contents.asks, access_file.is_new), (Policy::Strangers, true));
-        fs::write(dir.path().join("older"), "").expect("written");
+        access_file.write();
+        assert!(
+            LocalAccessFile::open(&config, false).expect("randomness").is_new,
+            "it still waits"
+        );
+        fs::remove_file(dir.path().join(FILE)).expect("removed");
+        fs::create_dir(dir.path().join(STORE_DIR)).expect("created");
         let access_file = LocalAccessFile::open(&config, false).expect("randomness");
         assert_eq!((access_file.contents.asks, access_file.is_new), (Policy::Nobody, false));
     }
