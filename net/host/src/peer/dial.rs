@@ -282,6 +282,7 @@ async fn connection(
     lane: SendLane,
     generation: &mut watch::Receiver<u64>,
 ) -> ConnectionEnd {
+    let started = clock::instant();
     let (stream, source, handshake) = match open_unless_clone(shared, peer, address, lane).await {
         Ok(opened) => opened,
         Err(fault) => return ConnectionEnd::Failed(fault),
@@ -318,6 +319,7 @@ async fn connection(
             peer.group_queues(lane).set_up(handshake.introduction.understands.knows_groups());
             tracing::debug!(peer = %hello.name, ?lane, "connected");
             let since = clock::instant();
+            let limit = shared.setup.pace.response_limit(clock::since(started));
             tokio::select! {
                 biased;
                 () = closed(reading) => {}
@@ -329,7 +331,7 @@ async fn connection(
                 _ = address_changes.changed(), if lane == SendLane::Bulk => {}
                 // The other lane timed out, and both lanes use the same network path.
                 _ = response_timeouts.changed() => {}
-                end = write_loop(shared, peer, lane, writing, &handshake) => match end {
+                end = write_loop(shared, peer, lane, writing, &handshake, limit) => match end {
                     // The next attempt will report the cause.
                     Ok(()) | Err(PeerFault::Io(_)) => {}
                     Err(fault) => shared.report_fault(&peer.name, &fault),
@@ -396,9 +398,9 @@ async fn write_loop(
     lane: SendLane,
     mut writing: Writer,
     handshake: &HandshakeResult,
+    limit: Duration,
 ) -> Result<(), PeerFault> {
     let frame = frame_to(&handshake.me, &handshake.peer);
-    let limit = shared.setup.pace.silent;
     // The time of the oldest request without a response.
     let mut requested_at: Option<Micros> = None;
     let mut others_first = false;

@@ -36,6 +36,14 @@ impl PeerTimeouts {
             silent: between(election_max.saturating_mul(2), 500, 20_000),
         }
     }
+
+    /// How long a connection that took `opening` to open waits for a response.
+    ///
+    /// Responses arrive on the peer's own connection, which it may have to open first. Without time for that, two
+    /// distant members would close their connections by turns, and never have both open.
+    pub(super) fn response_limit(&self, opening: Duration) -> Duration {
+        self.silent + 2 * opening.min(self.silent)
+    }
 }
 
 impl Default for PeerTimeouts {
@@ -48,6 +56,16 @@ impl Default for PeerTimeouts {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn response_limit_covers_the_reconnection_of_a_distant_peer() {
+        let (pace, ms) = (PeerTimeouts::default(), Duration::from_millis);
+        // Opening takes three round trips, and the response a fourth.
+        for trip in [1, 80, 220, 400].map(ms) {
+            assert!(pace.response_limit(3 * trip) > pace.retry + 4 * trip, "{trip:?}");
+        }
+        assert_eq!([1, 9_000].map(|it| pace.response_limit(ms(it))), [602, 1_800].map(ms));
+    }
 
     #[test]
     fn reconnect_fits_in_an_election_timeout() {
