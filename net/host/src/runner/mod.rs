@@ -210,7 +210,8 @@ impl<M: StateMachine> Runner<M> {
         if self.is_over() {
             return None;
         }
-        if is_stale || self.publish_at.is_some_and(|at| at <= self.now) {
+        // Inputs can change the status without any effect, for example while replies wait for a stalled disk.
+        if self.now >= self.publish_at.unwrap_or(self.published_at + REFRESH) || is_stale {
             self.publish();
         }
         let handover =
