@@ -217,7 +217,9 @@ pub(crate) async fn network_fault(world: &World, slot: &Slot, victim: usize, las
                 .borrow_mut()
                 .set_extra_latency(victim, (5 + 2 * slot.target as u64) * MILLISECOND);
             sleep(lasts).await;
-            return world.network.borrow_mut().set_extra_latency(victim, 0);
+            let mut network = world.network.borrow_mut();
+            network.set_extra_latency(victim, 0);
+            return network.set_extra_latency(world.machines.len() - 1, world.setup.distance);
         }
         _ => return world.network.borrow_mut().reset(victim),
     };

@@ -106,8 +106,12 @@ impl Durable {
         let old =
             std::mem::replace(&mut self.log, inspect::proved(&disk).map_err(unreadable)?).hard;
         let new = self.log.hard;
+        // A log that is reopened after a failed sync drops what that sync has not confirmed.
         ensure!(
-            new.term > old.term || new.term == old.term && old.voted_for.is_none() || new == old,
+            machine.is_excused(world.now())
+                || new.term > old.term
+                || new.term == old.term && old.voted_for.is_none()
+                || new == old,
             "replaces {old:?} with {new:?}"
         );
         let snapshots =
@@ -179,8 +183,11 @@ impl Durable {
         let is_own = identity
             .as_ref()
             .is_some_and(|it| it.member == status.member && it.state == IdentityState::Formed);
+        // After a failed sync the store may be rebuilt, and the status follows later.
+        let has_store = status.applied.durable.index <= store.index
+            || machine.is_excused(crate::world::world().now());
         ensure!(
-            is_own && status.applied.durable.index <= store.index && status.snapshot.0 <= *snapshot,
+            is_own && has_store && status.snapshot.0 <= *snapshot,
             "has synced {identity:?}, a store at {store} and a snapshot at {snapshot}, but reports {status:?}"
         );
         Ok(())

@@ -59,11 +59,8 @@ pub(super) fn on_start(
             );
         }
     }
-    if group == 0 {
-        let planned = now.saturating_sub(3 * service_time(world));
-        let planned = if truth.works(0, leader, planned) { planned.max(since) } else { since };
-        let mut removed = old.voters.iter().filter(|it| !new.voters.contains(it));
-        removed.try_for_each(|it| is_announced(world, *it, planned))?;
+    for node in old.voters.iter().filter(|it| group == 0 && !new.voters.contains(it)) {
+        is_prepared(world, leader, *node, since)?;
     }
     // The plan follows a barrier, which has a timeout.
     let recent = now.saturating_sub(world.setup.write_timeout_ms * MILLISECOND);
@@ -76,7 +73,18 @@ pub(super) fn on_start(
 }
 
 /// A group that waits to bootstrap learns of a removal first, or it could bootstrap with the removed voter.
-fn is_announced(world: &World, node: MemberId, since: Micros) -> Result<(), String> {
+/// A group that runs has taken the vote of a node that is not lost.
+fn is_prepared(world: &World, leader: usize, node: MemberId, since: Micros) -> Result<(), String> {
+    let (truth, planned) = (truth(world), world.now().saturating_sub(3 * service_time(world)));
+    let is_prompt = truth.works(0, leader, planned);
+    let since = if is_prompt { planned.max(since) } else { since };
+    let machine =
+        truth.groups[0].machine_of(node).filter(|it| world.machines[*it].is_enabled.get());
+    let member = machine.and_then(|it| truth.groups[1].replicas[it].id).filter(|_| is_prompt);
+    ensure!(
+        member.is_none_or(|it| !world.ledger.borrow().streams.members().is_voter(it)),
+        "removes {node}, which still votes in the streams group"
+    );
     let (log, key) = (&world.ledger.borrow().metadata, format!("groups/{}", GROUPS[1]));
     ensure!(
         log.records(&key, log.end_at(since))

@@ -5,7 +5,7 @@ use super::request::Request;
 use crate::check::rights::Right;
 use crate::slots::{Slot, Slots};
 use crate::world::World;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, join_all};
 use futures_util::{StreamExt, stream};
 use holdfast_consensus::Micros;
 use holdfast_node::error::Error;
@@ -78,12 +78,17 @@ impl Family {
     }
 }
 
+/// Some writes have a twin with the same arguments and conditions, so that the two conflict.
 async fn generate<C: Call>(world: Rc<World>, slot: Slot) {
-    let request = Request::draw(&world, &slot, Need::Recent);
-    let call = C::draw(&request, &slot);
-    let request = if call.final_rejections().is_some() { request.with_key(&slot) } else { request };
-    // The result is checked, and nothing else depends on it.
-    drop(execute(request, call).await);
+    let draw = || {
+        let request = Request::draw(&world, &slot, Need::Recent);
+        let call = C::draw(&request, &slot);
+        (if call.final_rejections().is_some() { request.with_key(&slot) } else { request }, call)
+    };
+    let first = draw();
+    let twin = (first.1.need() > Need::Read && !slot.is_large && slot.one_in("twin", 5)).then(draw);
+    // The results are checked, and nothing else depends on them.
+    join_all([first].into_iter().chain(twin).map(|(request, call)| execute(request, call))).await;
 }
 
 /// Sends a call, and checks the caller's right and the response.

@@ -54,13 +54,22 @@ pub(super) async fn outage(drill: &Drill<'_>) -> Result<(), String> {
     if put(drill, "outage", 0).await.is_err() {
         return Ok(());
     }
-    match slot.pick("outage", &["one survives", "none survives", "partition"]) {
+    let kind = slot.pick("outage", &["one survives", "none survives", "partition", "stall"]);
+    match kind {
+        "stall" => {
+            for follower in members(world).filter(|it| !it.leads()) {
+                follower.stalls.borrow_mut().insert("persist", world.now() + OUTAGE);
+            }
+            // The leader notices only by an entry that does not commit.
+            let (written, ()) = tokio::join!(put(drill, "stalled", 0), sleep(OUTAGE));
+            ensure!(written.is_err(), "a write commits without the disks of a majority");
+        }
         "partition" => {
             let fault = Slot { kind: "isolate", ..slot };
             join_all(members(world).map(|it| network_fault(world, &fault, it.number, OUTAGE)))
                 .await;
         }
-        kind => {
+        _ => {
             let dies = |number| kind == "none survives" || number != machine.number;
             for victim in members(world).filter(|it| dies(it.number)) {
                 victim.down_until.set(world.now() + OUTAGE);
@@ -72,7 +81,8 @@ pub(super) async fn outage(drill: &Drill<'_>) -> Result<(), String> {
     until_expired(world, "outage", TTL + 3 * SECOND).await;
     // It takes the members a moment to notice an outage.
     let counted = (begun + TTL + OUTAGE).saturating_sub(world.now());
-    ensure!(counted < SECOND, "{counted} microseconds without a quorum counted against a TTL");
+    let limit = if kind == "stall" { 2 * SECOND } else { SECOND };
+    ensure!(counted < limit, "{counted} microseconds without a quorum counted against a TTL");
     world.mark("outage");
     Ok(())
 }

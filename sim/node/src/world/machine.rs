@@ -69,6 +69,8 @@ pub(crate) struct Machine {
     /// Microseconds of its clock in a true second.
     rate: u64,
     wall_origin: Micros,
+    /// What its monotonic clock shows at boot.
+    clock_origin: Micros,
     disk_latency: Micros,
     entropy: RefCell<SplitMix64>,
     jitter: RefCell<SplitMix64>,
@@ -105,6 +107,7 @@ impl Machine {
             booted_at: Cell::new(0),
             rate: MILLION - DRIFT_MAX + rng.between(0, 2 * DRIFT_MAX),
             wall_origin: WALL_ORIGIN - SKEW_MAX + rng.between(0, 2 * SKEW_MAX),
+            clock_origin: (10 * SECOND) << (setup.seed % 20),
             disk_latency: setup.disk_latency,
             entropy: RefCell::new(SplitMix64::new(rng.next_u64())),
             jitter: RefCell::new(rng),
@@ -182,7 +185,7 @@ impl Machine {
 
     /// Its monotonic clock, which restarts when the machine boots.
     pub(super) fn clock(&self, now: Micros) -> Micros {
-        10 * SECOND + (now - self.booted_at.get()) * self.rate / MILLION
+        self.clock_origin + (now - self.booted_at.get()) * self.rate / MILLION
     }
 
     pub(super) fn wall(&self, now: Micros) -> Micros {

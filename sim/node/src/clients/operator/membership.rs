@@ -185,7 +185,7 @@ pub(super) async fn replace(world: &Rc<World>, number: usize, slot: &Slot) {
         [ledger.metadata.members(), ledger.streams.members()].map(id)
     };
     start_empty(world, machine, keeps_data);
-    if slot.one_in("joins by mistake", 4) {
+    if slot.one_in("joins by mistake", 2) {
         sleep(slot.duration("waits", (500, 2_500))).await;
         // This records no intent, so it must have no effect, whatever the response.
         let join = MembershipRequest::Join { name: name.clone(), votes: true };

@@ -32,7 +32,10 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
     let mut slots = Slots::new(
         &world,
         (Stream::Op, Actor::Client(client)),
-        (500 * MILLISECOND, world.setup.actors.max(600)),
+        (
+            500 * MILLISECOND,
+            if world.setup.distance > 0 { 1000 } else { world.setup.actors.max(600) },
+        ),
         KINDS,
     );
     while let Some(slot) = slots.next().await {
