@@ -85,6 +85,17 @@ impl RealDisk {
             let Some(parent) = at.parent() else { break };
             at = parent;
         }
+        // An earlier call may have ended between creating this directory and syncing its parent.
+        if fs::read_dir(at).is_ok_and(|mut names| names.next().is_none()) {
+            use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
+            match sync_directory(&at.join("..")) {
+                // The parent is not ours, as with a mount point.
+                Err(e)
+                    if matches!(e.kind(), InvalidInput | PermissionDenied | ReadOnlyFilesystem) => {
+                }
+                synced => synced?,
+            }
+        }
         for dir in missing.iter().rev() {
             if let Err(e) = fs::create_dir(dir)
                 && e.kind() != io::ErrorKind::AlreadyExists

@@ -23,7 +23,14 @@ pub fn open_disk(dir: &Path) -> io::Result<RealDisk> {
 pub fn create_disk(dir: &Path) -> io::Result<RealDisk> {
     let Some(simulation) = simulation() else { return RealDisk::create(dir) };
     let (disk, path) = simulation.disk(dir);
-    Ok(RealDisk::simulated(dir, disk.within(&path)?))
+    let created = disk.within(&path)?;
+    // Like `RealDisk::create`, complete the work of an interrupted call.
+    if created.list("")?.is_empty() {
+        for parent in Path::new(&path).ancestors().skip(1) {
+            disk.sync_dir(&parent.to_string_lossy())?;
+        }
+    }
+    Ok(RealDisk::simulated(dir, created))
 }
 
 /// Reads at most `limit` bytes of a file that the operator provides.
