@@ -8,7 +8,7 @@ use holdfast_fsm::{Answer, Command, View, records, rules};
 use holdfast_node::auth::caller::Caller;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::{Error, Kind};
-use holdfast_node::store::{newest_view, reading};
+use holdfast_node::store::{newest_view, reading, require_applied};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -135,11 +135,12 @@ impl Service {
         cx.client(Need::Current)?.must(Access::Admin, Subject::Cluster)?;
         let view = newest_view(&self.node, cx.timeout_ms()).await?;
         let asked = reading(&view, move |view| attaching(view, child, new)).await??;
-        let (_, answer) = self.execute(cx, &Command::AttachChild(asked.clone())).await?;
+        let (at, answer) = self.execute(cx, &Command::AttachChild(asked.clone())).await?;
         let (child, parent) = (asked.child.clone(), asked.parent.clone());
         let (is_new, attachment) = match answer {
             Answer::Attached { incarnation } => (true, incarnation),
             Answer::AlreadyAttached { incarnation } => {
+                require_applied(&self.node, at.index.0)?;
                 let fed = child.clone();
                 let link = reading(&view, move |view| view.link(&fed)).await??.value;
                 link.filter(|link| {

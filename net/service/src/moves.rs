@@ -200,7 +200,9 @@ async fn start_move(
                 });
             };
             let view = node.view().ok_or_else(Error::busy)?;
-            if reading(view, PartitionGoals::read).await??.drains(to) {
+            let mut goals = reading(view, PartitionGoals::read).await??;
+            goals.retain(&replica.membership);
+            if goals.drains(to) {
                 let why = format!("{} is draining", to);
                 return Err(Error::conflict(format!(
                     "{why}; `holdfast node resume {}` ends that",
