@@ -214,7 +214,7 @@ impl Durable {
             Message::Vote { pre, .. } | Message::VoteReply { pre, granted: true, .. } => !pre,
             _ => false,
         };
-        if !is_due {
+        if !is_due || is_exempt(at.0) {
             return Ok(());
         }
         self.check(world, at, true)?;

@@ -198,7 +198,8 @@ pub(super) async fn clone(drill: &Drill<'_>) -> Result<(), String> {
     copy.may_fail.set(true);
     let mut has_opened = false;
     for _ in 0..100 {
-        has_opened |= copy.node().is_some_and(|it| it.view().is_some());
+        has_opened |=
+            copy.node().is_some_and(|it| Some(it.peers().me().member) == voter(world, machine));
         sleep(25 * MILLISECOND).await;
         ensure!(is_ready(copy).is_err(), "a copy of {} serves beside it", machine.name);
     }
