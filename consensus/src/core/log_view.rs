@@ -54,8 +54,15 @@ impl LogView {
         self.last
     }
 
+    /// Invariant: it is not before the log time of the last entry, or followers could not append the next one. The log
+    /// forgets that time if it compacts the entry after a corruption, but the snapshot has it.
     pub(crate) const fn last_time(&self) -> Micros {
-        self.last_time
+        match &self.snapshot {
+            Some(meta) if meta.last.index.0 == self.last.index.0 && meta.time > self.last_time => {
+                meta.time
+            }
+            _ => self.last_time,
+        }
     }
 
     pub(crate) fn terms(&self) -> &[LogId] {
@@ -340,6 +347,20 @@ mod tests {
         assert_eq!((log.base(), log.last()), (LogId::new(2, 4), LogId::new(2, 4)));
         assert_eq!(log.last_time(), 77);
         assert!(log.cached(Index(1), Index(9), usize::MAX).is_empty());
+    }
+
+    #[test]
+    fn snapshot_supplies_the_time_of_a_compacted_last_entry() {
+        let (last, snapshot) = (LogId::new(2, 4), Some(meta(2, 4)));
+        let recovered = Recovered {
+            first: Index(5),
+            base: last,
+            last,
+            time: 3,
+            snapshot,
+            ..Recovered::default()
+        };
+        assert_eq!(LogView::new(recovered).last_time(), 77);
     }
 
     #[test]
