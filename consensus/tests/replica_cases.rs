@@ -96,6 +96,21 @@ fn lagging_follower_installs_snapshot() {
 }
 
 #[test]
+fn snapshot_that_is_missing_at_startup_is_retaken() {
+    let mut world = cluster(3);
+    write(&mut world, 0, 200);
+    advance(&mut world, 10 * SECOND);
+    world.crash(0);
+    while world.members[0].log.snapshots().corrupt() {}
+    // The number of entries gives no reason for a snapshot.
+    world.config.snapshot_entries = 1_000;
+    world.start(0);
+    advance(&mut world, 5 * SECOND);
+    let status = world.status(0);
+    assert!(status.first > Index(1) && status.snapshot.next() >= status.first, "{status:?}");
+}
+
+#[test]
 fn corrupt_snapshot_is_retaken_for_follower() {
     let mut world = cluster(3);
     let leader = world.leader().expect("a leader");

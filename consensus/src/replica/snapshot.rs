@@ -76,12 +76,17 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     /// True if enough was applied since the newest snapshot, or if that snapshot is unreadable and
-    /// its replacement would not be older.
+    /// its replacement would not be older. A snapshot that was corrupt at startup is replaced too,
+    /// because peers may need the compacted entries.
     fn snapshot_wanted(&self) -> bool {
+        let base = self.core.first().prev();
         self.entries_since_snapshot() >= self.config.snapshot_entries.max(1)
             && !self.state_outweighs_log()
             || self.log_needs_snapshot()
             || self.build.unreadable && self.apply.applied.last.index >= self.snapshot_index()
+            || self.snapshot_index() < base
+                && base <= self.apply.applied.last.index
+                && self.fenced.is_none()
     }
 
     /// True if the state should be pinned for a snapshot now. Like a checkpoint, a snapshot covers

@@ -102,7 +102,7 @@ pub(crate) struct World {
     /// The inputs collected during [`World::burst`].
     burst_inputs: Option<Vec<ReplicaInput<MemoryLog, MemoryMachine>>>,
     seq: u64,
-    config: ReplicaConfig,
+    pub(crate) config: ReplicaConfig,
     next_ticket: u64,
     pub(crate) pending: BTreeMap<(usize, Ticket), PendingCall>,
     /// Written values by outcome. `acked` is in order of acknowledgement.
