@@ -41,6 +41,16 @@ fn unreadable(why: impl Display) -> String {
     format!("could not start after a power loss: {why}")
 }
 
+fn superblock(disk: &impl Disk) -> Result<Vec<u8>, String> {
+    let mut superblock = Vec::new();
+    if let Ok(file) = disk.open(STORE_FILE, Mode::Read) {
+        let length = file.len().map_err(unreadable)?.min(512);
+        superblock.resize(length.try_into().map_err(unreadable)?, 0);
+        file.read_at(0, &mut superblock).map_err(unreadable)?;
+    }
+    Ok(superblock)
+}
+
 fn is_exempt(machine: &Machine) -> bool {
     machine.may_fail.get() || machine.is_scarred.get()
 }
@@ -66,12 +76,7 @@ impl Durable {
         let identity = inspect::identity(&disk).map_err(unreadable)?;
         // A directory without a synced file is absent.
         let names = ["", "log", "snap"].map(|dir| disk.list(dir).unwrap_or_default()).concat();
-        let mut superblock = Vec::new();
-        if let Ok(file) = disk.open(STORE_FILE, Mode::Read) {
-            let length = file.len().map_err(unreadable)?.min(512);
-            superblock.resize(length.try_into().map_err(unreadable)?, 0);
-            file.read_at(0, &mut superblock).map_err(unreadable)?;
-        }
+        let superblock = superblock(&disk)?;
         if !is_due
             && (&names, &superblock, &identity) == (&self.names, &self.superblock, &self.identity)
         {
