@@ -26,8 +26,9 @@ pub(crate) fn on_error(request: &Request, sent: Micros, error: &Error) -> Result
     let (truth, now, name) = (truth(world), world.now(), &world.machines[machine].name);
     let (deadline, due) = (Refusal::Deadline.to_string(), now.saturating_sub(service_time(world)));
     let is_late = error.message.contains(&deadline);
-    let is_hasty =
-        due < sent && (is_late || now - sent + 2 * MILLISECOND >= request.timeout_ms * 990);
+    // The timeout applies to each step, and a step may start late: a new leader first waits for its members.
+    let is_hasty = is_late && request.timeout_ms * MILLISECOND < service_time(world)
+        || due < sent && (is_late || now - sent + 2 * MILLISECOND >= request.timeout_ms * 990);
     // A forwarded write that a connection has lost is not sent to the same leader again.
     let mut leaders = truth.groups.iter().filter_map(|it| it.leader());
     let is_dropped =

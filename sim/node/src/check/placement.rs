@@ -43,10 +43,10 @@ fn eligible(log: &Log, at: u64) -> Vec<&String> {
 fn calm_since(world: &World, log: &Log) -> Option<u64> {
     let since = world.now().checked_sub(2 * service_time(world))?;
     let (truth, members) = (world.truth.borrow(), log.members());
-    let mut machines =
-        world.machines.iter().filter(|it| members.names.values().any(|name| *name == it.name));
+    // A member that is being replaced has no machine, although its successor has the same name.
+    let mut machines = members.names.keys().map(|id| truth.groups[0].machine_of(*id));
     let is_calm = truth.groups[0].reconfigured_at < since
-        && machines.all(|it| truth.works(0, it.number, since));
+        && machines.all(|it| it.is_some_and(|it| truth.works(0, it, since)));
     let is_present = |row: &Assignment| {
         [&row.owner, holder(row)].iter().all(|it| machine_of(world, it).is_some())
     };

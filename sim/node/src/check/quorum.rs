@@ -313,13 +313,18 @@ impl Truth {
             group.replicas[*leader].elected_at.is_some()
                 && latest[*leader].is_none_or(|it| group.has_quorum(it, responds))
         }));
+        // Votes that were in flight can elect a leader whose quorum has just failed.
+        let elected = group.replicas.iter().position(|it| it.elected_at == Some(now));
         for (machine, replica) in group.replicas.iter_mut().enumerate() {
             if replica.elected_at.is_some() {
                 replica.leads_at = now;
             }
             let is_unknown = has_backlog || hosts[machine].absent_at == now;
             let mut heard = leaders.iter().filter(|it| reaches(**it, machine)).peekable();
-            if is_unknown || heard.peek().is_some() {
+            if is_unknown
+                || heard.peek().is_some()
+                || elected.is_some_and(|it| reaches(it, machine))
+            {
                 replica.led_at = now;
             }
             if is_unknown || heard.any(|it| reaches(machine, *it)) {
