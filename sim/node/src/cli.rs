@@ -107,11 +107,6 @@ impl Replay {
         let logs = tracing_subscriber::fmt().with_timer(prefix).with_target(false).with_ansi(false);
         logs.with_max_level(self.log).log_internal_errors(false).init();
         let run = run(&self.source);
-        if let Source::Tape(tape) = &self.source
-            && let Some(note) = tape.describe_unused(&run.tape)
-        {
-            eprintln!("{note}");
-        }
         let verdict = run.violation.as_ref().map_or("all properties hold".to_owned(), |it| {
             format!("violates {}: {}", it.property, it.evidence)
         });
@@ -121,6 +116,15 @@ impl Replay {
             run.polls,
             run.hash
         );
+        if let Source::Tape(tape) = &self.source
+            && let Some(note) = tape.describe_unused(&run.tape)
+        {
+            // Otherwise a tape with a mistyped fault would pass without testing anything.
+            if run.violation.is_none() {
+                return Err(format!("{note}; check its spelling, or remove it"));
+            }
+            eprintln!("{note}");
+        }
         Ok(run.violation.is_none())
     }
 }

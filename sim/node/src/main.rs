@@ -15,7 +15,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 enum Command {
     /// Simulate one cluster per seed; exit 1 if any run violates a property.
     Run(cli::Campaign),
-    /// Replay one seed or tape with the nodes' logs; exit 1 if it violates a property.
+    /// Replay one seed or tape with the nodes' logs; exit 1 if it violates a property, or else 2 if a part of the
+    /// tape has no effect.
     Replay(cli::Replay),
     /// Reduce a failing seed or tape to a small tape that still fails.
     Shrink(cli::Shrink),
