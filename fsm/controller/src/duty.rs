@@ -27,6 +27,9 @@ pub trait Duty {
     const TIMEOUT: Micros = 5_000_000;
     /// The maximum number of concurrent proposals.
     const IN_FLIGHT: usize = usize::MAX;
+    /// True if it chooses nodes for partitions. The host must then run each step and its proposals as a
+    /// [pass](crate::passes).
+    const PLACES_PARTITIONS: bool = false;
 
     /// Decides the next action. The first event is [`Event::Timer`].
     ///

@@ -15,6 +15,7 @@
 //! | [`placement`] | assigning owners to new partitions |
 //! | [`ownership`] | the summary of ownership from which moves are planned |
 //! | [`moves`] | draining nodes and rebalancing partitions |
+//! | [`passes`] | whether an earlier plan can still give a drained node a partition |
 //! | [`takeover`] | completing the moves of empty partitions |
 //! | [`auto_membership`] | adding empty nodes and replacing lost members |
 //! | [`readiness`] | whether a node waits for its first sweep before it is ready |
@@ -29,6 +30,7 @@ mod log_clock;
 pub mod moves;
 mod observation;
 pub mod ownership;
+pub mod passes;
 pub mod placement;
 pub mod readiness;
 pub mod reaping;

@@ -84,6 +84,7 @@ impl Duty for Moves {
     type Request = Infallible;
     type Response = Infallible;
     const POLL: Micros = 200_000;
+    const PLACES_PARTITIONS: bool = true;
 
     fn step(&mut self, event: Event<Infallible>, cx: &mut Context<'_>) -> Step<Infallible> {
         let observed = cx.observed;

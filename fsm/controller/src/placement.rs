@@ -55,6 +55,7 @@ impl Duty for Placement {
     type Response = Infallible;
     const POLL: Micros = 100_000;
     const IN_FLIGHT: usize = 64;
+    const PLACES_PARTITIONS: bool = true;
 
     fn step(&mut self, event: Event<Infallible>, cx: &mut Context<'_>) -> Step<Infallible> {
         let (observed, idle) = (cx.observed, Ok(Action::Wait(Self::POLL)));

@@ -3,6 +3,7 @@
 //! The node's own tasks use these functions directly. Requests of clients reach them through the service layer.
 
 use crate::error::Error;
+use crate::node::passes::Pass;
 use crate::node::{Node, Phase, Published};
 pub use crate::reading::{reading, scanning};
 use bytes::Bytes;
@@ -26,7 +27,22 @@ pub async fn propose(
     timeout_ms: Option<u64>,
 ) -> Result<(LogId, Answer), Error> {
     command.validate().map_err(Error::broken)?;
-    let (at, result) = submit(node, encode(node, command)?, timeout_ms).await?;
+    decode(submit(node, encode(node, command)?, timeout_ms).await?)
+}
+
+/// Proposes a valid command as a part of a pass. Returns its entry and its response.
+pub async fn propose_in(
+    node: &Node,
+    pass: &Pass,
+    command: &Command,
+    timeout_ms: Option<u64>,
+) -> Result<(LogId, Answer), Error> {
+    let command = encode(node, command)?;
+    require_supported(node, &command)?;
+    decode(committed(node, pass.propose(command, timeout(node, timeout_ms)).await)?)
+}
+
+fn decode((at, result): (LogId, Bytes)) -> Result<(LogId, Answer), Error> {
     match Answer::decode(&result) {
         Ok(answer) => Ok((at, answer)),
         Err(e) => Err(Error::internal(format!("cannot decode the response to entry {at}: {e}"))),

@@ -1,11 +1,17 @@
 //! Stores an operator's changes to the goals for partition placement.
 
+use super::leader::POLL_EVERY;
+use bytes::Bytes;
+use holdfast_controller::passes::Earlier;
 use holdfast_controller::records::Codec;
 use holdfast_controller::records::PartitionGoals;
+use holdfast_env as env;
 use holdfast_fsm::{Answer, Command};
+use holdfast_host::clock;
 use holdfast_node::error::Error;
 use holdfast_node::node::Node;
 use holdfast_node::store::{propose, reading};
+use std::time::Instant;
 
 /// The maximum number of attempts if other writers keep changing the record.
 const ATTEMPTS: usize = 20;
@@ -32,4 +38,25 @@ pub(crate) async fn change(node: &Node, change: impl Fn(&mut PartitionGoals)) ->
         }
     }
     Err(Error::busy())
+}
+
+/// Waits until no pass that this node has started so far can commit anything more. Returns false at the deadline.
+pub(crate) async fn settle_passes(node: &Node, until: Instant) -> Result<bool, Error> {
+    let now = node.passes().mark();
+    loop {
+        let earlier = node.passes().before(now);
+        match earlier {
+            Earlier::Settled => return Ok(true),
+            Earlier::Running if clock::instant() >= until => return Ok(false),
+            Earlier::Running => env::sleep(POLL_EVERY).await,
+            Earlier::InDoubt(mark) => {
+                // A barrier does not wait for uncommitted entries. This write does, and it changes no value.
+                let (key, value) = (PartitionGoals::KEY.into(), Bytes::new());
+                let flush = Command::KvCas { key, expected: Some(Bytes::new()), value };
+                propose(node, &flush, None).await?;
+                node.passes().flushed(mark);
+                return Ok(true);
+            }
+        }
+    }
 }

@@ -13,6 +13,7 @@ use holdfast_host::clock;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::Node;
+use holdfast_node::node::passes::Pass;
 use holdfast_node::store::{self, newest_view, reading};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -200,6 +201,7 @@ async fn start_move(
                 });
             };
             let view = node.view().ok_or_else(Error::busy)?;
+            let pass = Pass::start(&service.node, view.applied()?.0.term);
             let mut goals = reading(view, PartitionGoals::read).await??;
             goals.retain(&replica.membership);
             if goals.drains(to) {
@@ -210,7 +212,11 @@ async fn start_move(
                 )));
             }
             let (of, placed) = (moves::partition_ref(row), row.stamp.incarnation);
-            moved(service, cx, &Command::SetTarget(SetTarget { of, placed, target })).await?
+            let command = Command::SetTarget(SetTarget { of, placed, target });
+            let audit = service.admit(cx, &command)?;
+            let result = store::propose_in(node, &pass, &command, cx.timeout_ms()).await;
+            audit.finish_command(&result);
+            move_number(result?.1)?
         }
     };
     if lost {
@@ -246,7 +252,11 @@ fn too_early(node: &Node, row: &Assignment) -> Result<Option<String>, Error> {
 
 /// Proposes a command about a move, and returns the move's number.
 async fn moved(service: &Service, cx: &Context, command: &Command) -> Result<u64, Error> {
-    match service.execute(cx, command).await?.1 {
+    move_number(service.execute(cx, command).await?.1)
+}
+
+fn move_number(answer: Answer) -> Result<u64, Error> {
+    match answer {
         Answer::MoveStarted { incarnation }
         | Answer::MoveCompleted { incarnation }
         | Answer::MoveAborted { incarnation } => Ok(incarnation),

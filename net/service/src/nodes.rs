@@ -313,7 +313,16 @@ impl Service {
             stored.lost_disks.extend(drain.lost_disks.iter().cloned());
         })
         .await?;
-        wait_until_done(node, until, |cluster| cluster.left(name)).await.map(Routed::Local)
+        let emptied = || wait_until_done(node, until, |cluster| cluster.left(name));
+        Ok(Routed::Local(match emptied().await? {
+            // This node leads and has applied the goal, so only its earlier passes can still add a partition.
+            Progress::Done(_) if goals::settle_passes(node, until).await? => emptied().await?,
+            Progress::Done(_) => {
+                let why = format!("an earlier plan may still give {name} a partition");
+                Progress::Pending(Pending::new(why))
+            }
+            pending @ Progress::Pending(_) => pending,
+        }))
     }
 
     /// Stops draining a node.

@@ -8,10 +8,11 @@ pub(crate) mod state;
 
 use crate::clock;
 use crate::metrics::Metrics;
-use holdfast_consensus::Micros;
+use bytes::Bytes;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
+use holdfast_consensus::{Micros, Term};
 use holdfast_env as env;
 use inbox::{Input, Sender};
 use milestones::StageTimes;
@@ -32,6 +33,8 @@ const GRACE: Duration = Duration::from_millis(1500);
 /// A call on its way to the replica.
 pub(crate) struct ClientCall {
     pub(crate) call: Call,
+    /// The term that the replica must lead to accept a [`Call::Propose`].
+    pub(crate) term: Option<Term>,
     pub(crate) deadline: Micros,
     pub(crate) reply: Reply,
     /// When it was made.
@@ -122,7 +125,7 @@ impl Handle {
         steps: Option<Arc<OnceLock<StageTimes>>>,
     ) -> Outcome {
         let started = clock::now();
-        let outcome = match self.submit(started, call, within, steps).await {
+        let outcome = match self.submit(started, call, None, within, steps).await {
             Ok(outcome) => outcome,
             Err(why) => return Outcome::NotCommitted(why),
         };
@@ -132,7 +135,20 @@ impl Handle {
 
     /// A read barrier that no client waits for. Its latency is not recorded.
     pub async fn background_barrier(&self, within: Duration) -> Outcome {
-        let outcome = self.submit(clock::now(), Call::Barrier, within, None).await;
+        let outcome = self.submit(clock::now(), Call::Barrier, None, within, None).await;
+        outcome.unwrap_or_else(Outcome::NotCommitted)
+    }
+
+    /// Proposes a command if this replica leads `term`. It never goes to another leader, and its latency is not recorded.
+    pub async fn propose_in(
+        &self,
+        term: Term,
+        command: Bytes,
+        within: Duration,
+        steps: Option<Arc<OnceLock<StageTimes>>>,
+    ) -> Outcome {
+        let call = Call::Propose { command };
+        let outcome = self.submit(clock::now(), call, Some(term), within, steps).await;
         outcome.unwrap_or_else(Outcome::NotCommitted)
     }
 
@@ -141,6 +157,7 @@ impl Handle {
         &self,
         called: Micros,
         call: Call,
+        term: Option<Term>,
         within: Duration,
         steps: Option<Arc<OnceLock<StageTimes>>>,
     ) -> Result<Outcome, Refusal> {
@@ -153,7 +170,7 @@ impl Handle {
         let is_counted = is_write(&call).then(|| Arc::new(AtomicBool::new(false)));
         let reply = Reply::new(reply).with_stage_times(steps).sharing_timeout(is_counted.clone());
         let deadline = deadline(called, within);
-        let call = ClientCall { call, deadline, reply, called, is_batched: false, permit };
+        let call = ClientCall { call, term, deadline, reply, called, is_batched: false, permit };
         self.metrics.inbox_depth.fetch_add(1, Ordering::Relaxed);
         self.inbox.send(Input::Call(Box::new(call))).map_err(|_| Refusal::Stopping)?;
         Ok(match env::timeout(within.saturating_add(GRACE), outcome).await {
@@ -187,7 +204,8 @@ impl Handle {
                 Reply::to(Arc::clone(outbox), number).with_stage_times(steps),
                 deadline(called, within),
             );
-            let call = ClientCall { call, deadline, reply, called, is_batched: true, permit };
+            let call =
+                ClientCall { call, term: None, deadline, reply, called, is_batched: true, permit };
             Input::Call(Box::new(call))
         });
         let calls: Vec<_> = calls.collect();
@@ -199,7 +217,6 @@ impl Handle {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bytes::Bytes;
 
     fn write(bytes: usize) -> Call {
         Call::ProposeUnique { command: Bytes::from(vec![0; bytes]) }

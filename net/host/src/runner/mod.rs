@@ -254,7 +254,7 @@ impl<M: StateMachine> Runner<M> {
     }
 
     fn call(&mut self, call: ClientCall) {
-        let ClientCall { call, deadline, reply, called, is_batched, permit } = call;
+        let ClientCall { call, term, deadline, reply, called, is_batched, permit } = call;
         self.handle.metrics.inbox_depth.fetch_sub(1, Ordering::Relaxed);
         if self.is_stopping() {
             if !reply.reject(Refusal::Stopping) {
@@ -267,6 +267,12 @@ impl<M: StateMachine> Runner<M> {
         let waiting = PendingCall { reply, times, is_batched, is_write, _permit: permit };
         if matches!(call, Call::Barrier) {
             self.waiting.entry(self.barriers.join(ticket, deadline)).or_default().push(waiting);
+        } else if let (Some(term), Call::Propose { command }) = (term, &call) {
+            // A forwarded command enters the log in its term or never, so the replica gets this one from itself.
+            let (from, within) = (self.replica.core().member(), deadline.saturating_sub(self.now));
+            let message = Message::Forward { ticket, term, command: command.clone(), within };
+            self.waiting.insert(ticket, vec![waiting]);
+            self.burst.push(ReplicaInput::Message { from, message });
         } else {
             self.waiting.insert(ticket, vec![waiting]);
             self.burst.push(ReplicaInput::Call { ticket, call, deadline });
@@ -302,6 +308,11 @@ impl<M: StateMachine> Runner<M> {
         for effect in effects.drain(..) {
             simulated::report(self.link.group, &effect);
             match effect {
+                ReplicaEffect::Send {
+                    to,
+                    message: Message::ForwardReply { ticket, outcome },
+                    ..
+                } if to == self.replica.core().member() => self.complete(ticket, outcome),
                 ReplicaEffect::Send { to, message, lane } => {
                     if matches!(message, Message::Forward { .. }) {
                         self.handle.metrics.forwarded.fetch_add(1, Ordering::Relaxed);

@@ -11,6 +11,8 @@ pub mod levels;
 mod log_time;
 pub(crate) mod observe;
 mod partitions;
+#[doc(hidden)]
+pub mod passes;
 pub(crate) mod periodic;
 #[doc(hidden)]
 pub mod report;
@@ -44,6 +46,7 @@ use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::types::MemberId;
+use holdfast_controller::passes::Passes;
 use holdfast_fsm::{Metastore, View};
 use holdfast_host::AsHost;
 use holdfast_host::clock::Moment;
@@ -55,7 +58,7 @@ use holdfast_log::RealDisk;
 use hyper::Method;
 use report::Report;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 use streams::Streams;
 use tokio::sync::{Notify, Semaphore};
@@ -87,6 +90,7 @@ pub struct Node {
     pub(crate) history: OnceLock<Arc<History>>,
     report: RwLock<Arc<Report>>,
     partitions: RwLock<Option<Partitions>>,
+    passes: Mutex<Passes>,
     /// The file with the keys for the credentials of remotes.
     remote_keys: OnceLock<PathBuf>,
     read_age: age::ReadAge,
@@ -137,6 +141,7 @@ impl Node {
             history: OnceLock::new(),
             report: RwLock::default(),
             partitions: RwLock::default(),
+            passes: Mutex::default(),
             remote_keys: remote_keys.map_or_else(OnceLock::new, OnceLock::from),
             read_age: age::ReadAge::default(),
             log_clock: log_time::LogClock::default(),

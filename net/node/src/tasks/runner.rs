@@ -2,6 +2,7 @@
 
 use crate::group::Group;
 use crate::node::observe::{observe, observe_metadata};
+use crate::node::passes::Pass;
 use crate::node::{Node, Phase, RealStore};
 use futures_util::StreamExt;
 use holdfast_consensus::message::Outcome;
@@ -56,7 +57,7 @@ impl Target {
         }
     }
 
-    async fn propose(&self, proposal: Proposal, timeout: Duration) -> Reply {
+    async fn propose(&self, proposal: Proposal, pass: Option<&Pass>, timeout: Duration) -> Reply {
         let command = proposal.encode(self.node.request_id()).map_err(|why| {
             tracing::error!("a background task cannot encode its entry: {why}");
             why.to_string()
@@ -65,7 +66,10 @@ impl Target {
             Some(group) => group.propose_unique(command, timeout).await,
             None => {
                 self.node.may_propose(&command).map_err(|older| older.to_string())?;
-                self.node.propose(command, timeout).await
+                match pass {
+                    Some(pass) => pass.propose(command, timeout).await,
+                    None => self.node.propose(command, timeout).await,
+                }
             }
         };
         let Outcome::Committed { result, .. } = outcome else {
@@ -103,7 +107,8 @@ impl<D: Duty<Request: Send, Response: Send> + Send + 'static> Runner<D> {
     pub(crate) async fn run(&mut self) -> Option<D::Request> {
         let timeout = Duration::from_micros(D::TIMEOUT);
         while !self.target.has_stopped() {
-            match self.step().await? {
+            let (action, pass) = self.step().await?;
+            match action {
                 Action::Wait(pause) => env::sleep(Duration::from_micros(pause)).await,
                 Action::Barrier => {
                     if let Outcome::Ready { .. } = self.target.barrier(timeout).await {
@@ -111,7 +116,9 @@ impl<D: Duty<Request: Send, Response: Send> + Send + 'static> Runner<D> {
                     }
                 }
                 Action::Propose(proposals) => {
-                    let calls = proposals.into_iter().map(|it| self.target.propose(it, timeout));
+                    let calls = proposals
+                        .into_iter()
+                        .map(|it| self.target.propose(it, pass.as_ref(), timeout));
                     let calls = futures_util::stream::iter(calls.collect::<Vec<_>>());
                     self.event = Event::Proposed(calls.buffered(D::IN_FLIGHT).collect().await);
                 }
@@ -125,18 +132,22 @@ impl<D: Duty<Request: Send, Response: Send> + Send + 'static> Runner<D> {
         self.event = Event::Response(response);
     }
 
-    async fn step(&mut self) -> Option<Action<D::Request>> {
+    /// Returns the next action, and the pass that its proposals belong to.
+    async fn step(&mut self) -> Option<(Action<D::Request>, Option<Pass>)> {
         let (target, mut duty) = (self.target.clone(), self.duty.take()?);
         let event = std::mem::replace(&mut self.event, Event::Timer);
         let step = blocking(move || {
             let Some((observed, view)) = target.observe() else {
-                return (duty, Ok(Action::Wait(D::POLL)), Vec::new());
+                return (duty, Ok(Action::Wait(D::POLL)), None, Vec::new());
             };
+            let pass =
+                D::PLACES_PARTITIONS.then(|| Pass::start(&target.node, observed.applied.term));
             let mut cx = Context { observed: &observed, view, notices: Vec::new() };
             let action = duty.step(event, &mut cx);
-            (duty, action, cx.notices)
+            let pass = pass.filter(|_| matches!(action, Ok(Action::Propose(_))));
+            (duty, action, pass, cx.notices)
         });
-        let (duty, action, notices) = step.await?;
+        let (duty, action, pass, notices) = step.await?;
         self.duty = Some(duty);
         for notice in notices {
             match notice {
@@ -146,9 +157,10 @@ impl<D: Duty<Request: Send, Response: Send> + Send + 'static> Runner<D> {
                 Notice::Warning(text) | Notice::Persistent { text, .. } => tracing::warn!("{text}"),
             }
         }
-        Some(action.unwrap_or_else(|why| {
+        let action = action.unwrap_or_else(|why| {
             tracing::debug!("a background task cannot read the store, will retry: {why}");
             Action::Wait(D::POLL)
-        }))
+        });
+        Some((action, pass))
     }
 }

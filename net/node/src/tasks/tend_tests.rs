@@ -1,13 +1,17 @@
-//! Automatic replacement on real nodes. Only the passing of time is simulated.
+//! Automatic replacement and placement passes on real nodes. Only the passing of time is simulated.
 
 use super::*;
 use crate::config::Settings;
+use crate::node::passes::Pass;
 use crate::node::rules::{Rules, replace_key};
 use crate::startup::Running;
+use crate::store;
 use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::{MemberId, Micros};
+use holdfast_controller::passes::Earlier;
 use holdfast_controller::records::Codec;
 use holdfast_controller::{Context, Event, Step};
+use holdfast_fsm::Command;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Instant;
@@ -155,4 +159,26 @@ fn automatic_replacement_is_limited_to_one_per_hour() {
     assert_eq!(later, Change::Replace { name: "n2".into(), lost });
     n1.fulfil(&MembershipRequest::Replace { name: "n2".into(), by: "n2".into() });
     [new_n2, new_n3, n1].into_iter().for_each(Machine::end);
+}
+
+#[test]
+fn pass_of_a_deposed_leader_does_not_reach_its_successor() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let n1 = Machine::start(dir.path(), "n1", None);
+    let n2 = Machine::start(dir.path(), "n2", Some(&n1));
+    n1.fulfil(&MembershipRequest::Join { name: "n2".into(), votes: true });
+    let (node, command) = (&n1.running.node, Command::KvDelete { key: "k".into() });
+    let pass = Pass::start(node, n1.replica().hard.term);
+    let propose = || n1.runtime.block_on(store::propose_in(node, &pass, &command, None));
+    propose().expect("it leads the term");
+    until(|| {
+        n1.runtime.block_on(node.transfer(n2.member(), TIMEOUT));
+        n1.replica().leader.filter(|leader| *leader == n2.member())
+    });
+    assert_eq!(propose().expect_err("the term has ended").may_commit, Some(false));
+    let drain = node.passes().mark();
+    assert_eq!(node.passes().before(drain), Earlier::Running);
+    drop(pass);
+    until(|| (node.passes().before(drain) == Earlier::Settled).then_some(()));
+    [n1, n2].into_iter().for_each(Machine::end);
 }
