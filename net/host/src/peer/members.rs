@@ -186,19 +186,25 @@ impl Shared {
     /// configuration from the next handshake.
     pub(super) async fn wait_until_outdated(&self, admission: Admission, member: MemberId) {
         let mut config_changes = self.config_changes.subscribe();
+        let is_outdated = || {
+            let (me, configured) = self.hello_and_status();
+            let names = &me.membership.names;
+            let is_out = configured.committed && !names.is_empty() && !names.contains_key(&member);
+            admission == Admission::Waiting || is_out
+        };
         loop {
             if config_changes.changed().await.is_err() {
                 return std::future::pending().await;
             }
-            let (me, configured) = self.hello_and_status();
-            let names = &me.membership.names;
-            let is_out = configured.committed && !names.is_empty() && !names.contains_key(&member);
-            if admission == Admission::Waiting || is_out {
+            if is_outdated() {
                 let until = clock::instant() + self.setup.pace.silent;
                 while self.may_be_transferring(admission, member) && clock::instant() < until {
                     env::sleep(TRANSFER_POLL_INTERVAL).await;
                 }
-                return;
+                // A node that catches up passes through configurations from before the peer joined.
+                if is_outdated() {
+                    return;
+                }
             }
         }
     }
@@ -349,5 +355,22 @@ pub(super) mod tests {
         );
         peers.led_by(Some(successor));
         assert!(is_notified(Duration::from_secs(60)).await);
+    }
+
+    #[tokio::test]
+    async fn leader_that_only_an_old_snapshot_omits_stays_connected() {
+        let (me, leader) = (samples::hello("n1", 1, 7), MemberId(2));
+        let peers = Peers::new(me, Setup::default(), Arc::default(), Arc::new(|_| {}));
+        let mut closed =
+            std::pin::pin!(peers.shared.wait_until_outdated(Admission::Admitted, leader));
+        peers.led_by(Some(leader));
+        for size in [1, 2] {
+            assert!(timeout(Duration::ZERO, &mut closed).await.is_err());
+            let members =
+                Membership::of_voters((1..=size).map(|id| (MemberId(id), format!("n{id}"))));
+            let configured = Configured { at: Index(size), committed: true, named: Index(size) };
+            peers.present_member(configured, |me| me.membership = members);
+        }
+        assert!(timeout(2 * peers.shared.setup.pace.silent, closed).await.is_err());
     }
 }
