@@ -2,6 +2,7 @@
 //! that implement these themselves use the same keys, so both kinds exclude each other.
 //!
 //! Invariant: a candidate wins only after one linearizable read has shown that its key exists and that no older one does.
+//! Among keys that one transaction has created, the lowest counts as the oldest.
 
 use super::rights::must_access;
 use super::{
@@ -150,15 +151,21 @@ impl Service {
     async fn wait_to_lead(&self, cx: &mut Context, candidate: &Candidate) -> Result<u64, Failure> {
         let created = 0..=candidate.created - 1;
         let ahead = Range { descending: true, created, ..oldest_candidate(&candidate.name) };
-        let txn = candidate.guard(Op::Range(ahead));
+        let created = candidate.created..=candidate.created;
+        let first_of_same_age = Range { created, ..oldest_candidate(&candidate.name) };
+        let mut txn = candidate.guard(Op::Range(first_of_same_age));
+        txn.success.push(Op::Range(ahead));
         loop {
             cx.renew(&self.node).await?;
-            let result = self.txn(cx, txn.clone(), Consistency::Linearizable).await?;
+            let mut result = self.txn(cx, txn.clone(), Consistency::Linearizable).await?;
             if !result.succeeded {
                 return Err(Failure::SessionExpired);
             }
             let revision = result.revision;
-            let Some(ahead) = record(result) else { return Ok(revision) };
+            let older = record(result.clone());
+            result.results.pop();
+            let tied = record(result).filter(|it| it.key != candidate.key);
+            let Some(ahead) = tied.or(older) else { return Ok(revision) };
             let keys = vec![KeyRange::single(ahead.key), KeyRange::single(candidate.key.clone())];
             self.next_change(cx, keys, revision).await?;
         }
