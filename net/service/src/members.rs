@@ -181,7 +181,7 @@ fn members(node: &Node, replica: &ReplicaStatus) -> Members {
             } else {
                 known.map(|met| met.hello.http.clone())
             },
-            build: Build::of(&levels, name),
+            build: Build::of(&levels, &id.to_string()),
         }
     };
     let is_empty = |id: &MemberId, cluster| {

@@ -246,7 +246,7 @@ async fn cluster(node: &Arc<Node>, groups: Vec<Replica>) -> ClusterReport {
     let (raft_groups, levels) = (health::assess(&status, &reports), node.levels());
     let ClusterStatus { leader, term, cluster, members } = status;
     let with_build =
-        |status: MemberStatus| MemberReport { build: Build::of(&levels, &status.name), status };
+        |status: MemberStatus| MemberReport { build: Build::of(&levels, &status.member), status };
     let members = members.into_iter().map(with_build).collect();
     ClusterReport {
         leader,

@@ -6,8 +6,8 @@
 //! restarted majority could use no new type while another member is down.
 
 use super::Node;
-use holdfast_consensus::Micros;
 use holdfast_consensus::capabilities::OlderMember;
+use holdfast_consensus::{MemberId, Micros};
 use holdfast_fsm::command::kind;
 pub(crate) use holdfast_fsm::levels::TYPE_OF_FIRST_RELEASE;
 use holdfast_fsm::levels::{may_use, to_be_known};
@@ -52,6 +52,7 @@ impl Levels {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 pub struct Level {
+    member: MemberId,
     #[doc(hidden)]
     pub name: String,
     /// Its build and the newest entry type that it knows; `None` if this node has never connected to it.
@@ -100,9 +101,10 @@ pub struct Build {
 }
 
 impl Build {
+    /// `member` is an id, because two members have the same name during a replacement.
     #[doc(hidden)]
-    pub fn of(levels: &[Level], name: &str) -> Self {
-        let level = levels.iter().find(|level| level.name == name);
+    pub fn of(levels: &[Level], member: &str) -> Self {
+        let level = levels.iter().find(|level| level.member.to_string() == member);
         let (build, newest_type) = level.and_then(|level| level.runs.clone()).unzip();
         Self { build, newest_type }
     }
@@ -114,7 +116,7 @@ impl Node {
     #[doc(hidden)]
     pub fn levels(&self) -> Vec<Level> {
         let builds = self.host.member_builds().into_iter();
-        builds.map(|it| Level { name: it.name, runs: it.runs }).collect()
+        builds.map(|it| Level { member: it.member, name: it.name, runs: it.runs }).collect()
     }
 
     /// The newest entry type that the store has applied.
@@ -183,7 +185,7 @@ mod tests {
 
     #[test]
     fn unknown_build_counts_as_the_first_release() {
-        let unknown = Level { name: "n2".to_owned(), runs: None };
+        let unknown = Level { member: MemberId(2), name: "n2".to_owned(), runs: None };
         assert_eq!(unknown.newest(), TYPE_OF_FIRST_RELEASE);
         assert!(unknown.describe().starts_with("n2 (version unknown"));
     }

@@ -51,7 +51,10 @@ impl Asked<'_> {
             && service_time(self.world) < SECOND;
         let is_down = truth.is_down((self.machine, peer), self.begun, silence)
             && truth.hosts[self.machine].absent_at + truth.slack < self.begun;
-        (is_down || works && is_near && self.is_steady()).then_some(!is_down)
+        // During a replacement, the name also belongs to a member that is gone.
+        let members = self.world.ledger.borrow().metadata.members().names;
+        let is_unique = members.values().filter(|it| name == *it).count() == 1;
+        (is_down || works && is_near && is_unique && self.is_steady()).then_some(!is_down)
     }
 
     /// Requires that a state since the start of the call passes the check.
@@ -74,6 +77,13 @@ impl Asked<'_> {
             ensure!(
                 is_there || is_up != Some(true) && text(&row["http"]).is_empty(),
                 "the wrong address of {name}"
+            );
+            let me = truth(self.world).groups[0].replicas[self.machine].id;
+            ensure!(
+                self.query.method != "members"
+                    || me.is_none_or(|it| row["member"] != it.to_string())
+                    || row["build"].is_string(),
+                "that its own build is unknown"
             );
             ensure!(
                 is_up != Some(true) || row["connected"] != false,
