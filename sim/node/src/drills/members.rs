@@ -114,12 +114,25 @@ pub(super) async fn automatic_replacement(drill: &Drill<'_>) -> Result<(), Strin
     world.executor.skip(2 * SILENCE);
     sleep(SECOND).await;
     settle(world).await;
+    let streams = || world.ledger.borrow().streams.members();
+    let lost = streams().names.into_iter().find(|(_, name)| *name == drill.machine.name);
     start_empty(world, drill.machine, true);
     ensure!(
         is_replaced(world, drill.machine, within).await,
         "the rule does not replace a lost member"
     );
     world.mark("replaced-by-a-rule");
+    // The streams group survives a second loss only after it has followed.
+    let has_followed = async || {
+        let members = streams();
+        let is_replaced = |(id, name): &(MemberId, String)| {
+            members.outgoing.is_empty()
+                && members.voters.iter().any(|it| it != id && members.name_of(*it) == *name)
+        };
+        ensure!(lost.as_ref().is_none_or(is_replaced), "the streams group still has {members:?}");
+        Ok(())
+    };
+    eventually(world, ("membership", 15 * SECOND), has_followed).await;
     settle(world).await;
     let second = drill.other();
     start_empty(world, second, true);

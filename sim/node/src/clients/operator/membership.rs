@@ -43,11 +43,20 @@ pub(crate) async fn change(world: &Rc<World>, machine: &Machine, request: Member
         world.cut_power(machine);
         last = command.repeat(world).await;
     }
-    if !world.ledger.borrow().is_closed {
+    // The ledger gets a committed entry only once a replica applies it.
+    let applied = |group| world.ledger.borrow().log(group).end();
+    let committed =
+        [0, 1].map(|it| world.truth.borrow().groups[it].committed.index.0.max(applied(it)));
+    let name = request.newcomer().unwrap_or(&machine.name);
+    let verdict = || has_followed(world, name, &request, (last.begun, committed));
+    let is_open = || !world.ledger.borrow().is_closed;
+    while is_open() && verdict().is_err() && (0..2).any(|it| applied(it) < committed[it]) {
+        sleep(SECOND / 100).await;
+    }
+    if is_open() {
         world.check(
             "membership",
-            has_followed(world, request.newcomer().unwrap_or(&machine.name), &request, last.begun)
-                .map_err(|why| format!("{request:?} is done, but {why}")),
+            verdict().map_err(|why| format!("{request:?} is done, but {why}")),
         );
     }
 }
@@ -56,12 +65,12 @@ fn voter_names(members: &Membership) -> BTreeSet<String> {
     members.voters.iter().map(|voter| members.name_of(*voter)).collect()
 }
 
-/// Both groups had the requested voters at some time since the last attempt began.
+/// Both groups had the requested voters at some time between the start of the last attempt and these indexes.
 fn has_followed(
     world: &World,
     name: &str,
     request: &MembershipRequest,
-    begun: u64,
+    (begun, committed): (u64, [u64; 2]),
 ) -> Result<(), String> {
     let ledger = world.ledger.borrow();
     let is_fulfilled = |members: &&Membership| {
@@ -74,8 +83,8 @@ fn has_followed(
                 _ => voter_names(members).contains(name),
             }
     };
-    let [metadata, streams] = [&ledger.metadata, &ledger.streams]
-        .map(|log| log.configurations(log.end_at(begun)..=log.end()));
+    let [metadata, streams] = [0, 1]
+        .map(|it| ledger.log(it).configurations(ledger.log(it).end_at(begun)..=committed[it]));
     let fulfilled: Vec<_> = metadata.filter(is_fulfilled).map(voter_names).collect();
     ensure!(!fulfilled.is_empty(), "the members are {:?}", ledger.metadata.members());
     if ledger.streams.end_at(begun) > 0 {
