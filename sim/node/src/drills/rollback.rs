@@ -6,7 +6,7 @@ use crate::check::finish::{self, eventually, members};
 use crate::check::quorum::published;
 use crate::clients::request::Request;
 use crate::clients::streams;
-use crate::world::machine::Machine;
+use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{MILLISECOND, SECOND, sleep};
 use holdfast_host::Phase;
 use holdfast_service::Need;
@@ -48,9 +48,12 @@ pub(super) async fn run(drill: &Drill<'_>) {
         }
         _ => {}
     }
+    // A partition may have moved here since the copy, and the drill must not destroy its records.
+    let partitions = format!("{DATA_DIR}/data/");
+    let is_restored = |path: &str| path.starts_with(&prefix) && !path.starts_with(&partitions);
     let mut files = machine.disk().files();
-    files.retain(|path, _| !path.starts_with(&prefix));
-    files.extend(copy.into_iter().filter(|(path, _)| path.starts_with(&prefix)));
+    files.retain(|path, _| !is_restored(path));
+    files.extend(copy.into_iter().filter(|(path, _)| is_restored(path)));
     machine.may_fail.set(true);
     world.replace_files(machine, files);
     expect_fence(drill, of_streams, peers).await;
