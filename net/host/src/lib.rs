@@ -66,6 +66,7 @@ mod plain;
 mod registry;
 mod runner;
 mod startup;
+#[cfg_attr(not(feature = "tls"), path = "tls/disabled.rs")]
 pub mod tls;
 
 pub use app::{AppMachine, CallError};

@@ -1,6 +1,6 @@
 //! Addresses, TLS and streams that Holdfast hosts and clients share.
 //!
-//! `holdfast-client` re-exports these modules.
+//! `holdfast-client` re-exports these modules. TLS needs the feature `tls`, which is on by default.
 //!
 //! # Example
 //!
@@ -14,4 +14,5 @@
 
 pub mod address;
 pub mod stream;
+#[cfg(feature = "tls")]
 pub mod tls;

@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+#[cfg(feature = "tls")]
 use tokio_rustls::TlsStream;
 
 /// A connection.
@@ -17,6 +18,7 @@ pub enum Stream {
     /// In plain text.
     Plain(TcpStream),
     /// With TLS, as client or server.
+    #[cfg(feature = "tls")]
     Tls(Box<TlsStream<TcpStream>>),
 }
 
@@ -26,6 +28,7 @@ pub enum ReadHalf {
     /// In plain text.
     Plain(OwnedReadHalf),
     /// With TLS.
+    #[cfg(feature = "tls")]
     Tls(tokio::io::ReadHalf<TlsStream<TcpStream>>),
 }
 
@@ -35,6 +38,7 @@ pub enum WriteHalf {
     /// In plain text.
     Plain(OwnedWriteHalf),
     /// With TLS.
+    #[cfg(feature = "tls")]
     Tls(tokio::io::WriteHalf<TlsStream<TcpStream>>),
 }
 
@@ -47,6 +51,7 @@ impl Stream {
                 let (reading, writing) = stream.into_split();
                 (ReadHalf::Plain(reading), WriteHalf::Plain(writing))
             }
+            #[cfg(feature = "tls")]
             Self::Tls(stream) => {
                 let (reading, writing) = tokio::io::split(*stream);
                 (ReadHalf::Tls(reading), WriteHalf::Tls(writing))
@@ -59,6 +64,7 @@ impl Stream {
     pub fn socket(&self) -> &TcpStream {
         match self {
             Self::Plain(stream) => stream,
+            #[cfg(feature = "tls")]
             Self::Tls(stream) => stream.get_ref().0,
         }
     }
@@ -66,8 +72,19 @@ impl Stream {
     /// True if the connection is encrypted.
     #[must_use]
     pub const fn is_tls(&self) -> bool {
-        matches!(self, Self::Tls(_))
+        !matches!(self, Self::Plain(_))
     }
+}
+
+/// Evaluates the same expression for each variant.
+macro_rules! either {
+    ($value:expr, $stream:ident => $body:expr) => {
+        match $value {
+            Self::Plain($stream) => $body,
+            #[cfg(feature = "tls")]
+            Self::Tls($stream) => $body,
+        }
+    };
 }
 
 macro_rules! reads {
@@ -78,10 +95,7 @@ macro_rules! reads {
                 cx: &mut Context<'_>,
                 to: &mut ReadBuf<'_>,
             ) -> Poll<io::Result<()>> {
-                match self.get_mut() {
-                    Self::Plain(stream) => Pin::new(stream).poll_read(cx, to),
-                    Self::Tls(stream) => Pin::new(stream).poll_read(cx, to),
-                }
+                either!(self.get_mut(), stream => Pin::new(stream).poll_read(cx, to))
             }
         }
     )*};
@@ -95,10 +109,7 @@ macro_rules! writes {
                 cx: &mut Context<'_>,
                 bytes: &[u8],
             ) -> Poll<io::Result<usize>> {
-                match self.get_mut() {
-                    Self::Plain(stream) => Pin::new(stream).poll_write(cx, bytes),
-                    Self::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
-                }
+                either!(self.get_mut(), stream => Pin::new(stream).poll_write(cx, bytes))
             }
 
             fn poll_write_vectored(
@@ -106,31 +117,19 @@ macro_rules! writes {
                 cx: &mut Context<'_>,
                 bytes: &[IoSlice<'_>],
             ) -> Poll<io::Result<usize>> {
-                match self.get_mut() {
-                    Self::Plain(stream) => Pin::new(stream).poll_write_vectored(cx, bytes),
-                    Self::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, bytes),
-                }
+                either!(self.get_mut(), stream => Pin::new(stream).poll_write_vectored(cx, bytes))
             }
 
             fn is_write_vectored(&self) -> bool {
-                match self {
-                    Self::Plain(stream) => stream.is_write_vectored(),
-                    Self::Tls(stream) => stream.is_write_vectored(),
-                }
+                either!(self, stream => stream.is_write_vectored())
             }
 
             fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-                match self.get_mut() {
-                    Self::Plain(stream) => Pin::new(stream).poll_flush(cx),
-                    Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
-                }
+                either!(self.get_mut(), stream => Pin::new(stream).poll_flush(cx))
             }
 
             fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-                match self.get_mut() {
-                    Self::Plain(stream) => Pin::new(stream).poll_shutdown(cx),
-                    Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
-                }
+                either!(self.get_mut(), stream => Pin::new(stream).poll_shutdown(cx))
             }
         }
     )*};

@@ -22,7 +22,6 @@ use holdfast_env as env;
 use holdfast_env::timeout;
 use holdfast_env::{Connection, Reader, Writer};
 use holdfast_socket::address::HostPort;
-use holdfast_socket::tls::Side;
 use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -241,7 +240,7 @@ async fn start_tls(
     target: DialTarget<'_>,
     stream: Socket,
 ) -> Result<Connection, PeerFault> {
-    let security = shared.setup.security.as_ref().filter(|security| security.plan().peers());
+    let security = shared.setup.security.as_ref().filter(|security| security.covers_peers());
     let (security, stream) = match (security, stream) {
         (Some(security), Socket::Tcp(stream)) => (security, stream),
         (_, stream) => return Ok(stream.plain()),
@@ -270,7 +269,7 @@ async fn start_tls(
 /// handshake.
 fn explain_tls_error(shared: &Shared, fault: PeerFault) -> PeerFault {
     match (fault, &shared.setup.security) {
-        (PeerFault::Io(e), Some(security)) => security.explain(e, Side::Dialler).into(),
+        (PeerFault::Io(e), Some(security)) => security.explain_dial(e).into(),
         (fault, _) => fault,
     }
 }

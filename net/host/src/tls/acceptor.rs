@@ -1,7 +1,7 @@
 //! Accepts and dials connections according to the TLS settings: with TLS, in plaintext, or not at
 //! all.
 
-use super::Security;
+use super::{HANDSHAKE, Security, TlsFailure};
 use crate::config::Plaintext;
 use holdfast_socket::stream::Stream;
 use holdfast_socket::tls::{Side, cause};
@@ -9,41 +9,16 @@ use rustls::ServerConfig;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsStream};
-
-/// The first byte of a TLS connection, which is the type of a handshake record. No HTTP method or
-/// frame starts with it.
-#[doc(hidden)]
-pub const HANDSHAKE: u8 = 22;
 
 /// How long a handshake may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a rejected party may take to read the TLS alert.
 const ALERT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// A TLS failure, described in one sentence with its remedy.
-#[derive(Debug, Error)]
-#[error("{0}")]
-#[doc(hidden)]
-pub struct TlsFailure(String);
-
-impl TlsFailure {
-    #[doc(hidden)]
-    pub fn error(why: impl Into<String>) -> io::Error {
-        io::Error::new(io::ErrorKind::InvalidData, Self(why.into()))
-    }
-
-    /// True if `error` wraps a `TlsFailure`.
-    #[doc(hidden)]
-    pub fn is_in(error: &io::Error) -> bool {
-        error.get_ref().is_some_and(|inner| inner.is::<Self>())
-    }
-}
 
 /// Closes a connection after sending an alert. Unread input would cause a reset that discards the
 /// alert, so it is drained.
@@ -133,7 +108,7 @@ impl Security {
         stream: TcpStream,
     ) -> io::Result<Stream> {
         let dialled = self.dialler.connect_to(host, Some(name), stream).await;
-        dialled.map_err(|error| self.explain(error, Side::Dialler))
+        dialled.map_err(|error| self.explain_dial(error))
     }
 
     /// True if `error` suggests that the peer has no TLS, and falling back to plaintext is allowed.
@@ -143,8 +118,18 @@ impl Security {
         self.plan.peers() && self.plan.plaintext == Plaintext::Accept && ended
     }
 
+    /// True if connections to peers use TLS.
+    pub(crate) fn covers_peers(&self) -> bool {
+        self.plan.peers()
+    }
+
+    /// Explains an error on a connection that this node has dialled.
+    pub(crate) fn explain_dial(&self, error: io::Error) -> io::Error {
+        self.explain(error, Side::Dialler)
+    }
+
     /// Adds the cause and remedy to a TLS error. Other errors are returned unchanged.
-    pub(crate) fn explain(&self, error: io::Error, side: Side) -> io::Error {
+    fn explain(&self, error: io::Error, side: Side) -> io::Error {
         let why = match side {
             Side::Dialler => self.dialler.explain(&error),
             Side::Listener => cause(&error, side, &self.plan.files),

@@ -6,17 +6,20 @@
 mod acceptor;
 mod client;
 mod expiry;
+mod failure;
 mod own;
 mod plan;
 mod verifier;
 mod watch;
 
 #[doc(hidden)]
-pub use acceptor::{Accepted, HANDSHAKE, TlsFailure};
+pub use acceptor::Accepted;
 #[doc(hidden)]
 pub use client::Certified;
 #[doc(hidden)]
 pub use expiry::Expiry;
+#[doc(hidden)]
+pub use failure::{HANDSHAKE, TlsFailure};
 #[doc(hidden)]
 pub use own::Names;
 #[doc(hidden)]
