@@ -28,6 +28,7 @@ use crate::comparison::DigestReport;
 use crate::fault::Refusal;
 use crate::handshake::{Hello, HelloRefusal, NEWEST_PROTOCOL};
 use crate::message::{Message, Outcome};
+use crate::types::Ticket;
 use thiserror::Error;
 
 /// The newest variant of each kind that a member supports.
@@ -49,6 +50,10 @@ pub struct Capabilities {
     pub groups: u16,
     /// Support for comparing state digests. A member with 0 would misread them as a query.
     pub states: u16,
+    /// 1 if the member serves forwarded membership changes and leadership transfers. Its host decides that, not its
+    /// build. A member with 0 may misread them as a query.
+    #[doc(hidden)]
+    pub admin: u16,
 }
 
 impl Capabilities {
@@ -61,6 +66,7 @@ impl Capabilities {
         changes: 0,
         groups: 0,
         states: 0,
+        admin: 0,
     };
 
     /// The capabilities of this build.
@@ -72,6 +78,7 @@ impl Capabilities {
         changes: 1,
         groups: 1,
         states: 1,
+        admin: 0,
     };
 
     /// True if the member can complete a membership change. A member that cannot still accepts the
@@ -101,7 +108,8 @@ impl Capabilities {
     /// Returns the message if the peer does not support it. It must not be sent.
     pub fn pass(&self, message: Message) -> Result<Message, Box<Message>> {
         let states = !self.compares() && DigestReport::of(&message).is_some();
-        if states || message_number(&message) > self.message {
+        let admin = self.admin == 0 && admin_payload(&message).is_some();
+        if states || admin || message_number(&message) > self.message {
             return Err(Box::new(message));
         }
         Ok(match message {
@@ -159,6 +167,27 @@ impl Capabilities {
             ours: NEWEST_PROTOCOL,
         }
     }
+}
+
+const ADMIN_MAGIC: &[u8] = b"HFmember";
+
+/// Wraps an administrative request or response of the host. Like a digest report, it is a query with ticket 0.
+#[doc(hidden)]
+#[must_use]
+pub fn admin_message(payload: &[u8]) -> Message {
+    Message::Confirm {
+        ticket: Ticket(0),
+        within: 0,
+        question: [ADMIN_MAGIC, payload].concat().into(),
+    }
+}
+
+/// The inverse of [`admin_message`].
+#[doc(hidden)]
+#[must_use]
+pub fn admin_payload(message: &Message) -> Option<&[u8]> {
+    let Message::Confirm { ticket: Ticket(0), question, .. } = message else { return None };
+    question.strip_prefix(ADMIN_MAGIC)
 }
 
 /// The number of a message: its variant on the wire.

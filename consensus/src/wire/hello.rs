@@ -44,6 +44,7 @@ mod field {
     /// Per member of an additional group: the group number as a `u64`, then a record as in
     /// `PEER_RECORDS`.
     pub(super) const GROUP_PEER_RECORDS: u16 = 19;
+    pub(super) const ADMIN: u16 = 20;
 }
 
 /// The extension fields of a hello, from protocol 2 onwards.
@@ -152,6 +153,9 @@ pub fn encode_introduction(hello: &Hello, intro: &Introduction) -> Result<Vec<u8
             records.flat_map(|(group, record)| [*group].into_iter().chain(record_words(record)));
         fields.push((field::GROUP_PEER_RECORDS, records.flat_map(u64::to_le_bytes).collect()));
     }
+    if understands.admin > 0 {
+        fields.push((field::ADMIN, understands.admin.to_le_bytes().to_vec()));
+    }
     bytes.extend(codec::encode("fields of a hello", &fields)?);
     Ok(bytes)
 }
@@ -184,6 +188,7 @@ pub fn decode_introduction(
             field::CHANGES => &mut intro.understands.changes,
             field::GROUPS => &mut intro.understands.groups,
             field::STATES => &mut intro.understands.states,
+            field::ADMIN => &mut intro.understands.admin,
             field::ADDRESSES => {
                 intro.addresses = decode_hints(value, ADDRESSES_BYTES, ADDRESSES_MAX);
                 continue;

@@ -24,9 +24,11 @@ use tokio::net::TcpListener;
 const MEMBERS: &str = "initial_members";
 
 const REMEDIES: Remedies = Remedies {
-    waiting_to_join: "this member is empty and is waiting for the leader to add it (`MembershipRequest::Join`); to \
+    waiting_to_join: "this member is empty and is waiting for the leader to add it (`Host::join`, or \
+        `Host::replace` if it has lost its directory); to \
         create a new cluster, start every initial member with `bootstrap(true)`",
-    replace_fenced: "start it with an empty directory, and make a `MembershipRequest::Replace` on the leader",
+    replace_fenced: "start it with an empty directory, and call `Host::replace` on another member",
+    wording: crate::wording::for_embedder,
 };
 
 /// Configures and starts a [`Host`].

@@ -1,5 +1,6 @@
 //! The handle of a running host.
 
+use crate::admin::Admin;
 use crate::error::HostError;
 use crate::handle::state::{Phase, Published};
 use crate::host_core::{AsHost, HostCore};
@@ -26,6 +27,7 @@ type End = Result<(), Arc<HostError>>;
 /// A clone is another handle. The host runs until [`Host::stop`] is called, even if every handle is dropped.
 pub struct Host<M: StateMachine> {
     pub(crate) core: Arc<HostCore>,
+    admin: Admin,
     view: M::View,
     end: watch::Receiver<Option<End>>,
     is_stopping: Arc<AtomicBool>,
@@ -35,6 +37,7 @@ impl<M: StateMachine> Clone for Host<M> {
     fn clone(&self) -> Self {
         Self {
             core: Arc::clone(&self.core),
+            admin: self.admin.clone(),
             view: self.view.clone(),
             end: self.end.clone(),
             is_stopping: Arc::clone(&self.is_stopping),
@@ -49,7 +52,12 @@ impl<M: StateMachine> AsHost for Host<M> {
 }
 
 impl<M: StateMachine> Host<M> {
-    pub(crate) fn new(core: Arc<HostCore>, view: M::View, running: Running<HostError>) -> Self {
+    pub(crate) fn new(
+        core: Arc<HostCore>,
+        admin: Admin,
+        view: M::View,
+        running: Running<HostError>,
+    ) -> Self {
         let (ended, end) = watch::channel(None);
         let host = Arc::clone(&core);
         env::spawn(async move {
@@ -57,7 +65,14 @@ impl<M: StateMachine> Host<M> {
             host.groups.closed().await;
             ended.send_replace(Some(result.map_err(Arc::new)));
         });
-        Self { core, view, end, is_stopping: Arc::default() }
+        Self { core, admin, view, end, is_stopping: Arc::default() }
+    }
+
+    /// Membership changes and transfers that are forwarded to the leader.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn admin(&self) -> &Admin {
+        &self.admin
     }
 
     /// The name of this member.
@@ -111,16 +126,19 @@ impl<M: StateMachine> Host<M> {
     }
 
     /// Appends a command, here or through the leader, and waits until it is applied here.
+    #[must_use = "the outcome may be a failure"]
     pub async fn propose(&self, command: Bytes, within: Duration) -> Outcome {
         self.call(Call::Propose { command }, within).await
     }
 
     /// Waits until this member has applied everything that was committed before the call.
+    #[must_use = "the outcome may be a failure"]
     pub async fn barrier(&self, within: Duration) -> Outcome {
         self.call(Call::Barrier, within).await
     }
 
     /// Any call of the replica driver.
+    #[must_use = "the outcome may be a failure"]
     pub async fn call(&self, call: Call, within: Duration) -> Outcome {
         self.core.primary.call(call, within, None).await
     }
@@ -142,6 +160,7 @@ impl<M: StateMachine> Host<M> {
     ///
     /// A step that has started is completed by whichever member leads, but no further step starts after the timeout.
     /// The request is idempotent: repeat it to continue.
+    #[doc(alias("join", "remove", "replace"))]
     pub async fn change_members(
         &self,
         request: MembershipRequest,
@@ -149,7 +168,7 @@ impl<M: StateMachine> Host<M> {
     ) -> MembershipOutcome {
         let (outcome, detail) = self.core.change_members(request, within).await;
         if let Some(detail) = detail {
-            tracing::warn!("a membership request is waiting: {detail}");
+            tracing::warn!("a membership request is waiting: {}", self.core.explain(detail));
         }
         outcome
     }

@@ -11,6 +11,7 @@ use crate::peer::auth::Token;
 use crate::peer::{PeerAddress, Peers};
 use crate::registry::Registry;
 use crate::tls::Security;
+use crate::wording::Wording;
 use holdfast_consensus::MemberId;
 use holdfast_consensus::duty::membership::PendingRequests;
 use holdfast_consensus::fault::StopReason;
@@ -18,6 +19,7 @@ use holdfast_consensus::replica::{Lag, ReplicaConfig, SnapshotPolicy};
 use holdfast_env as env;
 use holdfast_log::{HomeOptions, LogOptions};
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -92,6 +94,8 @@ pub struct Remedies {
     pub waiting_to_join: &'static str,
     /// How to replace a fenced member, as the end of a sentence.
     pub replace_fenced: &'static str,
+    /// Adapts the remedies in all other messages.
+    pub wording: Wording,
 }
 
 impl Settings {
@@ -156,6 +160,7 @@ impl HostCore {
         primary: Handle,
         builds: Builds,
     ) -> Result<Self, HostError> {
+        peers.set_wording(settings.remedies.wording);
         Ok(Self {
             settings,
             metrics: Arc::clone(&primary.metrics),
@@ -168,6 +173,11 @@ impl HostCore {
             request_prefix: clock::random_u64().map_err(HostError::Random)?,
             requests: AtomicU64::new(0),
         })
+    }
+
+    /// Formats a message with remedies that apply to this program.
+    pub(crate) fn explain(&self, message: impl Display) -> String {
+        (self.settings.remedies.wording)(&message.to_string())
     }
 
     /// Sets the registry. Call it once, before the replica starts.

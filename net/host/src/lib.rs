@@ -47,12 +47,14 @@
 //! Items that are hidden from this documentation connect the host to `holdfast-net`. They may change in any release.
 #![forbid(unsafe_code)]
 
+mod admin;
 mod app;
 mod builder;
 pub mod config;
 mod critical;
 mod error;
 pub mod exposition;
+mod gauges;
 pub mod group;
 mod groups;
 mod handle;
@@ -68,6 +70,7 @@ mod runner;
 mod startup;
 #[cfg_attr(not(feature = "tls"), path = "tls/disabled.rs")]
 pub mod tls;
+mod wording;
 
 pub use app::{AppMachine, CallError};
 pub use builder::Builder;
@@ -89,7 +92,9 @@ pub use host_core::AsHost;
 /// What `holdfast-net` needs to run the metadata store on a host.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::admin::{Admin, AdminError, Operation};
     pub use crate::critical::spawn_critical;
+    pub use crate::gauges::gauge;
     pub use crate::groups::Groups;
     pub use crate::handle::membership::describe;
     pub use crate::handle::milestones::StageTimes;
@@ -103,4 +108,5 @@ pub mod internal {
     pub use crate::registry::{Pending, Registry};
     pub use crate::runner::{RealLog, Stopped, is_in_primary_loop};
     pub use crate::startup::{Directory, Running, Startup};
+    pub use crate::wording::{Wording, for_embedder};
 }

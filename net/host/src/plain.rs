@@ -1,5 +1,6 @@
 //! The lifecycle of a host whose directory holds only a log and the embedder's state machine.
 
+use crate::admin::Admin;
 use crate::clock;
 use crate::error::HostError;
 use crate::host::Host;
@@ -80,6 +81,7 @@ pub(crate) async fn start<M: StateMachine, E: Display>(
 ) -> Result<Host<M>, HostError> {
     let startup = Startup::new(settings)?;
     let (host, (send_view, view)) = (Arc::clone(&startup.host), oneshot::channel());
+    let admin = Admin::install(&host);
     let running = startup.spawn(async move |startup| {
         let options = startup.host.settings.home().map_err(HostError::Random)?;
         let home = DataDir::open(startup.disk.clone(), &options)?;
@@ -102,7 +104,7 @@ pub(crate) async fn start<M: StateMachine, E: Display>(
             if let HostError::Stopped(reason) = error {
                 host.report_stop(0, reason);
             }
-            tracing::error!("the host stops: {error}");
+            tracing::error!("the host stops: {}", host.explain(error));
         })
     })?;
     let mut cancelled = StopOnDrop(Some(&host));
@@ -110,7 +112,7 @@ pub(crate) async fn start<M: StateMachine, E: Display>(
     cancelled.0 = None;
     drop(cancelled);
     match view {
-        Ok(view) => Ok(Host::new(host, view, running)),
+        Ok(view) => Ok(Host::new(host, admin, view, running)),
         Err(_) => Err(running.join().await.err().unwrap_or(HostError::Panicked)),
     }
 }

@@ -7,10 +7,11 @@ use super::health::{self, METADATA, Replica, STOPPED};
 use super::status::HistoryReport;
 use holdfast_consensus::event::RoleKind;
 use holdfast_env as env;
+use holdfast_host::AsHost;
+use holdfast_host::internal::gauge;
 use holdfast_host::tls::Expiry;
-use holdfast_node::node::{Node, Phase, Published};
+use holdfast_node::node::{Node, Phase};
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::time::Duration;
 
 /// A scrape must get a response even when the file system gives none.
@@ -57,16 +58,7 @@ impl Service {
     pub async fn exposition(&self) -> String {
         let node = &*self.node;
         let is_ready = self.readiness().await.is_ok();
-        let mut text = gauges(&node.published(), is_ready);
-        for (peer, urgent, bulk) in node.peers().queued() {
-            for (lane, bytes) in [("urgent", urgent), ("bulk", bulk)] {
-                gauge(
-                    &mut text,
-                    &format!("holdfast_peer_queue_bytes{{peer=\"{peer}\",lane=\"{lane}\"}}"),
-                    bytes as u64,
-                );
-            }
-        }
+        let mut text = node.core().gauges(is_ready);
         let groups = health::local::replicas(node).await;
         for group in &groups {
             text.push_str(&gauges_of_group(group));
@@ -104,11 +96,6 @@ impl Service {
         }
         holdfast_host::exposition::expose(&text)
     }
-}
-
-fn gauge(out: &mut String, name: &str, value: u64) {
-    // Writing to a string cannot fail.
-    if writeln!(out, "{name} {value}").is_err() {}
 }
 
 /// The metrics that etcd's alerts read, apart from those of its API.
@@ -205,36 +192,6 @@ fn cluster_gauges(node: &Node, groups: &[Replica]) -> String {
     for (name, micros) in silent {
         let series = format!("holdfast_member_silent_seconds{{{cluster},member=\"{name}\"}}");
         gauge(&mut out, &series, micros / 1_000_000);
-    }
-    out
-}
-
-fn gauges(published: &Published, is_ready: bool) -> String {
-    let mut out = String::new();
-    gauge(&mut out, "holdfast_ready", u64::from(is_ready));
-    let Some(status) = &published.replica else { return out };
-    let leads = status.role == RoleKind::Leader;
-    for (name, value) in [
-        ("holdfast_term", status.hard.term.0),
-        ("holdfast_is_leader", u64::from(leads)),
-        ("holdfast_leader_known", u64::from(status.leader.is_some())),
-        ("holdfast_first_log_index", status.first.0),
-        ("holdfast_last_log_index", status.last.index.0),
-        ("holdfast_durable_log_index", status.durable.index.0),
-        ("holdfast_last_applied_index", status.applied.last.index.0),
-        ("holdfast_checkpoint_index", status.applied.durable.index.0),
-        ("holdfast_commit_index", status.commit.0),
-        ("holdfast_snapshot_index", status.snapshot.0),
-        ("holdfast_disk_full", u64::from(status.no_space.is_some())),
-        ("holdfast_damaged_entries", status.damaged.as_ref().map_or(0, |d| d.count as u64)),
-        ("holdfast_held", u64::from(status.held.is_some())),
-    ] {
-        gauge(&mut out, name, value);
-    }
-    for peer in &status.peers {
-        let name = status.membership.name_of(peer.member);
-        let lag = status.last.index.0.saturating_sub(peer.match_index.0);
-        gauge(&mut out, &format!("holdfast_peer_lag_entries{{peer=\"{name}\"}}"), lag);
     }
     out
 }

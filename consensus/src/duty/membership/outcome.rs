@@ -85,6 +85,7 @@ impl MembershipBlocker {
 
 /// The outcome of a membership request at its deadline.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use = "only `Done` means that the request is fulfilled"]
 pub enum MembershipOutcome {
     /// It is fulfilled by the configuration of this entry, which is committed.
     Done {

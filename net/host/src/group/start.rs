@@ -141,8 +141,9 @@ async fn run<M: StateMachine>(
             if let HostError::Stopped(reason) = &error {
                 reservation.host.report_stop(group, reason);
             }
-            tracing::error!(group, "group {group} stops: {error}");
-            error.to_string()
+            let why = reservation.host.explain(error);
+            tracing::error!(group, "group {group} stops: {why}");
+            why
         }
     };
     handle.state.update(|p| p.phase = Phase::Stopped(why));

@@ -162,7 +162,7 @@ impl HostCore {
     }
 
     /// Returns `Some` if the request removes this member. It holds the index of the removal once that is known here.
-    fn own_removal(&self, request: &MembershipRequest) -> Option<Option<Index>> {
+    pub(crate) fn own_removal(&self, request: &MembershipRequest) -> Option<Option<Index>> {
         let is_me = |name: &String| {
             *name == self.settings.name || *name == self.peers.me().member.to_string()
         };

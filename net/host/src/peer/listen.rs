@@ -8,6 +8,7 @@ use super::session::{self, Admission, HandshakeResult};
 use super::socket::{self, Listener, Socket};
 use super::{PeerEvent, Shared};
 use crate::tls::{HANDSHAKE, TlsFailure};
+use holdfast_consensus::capabilities::admin_payload;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::SendLane;
 use holdfast_consensus::wire::{Frame, FrameError, decode_message};
@@ -182,6 +183,10 @@ async fn read_messages(
         let message = Box::new(decode_message(&body)?);
         shared.metrics.received(body.len());
         shared.metrics.receiving(peer.member, &message);
+        if let Some(payload) = admin_payload(&message) {
+            shared.receive_admin(peer.member, payload);
+            continue;
+        }
         // Backpressure: stop reading while the core loop's inbox is full.
         let bytes = u32::try_from(body.len().max(1)).unwrap_or(u32::MAX);
         let permit = Arc::clone(inbox).acquire_many_owned(bytes).await;

@@ -126,7 +126,7 @@ impl Shared {
                 members.collect::<Vec<_>>().join(", "),
                 me.name
             );
-            (settled, why)
+            (settled, self.explain(&why))
         });
     }
 

@@ -7,6 +7,7 @@
 //! They are resolved on every dial, and only the handshake establishes a peer's identity.
 
 mod address;
+mod admin;
 mod attempt;
 pub mod auth;
 mod clones;
@@ -48,6 +49,7 @@ use crate::critical::spawn_critical;
 use crate::log_limiter::LogLimiter;
 use crate::metrics::Metrics;
 use crate::tls::Security;
+use crate::wording::Wording;
 use auth::Token;
 use fault::PeerFault;
 use holdfast_consensus::capabilities::Capabilities;
@@ -162,6 +164,8 @@ struct Shared {
     routes: RwLock<BTreeMap<MemberId, Arc<Peer>>>,
     seen: RwLock<PeerTable>,
     groups: groups::Ports,
+    admin: OnceLock<admin::Handler>,
+    wording: OnceLock<Wording>,
     inbox: [Arc<Semaphore>; 2],
     deliver: Deliver,
     metrics: Arc<Metrics>,
@@ -195,8 +199,10 @@ impl Shared {
     fn local_hello(&self) -> LocalHello<'_> {
         let (me, configured) = self.hello_and_status();
         let others = self.last_known().into_iter().map(|at| (at.name, at.address)).collect();
+        let mut understands = Capabilities::THIS_BUILD;
+        understands.admin = self.admin.get().is_some().into();
         let introduction = Introduction {
-            understands: Capabilities::THIS_BUILD,
+            understands,
             addresses: self.setup.mine.clone(),
             others,
             settled: if configured.committed { configured.at } else { Index(0) },
@@ -246,8 +252,13 @@ impl Shared {
         }
     }
 
+    fn explain(&self, message: &str) -> String {
+        self.wording.get().map_or_else(|| message.to_owned(), |wording| wording(message))
+    }
+
     fn log_fault(&self, subject: &str, text: &str, remedy: &str) {
         if self.log_limiter.is_due(subject, text) {
+            let text = self.explain(text);
             tracing::warn!(peer = subject, "no connection with peer {subject}{text}{remedy}");
         }
     }
@@ -320,6 +331,8 @@ impl Peers {
             routes: RwLock::default(),
             seen: RwLock::default(),
             groups: groups::Ports::default(),
+            admin: OnceLock::new(),
+            wording: OnceLock::new(),
             inbox: [Arc::new(Semaphore::new(INBOX_BYTES)), Arc::new(Semaphore::new(INBOX_BYTES))],
             deliver,
             metrics,
@@ -327,6 +340,11 @@ impl Peers {
             runtime: Runtime::current(),
         };
         Self { shared: Arc::new(shared) }
+    }
+
+    /// Adapts the remedies in the transport's log lines. Only the first call has an effect.
+    pub(crate) fn set_wording(&self, wording: Wording) {
+        self.shared.wording.get_or_init(|| wording);
     }
 
     /// Listens and dials from now on.
@@ -381,7 +399,9 @@ impl Peers {
     #[must_use]
     pub fn missed(&self) -> Vec<String> {
         let peers = self.shared.peers().into_iter().filter(|peer| *peer.wanted.borrow());
-        peers.filter_map(|peer| Some(format!("{}{}", peer.name, peer.lasting_failure()?))).collect()
+        let missed =
+            peers.filter_map(|peer| Some(format!("{}{}", peer.name, peer.lasting_failure()?)));
+        missed.map(|text| self.shared.explain(&text)).collect()
     }
 
     /// Returns each peer's last known or reported address.

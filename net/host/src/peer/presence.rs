@@ -31,7 +31,7 @@ impl Shared {
         // Use a separate subject, so that messages about the member of the same name are limited
         // independently.
         let subject = format!("{} (empty)", hello.name);
-        match empty_node_warning(&me, hello) {
+        match empty_node_warning(&me, hello).map(|text| self.explain(&text)) {
             Some(text) if self.log_limiter.is_news(&subject, &text) => tracing::warn!("{text}"),
             Some(_) => {}
             None => self.log_limiter.clear(&subject),

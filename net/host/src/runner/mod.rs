@@ -393,14 +393,17 @@ impl<M: StateMachine> Runner<M> {
         }
         let missed = || reach::unreachable_hint(&host.peers.missed());
         match self.link.group {
-            0 => observe::report(event, &self.names, &host.metrics, &self.log_limiter, &missed),
-            group => observe::report_in(group, event, &host.metrics, &self.log_limiter),
+            0 => observe::report(event, &self.names, host, &self.log_limiter, &missed),
+            group => observe::report_in(group, event, host, &self.log_limiter),
         }
     }
 
     fn publish(&mut self) {
         (self.publish_at, self.published_at) = (None, self.now);
         let mut status = self.replica.status(self.now);
+        for why in status.not_ready.iter_mut().chain(&mut status.held) {
+            *why = self.link.host.explain(&why);
+        }
         if let Some(why) = status.not_ready.as_mut().filter(|_| status.leader.is_none()) {
             why.push_str(&reach::unreachable_hint(&self.link.host.peers.missed()));
         }

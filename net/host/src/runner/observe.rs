@@ -1,5 +1,6 @@
 //! Turns the replica's events into log lines and counters.
 
+use crate::host_core::HostCore;
 use crate::log_limiter::LogLimiter;
 use crate::metrics::Metrics;
 use holdfast_consensus::event::{Cut, Event, RoleKind};
@@ -13,16 +14,17 @@ pub(super) const NO_QUORUM: &str = "no quorum";
 pub(super) fn report(
     event: &Event,
     names: &Membership,
-    metrics: &Metrics,
+    host: &HostCore,
     log_limiter: &LogLimiter,
     unreachable: &dyn Fn() -> String,
 ) {
+    let metrics = &*host.metrics;
     let name = |member: &MemberId| names.name_of(*member);
     if let Some(kind) = kind(event) {
         metrics.event(kind);
     }
     if let Some(text) = describe_failure(event, log_limiter) {
-        return tracing::error!("{text}");
+        return tracing::error!("{}", host.explain(text));
     }
     match event {
         Event::Role { role, term } => {
@@ -70,12 +72,12 @@ pub(super) fn report(
 }
 
 /// Reports an event of an additional group: counts it, and logs it if an operator may have to know.
-pub(crate) fn report_in(group: u64, event: &Event, metrics: &Metrics, log_limiter: &LogLimiter) {
+pub(crate) fn report_in(group: u64, event: &Event, host: &HostCore, log_limiter: &LogLimiter) {
     if let Some(kind) = kind(event) {
-        metrics.group_event(group, kind);
+        host.metrics.group_event(group, kind);
     }
     if let Some(text) = describe_failure(event, log_limiter) {
-        return tracing::error!(group, "group {group}: {text}");
+        return tracing::error!(group, "group {group}: {}", host.explain(text));
     }
     match event {
         Event::Role { role: RoleKind::Leader, term } => {

@@ -100,6 +100,7 @@ impl Startup {
 
     /// Publishes why the host waits, and logs it when it changes.
     fn report(&self, log_limiter: &LogLimiter, text: String, is_error: bool) {
+        let text = self.host.explain(text);
         if log_limiter.is_news("waiting", &text) {
             match is_error {
                 true => tracing::error!("{text}"),

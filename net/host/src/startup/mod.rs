@@ -151,7 +151,7 @@ impl Startup {
             let end = env::catch_panic(pin!(lifecycle(self))).await;
             let end = end.unwrap_or_else(|_| Err(HostError::Panicked.into()));
             let phase =
-                end.as_ref().map_or_else(|e| Phase::Stopped(e.to_string()), |()| Phase::Stopping);
+                end.as_ref().map_or_else(|e| Phase::Stopped(host.explain(e)), |()| Phase::Stopping);
             host.primary.state.update(|p| p.phase = phase);
             host.groups.stop();
             host.peers.close();

@@ -20,6 +20,7 @@ const REMEDIES: Remedies = Remedies {
         \"new\"",
     replace_fenced: "move everything but the folder `data` out of this directory, start the node, and run `holdfast \
         cluster replace` with its name",
+    wording: str::to_owned,
 };
 
 /// Configures and starts a [`Node`].

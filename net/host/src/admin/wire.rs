@@ -1,0 +1,90 @@
+//! The payload of an administrative message. Variants may only be appended, together with a higher capability.
+
+use holdfast_consensus::{Index, Term};
+use serde::{Deserialize, Serialize};
+
+/// What to do with a member. Every operation is idempotent.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Operation {
+    /// Add it as a voter, or promote it.
+    Join,
+    /// Add it as a learner.
+    JoinAsLearner,
+    /// Remove it.
+    Remove,
+    /// Replace it with the empty node of the same name.
+    Replace,
+    /// Make it the leader.
+    Transfer,
+}
+
+/// Why an operation is not complete.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AdminError {
+    /// It may have started. Repeating it continues it.
+    Incomplete(String),
+    /// Repeating it does not help.
+    Rejected(String),
+    /// The new node announces less than this entry type, which the cluster has used.
+    TooOld(u16),
+}
+
+/// One attempt at an operation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Request {
+    pub(super) operation: Operation,
+    pub(super) name: String,
+    /// A request that arrives after this term is not started.
+    pub(super) term: Term,
+    pub(super) within_ms: u32,
+}
+
+/// A completed operation.
+#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Done {
+    /// The index of the configuration that fulfils it, or zero for a transfer.
+    pub(super) at: Index,
+    /// Whether this leader changed the configuration for it.
+    pub(super) changed: bool,
+}
+
+pub(super) type Response = Result<Done, AdminError>;
+
+/// A response repeats the id of its request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Payload {
+    Request(u64, Request),
+    Response(u64, Response),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_consensus::codec;
+
+    #[test]
+    fn payloads_match_golden_bytes() {
+        let (operation, name) = (Operation::Transfer, "a".to_owned());
+        let request = Request { operation, name, term: Term(2), within_ms: 3 };
+        let response = |response| Payload::Response(9, response);
+        for (payload, golden) in [
+            (
+                Payload::Request(9, request),
+                "00000000 0900000000000000 04000000 010000000000000061 0200000000000000 03000000",
+            ),
+            (
+                response(Ok(Done { at: Index(5), changed: true })),
+                "01000000 0900000000000000 00000000 0500000000000000 01",
+            ),
+            (
+                response(Err(AdminError::TooOld(6))),
+                "01000000 0900000000000000 01000000 02000000 0600",
+            ),
+        ] {
+            let bytes = codec::encode("payload", &payload).expect("a small value");
+            let hex: Vec<_> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+            assert_eq!(hex.concat(), golden.replace(' ', ""));
+            assert_eq!(codec::decode("payload", &bytes), Ok(payload));
+        }
+    }
+}

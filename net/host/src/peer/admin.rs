@@ -1,0 +1,65 @@
+//! Carries administrative requests and their responses between hosts. They never reach a replica.
+//!
+//! Invariant: a node without a handler does not announce the capability, and drops these messages. A metadata node has
+//! no handler, because they would bypass its access control.
+
+use super::{Peers, Shared};
+use holdfast_consensus::MemberId;
+use holdfast_consensus::capabilities::admin_message;
+use holdfast_consensus::message::SendLane;
+use std::sync::PoisonError;
+
+/// Receives the sender and the payload of a message. It must not block.
+pub(super) type Handler = Box<dyn Fn(MemberId, &[u8]) + Send + Sync>;
+
+impl Shared {
+    pub(super) fn receive_admin(&self, from: MemberId, payload: &[u8]) {
+        match self.admin.get() {
+            Some(handler) => handler(from, payload),
+            None => self.metrics.peer_rejected("frame"),
+        }
+    }
+}
+
+impl Peers {
+    /// Sets the handler. Call it once, before the transport starts.
+    pub(crate) fn on_admin(&self, handler: impl Fn(MemberId, &[u8]) + Send + Sync + 'static) {
+        assert!(self.shared.admin.set(Box::new(handler)).is_ok(), "a transport has one handler");
+    }
+
+    /// True if the member is connected and has not announced the capability.
+    pub(crate) fn lacks_admin(&self, member: MemberId) -> bool {
+        let known = self.shared.known_peers.read().unwrap_or_else(PoisonError::into_inner).all();
+        known.get(&member).is_some_and(|peer| peer.connections > 0 && peer.understands.admin == 0)
+    }
+
+    /// Returns false if the message cannot be queued.
+    pub(crate) fn send_admin(&self, to: MemberId, payload: &[u8]) -> bool {
+        self.send(to, admin_message(payload), SendLane::Urgent).is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::peer::{Setup, samples};
+    use holdfast_consensus::handshake::NEWEST_PROTOCOL;
+    use holdfast_consensus::wire::{decode_hello, encode_introduction};
+    use std::sync::Arc;
+
+    #[tokio::test]
+    async fn only_a_node_with_a_handler_is_sent_requests() {
+        let mut me = samples::hello("n1", 1, 7);
+        me.protocol = NEWEST_PROTOCOL;
+        let peers = Peers::new(me, Setup::default(), Arc::default(), Arc::new(|_| {}));
+        let is_sent = || {
+            let local = peers.shared.local_hello();
+            let hello = encode_introduction(&local.me, &local.introduction).expect("it is small");
+            let (_, announced) = decode_hello(NEWEST_PROTOCOL, &hello).expect("it is valid");
+            announced.pass(admin_message(b"request")).is_ok()
+        };
+        assert!(!is_sent());
+        peers.on_admin(|_, _| {});
+        assert!(is_sent());
+    }
+}
