@@ -251,6 +251,13 @@ pub trait StateMachine: Send + 'static {
         let _ = view;
         false
     }
+    /// The bytes that a checkpoint writes however little has changed. The driver waits for as many
+    /// bytes of entries, or one second per megabyte, if that exceeds its configured interval. The
+    /// driver's thread calls this often, so it must not block.
+    fn checkpoint_bytes(view: &Self::View) -> u64 {
+        let _ = view;
+        0
+    }
     /// Returns the net number of bytes by which entries have grown the state since it was opened.
     /// The driver uses it to notice that the state is now smaller than its last snapshot, so an
     /// estimate is enough. The driver's thread calls this often, so it must not block.

@@ -161,7 +161,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         if let Some(failure) = &self.apply.failure {
             return failure.retry_at.or(poll_at.filter(|_| is_log_durable));
         }
-        let due = self.apply.dirty_since.map(|at| at + self.config.checkpoint_after);
+        let due = self.apply.dirty_since.map(|at| at + self.checkpoint_interval());
         let due = poll_at.or(due);
         let due =
             due.filter(|_| is_log_durable && self.apply.applied.durable < self.apply.applied.last);
@@ -229,6 +229,11 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         self.run_apply_job(JobKind::Adopt, ApplyJob::Adopt(restored));
     }
 
+    /// Grows by a microsecond for each byte, so that checkpoints take a bounded share of the time.
+    fn checkpoint_interval(&self) -> Micros {
+        self.config.checkpoint_after.max(M::checkpoint_bytes(&self.view))
+    }
+
     /// True if a checkpoint should be started or polled now.
     ///
     /// Invariant: a checkpoint covers only entries that are durable in the local log. Otherwise a
@@ -239,8 +244,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let is_retry = lane.failure.as_ref().is_some_and(|failure| {
             failure.work == JobKind::Checkpoint && lane.applied.last.index >= failure.goal
         });
-        let over_threshold = lane.dirty_bytes >= self.config.checkpoint_bytes
-            || lane.dirty_since.is_some_and(|at| at + self.config.checkpoint_after <= self.now);
+        let over_threshold = lane.dirty_bytes
+            >= self.config.checkpoint_bytes.max(M::checkpoint_bytes(&self.view))
+            || lane.dirty_since.is_some_and(|at| at + self.checkpoint_interval() <= self.now);
         let is_due = over_threshold || lane.checkpoint_wanted || is_retry;
         is_dirty
             && lane.checkpoint.map_or(is_due, |checkpoint| checkpoint.poll_at <= self.now)

@@ -1,64 +1,104 @@
 //! The checkpoint file.
 
-use crate::App;
-use crate::state::{LoadError, State};
+use crate::application::Application;
+use crate::format::LoadError;
+use crate::state::State;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_disk::{Disk, DiskFile, Mode, atomic_file, is_full, remedy};
 use std::io;
 
 const DIRECTORY: &str = "store";
 const FILE: &str = "store/checkpoint";
-const TEMPORARY: &str = "store/checkpoint.tmp";
+pub(crate) const TEMPORARY: &str = "store/checkpoint.tmp";
+/// Exists if a majority of the voters had another state. It holds the message for the operator.
+const DIVERGED: &str = "store/diverged";
 
-fn fault(action: &str, error: &io::Error) -> StoreFault {
-    let detail = format!("cannot {action} {FILE}: {error}");
-    match is_full(error) {
-        true => StoreFault::Full { detail },
-        false => StoreFault::Poisoned { detail: format!("{detail}; {}", remedy(error.kind())) },
+pub(crate) fn fault(action: &str, path: &str, error: &io::Error) -> StoreFault {
+    let detail = format!("cannot {action} {path}: {error}");
+    match error.kind() {
+        _ if is_full(error) => StoreFault::Full { detail },
+        io::ErrorKind::InvalidData => StoreFault::Poisoned { detail },
+        kind => StoreFault::Poisoned { detail: format!("{detail}; {}", remedy(kind)) },
+    }
+}
+
+/// Records that this state differs from the majority's, so that it is never served again. Returns the message for the
+/// operator.
+pub fn mark_diverged(disk: &impl Disk, evidence: &str) -> String {
+    let message = format!(
+        "{evidence}. Check that `apply` uses no clock, randomness, local setting or order of a `HashMap`, and that \
+         every version applies old commands alike. Deploy the fix. Then start this member with an empty directory, \
+         and replace it"
+    );
+    let written = make_directory(disk)
+        .and_then(|()| atomic_file::replace(disk, DIVERGED, message.as_bytes()));
+    match written {
+        Ok(()) => message,
+        Err(error) => {
+            format!("{message}. Do not restart it before: cannot write {DIVERGED}: {error}")
+        }
     }
 }
 
 /// Loads the checkpoint, or returns the initial state if there is none. It changes no file, because
 /// the member may turn out to be fenced.
-pub(crate) fn load<A: App>(disk: &impl Disk) -> Result<State<A>, StoreFault> {
-    let bytes = atomic_file::read(disk, FILE, u64::MAX).map_err(|error| fault("read", &error))?;
-    let Some(bytes) = bytes else { return Ok(State::default()) };
+/// The second value is the size of the file.
+pub(crate) fn load<A: Application>(disk: &impl Disk) -> Result<(State<A>, u64), StoreFault> {
+    let read = |path| atomic_file::read(disk, path, u64::MAX).map_err(|e| fault("read", path, &e));
+    if let Some(message) = read(DIVERGED)? {
+        return Err(StoreFault::Untrusted(String::from_utf8_lossy(&message).into_owned()));
+    }
+    let Some(bytes) = read(FILE)? else { return Ok((State::default(), 0)) };
     // A process that was killed may have renamed the file without syncing the directory.
-    disk.sync_dir(DIRECTORY).map_err(|error| fault("sync the directory of", &error))?;
-    State::load(&bytes).map_err(|error| {
+    disk.sync_dir(DIRECTORY).map_err(|error| fault("sync the directory of", FILE, &error))?;
+    State::load(&bytes).map(|state| (state, bytes.len() as u64)).map_err(|error| {
         StoreFault::Untrusted(match error {
             LoadError::Corrupt(_) => format!(
                 "{FILE} {error}; move this file out of the directory and restart, and the replica \
                  rebuilds its state from the snapshot and the log"
             ),
-            LoadError::Version(_) | LoadError::Type(_) => format!("{FILE} {error}"),
+            _ => format!("{FILE} {error}"),
         })
     })
 }
 
 /// Replaces the checkpoint. A crash or an error leaves either the old or the new one.
 pub(crate) fn store(disk: &impl Disk, bytes: &[u8]) -> Result<(), StoreFault> {
-    let write = || {
-        disk.make_dir(DIRECTORY)?;
-        disk.sync_dir("")?;
-        remove_temporary(disk)?;
-        let file = disk.open(TEMPORARY, Mode::CreateNew)?;
-        file.write_at(0, bytes)?;
-        file.sync()?;
+    let file = create(disk, TEMPORARY);
+    publish(disk, file.and_then(|file| file.write_at(0, bytes).and_then(|()| file.sync())))
+}
+
+/// Makes [`TEMPORARY`] the checkpoint if it was written and synced, and removes it otherwise.
+pub(crate) fn publish<T>(disk: &impl Disk, synced: io::Result<T>) -> Result<T, StoreFault> {
+    let rename = |value| {
         disk.rename(TEMPORARY, FILE)?;
-        disk.sync_dir(DIRECTORY)
+        disk.sync_dir(DIRECTORY).map(|()| value)
     };
-    write().map_err(|error| {
+    synced.and_then(rename).map_err(|error| {
         // A partial file would occupy space that the log needs.
-        match remove_temporary(disk) {
-            Ok(()) => fault("write", &error),
-            Err(cleanup) => fault(&format!("remove {TEMPORARY} ({cleanup}) or write"), &error),
+        match remove(disk, TEMPORARY) {
+            Ok(()) => fault("write", FILE, &error),
+            Err(cleanup) => {
+                fault(&format!("remove {TEMPORARY} ({cleanup}) or write"), FILE, &error)
+            }
         }
     })
 }
 
-fn remove_temporary(disk: &impl Disk) -> io::Result<()> {
-    match disk.unlink(TEMPORARY) {
+fn make_directory(disk: &impl Disk) -> io::Result<()> {
+    disk.make_dir(DIRECTORY)?;
+    disk.sync_dir("")
+}
+
+/// Creates a temporary file in the store's directory, in place of any that a crash has left.
+pub(crate) fn create<D: Disk>(disk: &D, path: &str) -> io::Result<D::File> {
+    make_directory(disk)?;
+    remove(disk, path)?;
+    disk.open(path, Mode::CreateNew)
+}
+
+pub(crate) fn remove(disk: &impl Disk, path: &str) -> io::Result<()> {
+    match disk.unlink(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
     }

@@ -3,7 +3,7 @@
 //! Implement [`App`] for your state: name a command type and a reply type, and write one `apply`
 //! function. [`Durable`] then implements
 //! [`StateMachine`](holdfast_consensus::traits::StateMachine) for it, with checkpoints, snapshots
-//! and crash recovery. `holdfast-host` runs it in a cluster.
+//! and crash recovery. To run it in a cluster, start with the `holdfast` crate.
 //!
 //! # Example
 //!
@@ -48,32 +48,49 @@
 //!
 //! # Limits
 //!
-//! - **Every checkpoint writes the entire state.** By default the replica takes one 5 seconds after
-//!   a write, or after 8 MiB of commands. Commands wait while the state is serialized, but reads do
-//!   not. Another thread then reads the bytes back, writes them and syncs them. Allow memory for
-//!   two copies of the state plus its serialized form, and as much again during a snapshot.
+//! - **Every checkpoint writes the entire state**, so the interval grows with it. Commands wait
+//!   while the state is serialized, but reads do not. Another thread then reads the bytes back and
+//!   syncs them. Opening the state or installing a snapshot holds its serialized form in memory.
 //! - **The encoding is [postcard](https://postcard.jamesmunns.com), which stores no field names.**
 //!   You may append variants to an enum. Any other change to a stored type needs a new variant, so
 //!   make the state an enum of versions if you expect it to change.
 //! - **`#[serde(untagged)]`, `tag`, `flatten` and `skip_serializing_if` are not supported.**
 //!   Commands, checkpoints and snapshots are read back before they are used, and fail with an error
 //!   if that is impossible.
-//! - **A command that this build cannot decode stops the replica.** Upgrade every member before you
-//!   propose a new variant.
-//! - **The digest covers the applied entries, not the state.** A `HashMap` therefore causes no
-//!   false mismatch, but replicas do not detect an `apply` that is not deterministic.
+//! - **A command that this build cannot decode stops the replica.** See
+//!   [`Application::needs`](application::Application::needs).
 #![forbid(unsafe_code)]
 
+pub mod application;
 mod checkpoint;
 mod encoding;
 mod entry;
+mod format;
+mod hash;
 mod machine;
 pub mod registry;
+mod requests;
+mod skim;
 mod snapshot;
+mod spool;
 mod state;
 #[cfg(test)]
 mod tests;
+mod version;
 mod view;
+
+/// What the host and the lab need to run an application. It may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::checkpoint::mark_diverged;
+    pub use crate::entry::{ID_REUSED, TOO_MANY_REQUESTS};
+    pub use crate::entry::{capture, compare, decode_command, encode_once, initial};
+    pub use crate::hash::state_hash;
+    pub use crate::version::{
+        Requirement, Unsupported, VERSIONED, announced, required, version_of,
+    };
+    pub use crate::view::{Observer, Summary};
+}
 
 pub use entry::{decode_reply, encode};
 pub use holdfast_consensus::codec::CodecError;
@@ -84,7 +101,7 @@ pub use view::{Poisoned, View};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The replicated state of an application. Every replica starts from [`Default::default`].
+/// An [`Application`](application::Application) of version 0 whose `apply` takes no context.
 pub trait App: Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// A request to change the state.
     type Command: Serialize + DeserializeOwned;

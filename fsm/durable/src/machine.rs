@@ -1,29 +1,34 @@
 //! The [`StateMachine`] implementation.
 
+use crate::application::Application;
 use crate::entry::Operation;
-use crate::state::State;
-use crate::{App, Image, Poisoned, Restore, View, checkpoint};
+use crate::spool::Spool;
+use crate::state::{Effect, State};
+use crate::version::supported;
+use crate::{Image, Poisoned, Restore, View, checkpoint};
 use bytes::Bytes;
 use holdfast_consensus::Entries;
-use holdfast_consensus::codec::CodecError;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{Applied, StateMachine};
 use holdfast_consensus::types::{Body, Entry, Index, LogId, SnapshotMeta};
-use holdfast_disk::Disk;
+use holdfast_disk::{Disk, DiskFile};
 use std::thread::{self, JoinHandle};
 
-/// A state machine that keeps an [`App`] in memory and checkpoints it to one file.
+/// The last entry and the size of a checkpoint that was written.
+type Written = Result<(LogId, u64), StoreFault>;
+
+/// A state machine that keeps an [`App`](crate::App) in memory and checkpoints it to one file.
 ///
 /// A checkpoint needs free space for a second copy of that file. If it fails, the previous
 /// checkpoint and the state in memory stay intact, and the replica retries.
-pub struct Durable<A: App, D: Disk> {
+pub struct Durable<A: Application, D: Disk> {
     disk: D,
     view: View<A>,
     /// The last entry of the newest checkpoint that is known to be durable.
     durable: LogId,
     skipped: u64,
     /// The checkpoint in progress. Invariant: at most one thread writes the file at a time.
-    writer: Option<JoinHandle<Result<LogId, StoreFault>>>,
+    writer: Option<JoinHandle<Written>>,
     /// True from a failed write until the next successful one.
     write_failed: bool,
 }
@@ -34,11 +39,7 @@ impl From<Poisoned> for StoreFault {
     }
 }
 
-fn unstorable(error: CodecError) -> StoreFault {
-    StoreFault::Poisoned { detail: format!("cannot write a checkpoint: {error}") }
-}
-
-impl<A: App, D: Disk> Durable<A, D> {
+impl<A: Application, D: Disk> Durable<A, D> {
     /// Opens the state machine at its last checkpoint. `disk` is the group's directory, and the
     /// checkpoint is `store/checkpoint` in it. The caller must hold the directory's lock. Opening
     /// creates, changes and removes nothing.
@@ -49,13 +50,11 @@ impl<A: App, D: Disk> Durable<A, D> {
     /// Otherwise a disk fault.
     pub fn open(disk: D) -> Result<Self, StoreFault> {
         // Report an unsupported type now rather than at the first checkpoint, where possible.
-        let initial = State::<A>::default().serialize();
-        initial
-            .and_then(|bytes| State::<A>::verify(&bytes))
-            .map_err(|error| StoreFault::Untrusted(error.to_string()))?;
-        let state = checkpoint::load(&disk)?;
+        State::<A>::default().serialize().map_err(|e| StoreFault::Untrusted(e.to_string()))?;
+        let (state, bytes) = checkpoint::load(&disk)?;
         let durable = state.metadata.applied;
         let view = View::new(state);
+        view.summary_mut().checkpoint_bytes = bytes;
         Ok(Self { disk, view, durable, skipped: 0, writer: None, write_failed: false })
     }
 
@@ -64,22 +63,26 @@ impl<A: App, D: Disk> Durable<A, D> {
         &self.disk
     }
 
-    /// Serializes the state, and returns the remaining work of a checkpoint, which needs no lock.
+    /// Captures the state, and returns the remaining work of a checkpoint, which needs no lock.
     fn prepare_checkpoint(
         &self,
-    ) -> Result<impl FnOnce() -> Result<LogId, StoreFault> + Send + use<A, D>, StoreFault> {
+    ) -> Result<impl FnOnce() -> Written + Send + use<A, D>, StoreFault> {
         let state = self.view.lock()?;
-        let (last, bytes, disk) = (state.metadata.applied, state.serialize(), self.disk.clone());
-        Ok(move || {
-            let bytes = bytes.map_err(unstorable)?;
-            State::<A>::verify(&bytes).map_err(unstorable)?;
-            checkpoint::store(&disk, &bytes).map(|()| last)
-        })
+        let (last, disk) = (state.metadata.applied, self.disk.clone());
+        let finish = Spool::new(disk.clone(), checkpoint::TEMPORARY, false).capture(&state);
+        let sync = move |mut spool: Spool<D>| spool.file()?.sync().map(|()| (last, spool.len));
+        Ok(move || checkpoint::publish(&disk, finish().and_then(sync)))
     }
 
-    fn record_write(&mut self, result: Result<LogId, StoreFault>) -> Result<(), StoreFault> {
+    /// The fault that stops the replica at an entry. It has no room for the cause, so the view keeps that.
+    fn unsupported(&self, entry: &Entry, kind: u16, why: String) -> StoreFault {
+        self.view.summary_mut().unsupported = Some(why);
+        StoreFault::UnknownType { at: entry.id.index, kind }
+    }
+
+    fn record_write(&mut self, result: Written) -> Result<(), StoreFault> {
         self.write_failed = result.is_err();
-        self.durable = result?;
+        (self.durable, self.view.summary_mut().checkpoint_bytes) = result?;
         Ok(())
     }
 
@@ -99,7 +102,7 @@ impl<A: App, D: Disk> Durable<A, D> {
     }
 }
 
-impl<A: App, D: Disk> StateMachine for Durable<A, D> {
+impl<A: Application, D: Disk> StateMachine for Durable<A, D> {
     type View = View<A>;
     type Image = Image;
     type Restore = Restore;
@@ -126,15 +129,32 @@ impl<A: App, D: Disk> StateMachine for Durable<A, D> {
         }
         // Decode first, so that a batch with an unknown command has no effect.
         let decode = |entry: &Entry| match &entry.body {
-            Body::Command(bytes) => Operation::<A>::decode(entry.id.index, bytes).map(Some),
+            Body::Command(bytes) => match Operation::<A>::decode(bytes) {
+                (needs, Ok(operation)) => Ok(Some((needs, operation))),
+                (needs, Err(why)) => Err(self.unsupported(entry, needs, why)),
+            },
             Body::Blank | Body::Membership(_) => Ok(None),
         };
         let operations = new.iter().map(decode).collect::<Result<Vec<_>, _>>()?;
         let mut state = self.view.lock_mut()?;
+        let mut observers = self.view.observers();
         for (entry, operation) in new.iter().zip(operations) {
-            replies.extend(state.apply(entry, operation).map(|result| (entry.id.index, result)));
+            if let (Body::Command(bytes), Some((needs, operation))) = (&entry.body, operation) {
+                let done = state.execute(entry, needs, operation);
+                let (result, effect) = done.map_err(|why| self.unsupported(entry, needs, why))?;
+                match effect {
+                    Effect::Executed(at) => {
+                        observers.retain_mut(|it| it.executed(at, bytes, &result))
+                    }
+                    Effect::Replaced => observers.clear(),
+                    Effect::None => {}
+                }
+                replies.push((entry.id.index, result));
+            }
+            state.metadata.advance(entry);
         }
-        drop(state);
+        self.view.summarize(&state);
+        drop((observers, state));
         self.skipped += (entries.len() - new.len()) as u64;
         Ok(self.applied())
     }
@@ -160,13 +180,17 @@ impl<A: App, D: Disk> StateMachine for Durable<A, D> {
         Ok(self.applied())
     }
 
+    fn checkpoint_bytes(view: &View<A>) -> u64 {
+        view.summary_mut().checkpoint_bytes
+    }
+
     fn pin(&mut self) -> Result<(SnapshotMeta, Image), StoreFault> {
         let state = self.view.lock()?;
-        Ok((state.metadata.snapshot_meta(), Image::of(&state)?))
+        Ok((state.metadata.snapshot_meta(), Image::of(&state, self.disk.clone())))
     }
 
     fn restore(&mut self, meta: &SnapshotMeta) -> Result<Restore, StoreFault> {
-        Restore::new(meta)
+        Restore::new(meta, supported::<A>())
     }
 
     fn adopt(&mut self, restored: Restore) -> Result<Applied, StoreFault> {
@@ -174,7 +198,9 @@ impl<A: App, D: Disk> StateMachine for Durable<A, D> {
         if restored.meta.last.index > self.applied().last.index {
             let state = restored.load()?;
             let stored = checkpoint::store(&self.disk, &restored.content);
-            self.record_write(stored.map(|()| restored.meta.last))?;
+            self.record_write(
+                stored.map(|()| (restored.meta.last, restored.content.len() as u64)),
+            )?;
             self.view.replace(state);
         }
         Ok(self.applied())
@@ -185,7 +211,7 @@ impl<A: App, D: Disk> StateMachine for Durable<A, D> {
         // A failed write does not harm the state in memory, and the next checkpoint starts a new
         // file. Keeping the state means that readers never see it move backwards.
         if !self.write_failed || self.view.lock().is_err() {
-            let state = checkpoint::load(&self.disk)?;
+            let (state, _) = checkpoint::load(&self.disk)?;
             self.durable = state.metadata.applied;
             self.view.replace(state);
         }
@@ -193,7 +219,7 @@ impl<A: App, D: Disk> StateMachine for Durable<A, D> {
     }
 }
 
-impl<A: App, D: Disk> Drop for Durable<A, D> {
+impl<A: Application, D: Disk> Drop for Durable<A, D> {
     /// Waits for the checkpoint in progress, which must not write after the directory is unlocked.
     /// Its result does not matter: the log still holds every entry after the previous checkpoint.
     fn drop(&mut self) {

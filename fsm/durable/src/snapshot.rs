@@ -1,38 +1,51 @@
 //! Snapshots. Their content is the same as that of a checkpoint file.
 
-use crate::App;
-use crate::entry::NEWEST_TYPE;
+use crate::application::Application;
+use crate::checkpoint;
+use crate::spool::Spool;
 use crate::state::State;
 use bytes::Bytes;
-use holdfast_consensus::codec::CodecError;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{SNAPSHOT_CHUNK_MAX, SnapshotSink, SnapshotSource};
 use holdfast_consensus::types::SnapshotMeta;
+use holdfast_disk::{Disk, is_full};
+use std::io::{self, Read};
+use std::sync::{Mutex, PoisonError};
 
-type Verify = fn(&[u8]) -> Result<(), CodecError>;
+const SPOOL: &str = "store/image.tmp";
 
-/// A serialized state that is being written to a snapshot.
+type NextChunk = Box<dyn FnMut() -> io::Result<Vec<u8>> + Send>;
+
+/// A state that is being written to a snapshot.
 pub struct Image {
-    remaining: Bytes,
-    /// Runs before the first chunk, on the snapshot's thread, so that commands do not wait for it.
-    verify: Option<Verify>,
+    /// The mutex only makes the image `Sync`.
+    next_chunk: Mutex<NextChunk>,
 }
 
 impl Image {
-    pub(crate) fn of<A: App>(state: &State<A>) -> Result<Self, StoreFault> {
-        let remaining = state.serialize().map_err(|e| StoreFault::Snapshot(e.to_string()))?;
-        Ok(Self { remaining, verify: Some(State::<A>::verify) })
+    pub(crate) fn of<A: Application>(state: &State<A>, disk: impl Disk) -> Self {
+        let mut finish = Some(Spool::new(disk, SPOOL, true).capture(state));
+        let mut spool = None;
+        let next_chunk = move || {
+            // This runs on the snapshot's thread, so that commands do not wait for it.
+            if let Some(finish) = finish.take() {
+                spool = Some(finish()?);
+            }
+            let spool = spool.as_mut().ok_or_else(|| io::Error::other("it has failed before"))?;
+            let mut chunk = Vec::new();
+            spool.take(SNAPSHOT_CHUNK_MAX as u64).read_to_end(&mut chunk).map(|_| chunk)
+        };
+        Self { next_chunk: Mutex::new(Box::new(next_chunk)) }
     }
 }
 
 impl SnapshotSource for Image {
     fn next_chunk(&mut self) -> Result<Option<Bytes>, StoreFault> {
-        if let Some(verify) = self.verify {
-            verify(&self.remaining).map_err(|error| StoreFault::Snapshot(error.to_string()))?;
-            self.verify = None;
+        match self.next_chunk.get_mut().unwrap_or_else(PoisonError::into_inner)() {
+            Ok(chunk) => Ok((!chunk.is_empty()).then(|| chunk.into())),
+            Err(error) if is_full(&error) => Err(checkpoint::fault("write", SPOOL, &error)),
+            Err(error) => Err(StoreFault::Snapshot(error.to_string())),
         }
-        let len = self.remaining.len().min(SNAPSHOT_CHUNK_MAX);
-        Ok((len > 0).then(|| self.remaining.split_to(len)))
     }
 }
 
@@ -43,15 +56,15 @@ pub struct Restore {
 }
 
 impl Restore {
-    pub(crate) fn new(meta: &SnapshotMeta) -> Result<Self, StoreFault> {
-        if meta.newest_type > NEWEST_TYPE {
+    pub(crate) fn new(meta: &SnapshotMeta, supported: u16) -> Result<Self, StoreFault> {
+        if meta.newest_type > supported {
             return Err(StoreFault::UnknownType { at: meta.last.index, kind: meta.newest_type });
         }
         Ok(Self { meta: meta.clone(), content: Vec::new() })
     }
 
     /// Decodes the content and checks it against the metadata.
-    pub(crate) fn load<A: App>(&self) -> Result<State<A>, StoreFault> {
+    pub(crate) fn load<A: Application>(&self) -> Result<State<A>, StoreFault> {
         let last = self.meta.last;
         let state = State::<A>::load(&self.content)
             .map_err(|error| StoreFault::Snapshot(format!("the state at {last} {error}")))?;

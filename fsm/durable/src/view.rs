@@ -1,36 +1,68 @@
 //! Reads of the state from any thread.
 
-use crate::App;
+use crate::application::{Application, Context};
 use crate::state::{Metadata, State};
 use bytes::Bytes;
-use holdfast_consensus::types::Membership;
+use holdfast_consensus::types::{LogId, Membership};
+use std::io::{self, Write};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Mutex, MutexGuard, TryLockError};
 use thiserror::Error;
 
-/// [`App::apply`] panicked, so the state in memory may hold part of a command.
+/// `apply` panicked, so the state in memory may hold part of a command.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Error)]
 #[error("`apply` panicked and may have left the state half changed; fix it, then restart")]
 pub struct Poisoned;
+
+/// Follows the commands that a replica executes. It is dropped if the state changes in any other way, as it does when a
+/// snapshot is installed.
+pub trait Observer: Send {
+    /// Receives an entry and its result. It must not block. Returns false to unsubscribe.
+    fn executed(&mut self, context: Context, entry: &[u8], result: &Bytes) -> bool;
+    /// True if nobody listens any more.
+    fn is_closed(&self) -> bool;
+}
+
+/// Facts about the state that can be read without waiting for a command or a reader.
+#[derive(Clone, Debug, Default)]
+pub struct Summary {
+    /// The newest entry type that a build must support.
+    pub newest_type: u16,
+    /// The size of the last checkpoint.
+    pub checkpoint_bytes: u64,
+    /// True if the digest covers the current state.
+    pub is_compared: bool,
+    /// Why this build cannot apply the next entry.
+    pub unsupported: Option<String>,
+    groups_index: u64,
+}
 
 /// Reads the local replica's state, which may lag behind the leader's.
 pub struct View<A> {
     /// Invariant: a panic in `apply` poisons this lock, and the application's state is neither read
     /// nor stored until it has been replaced.
     state: Arc<RwLock<State<A>>>,
+    /// Invariant: observers are added and called under the lock of the state, so none misses a command.
+    observers: Arc<Mutex<Vec<Box<dyn Observer>>>>,
+    summary: Arc<Mutex<Summary>>,
 }
 
 impl<A> Clone for View<A> {
     fn clone(&self) -> Self {
-        Self { state: Arc::clone(&self.state) }
+        Self {
+            state: Arc::clone(&self.state),
+            observers: Arc::clone(&self.observers),
+            summary: Arc::clone(&self.summary),
+        }
     }
 }
 
-impl<A: App> View<A> {
+impl<A: Application> View<A> {
     /// Calls `f` with the state. Commands wait until it returns, so keep it short, and do not use
     /// the view again inside it.
     ///
     /// # Panics
-    /// If [`App::apply`] has panicked. [`View::try_read`] returns an error instead.
+    /// If `apply` has panicked. [`View::try_read`] returns an error instead.
     pub fn read<R>(&self, f: impl FnOnce(&A) -> R) -> R {
         self.try_read(f).unwrap_or_else(|poisoned| panic!("{poisoned}"))
     }
@@ -38,7 +70,7 @@ impl<A: App> View<A> {
     /// Like [`View::read`], but does not panic.
     ///
     /// # Errors
-    /// [`Poisoned`] if [`App::apply`] has panicked.
+    /// [`Poisoned`] if `apply` has panicked.
     pub fn try_read<R>(&self, f: impl FnOnce(&A) -> R) -> Result<R, Poisoned> {
         Ok(f(&self.lock()?.app))
     }
@@ -52,7 +84,7 @@ impl<A: App> View<A> {
     /// A number that changes whenever a registry record may have changed.
     #[must_use]
     pub fn group_changes(&self) -> u64 {
-        self.metadata(|metadata| metadata.groups_index.0)
+        self.summary_mut().groups_index
     }
 
     /// The last configuration that was applied.
@@ -61,8 +93,77 @@ impl<A: App> View<A> {
         self.metadata(|metadata| metadata.membership.clone())
     }
 
+    /// Like [`View::try_read`], but returns `f` instead of waiting for the lock.
+    #[doc(hidden)]
+    pub fn read_now<R, F: FnOnce(&A) -> R>(&self, f: F) -> Result<Result<R, Poisoned>, F> {
+        match self.state.try_read() {
+            Ok(state) => Ok(Ok(f(&state.app))),
+            Err(TryLockError::Poisoned(_)) => Ok(Err(Poisoned)),
+            Err(TryLockError::WouldBlock) => Err(f),
+        }
+    }
+
+    /// Adds an observer. Call it inside a read: it then sees exactly the commands after that state.
+    #[doc(hidden)]
+    pub fn observe(&self, observer: impl Observer + 'static) {
+        let mut observers = self.observers();
+        if observers.len() == observers.capacity() {
+            observers.retain(|observer| !observer.is_closed());
+        }
+        observers.push(Box::new(observer));
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn summary(&self) -> Summary {
+        self.summary_mut().clone()
+    }
+
+    /// True until the initial state is recorded or a command is applied.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needs_initial(&self) -> bool {
+        self.summary_mut().newest_type == 0
+    }
+
+    /// Waits for the hash that the next comparison uses.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn captured_hash(&self) -> Option<u64> {
+        let captured = self.lock().ok()?.extension.captured.clone();
+        captured.map(u64::from)
+    }
+
+    /// Writes the state in the format of a checkpoint, and returns its last entry.
+    #[doc(hidden)]
+    pub fn export(&self, output: &mut impl Write) -> io::Result<LogId> {
+        let state = self.lock().map_err(io::Error::other)?;
+        let last = state.metadata.applied;
+        let Some(copy) = state.cheap_clone() else { return state.write(output).map(|()| last) };
+        drop(state);
+        copy.write(output).map(|()| last)
+    }
+
     pub(crate) fn new(state: State<A>) -> Self {
-        Self { state: Arc::new(RwLock::new(state)) }
+        let state = Arc::new(RwLock::new(state));
+        let view = Self { state, observers: Arc::default(), summary: Arc::default() };
+        view.summarize(&view.state.read().unwrap_or_else(PoisonError::into_inner));
+        view
+    }
+
+    pub(crate) fn observers(&self) -> MutexGuard<'_, Vec<Box<dyn Observer>>> {
+        self.observers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn summary_mut(&self) -> MutexGuard<'_, Summary> {
+        self.summary.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn summarize(&self, State { metadata, extension, .. }: &State<A>) {
+        let mut summary = self.summary_mut();
+        summary.newest_type = metadata.newest_type;
+        summary.groups_index = metadata.groups_index.0;
+        summary.is_compared = extension.is_hashed && extension.captured.is_none();
     }
 
     /// Reads the metadata. The application cannot touch it, so it stays valid after a panic.
@@ -82,6 +183,8 @@ impl<A: App> View<A> {
         let mut guard = self.state.write().unwrap_or_else(PoisonError::into_inner);
         let old = std::mem::replace(&mut *guard, state);
         self.state.clear_poison();
+        self.summarize(&guard);
+        self.observers().clear();
         // Freeing a large state takes time, and readers need not wait for it.
         drop(guard);
         drop(old);

@@ -62,18 +62,18 @@ fn golden_checkpoint() {
 fn a_newer_format_version_is_rejected() {
     let mut bytes = sample_disk().files()[FILE].clone();
     bytes.truncate(bytes.len() - 4);
-    bytes[8] = 2;
+    bytes[8] = 3;
     bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
     let disk = MemDisk::from_files([(FILE.to_owned(), bytes)].into());
     let error = Machine::<Lines>::open(disk).err().unwrap().to_string();
-    assert!(error.contains("version 2, but this build reads version 1"), "{error}");
+    assert!(error.contains("version 3, but this build reads version 2"), "{error}");
 }
 
 #[test]
 fn a_snapshot_with_a_newer_entry_type_is_rejected() {
-    let meta = SnapshotMeta { newest_type: 3, ..SnapshotMeta::default() };
+    let meta = SnapshotMeta { newest_type: 512, ..SnapshotMeta::default() };
     let fault = open(&MemDisk::new()).restore(&meta).err();
-    assert!(matches!(fault, Some(StoreFault::UnknownType { kind: 3, .. })));
+    assert!(matches!(fault, Some(StoreFault::UnknownType { kind: 512, .. })));
 }
 
 #[test]

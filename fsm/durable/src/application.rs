@@ -1,0 +1,111 @@
+//! The application's side of a replica. The `holdfast` crate exports these items.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+use std::time::Duration;
+
+/// The replicated state of a service.
+///
+/// A new cluster records [`Default::default`] in its log, and every member starts from that record.
+///
+/// The state, commands and replies are encoded with [postcard](https://postcard.jamesmunns.com), which stores no field
+/// names. You may append variants to an enum; any other change to a stored type needs a new variant. The serde
+/// attributes `untagged`, `tag`, `flatten` and `skip_serializing_if` are not supported.
+pub trait Application: Default + Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// A request to change the state.
+    type Command: Serialize + DeserializeOwned;
+    /// The response to a command.
+    type Reply: Serialize + DeserializeOwned;
+
+    /// The version that this member announces, at most 254. Raise it when you add a command.
+    const VERSION: u16 = 0;
+
+    /// How long the cluster remembers a [`RequestId`] and its reply, in log time.
+    const RETRY_WINDOW: Duration = Duration::from_secs(600);
+
+    /// The oldest version that can apply this command. The command is rejected while a member is older. Once it is
+    /// committed, older versions can neither join nor restart.
+    fn needs(command: &Self::Command) -> u16 {
+        let _ = command;
+        0
+    }
+
+    /// Applies a committed command.
+    ///
+    /// It must be deterministic: no clock, randomness or I/O, and no change that depends on the iteration order of a
+    /// `HashMap`. Later versions must apply it in the same way, because they replay the log. Reject an invalid command
+    /// with a reply. A panic stops every member, and recurs after a restart until you deploy a fix.
+    fn apply(&mut self, command: Self::Command, context: &Context) -> Self::Reply;
+
+    /// Returns a copy of the state if that is cheap, as it is with persistent collections. Checkpoints, snapshots,
+    /// backups and comparisons then work on the copy, and commands do not wait for them. Later commands must not
+    /// change the copy.
+    fn cheap_clone(&self) -> Option<Self> {
+        None
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<A: crate::App> Application for A {
+    type Command = A::Command;
+    type Reply = A::Reply;
+
+    fn apply(&mut self, command: Self::Command, _: &Context) -> Self::Reply {
+        crate::App::apply(self, command)
+    }
+}
+
+/// The position of a command in the log. It is the same on every member.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub struct Context {
+    index: u64,
+    time: Duration,
+}
+
+impl Context {
+    /// A context for a unit test of `apply`.
+    #[must_use]
+    pub const fn new(index: u64, time: Duration) -> Self {
+        Self { index, time }
+    }
+
+    /// The index of the entry. It grows with every command, with gaps, so it can serve as an id or a fencing token.
+    #[must_use]
+    pub const fn index(&self) -> u64 {
+        self.index
+    }
+
+    /// The log time of the entry. It never goes backwards, and advances only while the cluster can commit, so a lease
+    /// does not expire during an outage. It is not a date.
+    #[must_use]
+    pub const fn time(&self) -> Duration {
+        self.time
+    }
+}
+
+/// Identifies a request across its retries. It must be unique among all clients of the cluster.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct RequestId(pub(crate) [u8; 16]);
+
+impl RequestId {
+    /// The id with this number, such as a UUID.
+    #[must_use]
+    pub const fn new(id: u128) -> Self {
+        Self(id.to_le_bytes())
+    }
+}
+
+impl From<u128> for RequestId {
+    fn from(id: u128) -> Self {
+        Self::new(id)
+    }
+}
+
+impl From<&str> for RequestId {
+    /// The id for a client's idempotency key: the first half of its SHA-256.
+    fn from(key: &str) -> Self {
+        let digest = Sha256::digest(key);
+        Self(std::array::from_fn(|at| digest[at]))
+    }
+}

@@ -1,0 +1,172 @@
+//! A hash of any serializable value, for comparing replicas.
+//!
+//! Equal states can serialize differently, because each `HashMap` has its own order. The elements of a collection are
+//! therefore summed, unless it is a `Vec`, a `VecDeque` or a slice. Names are ignored, as in the encoding, so that two
+//! versions of a program agree. Members compare these hashes, so the function must never change.
+
+use postcard::{Error, Result};
+use serde::ser::{self, Serialize, Serializer};
+use std::any::type_name;
+use std::collections::VecDeque;
+
+/// Hashes a value. One that fails to serialize hashes to zero; the next checkpoint reports that failure.
+#[must_use]
+pub fn state_hash<T: Serialize>(value: &T) -> u64 {
+    value.serialize(Hasher).unwrap_or(0)
+}
+
+/// Appends a word to a hash, with the finalizer of SplitMix64.
+const fn mix(hash: u64, word: u64) -> u64 {
+    let x = (hash.rotate_left(23) ^ word).wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    x ^ (x >> 31)
+}
+
+/// Serde presents sets and lists alike, so only the type tells them apart. Both names come from the same compiler.
+fn is_ordered<T>() -> bool {
+    [type_name::<&Vec<()>>(), type_name::<&VecDeque<()>>(), type_name::<&[()]>()]
+        .iter()
+        .filter_map(|list| list.split_once('('))
+        .any(|(prefix, _)| type_name::<T>().starts_with(prefix))
+}
+
+struct Hasher;
+
+/// The hash of a value with several parts.
+struct Parts {
+    hash: u64,
+    is_ordered: bool,
+    /// The hash of the key whose value comes next.
+    key: u64,
+}
+
+impl Parts {
+    const fn new(variant: u32, is_ordered: bool) -> Self {
+        Self { hash: mix(0, variant as u64), is_ordered, key: 0 }
+    }
+
+    fn add<T: Serialize + ?Sized>(&mut self, part: &T) -> Result<()> {
+        let part = part.serialize(Hasher)?;
+        self.hash = match self.is_ordered {
+            true => mix(self.hash, part),
+            false => self.hash.wrapping_add(mix(self.key, part)),
+        };
+        Ok(())
+    }
+}
+
+macro_rules! methods {
+    ($output:ty; $($method:ident($($name:tt: $type:ty),*) => $value:expr;)*) => {$(
+        fn $method(self, $($name: $type),*) -> Result<$output> {
+            Ok($value)
+        }
+    )*};
+}
+
+impl Serializer for Hasher {
+    type Ok = u64;
+    type Error = Error;
+    type SerializeSeq = Parts;
+    type SerializeTuple = Parts;
+    type SerializeTupleStruct = Parts;
+    type SerializeTupleVariant = Parts;
+    type SerializeMap = Parts;
+    type SerializeStruct = Parts;
+    type SerializeStructVariant = Parts;
+
+    methods! { u64;
+        serialize_bool(v: bool) => v.into();
+        serialize_char(v: char) => v.into();
+        serialize_u8(v: u8) => v.into();
+        serialize_u16(v: u16) => v.into();
+        serialize_u32(v: u32) => v.into();
+        serialize_u64(v: u64) => v;
+        serialize_u128(v: u128) => Self.serialize_bytes(&v.to_le_bytes())?;
+        serialize_i8(v: i8) => i64::from(v).cast_unsigned();
+        serialize_i16(v: i16) => i64::from(v).cast_unsigned();
+        serialize_i32(v: i32) => i64::from(v).cast_unsigned();
+        serialize_i64(v: i64) => v.cast_unsigned();
+        serialize_i128(v: i128) => Self.serialize_bytes(&v.to_le_bytes())?;
+        serialize_f32(v: f32) => Self.serialize_f64(v.into())?;
+        // The bits of a NaN depend on the processor.
+        serialize_f64(v: f64) => if v.is_nan() { u64::MAX } else { v.to_bits() };
+        serialize_str(v: &str) => Self.serialize_bytes(v.as_bytes())?;
+        serialize_bytes(v: &[u8]) => (v.len() as u64) << 32 | u64::from(crc32c::crc32c(v));
+        serialize_none() => 0;
+        serialize_unit() => 0;
+        serialize_unit_struct(_: &str) => 0;
+        serialize_unit_variant(_: &str, variant: u32, _: &str) => Parts::new(variant, true).hash;
+    }
+
+    methods! { Parts;
+        serialize_seq(_: Option<usize>) => Parts::new(0, false);
+        serialize_map(_: Option<usize>) => Parts::new(0, false);
+        serialize_tuple(_: usize) => Parts::new(0, true);
+        serialize_tuple_struct(_: &str, _: usize) => Parts::new(0, true);
+        serialize_struct(_: &str, _: usize) => Parts::new(0, true);
+        serialize_tuple_variant(_: &str, variant: u32, _: &str, _: usize) => Parts::new(variant, true);
+        serialize_struct_variant(_: &str, variant: u32, _: &str, _: usize) => Parts::new(variant, true);
+    }
+
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<u64> {
+        self.serialize_newtype_variant("", 1, "", value)
+    }
+
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &str, value: &T) -> Result<u64> {
+        value.serialize(self)
+    }
+
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        _: &str,
+        variant: u32,
+        _: &str,
+        value: &T,
+    ) -> Result<u64> {
+        let mut parts = Parts::new(variant, true);
+        parts.add(value).map(|()| parts.hash)
+    }
+
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Result<u64> {
+        let mut parts = Parts::new(0, is_ordered::<I>());
+        items.into_iter().try_for_each(|item| parts.add(&item)).map(|()| parts.hash)
+    }
+
+    fn is_human_readable(&self) -> bool {
+        false
+    }
+}
+
+macro_rules! compounds {
+    ($($trait:ident::$method:ident($($name:ty)?) { $($rest:item)? })*) => {$(
+        impl ser::$trait for Parts {
+            type Ok = u64;
+            type Error = Error;
+
+            fn $method<T: Serialize + ?Sized>(&mut self, $(_: $name,)? part: &T) -> Result<()> {
+                self.add(part)
+            }
+
+            fn end(self) -> Result<u64> {
+                Ok(self.hash)
+            }
+
+            $($rest)?
+        }
+    )*};
+}
+
+compounds! {
+    SerializeSeq::serialize_element() {}
+    SerializeTuple::serialize_element() {}
+    SerializeTupleStruct::serialize_field() {}
+    SerializeTupleVariant::serialize_field() {}
+    SerializeStruct::serialize_field(&str) {}
+    SerializeStructVariant::serialize_field(&str) {}
+    SerializeMap::serialize_value() {
+        fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<()> {
+            key.serialize(Hasher).map(|key| self.key = mix(0, key))
+        }
+    }
+}
