@@ -55,6 +55,8 @@ pub mod promise;
 mod read;
 mod recovery;
 mod snapshot_files;
+#[doc(hidden)]
+pub mod startup;
 mod state;
 mod sync;
 mod write;

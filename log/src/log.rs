@@ -87,6 +87,8 @@ pub struct Log<D: Disk> {
     /// The side index to write with the next batch.
     pub(crate) pending: PendingIndex,
     pub(crate) snapshots: SnapshotFiles<D>,
+    /// This process has written the first entry of a cluster that another member created.
+    pub(crate) follows_bootstrap_node: bool,
 }
 
 impl<D: Disk> Log<D> {
@@ -173,6 +175,7 @@ impl<D: Disk> Log<D> {
             buffer: Vec::new(),
             pending: opened.pending,
             snapshots,
+            follows_bootstrap_node: false,
         };
         // Reset only after the check. A reset erases the evidence that the log lost its last
         // entries and votes.

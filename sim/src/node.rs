@@ -1,6 +1,5 @@
 //! A simulated machine: a disk, a clock, and possibly a process that runs a replica.
 
-pub(crate) mod directory;
 #[cfg(feature = "metastore")]
 mod metastore;
 
@@ -10,8 +9,7 @@ use crate::check::read_your_writes::Answered;
 use crate::check::watermarks::Watermarks;
 use crate::profile::Setup;
 use crate::shadow::Shadow;
-use crate::world::{Standard, Subject};
-use directory::{DataDirectory, StartError, Started};
+use crate::world::{Standard, Started, Subject};
 use holdfast_consensus::bootstrap::Bootstrap;
 use holdfast_consensus::handshake::{Hello, PROTOCOL_VERSION};
 use holdfast_consensus::io::CoreConfig;
@@ -19,6 +17,7 @@ use holdfast_consensus::job::{Job, Lane, ReplicaInput};
 use holdfast_consensus::replica::{Replica, ReplicaConfig};
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{ClusterId, Index, MemberId, Membership, Micros};
+use holdfast_log::startup::Directory;
 use holdfast_log::{HomeOptions, Log, LogOptions, MemDisk, Scrub, promise};
 #[cfg(feature = "metastore")]
 pub use metastore::{TheMachine, TheReplica, open, run};
@@ -363,16 +362,20 @@ pub(crate) fn home_options(name: &str, setup: &Setup, fresh_member: MemberId) ->
 
 /// Starts the replica in an open directory, or waits for a cluster if the member has none.
 pub(crate) fn boot<S: Subject>(
+    subject: &S,
     node: &NodeOf<S>,
     directory: S::Directory,
     setup: &Setup,
     initial: &[String],
     seed: u64,
     now: Micros,
-) -> Result<(MemberId, Boot<S>), StartError<S>> {
+) -> Result<(MemberId, Boot<S>), S::Error> {
     let member = directory.identity().member;
     if directory.is_formed() {
-        return Ok((member, Boot::Up(Box::new(start(node, directory, setup, seed, now)?))));
+        return Ok((
+            member,
+            Boot::Up(Box::new(start(subject, node, directory, setup, seed, now)?)),
+        ));
     }
     let forming = Bootstrap::new(&node.name, member, initial);
     Ok((member, Boot::Forming(Box::new((directory, forming)))))
@@ -380,14 +383,15 @@ pub(crate) fn boot<S: Subject>(
 
 /// Starts the replica of a member that belongs to a cluster.
 pub(crate) fn start<S: Subject>(
+    subject: &S,
     node: &NodeOf<S>,
     directory: S::Directory,
     setup: &Setup,
     seed: u64,
     now: Micros,
-) -> Result<Process<S>, StartError<S>> {
+) -> Result<Process<S>, S::Error> {
     let config = replica_config(setup, directory.identity().member);
-    let started = directory.start(config, seed, node.clock.show(now))?;
+    let started = subject.start(node, directory, config, seed, node.clock.show(now))?;
     let Started { lock, identity, log, machine, mut replica } = started;
     let recovered = log.recovered();
     if setup.lease > 0 && recovered.held.is_none() {

@@ -27,9 +27,11 @@ use decision::{Plan, StoreFacts};
 use explain::Stage;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::replica::{Replica, ReplicaConfig};
-use holdfast_consensus::{ClusterId, Membership, Micros};
+use holdfast_consensus::traits::LogStore;
+use holdfast_consensus::{ClusterId, Membership, Micros, Recovered};
 use holdfast_log::disk::Disk;
-use holdfast_log::{DataDir, HomeError, HomeOptions, Identity, Log, promise};
+use holdfast_log::startup::{self, open_replica};
+use holdfast_log::{DataDir, HomeError, HomeOptions, Identity, Log};
 use open::{StartError, Started};
 use thiserror::Error;
 
@@ -87,8 +89,6 @@ pub struct Directory<D: Disk> {
     partitions: Partitions,
     /// The store as it was found under the lock.
     store: StoreFacts,
-    /// This member has just written the first entry of a cluster that another node bootstrapped.
-    follows_bootstrap_node: bool,
 }
 
 impl<D: Disk> Directory<D> {
@@ -120,7 +120,7 @@ impl<D: Disk> Directory<D> {
     ) -> Result<Self, Refusal> {
         let opened = preflight::open_checked(disk.clone(), group, options, settings, partitions);
         let (home, store) = opened.map_err(|(by, why)| Refusal::Directory { by, why })?;
-        Ok(Self { disk, group, home, settings, partitions, store, follows_bootstrap_node: false })
+        Ok(Self { disk, group, home, settings, partitions, store })
     }
 
     /// Returns the directory's identity.
@@ -191,9 +191,8 @@ impl<D: Disk> Directory<D> {
         epoch: u64,
         first: Option<&Membership>,
     ) -> Result<(), Refusal> {
-        let Some(first) = first else { return self.adopt(cluster, epoch) };
-        self.follows_bootstrap_node = true;
-        self.found(cluster, epoch, first.clone())
+        self.check_partitions(cluster)?;
+        startup::Directory::join(&mut self.home, cluster, epoch, first).map_err(directory_error)
     }
 
     /// Checks that any partitions in the directory belong to this node and this cluster. The
@@ -227,16 +226,41 @@ impl<D: Disk> Directory<D> {
         seed: u64,
         now: Micros,
     ) -> Result<Member<D>, Refusal> {
-        let (disk, follows_bootstrap_node) = (self.disk.clone(), self.follows_bootstrap_node);
+        let disk = self.disk.clone();
         let started = self.open_store()?;
         let Started { lock, identity, mut log, mut store, plan } = started;
-        let mut replica = Replica::open(config(&identity), seed, &mut log, &mut store, now)
+        let replica = open_replica(config(&identity), seed, &mut log, &mut store, now)
             .map_err(Refusal::Replica)?;
-        replica.restore_lease_grant(promise::longest(&disk));
-        if follows_bootstrap_node {
-            replica.wait_for_bootstrap_node();
-        }
         Ok(Member { lock, identity, plan, log, store, replica, disk })
+    }
+}
+
+impl<D: Disk> startup::Directory for Directory<D> {
+    type Error = Refusal;
+
+    fn identity(&self) -> &Identity {
+        self.identity()
+    }
+
+    fn recovered(&mut self) -> Recovered {
+        self.log().recovered()
+    }
+
+    fn fence(&mut self, why: &str) -> Result<(), Refusal> {
+        self.hold(why)
+    }
+
+    fn create(&mut self, id: ClusterId, epoch: u64, first: Membership) -> Result<(), Refusal> {
+        self.found(id, epoch, first)
+    }
+
+    fn join(
+        &mut self,
+        id: ClusterId,
+        epoch: u64,
+        first: Option<&Membership>,
+    ) -> Result<(), Refusal> {
+        self.join(id, epoch, first)
     }
 }
 

@@ -107,6 +107,6 @@ pub mod internal {
     pub use crate::peer::Listener;
     pub use crate::registry::{Pending, Registry};
     pub use crate::runner::{RealLog, Stopped, is_in_primary_loop};
-    pub use crate::startup::{Directory, Running, Startup};
+    pub use crate::startup::{Running, Startup};
     pub use crate::wording::{Wording, for_embedder};
 }

@@ -5,61 +5,15 @@ use crate::clock;
 use crate::error::HostError;
 use crate::host::Host;
 use crate::host_core::{HostCore, Settings};
-use crate::startup::{Directory, Startup};
-use holdfast_consensus::replica::Replica;
-use holdfast_consensus::traits::{LogStore, StateMachine};
-use holdfast_consensus::{ClusterId, LogId, Membership, Recovered};
-use holdfast_log::{DataDir, Identity, RealDisk};
+use crate::startup::Startup;
+use holdfast_consensus::LogId;
+use holdfast_consensus::traits::StateMachine;
+use holdfast_log::startup::open_replica;
+use holdfast_log::{DataDir, RealDisk};
 use std::fmt::Display;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
-
-struct PlainDirectory {
-    home: DataDir<RealDisk>,
-    /// It has just written the first entry of a cluster that another member created.
-    follows_bootstrap_node: bool,
-}
-
-impl Directory for PlainDirectory {
-    type Error = HostError;
-
-    fn identity(&self) -> &Identity {
-        self.home.identity()
-    }
-
-    fn is_formed(&self) -> bool {
-        self.home.is_formed()
-    }
-
-    fn recovered(&mut self) -> Recovered {
-        self.home.log().recovered()
-    }
-
-    fn create(
-        &mut self,
-        cluster: ClusterId,
-        epoch: u64,
-        first: Membership,
-    ) -> Result<(), HostError> {
-        Ok(self.home.bootstrap(cluster, epoch, first)?)
-    }
-
-    fn join(
-        &mut self,
-        cluster: ClusterId,
-        epoch: u64,
-        first: Option<&Membership>,
-    ) -> Result<(), HostError> {
-        let Some(first) = first else { return Ok(self.home.adopt(cluster, epoch)?) };
-        self.follows_bootstrap_node = true;
-        self.create(cluster, epoch, first.clone())
-    }
-
-    fn fence(&mut self, why: &str) -> Result<(), HostError> {
-        Ok(self.home.fence(why)?)
-    }
-}
 
 /// Stops a host whose start is cancelled, because no handle to it would exist.
 struct StopOnDrop<'a>(Option<&'a HostCore>);
@@ -100,7 +54,7 @@ pub(crate) async fn start<M: StateMachine, E: Display>(
             return Ok(());
         }
         let host = Arc::clone(&startup.host);
-        run(startup, listener, PlainDirectory { home, follows_bootstrap_node: false }, machine).await.inspect_err(|error| {
+        run(startup, listener, home, machine).await.inspect_err(|error| {
             if let HostError::Stopped(reason) = error {
                 host.report_stop(0, reason);
             }
@@ -121,21 +75,17 @@ pub(crate) async fn start<M: StateMachine, E: Display>(
 async fn run<M: StateMachine>(
     startup: Startup,
     listener: TcpListener,
-    mut directory: PlainDirectory,
+    mut directory: DataDir<RealDisk>,
     machine: M,
 ) -> Result<(), HostError> {
     startup.listen(&mut directory, listener.into())?;
-    if !startup.admit(&mut directory).await? {
+    if !startup.admit::<_, HostError>(&mut directory, || ()).await? {
         return Ok(());
     }
-    let (_lock, identity, mut log) = directory.home.into_parts();
+    let (_lock, identity, mut log) = directory.into_parts();
     let (mut machine, disk) = (machine, startup.disk.clone());
     let config = startup.host.settings.replica(identity.member);
     let seed = clock::random_u64().map_err(HostError::Random)?;
-    let replica = Replica::open(config, seed, &mut log, &mut machine, clock::now());
-    let mut replica = replica.map_err(HostError::Stopped)?;
-    if directory.follows_bootstrap_node {
-        replica.wait_for_bootstrap_node();
-    }
-    startup.run(replica, log, machine).await?.close(&disk)
+    let replica = open_replica(config, seed, &mut log, &mut machine, clock::now());
+    startup.run(replica.map_err(HostError::Stopped)?, log, machine).await?.close(&disk)
 }

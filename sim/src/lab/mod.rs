@@ -58,7 +58,6 @@
 mod app;
 mod command_log;
 mod diagnosis;
-mod directory;
 mod erased;
 mod failure;
 mod harness;

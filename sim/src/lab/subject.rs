@@ -3,21 +3,22 @@
 use super::Random;
 use super::command_log::CommandLog;
 use super::diagnosis::{contrast, excerpt};
-use super::directory::Directory;
 use super::erased::{AnyHarness, Command, Machine, Value, View};
 use super::oracle::{After, Oracle, Transcript};
-use super::reference::{CONTRACT, Observation};
+use super::reference::{CONTRACT, NOT_ATOMIC, Observation};
 use crate::check::{Verdict, Violation};
 use crate::node::{NodeOf, Process, TheLog};
 use crate::world::clients::Completed;
-use crate::world::{Subject, WorldOf};
+use crate::world::{Started, Subject, WorldOf};
 use bytes::Bytes;
 use holdfast_consensus::job::{Call, Done};
 use holdfast_consensus::message::Outcome;
+use holdfast_consensus::replica::ReplicaConfig;
 use holdfast_consensus::rng::SplitMix64;
 use holdfast_consensus::traits::StateMachine;
-use holdfast_consensus::{Body, Entry, LogId, Ticket};
-use holdfast_log::{HomeOptions, MemDisk};
+use holdfast_consensus::{Body, Entry, LogId, Micros, Ticket};
+use holdfast_log::startup::open_replica;
+use holdfast_log::{DataDir, HomeOptions, MemDisk};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -145,7 +146,8 @@ fn check_replica(
 
 impl Subject for Embedded {
     type Machine = Machine;
-    type Directory = Directory;
+    type Directory = DataDir<MemDisk>;
+    type Error = Box<dyn Error>;
     type Event = Infallible;
     type Operation = Operation;
 
@@ -154,8 +156,23 @@ impl Subject for Embedded {
         _: &NodeOf<Self>,
         disk: &MemDisk,
         options: &HomeOptions,
-    ) -> Result<Directory, Box<dyn Error>> {
-        Directory::open(Rc::clone(&self.specification.harness), disk, options)
+    ) -> Result<Self::Directory, Self::Error> {
+        Ok(DataDir::open(disk.clone(), options)?)
+    }
+
+    fn start(
+        &self,
+        node: &NodeOf<Self>,
+        directory: Self::Directory,
+        config: ReplicaConfig,
+        seed: u64,
+        now: Micros,
+    ) -> Result<Started<Self::Machine>, Self::Error> {
+        let machine = self.specification.harness.open(node.disk.clone());
+        let mut machine = machine.map_err(|fault| format!("{NOT_ATOMIC}. It reports: {fault}"))?;
+        let (lock, identity, mut log) = directory.into_parts();
+        let replica = open_replica(config, seed, &mut log, &mut machine, now)?;
+        Ok(Started { lock, identity, log, machine, replica })
     }
 
     fn applied(process: &Process<Self>) -> Option<(LogId, u128)> {

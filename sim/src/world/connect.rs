@@ -4,12 +4,12 @@ use super::Subject;
 use super::{Event, WorldOf};
 use crate::check::{Verdict, Violation, durable_promises};
 use crate::choices::{Actor, Stream};
-use crate::node::directory::DataDirectory;
 use crate::node::{self, State};
 use crate::trace::What;
 use holdfast_consensus::ClusterId;
 use holdfast_consensus::bootstrap::{Step, first_epoch};
 use holdfast_consensus::handshake::{Hello, admit};
+use holdfast_log::startup::Directory;
 
 impl<S: Subject> WorldOf<S> {
     /// Schedules a new process's first attempts to connect to its peers.
@@ -109,8 +109,9 @@ impl<S: Subject> WorldOf<S> {
             }
         };
         let seed = self.choices.bits("seed");
-        let started = formed
-            .and_then(|()| node::start(&self.nodes[node], directory, &self.setup, seed, self.now));
+        let started = formed.map_err(S::Error::from).and_then(|()| {
+            node::start(&self.subject, &self.nodes[node], directory, &self.setup, seed, self.now)
+        });
         match started {
             Ok(process) => self.start_replica(node, process),
             Err(why) => self.start_failed(node, &why.to_string()),

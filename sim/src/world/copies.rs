@@ -20,13 +20,14 @@ use crate::check::{Verdict, Violation};
 #[cfg(feature = "metastore")]
 use crate::choices::Actor;
 use crate::faults::Fault;
-use crate::node::{self, directory::DataDirectory};
+use crate::node;
 use crate::trace::What;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::Message;
 use holdfast_consensus::testimony::{PeerRecord, PeerRecords, StateAtOpen, acknowledged};
 use holdfast_consensus::{LogId, MemberId, Recovered, Term};
 use holdfast_log::MemDisk;
+use holdfast_log::startup::Directory;
 use std::collections::BTreeMap;
 
 /// The name of this property.
@@ -200,7 +201,7 @@ impl<S: Subject> WorldOf<S> {
         if let Some(why) =
             StateAtOpen::of(&recovered).forgotten(&records, (recovered.hard, recovered.last))
         {
-            directory.fence(&why).map_err(rejected)?;
+            directory.fence(&why).map_err(|error| rejected(error.into()))?;
             return Ok(Some(why));
         }
         let stored = (recovered.hard.term, recovered.last);

@@ -70,7 +70,7 @@ pub use metastore::commands::{EFFECTS, HELD_BACK, HISTORY_MARKS, UPGRADED};
 pub(crate) use metastore::frames::Frame;
 use network::Network;
 use std::collections::{BTreeMap, BTreeSet};
-pub(crate) use subject::{Standard, Subject};
+pub(crate) use subject::{Standard, Started, Subject};
 use suite::Suite;
 
 /// The former name of [`rejected_start`].

@@ -118,10 +118,9 @@ impl<S: Subject> WorldOf<S> {
         let initial = if self.nodes[node].founds { &self.names[..bootstrap_nodes] } else { &[] };
         let n = &self.nodes[node];
         let options = node::home_options(&n.name, &self.setup, fresh);
-        let opened = self
-            .subject
-            .open_directory(n, &n.disk, &options)
-            .and_then(|directory| node::boot(n, directory, &self.setup, initial, seed, self.now));
+        let opened = self.subject.open_directory(n, &n.disk, &options).and_then(|directory| {
+            node::boot(&self.subject, n, directory, &self.setup, initial, seed, self.now)
+        });
         let (member, boot) = match opened {
             Ok(opened) => opened,
             Err(why) => return self.start_failed(node, &why.to_string()),

@@ -3,22 +3,32 @@
 use super::WorldOf;
 use super::clients::Completed;
 use crate::check::{Verdict, Violation};
-use crate::node::directory::{DataDirectory, StartError};
 use crate::node::{NodeOf, Process, TheLog};
 use bytes::Bytes;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::job::{Call, Done};
 use holdfast_consensus::message::Outcome;
+use holdfast_consensus::replica::{Replica, ReplicaConfig};
 use holdfast_consensus::traits::StateMachine;
-use holdfast_consensus::{Entry, LogId, Ticket};
-use holdfast_log::{HomeOptions, MemDisk};
-use std::fmt::Debug;
+use holdfast_consensus::{Entry, LogId, Micros, Ticket};
+use holdfast_log::startup::Directory;
+use holdfast_log::{HomeOptions, Identity, MemDisk};
+use std::fmt::{Debug, Display};
 
 /// The default subject of a world.
 #[cfg(feature = "metastore")]
 pub(crate) type Standard = super::metastore::Metadata;
 #[cfg(not(feature = "metastore"))]
 pub(crate) type Standard = crate::lab::subject::Embedded;
+
+/// A member that is ready to run.
+pub struct Started<M: StateMachine> {
+    pub(crate) lock: Box<dyn Send + Sync>,
+    pub(crate) identity: Identity,
+    pub(crate) log: TheLog,
+    pub(crate) machine: M,
+    pub(crate) replica: Replica<TheLog, M>,
+}
 
 /// A state machine with its workload and its checkers: the metadata store, or an embedder's machine.
 ///
@@ -28,7 +38,9 @@ pub trait Subject: Sized + 'static {
     /// The state machine.
     type Machine: StateMachine;
     /// The data directory of a member.
-    type Directory: DataDirectory<Machine = Self::Machine>;
+    type Directory: Directory;
+    /// Why a member does not start.
+    type Error: Display + From<<Self::Directory as Directory>::Error>;
     /// The subject's own events in the queue.
     type Event;
     /// An operation of a client.
@@ -40,7 +52,16 @@ pub trait Subject: Sized + 'static {
         node: &NodeOf<Self>,
         disk: &MemDisk,
         options: &HomeOptions,
-    ) -> Result<Self::Directory, StartError<Self>>;
+    ) -> Result<Self::Directory, Self::Error>;
+    /// Opens the state machine and the replica.
+    fn start(
+        &self,
+        node: &NodeOf<Self>,
+        directory: Self::Directory,
+        config: ReplicaConfig,
+        seed: u64,
+        now: Micros,
+    ) -> Result<Started<Self::Machine>, Self::Error>;
     /// Returns the last applied entry and the digest, or `None` while the store is closed.
     fn applied(process: &Process<Self>) -> Option<(LogId, u128)>;
 

@@ -17,10 +17,10 @@ use crate::runner::rollback::RollbackDetector;
 use crate::runner::{Opened, RealLog, Runner};
 use holdfast_consensus::ClusterId;
 use holdfast_consensus::fault::StopReason;
-use holdfast_consensus::replica::Replica;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_env as env;
 use holdfast_log::home::group_dir;
+use holdfast_log::startup::open_replica;
 use holdfast_log::{DataDir, HomeError, HomeOptions, Identity, RealDisk};
 use std::fmt::Display;
 use std::path::Path;
@@ -87,7 +87,7 @@ pub async fn start<M: StateMachine, E: Display>(
     let (mut opened, lock, disk) = blocking(group, move || {
         let why = |e: E| GroupError::Machine { group, why: e.to_string() };
         let (lock, mut log, mut machine) = storage(home, &disk).map_err(why)?;
-        let replica = Replica::open(config, seed, &mut log, &mut machine, clock::now());
+        let replica = open_replica(config, seed, &mut log, &mut machine, clock::now());
         Ok((Opened { replica: replica.map_err(GroupError::Replica)?, log, machine }, lock, disk))
     })
     .await?;

@@ -16,10 +16,11 @@ const UPDATE_EVERY: Duration = Duration::from_secs(1);
 
 impl Startup {
     /// Returns true once the directory belongs to a cluster, and false if the host was asked to stop first.
-    pub(super) async fn bootstrap<D: Directory>(
+    pub(super) async fn bootstrap<D: Directory, E: From<D::Error> + From<HostError>>(
         &self,
         directory: &mut D,
-    ) -> Result<bool, D::Error> {
+        on_bootstrap: impl FnOnce(),
+    ) -> Result<bool, E> {
         let (settings, log_limiter) = (&self.host.settings, LogLimiter::default());
         let mut forming =
             Bootstrap::new(&settings.name, directory.identity().member, &settings.bootstrap);
@@ -34,10 +35,14 @@ impl Startup {
             match step {
                 Step::Found { .. } if listens.is_some() => {}
                 Step::Found { membership } => {
+                    on_bootstrap();
                     return self.create(directory, membership).map(|()| true);
                 }
                 Step::Adopt { cluster, epoch } => {
                     let first = forming.first_configuration();
+                    if first.is_some() {
+                        on_bootstrap();
+                    }
                     directory.join(cluster, epoch, first)?;
                     tracing::info!(%cluster, "joined cluster {cluster}");
                     self.announce(cluster, epoch, first.cloned().unwrap_or_default());
@@ -65,11 +70,11 @@ impl Startup {
         }
     }
 
-    fn create<D: Directory>(
+    fn create<D: Directory, E: From<D::Error> + From<HostError>>(
         &self,
         directory: &mut D,
         membership: Membership,
-    ) -> Result<(), D::Error> {
+    ) -> Result<(), E> {
         let mut id = [0; 16];
         clock::fill_random(&mut id).map_err(HostError::Random)?;
         let cluster = ClusterId(u128::from_le_bytes(id));

@@ -28,10 +28,11 @@ use holdfast_consensus::handshake::{Hello, PROTOCOL_VERSION};
 use holdfast_consensus::replica::Replica;
 use holdfast_consensus::testimony::StateAtOpen;
 use holdfast_consensus::traits::{LogStore, StateMachine};
-use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership, Recovered, Term};
+use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership, Term};
 use holdfast_env::{self as env, Executor};
+use holdfast_log::RealDisk;
 use holdfast_log::disk::Watch;
-use holdfast_log::{Identity, RealDisk};
+use holdfast_log::startup::Directory;
 use std::fmt::Display;
 use std::pin::pin;
 use std::sync::Arc;
@@ -40,35 +41,6 @@ use tokio::sync::oneshot;
 
 /// The limit of group 0's in-flight calls, in bytes.
 const CALL_BYTES: usize = 64 << 20;
-
-/// A locked data directory with an open log.
-pub trait Directory {
-    /// The error of the caller.
-    type Error: From<HostError>;
-
-    /// The identity of the member. Its id is already durable.
-    fn identity(&self) -> &Identity;
-    /// True once the member belongs to a cluster.
-    fn is_formed(&self) -> bool;
-    /// The log's state when it was opened.
-    fn recovered(&mut self) -> Recovered;
-    /// Creates a cluster with this first configuration.
-    fn create(
-        &mut self,
-        cluster: ClusterId,
-        epoch: u64,
-        first: Membership,
-    ) -> Result<(), Self::Error>;
-    /// Joins a cluster. An initial member gets the first configuration.
-    fn join(
-        &mut self,
-        cluster: ClusterId,
-        epoch: u64,
-        first: Option<&Membership>,
-    ) -> Result<(), Self::Error>;
-    /// Fences the member, now and at later starts.
-    fn fence(&mut self, why: &str) -> Result<(), Self::Error>;
-}
 
 /// An input that matters before the replica runs.
 enum Event {
@@ -191,12 +163,17 @@ impl Startup {
     }
 
     /// Waits until the replica may start. Returns false if the host was asked to stop first.
-    pub async fn admit<D: Directory>(&self, directory: &mut D) -> Result<bool, D::Error> {
+    /// `on_bootstrap` runs just before the directory becomes an initial member of a new cluster.
+    pub async fn admit<D: Directory, E: From<D::Error> + From<HostError>>(
+        &self,
+        directory: &mut D,
+        on_bootstrap: impl FnOnce(),
+    ) -> Result<bool, E> {
         // A new member has not voted or acknowledged anything, so it cannot have been rolled back.
         if directory.is_formed() {
-            self.check_for_rollback(directory).await
+            Ok(self.check_for_rollback(directory).await?)
         } else {
-            self.bootstrap(directory).await
+            self.bootstrap(directory, on_bootstrap).await
         }
     }
 

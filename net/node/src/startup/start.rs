@@ -8,7 +8,7 @@ use crate::node::worker::Worker;
 use crate::node::{Node, NodeError};
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::traits::{LogStore, StateMachine};
-use holdfast_consensus::{ClusterId, Index, LogId, Membership, Recovered};
+use holdfast_consensus::{Index, LogId};
 use holdfast_fsm::command::kind;
 use holdfast_fsm::plane::PartitionStorage;
 use holdfast_fsm::records::VolumeId;
@@ -16,7 +16,7 @@ use holdfast_fsm::startup::{Directory, Member, Partitions, Refusal};
 use holdfast_fsm::{Metastore, StoreOptions};
 use holdfast_host::HostError;
 use holdfast_host::clock;
-use holdfast_host::internal::{self as host, Listener, Startup};
+use holdfast_host::internal::{Listener, Startup};
 use holdfast_log::{Identity, RealDisk};
 use std::sync::Arc;
 
@@ -26,56 +26,6 @@ const CHECKPOINT_BYTES: u64 = 64 << 20;
 /// The largest command: a transaction of etcd's API with 1.5 MiB of keys and values, plus the encoding of its parts.
 const COMMAND_BYTES: usize = 2 << 20;
 
-/// The data directory of a node.
-struct NodeDirectory<'a> {
-    node: &'a Node,
-    directory: Directory<RealDisk>,
-}
-
-impl host::Directory for NodeDirectory<'_> {
-    type Error = NodeError;
-
-    fn identity(&self) -> &Identity {
-        self.directory.identity()
-    }
-
-    fn is_formed(&self) -> bool {
-        self.directory.is_formed()
-    }
-
-    fn recovered(&mut self) -> Recovered {
-        self.directory.log().recovered()
-    }
-
-    fn create(
-        &mut self,
-        cluster: ClusterId,
-        epoch: u64,
-        first: Membership,
-    ) -> Result<(), NodeError> {
-        // This is recorded first, so that access to the new cluster does not depend on when this node is killed.
-        self.node.auth.on_bootstrap();
-        Ok(self.directory.found(cluster, epoch, first)?)
-    }
-
-    fn join(
-        &mut self,
-        cluster: ClusterId,
-        epoch: u64,
-        first: Option<&Membership>,
-    ) -> Result<(), NodeError> {
-        // Every initial member records it, because the cluster outlives the node that created it.
-        if first.is_some() {
-            self.node.auth.on_bootstrap();
-        }
-        Ok(self.directory.join(cluster, epoch, first)?)
-    }
-
-    fn fence(&mut self, why: &str) -> Result<(), NodeError> {
-        Ok(self.directory.hold(why)?)
-    }
-}
-
 /// Runs until the node stops.
 pub(super) async fn run(
     node: &Arc<Node>,
@@ -83,10 +33,9 @@ pub(super) async fn run(
     listener: Listener,
 ) -> Result<(), NodeError> {
     // These errors are not logged, because the caller prints them as the last line of the process.
-    let directory = open_directory(node, startup.disk.clone())?;
+    let mut directory = open_directory(node, startup.disk.clone())?;
     private::restrict(&node.config.data_dir);
     reject_newer_store(&startup.disk, directory.identity(), node.levels.newest)?;
-    let mut directory = NodeDirectory { node, directory };
     startup.listen(&mut directory, listener)?;
     run_replica(node, startup, directory).await.inspect_err(|error| {
         if let NodeError::Stopped(reason) = error {
@@ -130,12 +79,14 @@ fn reject_newer_store(disk: &RealDisk, of: &Identity, newest_type: u16) -> Resul
 async fn run_replica(
     node: &Arc<Node>,
     startup: Startup,
-    mut directory: NodeDirectory<'_>,
+    mut directory: Directory<RealDisk>,
 ) -> Result<(), NodeError> {
-    if directory.directory.is_formed() {
+    if directory.is_formed() {
         restored::check(node).await?;
     }
-    if !startup.admit(&mut directory).await? {
+    // Every initial member records the bootstrap first, so that access to the new cluster depends neither on when a
+    // node is killed nor on which one survives.
+    if !startup.admit::<_, NodeError>(&mut directory, || node.auth.on_bootstrap()).await? {
         return Ok(());
     }
     let seed = clock::random_u64().map_err(NodeError::Random)?;
@@ -145,7 +96,7 @@ async fn run_replica(
         replica.core.command_bytes = COMMAND_BYTES;
         replica
     };
-    let member = directory.directory.start(config, seed, clock::now())?;
+    let member = directory.start(config, seed, clock::now())?;
     report_plan(&member.plan);
     let storage = open_partition_storage(&member, node)?;
     // The lock keeps other processes out until this function returns.

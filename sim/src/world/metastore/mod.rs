@@ -12,6 +12,7 @@ mod record;
 mod tampering;
 mod writeback;
 
+use super::Started;
 use super::clients::Completed;
 use super::{Subject, World, script};
 use crate::broker::io::{Note, Task};
@@ -22,11 +23,12 @@ use clients::Operation;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::job::{Call, Done};
 use holdfast_consensus::message::Outcome;
-use holdfast_consensus::{Entry, Index, LogId, Ticket};
+use holdfast_consensus::replica::ReplicaConfig;
+use holdfast_consensus::{Entry, Index, LogId, Micros, Ticket};
 use holdfast_fsm::guard::Claim;
 use holdfast_fsm::guard::inquiry::Question;
 use holdfast_fsm::records::{ResourceKind, Stamp};
-use holdfast_fsm::startup::{Directory, Refusal};
+use holdfast_fsm::startup::{Directory, Member, Refusal};
 use holdfast_fsm::{StoreOptions, Writeback};
 use holdfast_log::{HomeOptions, MemDisk};
 use std::collections::BTreeMap;
@@ -57,6 +59,7 @@ pub enum Timer {
 impl Subject for Metadata {
     type Machine = TheMachine;
     type Directory = Directory<MemDisk>;
+    type Error = Refusal;
     type Event = Timer;
     type Operation = Operation;
 
@@ -73,6 +76,19 @@ impl Subject for Metadata {
         };
         let store = if self.has_tiny_stores { tiny } else { StoreOptions::small };
         Directory::open_group(disk, node.group, options, store, node.partitions)
+    }
+
+    fn start(
+        &self,
+        _: &Node,
+        directory: Self::Directory,
+        config: ReplicaConfig,
+        seed: u64,
+        now: Micros,
+    ) -> Result<Started<Self::Machine>, Self::Error> {
+        let Member { lock, identity, log, store, replica, .. } =
+            directory.start(|_| config, seed, now)?;
+        Ok(Started { lock, identity, log, machine: store, replica })
     }
 
     fn applied(process: &Process) -> Option<(LogId, u128)> {
