@@ -1,41 +1,25 @@
 //! Typed calls for state machines that are built from an [`App`].
 
+use crate::error::CallError;
 use crate::group::{Group, GroupError};
 use crate::handle::Handle;
 use crate::host::Host;
 use crate::host_core::HostCore;
+use crate::proposer::{Proposer, barrier, committed};
 use crate::registry::{Pending, Registry};
 use bytes::Bytes;
 use holdfast_consensus::Membership;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
-use holdfast_durable::{App, CodecError, Durable, View, decode_reply, encode, registry};
+use holdfast_durable::application::Application;
+use holdfast_durable::{App, Durable, View, decode_reply, encode, registry};
 use holdfast_log::RealDisk;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use thiserror::Error;
 
 /// The state machine that stores an [`App`] in real files.
 pub type AppMachine<A> = Durable<A, RealDisk>;
-
-/// Why a command or a read has no result.
-#[derive(Debug, Error)]
-#[non_exhaustive]
-pub enum CallError {
-    /// The call had no effect, so it is safe to retry.
-    #[error("the call had no effect: {0}")]
-    Rejected(Refusal),
-    /// The command may or may not take effect. Read before you retry, unless it is idempotent.
-    #[error("the command may or may not take effect: {0}")]
-    Unknown(Refusal),
-    /// The command cannot be encoded. It was not proposed.
-    #[error("the command cannot be encoded: {0}")]
-    Command(CodecError),
-    /// The command was applied, but its reply cannot be decoded.
-    #[error("the command was applied, but its reply cannot be decoded: {0}")]
-    Reply(CodecError),
-}
 
 impl<A: App> Host<AppMachine<A>> {
     /// Commits a command through the leader, and returns its reply once it is applied here. The command takes effect
@@ -48,8 +32,7 @@ impl<A: App> Host<AppMachine<A>> {
         command: &A::Command,
         within: Duration,
     ) -> Result<A::Reply, CallError> {
-        let command = encode::<A>(command, self.core.request_id()).map_err(CallError::Command)?;
-        execute::<A>(&self.core.primary, command, within).await
+        Proposer::new(&self.core, self.view(), None, within).execute(command, None).await
     }
 
     /// A linearizable read: `reader` sees every command that was committed before the call. Commands wait while it runs.
@@ -84,7 +67,8 @@ impl<A: App> Group<AppMachine<A>> {
         within: Duration,
     ) -> Result<A::Reply, CallError> {
         let command = encode::<A>(command, self.host.request_id()).map_err(CallError::Command)?;
-        execute::<A>(&self.handle, command, within).await
+        let outcome = self.handle.call(Call::ProposeUnique { command }, within, None).await;
+        decode_reply::<A>(&committed(outcome)?).map_err(CallError::Reply)
     }
 
     /// Like [`Host::read`], in this group.
@@ -100,48 +84,37 @@ impl<A: App> Group<AppMachine<A>> {
     }
 }
 
-async fn execute<A: App>(
-    group: &Handle,
-    command: Bytes,
-    within: Duration,
-) -> Result<A::Reply, CallError> {
-    match group.call(Call::ProposeUnique { command }, within, None).await {
-        Outcome::Committed { result, .. } => decode_reply::<A>(&result).map_err(CallError::Reply),
-        Outcome::NotCommitted(why) => Err(CallError::Rejected(why)),
-        Outcome::Unknown(why) => Err(CallError::Unknown(why)),
-        other => unreachable!("a proposal ended as {other:?}"),
-    }
-}
-
 async fn read<A: App, R>(
     group: &Handle,
     view: &View<A>,
-    reader: impl FnOnce(&A) -> R,
+    mut reader: impl FnOnce(&A) -> R,
     within: Duration,
 ) -> Result<R, CallError> {
-    match group.call(Call::Barrier, within, None).await {
-        // The state is poisoned only after a panic, which stops the replica.
-        Outcome::Ready { .. } => {
-            view.try_read(reader).map_err(|_| CallError::Rejected(Refusal::Stopping))
+    barrier(group, within).await?;
+    // The reader may borrow, so it cannot move to a blocking thread. Waiting for the lock would block this worker.
+    loop {
+        match view.read_now(reader) {
+            // The state is poisoned only after a panic, which stops the replica.
+            Ok(result) => return result.map_err(|_| CallError::Rejected(Refusal::Stopping)),
+            Err(unused) => reader = unused,
         }
-        Outcome::NotCommitted(why) | Outcome::Unknown(why) => Err(CallError::Rejected(why)),
-        other => unreachable!("a barrier ended as {other:?}"),
+        holdfast_env::sleep(Duration::from_millis(1)).await;
     }
 }
 
 /// Keeps the records of additional groups next to the [`App`] of group 0.
-pub(crate) struct AppRegistry<A: App> {
+pub(crate) struct AppRegistry<A> {
     host: Weak<HostCore>,
     view: View<A>,
 }
 
-impl<A: App> AppRegistry<A> {
+impl<A: Application> AppRegistry<A> {
     pub(crate) fn install(host: &Arc<HostCore>, view: &View<A>) {
         host.set_registry(Self { host: Arc::downgrade(host), view: view.clone() });
     }
 }
 
-impl<A: App> Registry for AppRegistry<A> {
+impl<A: Application> Registry for AppRegistry<A> {
     fn record(&self, group: u64) -> Result<Option<Bytes>, String> {
         Ok(self.view.group_record(group))
     }
@@ -154,9 +127,26 @@ impl<A: App> Registry for AppRegistry<A> {
         Some(self.view.group_changes())
     }
 
+    fn used_type(&self) -> Result<u16, String> {
+        Ok(self.view.summary().newest_type)
+    }
+
+    fn diverged(&self, disk: &RealDisk, evidence: &str) -> Option<String> {
+        Some(holdfast_durable::internal::mark_diverged(disk, evidence))
+    }
+
+    fn unsupported(&self) -> Option<String> {
+        self.view.summary().unsupported
+    }
+
     fn replace(&self, group: u64, expected: Option<Bytes>, value: Vec<u8>) -> Pending<'_, bool> {
         Box::pin(async move {
             let Some(host) = self.host.upgrade() else { return false };
+            let proposer = Proposer::new(&host, &self.view, None, host.settings.write_timeout);
+            if let Err(error) = proposer.record_initial().await {
+                tracing::warn!("cannot record the initial state: {error}");
+                return false;
+            }
             let command = registry::replace(group, expected, value.into(), host.request_id());
             let outcome = host.primary.call(
                 Call::ProposeUnique { command },

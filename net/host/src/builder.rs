@@ -8,10 +8,13 @@ use crate::host_core::{HostCore, Remedies, Settings};
 use crate::peer::auth::Token;
 use crate::peer::{PeerAddress, is_loopback};
 use crate::plain;
+use crate::proposer::compare_states;
 use crate::tls::Security;
 use holdfast_consensus::replica::{Lag, SnapshotPolicy};
 use holdfast_consensus::traits::StateMachine;
-use holdfast_durable::{App, Durable};
+use holdfast_durable::Durable;
+use holdfast_durable::application::Application;
+use holdfast_durable::internal::announced;
 use holdfast_log::RealDisk;
 use holdfast_socket::address::HostPort;
 use std::fmt::Display;
@@ -44,6 +47,7 @@ pub struct Builder {
     insecure_peers: bool,
     timing: Option<Timing>,
     snapshot_entries: Option<u64>,
+    compare_interval: Option<Duration>,
 }
 
 impl Builder {
@@ -59,6 +63,7 @@ impl Builder {
             insecure_peers: false,
             timing: None,
             snapshot_entries: None,
+            compare_interval: None,
         }
     }
 
@@ -118,16 +123,27 @@ impl Builder {
         Self { snapshot_entries: Some(entries), ..self }
     }
 
+    /// The shortest time between two comparisons of an application's state; [`Duration::MAX`] turns them off. The
+    /// default is 10 seconds, except that a cluster which 0.1.2 has created makes none, so that it can be rolled back.
+    pub fn compare_states(self, interval: Duration) -> Self {
+        Self { compare_interval: Some(interval), ..self }
+    }
+
     /// Starts a host that replicates a plain in-memory type. See [`Builder::start`].
     ///
     /// # Errors
     /// As [`Builder::start`].
-    pub async fn start_app<A: App>(
+    pub async fn start_app<A: Application>(
         self,
         listener: TcpListener,
     ) -> Result<Host<AppMachine<A>>, HostError> {
-        let open = |disk: &RealDisk| Durable::open(disk.clone());
-        plain::start(self.validate(&listener)?, listener, open, AppRegistry::install).await
+        let open = |disk: &RealDisk| Durable::<A, _>::open(disk.clone());
+        let compare_interval = self.compare_interval;
+        let settings = Settings { newest_type: announced::<A>(), ..self.validate(&listener)? };
+        let host = plain::start(settings, listener, open, AppRegistry::install).await?;
+        let view = host.view().clone();
+        holdfast_env::spawn(compare_states::<A>(Arc::clone(&host.core), view, compare_interval));
+        Ok(host)
     }
 
     /// Starts a host whose peers connect to `listener`. It returns once the directory and the state machine are open;

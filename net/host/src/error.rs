@@ -1,7 +1,8 @@
-//! Why a host fails to start or stops.
+//! Why a host fails to start or stops, and why a call fails.
 
 use crate::config::ConfigError;
-use holdfast_consensus::fault::{LogFault, StopReason};
+use holdfast_consensus::fault::{LogFault, Refusal, StopReason};
+use holdfast_durable::CodecError;
 use holdfast_log::HomeError;
 use std::io;
 use thiserror::Error;
@@ -42,4 +43,36 @@ pub enum HostError {
     /// A thread of the host panicked.
     #[error("a thread of the host panicked; standard error has the message")]
     Panicked,
+}
+
+/// Why a command or a read has no result.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum CallError {
+    /// The call had no effect, so it is safe to retry. A command that is too large always fails again.
+    #[error("the call had no effect: {0}")]
+    Rejected(Refusal),
+    /// The command may or may not take effect. Read before you retry, unless it is idempotent.
+    #[error("the command may or may not take effect: {0}")]
+    Unknown(Refusal),
+    /// The command cannot be encoded. It was not proposed.
+    #[error("the command cannot be encoded: {0}")]
+    Command(CodecError),
+    /// The command was applied, but its reply cannot be decoded.
+    #[error("the command was applied, but its reply cannot be decoded: {0}")]
+    Reply(CodecError),
+    /// A member could not apply the command. It was not proposed.
+    #[error("the command was not proposed: {member} {problem}")]
+    OlderMember {
+        /// Its name.
+        member: String,
+        /// The cause and the remedy.
+        problem: String,
+    },
+    /// The request id belongs to another command. This one was not executed.
+    #[error("the request id was already used for another command; use a new id for each request")]
+    RequestIdReused,
+    /// No more request ids can be remembered. The command was not executed.
+    #[error("remembered requests fill their 256 MiB; retry later, or shorten `RETRY_WINDOW`")]
+    TooManyRequests,
 }

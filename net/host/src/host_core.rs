@@ -228,6 +228,7 @@ impl HostCore {
             entry_type = *kind,
             build = me.build.as_str(),
             newest_type = me.newest_type,
+            cause = self.registry().and_then(|registry| registry.unsupported()),
             "cannot apply a committed entry: this build does not support its type"
         );
     }

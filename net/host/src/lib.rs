@@ -4,6 +4,8 @@
 //! bootstrap, membership changes, leadership transfer, snapshots, linearizable reads and additional Raft groups. It
 //! has no client protocol: your program serves its own.
 //!
+//! Most services should use the `holdfast` crate, which wraps this one.
+//!
 //! Implement [`App`] for a plain in-memory type, or [`StateMachine`] to manage storage yourself. Then start a [`Host`]
 //! with a [`Builder`].
 //!
@@ -65,6 +67,7 @@ mod membership;
 pub mod metrics;
 pub mod peer;
 mod plain;
+mod proposer;
 mod registry;
 mod runner;
 mod startup;
@@ -72,9 +75,9 @@ mod startup;
 pub mod tls;
 mod wording;
 
-pub use app::{AppMachine, CallError};
+pub use app::AppMachine;
 pub use builder::Builder;
-pub use error::HostError;
+pub use error::{CallError, HostError};
 pub use group::{Group, GroupError, GroupStatus};
 pub use handle::state::{Phase, Published};
 pub use holdfast_consensus::duty::membership::{
@@ -105,6 +108,7 @@ pub mod internal {
     pub use crate::log_limiter::LogLimiter;
     pub use crate::membership::MemberBuild;
     pub use crate::peer::Listener;
+    pub use crate::proposer::{COMPARE_INTERVAL, Proposer};
     pub use crate::registry::{Pending, Registry};
     pub use crate::runner::{RealLog, Stopped, is_in_primary_loop};
     pub use crate::startup::{Running, Startup};

@@ -7,6 +7,7 @@ use crate::host::Host;
 use crate::host_core::{HostCore, Settings};
 use crate::startup::Startup;
 use holdfast_consensus::LogId;
+use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_log::startup::open_replica;
 use holdfast_log::{DataDir, RealDisk};
@@ -87,5 +88,9 @@ async fn run<M: StateMachine>(
     let config = startup.host.settings.replica(identity.member);
     let seed = clock::random_u64().map_err(HostError::Random)?;
     let replica = open_replica(config, seed, &mut log, &mut machine, clock::now());
-    startup.run(replica.map_err(HostError::Stopped)?, log, machine).await?.close(&disk)
+    let registry = startup.host.registry().cloned();
+    let stopped = startup.run(replica.map_err(HostError::Stopped)?, log, machine).await?;
+    let diverged = stopped.divergence().and_then(|evidence| registry?.diverged(&disk, evidence));
+    let closed = stopped.close(&disk);
+    diverged.map_or(closed, |why| Err(HostError::Stopped(StopReason::NeedsOperator(why))))
 }

@@ -38,6 +38,16 @@ pub trait Registry: Send + Sync + 'static {
         Ok(0)
     }
 
+    /// Marks a state that differs from the majority's, and returns the message for the operator.
+    fn diverged(&self, _disk: &holdfast_log::RealDisk, _evidence: &str) -> Option<String> {
+        None
+    }
+
+    /// Why this build cannot apply the entry at which it stopped.
+    fn unsupported(&self) -> Option<String> {
+        None
+    }
+
     /// Called before a member is removed.
     fn removing<'a>(&'a self, _member: MemberId, _name: &'a str) -> Pending<'a, ()> {
         Box::pin(async {})

@@ -2,7 +2,7 @@
 
 use holdfast_consensus::duty::preferred::Preferred;
 use holdfast_consensus::replica::ReplicaStatus;
-use holdfast_consensus::{MemberId, Micros};
+use holdfast_consensus::{MemberId, Micros, Term};
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use tokio::sync::watch;
@@ -50,8 +50,16 @@ impl Published {
     }
 
     /// True if the replica is stopping or has stopped.
-    pub(crate) const fn is_ending(&self) -> bool {
+    #[doc(hidden)]
+    pub const fn is_ending(&self) -> bool {
         matches!(self.phase, Phase::Stopping | Phase::Stopped(_))
+    }
+
+    /// The term that this member leads.
+    #[doc(hidden)]
+    pub fn led_term(&self) -> Option<Term> {
+        let replica = self.replica.as_ref().filter(|_| !self.is_ending())?;
+        (replica.leader == Some(replica.member)).then_some(replica.hard.term)
     }
 
     /// True if local reads may be served.
@@ -118,7 +126,7 @@ impl State {
     }
 
     /// Waits for a status that satisfies the condition.
-    pub(crate) async fn wait_for(&self, holds: impl Fn(&Published) -> bool) -> Arc<Published> {
+    pub async fn wait_for(&self, holds: impl Fn(&Published) -> bool) -> Arc<Published> {
         let mut published = self.published.subscribe();
         let found = published.wait_for(|published| holds(published)).await;
         Arc::clone(&found.expect("the sender lives in `self`"))

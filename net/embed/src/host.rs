@@ -1,0 +1,235 @@
+//! Commands and reads.
+
+use crate::error::{Error, ErrorKind};
+use crate::{App, RequestId};
+use holdfast_consensus::Term;
+use holdfast_consensus::fault::{Refusal, StopReason};
+use holdfast_env::{self as env, Interrupted};
+use holdfast_host::internal::{HostCore, Proposer};
+use holdfast_host::{AppMachine, AsHost, CallError, HostError};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(20);
+
+tokio::task_local! {
+    /// The host and the term that the current task runs for.
+    pub(crate) static LEADS: (Arc<HostCore>, Term);
+}
+
+/// A running member of a cluster. Every method works on any member.
+///
+/// A clone is another handle. The member runs until [`Host::stop`] is called, even if every handle is dropped.
+pub struct Host<A: App> {
+    pub(crate) inner: holdfast_host::Host<AppMachine<A>>,
+    pub(crate) timeout: Duration,
+}
+
+impl<A: App> Clone for Host<A> {
+    fn clone(&self) -> Self {
+        self.with_timeout(self.timeout)
+    }
+}
+
+impl<A: App> fmt::Debug for Host<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Host").field(&self.name()).finish()
+    }
+}
+
+impl<A: App> Host<A> {
+    /// The name of this member.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.inner.name()
+    }
+
+    /// A handle whose calls have another timeout.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { inner: self.inner.clone(), timeout }
+    }
+
+    /// Waits, without a timeout, until this member belongs to a cluster and has caught up with its leader.
+    ///
+    /// # Errors
+    /// The member has stopped or is fenced.
+    pub async fn ready(&self) -> Result<(), Error> {
+        self.inner.ready().await.map_err(|error| self.stop_error(&error))
+    }
+
+    /// Commits a command, and returns its reply once it is applied here. It takes effect at most once.
+    ///
+    #[doc = example!("assert_eq!(host.execute(&5).await?, 5);", "assert_eq!(host.execute(&5).await?, 10);")]
+    ///
+    /// # Errors
+    /// After [`ErrorKind::Unknown`] the command may still take effect. Use [`Host::execute_once`] to retry safely.
+    pub async fn execute(&self, command: &A::Command) -> Result<A::Reply, Error> {
+        self.submit(command, None, self.task_term()).await
+    }
+
+    /// Like [`Host::execute`], but a retry with the same id, on any member, returns the first reply instead of running
+    /// again. The cluster remembers the id for [`App::RETRY_WINDOW`].
+    ///
+    #[doc = example!(
+        "assert_eq!(host.execute_once(\"order-17\", &5).await?, 5);",
+        "assert_eq!(host.execute_once(\"order-17\", &5).await?, 5);",
+    )]
+    ///
+    /// # Errors
+    /// [`ErrorKind::Invalid`] if the id was used for another command. [`ErrorKind::Unknown`] is safe to retry.
+    pub async fn execute_once(
+        &self,
+        id: impl Into<RequestId>,
+        command: &A::Command,
+    ) -> Result<A::Reply, Error> {
+        self.submit(command, Some(id.into()), self.task_term()).await.map_err(Error::idempotent)
+    }
+
+    /// A new id for [`Host::execute_once`], for a request that did not come with one.
+    #[must_use]
+    pub fn request_id(&self) -> RequestId {
+        self.inner.core().request_id().into()
+    }
+
+    /// A linearizable read: `reader` sees every command that was committed before the call. It runs on a blocking thread,
+    /// and this member applies no command meanwhile.
+    ///
+    #[doc = example!("host.execute(&5).await?;", "assert_eq!(host.read(|counter| counter.0).await?, 5);")]
+    ///
+    /// # Errors
+    /// No quorum confirmed the read in time.
+    pub async fn read<R: Send + 'static>(
+        &self,
+        reader: impl FnOnce(&A) -> R + Send + 'static,
+    ) -> Result<R, Error> {
+        self.catch_up().await?;
+        self.read_stale(reader).await
+    }
+
+    /// Like [`Host::read`], but needs no quorum. The state may be arbitrarily old, so never destroy data because of it.
+    ///
+    /// # Errors
+    /// This member has stopped.
+    pub async fn read_stale<R: Send + 'static>(
+        &self,
+        reader: impl FnOnce(&A) -> R + Send + 'static,
+    ) -> Result<R, Error> {
+        if self.inner.status().is_ending() {
+            return Err(self.ended().await);
+        }
+        let view = self.inner.view().clone();
+        match env::blocking(move || view.try_read(reader)).await {
+            Ok(result) => result.map_err(|poisoned| Error::new(ErrorKind::Stopped, poisoned)),
+            Err(Interrupted::Panicked(payload)) => std::panic::resume_unwind(payload),
+            Err(cancelled) => Err(Error::new(ErrorKind::Stopped, cancelled)),
+        }
+    }
+
+    /// Stops this member, and waits until its directory is released. A leader hands over first.
+    ///
+    /// # Errors
+    /// As [`Host::stopped`].
+    pub async fn stop(&self) -> Result<(), Error> {
+        self.inner.stop().await.map_err(|error| self.stop_error(&error))
+    }
+
+    /// Waits until this member has stopped. Returns `Ok` after [`Host::stop`], or after its removal from the cluster.
+    ///
+    /// # Errors
+    /// Why it stopped itself, for example because its state differs from the majority's.
+    pub async fn stopped(&self) -> Result<(), Error> {
+        self.inner.stopped().await.map_err(|error| self.stop_error(&error))
+    }
+
+    /// Waits until this member has stopped, and returns the error for a call that this interrupts.
+    pub(crate) async fn ended(&self) -> Error {
+        let stopped = || Error::new(ErrorKind::Stopped, format!("{} has stopped", self.name()));
+        self.stopped().await.err().unwrap_or_else(stopped)
+    }
+
+    fn stop_error(&self, error: &HostError) -> Error {
+        let HostError::Stopped(StopReason::UnknownEntryType { at, .. }) = error else {
+            return Error::of_host(error);
+        };
+        let why = self.inner.view().summary().unsupported;
+        let why = why.as_deref().unwrap_or("it needs a later version of the application");
+        let message =
+            format!("cannot apply entry {at}: {why}; run the build that the other members run");
+        Error::new(ErrorKind::Stopped, message)
+    }
+
+    fn task_term(&self) -> Option<Term> {
+        LEADS.try_with(|(core, term)| Arc::ptr_eq(core, self.inner.core()).then_some(*term)).ok()?
+    }
+
+    fn proposer(&self, term: Option<Term>) -> Proposer<'_, A> {
+        Proposer::new(self.inner.core(), self.inner.view(), term, self.timeout)
+    }
+
+    /// Waits until the local state holds every command that was committed before the call.
+    pub(crate) async fn catch_up(&self) -> Result<(), Error> {
+        let proposer = self.proposer(None);
+        while let Err(error) = proposer.catch_up().await {
+            self.prepare_retry(&error, None, proposer.remaining()).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn submit(
+        &self,
+        command: &A::Command,
+        id: Option<RequestId>,
+        term: Option<Term>,
+    ) -> Result<A::Reply, Error> {
+        let (proposer, mut unknown) = (self.proposer(term), None);
+        loop {
+            let error = match proposer.execute(command, id).await {
+                Ok(reply) => return Ok(reply),
+                Err(error) => error,
+            };
+            if let CallError::Unknown(_) = error {
+                // Invariant: a command that may have run is sent again only while its id is remembered.
+                if id.is_none() || self.timeout > A::RETRY_WINDOW / 2 {
+                    return Err(Error::of_call(&error));
+                }
+                unknown = Some(Error::of_call(&error));
+            }
+            if let Err(last) = self.prepare_retry(&error, term, proposer.remaining()).await {
+                // A later rejection says nothing about an earlier attempt.
+                return Err(unknown.unwrap_or(last));
+            }
+        }
+    }
+
+    /// Pauses before another attempt, or returns the error that ends the call.
+    async fn prepare_retry(
+        &self,
+        error: &CallError,
+        term: Option<Term>,
+        remaining: Duration,
+    ) -> Result<(), Error> {
+        let (CallError::Rejected(why) | CallError::Unknown(why)) = error else {
+            return Err(Error::of_call(error));
+        };
+        let status = self.inner.status();
+        if matches!(why, Refusal::TooLarge | Refusal::DiskFull) {
+            Err(Error::of_call(error))
+        } else if status.is_ending() {
+            Err(self.ended().await)
+        } else if let Some(term) = term.filter(|_| status.led_term() != term) {
+            let message = format!("{} no longer leads term {}", self.name(), term.0);
+            Err(Error::new(ErrorKind::LeadershipLost, message))
+        } else if remaining <= RETRY_DELAY {
+            let why = status.not_ready().unwrap_or_else(|| match why {
+                Refusal::NotLeader { .. } => "no leader accepted it".to_owned(),
+                other => other.to_string(),
+            });
+            Err(Error::new(ErrorKind::Unavailable, format!("the call had no effect: {why}")))
+        } else {
+            env::sleep(RETRY_DELAY).await;
+            Ok(())
+        }
+    }
+}
