@@ -220,12 +220,32 @@ impl PeerView {
         member == self.me || self.responsive.contains(&member)
     }
 
+    fn has_closed(&self, member: MemberId) -> bool {
+        self.peers.get(&member).is_some_and(|peer| peer.connections == 0)
+    }
+
+    /// Fails if an empty node has the name of a member that may be down. A join would not add that node, so it must not
+    /// count as fulfilled.
+    fn ensure_not_wiped(
+        &self,
+        member: MemberId,
+        name: &str,
+        from: &Membership,
+    ) -> Result<(), Unfulfilled> {
+        let name = name.to_owned();
+        match self.joining_node(&name, from) {
+            Err(Unfulfilled::NobodyWaits { .. }) => Ok(()),
+            _ if !self.is_responsive(member) => Err(Unfulfilled::NameTaken { name }),
+            _ if self.has_closed(member) => Err(Unfulfilled::Unsure { name }),
+            _ => Ok(()),
+        }
+    }
+
     /// Fails unless the member is certainly lost. A member that responds after the request was made is up.
     fn ensure_lost(&self, member: MemberId, name: &str) -> Result<(), Unfulfilled> {
         let name = name.to_owned();
         // A partition can delay the last messages of a dead process for longer, but its connections close after them.
-        let has_closed = self.peers.get(&member).is_some_and(|peer| peer.connections == 0);
-        if member == self.me || self.confirmed_up.contains(&member) && !has_closed {
+        if member == self.me || self.confirmed_up.contains(&member) && !self.has_closed(member) {
             Err(Unfulfilled::Alive { name })
         } else if self.is_responsive(member) {
             Err(Unfulfilled::Unsure { name })
@@ -367,13 +387,7 @@ impl MembershipRequest {
         match self {
             Self::Join { name, votes } => {
                 let member = match resolve_unique(name, from) {
-                    Ok(member)
-                        if known.joining_node(name, from).is_ok()
-                            && !known.is_responsive(member) =>
-                    {
-                        return Err(Unfulfilled::NameTaken { name: name.clone() });
-                    }
-                    Ok(member) => member,
+                    Ok(member) => known.ensure_not_wiped(member, name, from).map(|()| member)?,
                     Err(Unfulfilled::NoMember { .. }) => known.joining_node(name, from)?,
                     Err(why) => return Err(why),
                 };
@@ -527,6 +541,15 @@ mod tests {
         known.confirmed_up.push(LOST);
         let request = MembershipRequest::Replace { name: "n3".into(), by: "n3".into() };
         assert_eq!(request.target(&from, &known), Err(Unfulfilled::Unsure { name: "n3".into() }));
+    }
+
+    #[test]
+    fn join_of_a_member_that_was_just_wiped_is_not_fulfilled() {
+        let (from, mut known) = three_voters(&[(9, "n3")]);
+        known.peers.insert(LOST, KnownPeer { connections: 0, ..known_peer("n3", LOST.0, 7) });
+        known.responsive.push(LOST);
+        let join = MembershipRequest::Join { name: "n3".into(), votes: true };
+        assert_eq!(join.target(&from, &known), Err(Unfulfilled::Unsure { name: "n3".into() }));
     }
 
     #[test]
