@@ -53,7 +53,7 @@
 //! - `broker`: the metadata store and the deletion guard for a message broker.
 #![forbid(unsafe_code)]
 
-/// Wraps lines in a documentation test that has a `host` of a `Counter`, and its `directory`.
+/// Wraps lines in a documentation test that has a `host` of a `Counter`, its `address` and its `directory`.
 macro_rules! example {
     ($($line:literal),* $(,)?) => {
         concat!(
@@ -64,8 +64,9 @@ macro_rules! example {
             "# #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {\n",
             "# let directory = tempfile::tempdir()?;\n",
             "# let peers = tokio::net::TcpListener::bind(\"127.0.0.1:0\").await?;\n",
+            "# let address = peers.local_addr()?;\n",
             "# let host = holdfast::Builder::new(\"n1\", directory.path().join(\"n1\")).bootstrap(true)\n",
-            "#   .initial_members([(\"n1\", peers.local_addr()?)]).start::<Counter>(peers).await?;\n",
+            "#   .initial_members([(\"n1\", address)]).start::<Counter>(peers).await?;\n",
             "# host.ready().await?;\n",
             $($line, "\n",)*
             "# Ok(host.stop().await?) }\n",
@@ -79,6 +80,8 @@ mod error;
 mod events;
 mod host;
 mod leadership;
+mod members;
+mod status;
 
 pub use builder::Builder;
 pub use error::{Error, ErrorKind};
@@ -87,3 +90,4 @@ pub use events::{Applied, Subscription};
 pub use holdfast_durable::application::{Application as App, Context, RequestId};
 pub use host::Host;
 pub use leadership::Leadership;
+pub use status::{Member, Role, Status};

@@ -4,4 +4,5 @@
 mod cluster;
 mod commands;
 mod events;
+mod members;
 mod upgrades;

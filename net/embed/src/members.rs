@@ -1,0 +1,108 @@
+//! Membership changes and leadership transfers.
+
+use crate::App;
+use crate::error::{Error, ErrorKind};
+use crate::host::Host;
+use holdfast_durable::internal::version_of;
+use holdfast_host::internal::{AdminError, Operation, for_embedder};
+
+impl<A: App> Host<A> {
+    /// Adds the node `name` as a voter once it has caught up, or promotes the learner `name`. Start a new node with an
+    /// empty directory, and with a member in its [`initial_members`](crate::Builder::initial_members).
+    ///
+    /// Like every membership change, it works on any member and continues when the leader changes.
+    ///
+    #[doc = example!(
+        "let peers = tokio::net::TcpListener::bind(\"127.0.0.1:0\").await?;",
+        "let second = holdfast::Builder::new(\"n2\", directory.path().join(\"n2\"))",
+        "    .initial_members([(\"n1\", address)])",
+        "    .start::<Counter>(peers)",
+        "    .await?;",
+        "host.join(\"n2\").await?;",
+        "second.transfer(\"n2\").await?;",
+        "second.remove(\"n1\").await?;",
+        "assert_eq!(second.status().members.len(), 1);",
+        "# second.stop().await?;",
+    )]
+    ///
+    /// # Errors
+    /// - [`ErrorKind::Unknown`] if the change is not complete in time. It is safe to retry, which continues it.
+    /// - [`ErrorKind::OlderMember`] if the node cannot apply what the cluster has committed.
+    /// - [`ErrorKind::Invalid`] if the change is not possible.
+    /// - [`ErrorKind::Stopped`] if this member stops. The change may have started; repeat it on another member.
+    pub async fn join(&self, name: &str) -> Result<(), Error> {
+        self.administer(Operation::Join, name).await
+    }
+
+    /// Adds the node `name` as a learner, which replicates the state but does not vote. A voter stays a voter.
+    ///
+    /// # Errors
+    /// As [`Host::join`].
+    pub async fn join_as_learner(&self, name: &str) -> Result<(), Error> {
+        self.administer(Operation::JoinAsLearner, name).await
+    }
+
+    /// Removes a member, whether or not it runs. It may be the leader or this member. A removed member stops itself, and
+    /// keeps its directory.
+    ///
+    /// # Errors
+    /// As [`Host::join`]. [`ErrorKind::Invalid`] if `name` is the last voter or is not a member, which includes a retry
+    /// after the removal has completed.
+    pub async fn remove(&self, name: &str) -> Result<(), Error> {
+        self.administer(Operation::Remove, name).await
+    }
+
+    /// Replaces a member that has lost its directory. Start it under the same name with an empty directory, and call this
+    /// on another member. If the member works and no empty node has its name, this succeeds without a change.
+    ///
+    /// # Errors
+    /// As [`Host::join`].
+    pub async fn replace(&self, name: &str) -> Result<(), Error> {
+        self.administer(Operation::Replace, name).await
+    }
+
+    /// Makes the voter `name` the leader. Commands wait during the transfer.
+    ///
+    #[doc = example!("host.transfer(\"n1\").await?;", "assert!(host.transfer(\"n9\").await.is_err());")]
+    ///
+    /// # Errors
+    /// As [`Host::join`]. [`ErrorKind::Invalid`] if `name` is not a voter.
+    pub async fn transfer(&self, name: &str) -> Result<(), Error> {
+        self.administer(Operation::Transfer, name).await
+    }
+
+    async fn administer(&self, operation: Operation, name: &str) -> Result<(), Error> {
+        let Err(error) = self.inner.admin().run(operation, name, self.timeout).await else {
+            return Ok(());
+        };
+        let action = match operation {
+            Operation::Join | Operation::JoinAsLearner => "add",
+            Operation::Remove => "remove",
+            Operation::Replace => "replace",
+            Operation::Transfer => "transfer leadership to",
+        };
+        let (kind, message) = match error {
+            AdminError::Incomplete(_) if self.inner.status().is_ending() => {
+                return Err(self.ended().await);
+            }
+            AdminError::Incomplete(why) => (
+                ErrorKind::Unknown,
+                format!(
+                    "the request to {action} {name} timed out, and a retry continues it: {why}"
+                ),
+            ),
+            AdminError::Rejected(why) => {
+                (ErrorKind::Invalid, format!("cannot {action} {name}: {why}"))
+            }
+            AdminError::TooOld(needed) => {
+                let version = version_of(needed).unwrap_or(0);
+                let message = format!(
+                    "cannot {action} {name}: its build cannot apply entries that the cluster has committed, of \
+                     application version {version}; run the build of the other members there"
+                );
+                (ErrorKind::OlderMember, message)
+            }
+        };
+        Err(Error::new(kind, for_embedder(&message)).idempotent())
+    }
+}
