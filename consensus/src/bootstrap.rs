@@ -96,6 +96,8 @@ pub struct Bootstrap {
     differing: BTreeMap<String, String>,
     /// The first configuration of the cluster to adopt, if a peer's epoch has verified it.
     first: Option<Membership>,
+    /// The label of the backup that the cluster starts from.
+    backup: Option<String>,
 }
 
 #[doc(hidden)]
@@ -105,6 +107,8 @@ pub type Forming = Bootstrap;
 /// How many peers' reports about this node are kept. One is enough for the error, and the second
 /// remains if the first is withdrawn.
 const REPORTS_MAX: usize = 2;
+/// Precedes the label of a backup, which a hello lists after the names. No name contains a space.
+const BACKUP: &str = "backup ";
 
 impl Bootstrap {
     /// Creates a waiting member. `initial` is `initial_members` in the configured order if the
@@ -124,7 +128,15 @@ impl Bootstrap {
             not_listed: BTreeMap::new(),
             differing: BTreeMap::new(),
             first: None,
+            backup: None,
         }
+    }
+
+    /// Bootstraps only with members that restore the backup with this label, or none.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn restoring(self, backup: Option<String>) -> Self {
+        Self { backup, ..self }
     }
 
     /// Returns the first configuration of the cluster named by the last [`Step::Adopt`]. It is
@@ -138,7 +150,8 @@ impl Bootstrap {
     /// Returns the value for `forming` in this member's hello.
     #[must_use]
     pub fn advertised(&self) -> Option<Vec<String>> {
-        (!self.initial.is_empty()).then(|| self.initial.clone())
+        let backup = self.backup.iter().map(|label| format!("{BACKUP}{label}"));
+        (!self.initial.is_empty()).then(|| self.initial.iter().cloned().chain(backup).collect())
     }
 
     /// Returns the next step without new input. A single-node cluster bootstraps immediately.
@@ -196,8 +209,7 @@ impl Bootstrap {
         if !self.initial.contains(&peer.name) {
             return self.step();
         }
-        if *theirs != self.initial {
-            let text = list_mismatch_error(&self.name, &self.initial, &peer.name, theirs);
+        if let Some(text) = self.mismatch(&peer.name, theirs) {
             self.present.remove(&peer.name);
             self.differing.insert(peer.name.clone(), text);
             return self.step();
@@ -211,6 +223,24 @@ impl Bootstrap {
         }
         self.present.insert(peer.name.clone(), peer.member);
         self.step()
+    }
+
+    /// The error for a peer that advertises other initial members or another backup.
+    fn mismatch(&self, peer: &str, theirs: &[String]) -> Option<String> {
+        let backup = theirs.last().and_then(|last| last.strip_prefix(BACKUP));
+        let names = &theirs[..theirs.len() - usize::from(backup.is_some())];
+        if names != self.initial {
+            return Some(list_mismatch_error(&self.name, &self.initial, peer, names));
+        }
+        (backup != self.backup.as_deref()).then(|| {
+            format!(
+                "the backups differ: {} has {}, {peer} has {}; give every initial member a copy of the same \
+                 file with `restore_from`",
+                self.name,
+                self.backup.as_deref().unwrap_or("none"),
+                backup.unwrap_or("none"),
+            )
+        })
     }
 
     /// Forgets a peer whose connection closed. It counts again after its next hello.

@@ -54,6 +54,8 @@ mod options;
 pub mod promise;
 mod read;
 mod recovery;
+#[doc(hidden)]
+pub mod restore;
 mod snapshot_files;
 #[doc(hidden)]
 pub mod startup;

@@ -12,7 +12,7 @@ use holdfast_consensus::codec::CodecError;
 use std::io::{self, BufRead, BufWriter, Read, Write};
 use thiserror::Error;
 
-const MAGIC: [u8; 8] = *b"HFAPPSTA";
+pub(crate) const MAGIC: [u8; 8] = *b"HFAPPSTA";
 const VERSION: u32 = 2;
 const HEADER_BYTES: usize = MAGIC.len() + size_of::<u32>();
 const CHECKSUM_BYTES: usize = size_of::<u32>();

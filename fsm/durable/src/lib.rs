@@ -62,6 +62,7 @@
 #![forbid(unsafe_code)]
 
 pub mod application;
+mod backup;
 mod checkpoint;
 mod encoding;
 mod entry;
@@ -82,6 +83,7 @@ mod view;
 /// What the host and the lab need to run an application. It may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::backup::{Backup, HAS_GROUPS};
     pub use crate::checkpoint::mark_diverged;
     pub use crate::entry::{ID_REUSED, TOO_MANY_REQUESTS};
     pub use crate::entry::{capture, compare, decode_command, encode_once, initial};

@@ -25,7 +25,7 @@ pub(crate) struct Metadata {
     /// The newest entry type that a build must support. It is zero until the first command.
     pub(crate) newest_type: u16,
     pub(crate) membership: Membership,
-    membership_index: Index,
+    pub(crate) membership_index: Index,
     pub(crate) groups: BTreeMap<u64, Bytes>,
     /// The last entry that changed `groups`.
     pub(crate) groups_index: Index,

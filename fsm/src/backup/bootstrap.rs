@@ -1,6 +1,6 @@
 //! Bootstraps a single-member cluster from an existing state.
 
-use super::continuation::{EditPlanner, restored_index};
+use super::continuation::EditPlanner;
 use super::restamp::restamp;
 use super::{BackupError, Checker};
 use crate::header::Header;
@@ -12,6 +12,7 @@ use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{LogStore, SnapshotSource, SnapshotStore};
 use holdfast_consensus::{ClusterId, LogId, MemberId, Membership};
 use holdfast_log::disk::Disk;
+use holdfast_log::restore::restored_index;
 use holdfast_log::{DataDir, HomeOptions};
 use std::io::Read;
 

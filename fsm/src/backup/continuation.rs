@@ -14,23 +14,9 @@ use crate::records::details::{read, row};
 use crate::records::{self, Assignment, KvValue, Record, TableId, VolumeId};
 use crate::rules::KV_RESERVED;
 use crate::{ReadError, View};
-use holdfast_consensus::Index;
 use holdfast_consensus::fault::StoreFault;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
-
-/// The times that a clock may show, in microseconds: from 2023 until JSON numbers lose precision in 2255.
-const PLAUSIBLE: Range<u64> = 1_700_000_000_000_000..1 << 53;
-/// The number of indexes that are skipped if the clock is wrong.
-const SKIPPED_WITHOUT_CLOCK: u64 = 1 << 40;
-
-/// The index at which a state is restored whose last entry is `last`. At least one index lies between them.
-pub(super) fn restored_index(last: Index, now_ms: u64) -> Index {
-    let now = now_ms.saturating_mul(1000);
-    let is_usable = PLAUSIBLE.contains(&now) && now - 1 > last.0;
-    Index(if is_usable { now } else { last.0.saturating_add(SKIPPED_WITHOUT_CLOCK) })
-}
 
 /// What an import leaves for the leader of the new cluster, which reassigns the partitions and deletes this record.
 #[doc(hidden)]
@@ -114,30 +100,5 @@ impl EditPlanner {
             edits.insert(key, row(&self.imported, index).encode());
         }
         Ok(edits)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const NOW_MS: u64 = 1_800_000_000_000;
-
-    #[test]
-    fn later_restore_continues_after_all_earlier_indexes() {
-        let first = restored_index(Index(7), NOW_MS);
-        for last in [Index(7), Index(first.0 + 10)] {
-            assert_eq!(restored_index(last, NOW_MS + 1000).0, first.0 + 1_000_000);
-        }
-    }
-
-    #[test]
-    fn wrong_clock_still_skips_indexes() {
-        let restored = NOW_MS * 1000;
-        for (last, now_ms) in
-            [(7, 60_000), (7, u64::MAX), (restored, NOW_MS), (restored - 1, NOW_MS)]
-        {
-            assert_eq!(restored_index(Index(last), now_ms).0, last + SKIPPED_WITHOUT_CLOCK);
-        }
     }
 }

@@ -7,17 +7,12 @@ use crate::startup::decision::Plan;
 use crate::startup::open::{StartError, Started, start};
 use crate::startup::{Directory, Partitions, StoreSettings};
 use crate::store::{OpenError, StoreOptions};
-use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::reconcile::Next;
-use holdfast_consensus::traits::{
-    LogReader, LogStore, SnapshotSink, SnapshotSource, SnapshotStore, StateMachine,
-};
+use holdfast_consensus::traits::{LogStore, SnapshotStore, StateMachine};
 use holdfast_consensus::{Index, LogId, Membership};
 use holdfast_log::disk::Disk;
-use holdfast_log::{DataDir, HomeOptions, Identity, Log};
-
-/// Bytes of entries that are applied at a time.
-const STEP_BYTES: usize = 4 << 20;
+use holdfast_log::restore::{install_snapshot, replay};
+use holdfast_log::{DataDir, HomeOptions, Identity};
 
 /// The last state of a stopped member, and how it was derived.
 pub struct LastState<D: Disk> {
@@ -93,9 +88,10 @@ pub fn last_state_of<D: Disk>(
     if held.is_none()
         && let Ok(Next::Restore { .. }) = recovered.reconcile(store.applied().last)
     {
-        install_snapshot(&log, &mut store)?;
+        let missing = || rejected("the snapshot at the start of the log is missing".to_owned());
+        install_snapshot(&log, &log.snapshots().newest().ok_or_else(missing)?, &mut store)?;
     }
-    let lost = replay(&log, &mut store, recovered.last.index)?;
+    let lost = replay::<BackupError>(&log, &mut store, recovered.last.index)?;
     let (label, image) = store.pin()?;
     let (last, membership) = (label.last, label.membership);
     // Everything in a snapshot or the store is committed, even if the log's commit index is lower.
@@ -108,40 +104,5 @@ fn start_error(error: StartError) -> BackupError {
     match error {
         StartError::Open(OpenError::Disk(fault)) => BackupError::Store(fault),
         other => BackupError::Refused(other.to_string()),
-    }
-}
-
-fn install_snapshot<D: Disk>(log: &Log<D>, store: &mut Metastore<D>) -> Result<(), BackupError> {
-    let files = log.snapshots();
-    let missing =
-        || BackupError::Refused("the snapshot at the start of the log is missing".to_owned());
-    let meta = files.newest().ok_or_else(missing)?;
-    let (mut from, mut to) = (files.open(&meta, 0)?, store.restore(&meta)?);
-    while let Some(chunk) = from.next_chunk()? {
-        to.put_chunk(to.offset(), &chunk)?;
-    }
-    store.adopt(to)?;
-    Ok(())
-}
-
-/// Applies the rest of the log up to the first corrupt entry. Returns the range of entries that
-/// could not be applied.
-fn replay<D: Disk>(
-    log: &Log<D>,
-    store: &mut Metastore<D>,
-    last: Index,
-) -> Result<Option<(Index, Index)>, BackupError> {
-    let (reader, mut replies) = (log.reader(), Vec::new());
-    loop {
-        let next = store.applied().last.index.next();
-        if next > last {
-            return Ok(None);
-        }
-        match reader.read(next, last, STEP_BYTES) {
-            Ok(entries) => store.apply(&entries, &mut replies)?,
-            Err(LogFault::Damaged { .. }) => return Ok(Some((next, last))),
-            Err(fault) => return Err(fault.into()),
-        };
-        replies.clear();
     }
 }

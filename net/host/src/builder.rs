@@ -4,18 +4,19 @@ use crate::app::{AppMachine, AppRegistry};
 use crate::config::{ConfigError, Timing, TlsTable, at_least, check_name, wrong};
 use crate::error::HostError;
 use crate::host::Host;
-use crate::host_core::{HostCore, Remedies, Settings};
+use crate::host_core::{HostCore, Remedies, Settings, home_options};
 use crate::peer::auth::Token;
 use crate::peer::{PeerAddress, is_loopback};
 use crate::plain;
 use crate::proposer::compare_states;
+use crate::restore::BackupFile;
 use crate::tls::Security;
 use holdfast_consensus::replica::{Lag, SnapshotPolicy};
 use holdfast_consensus::traits::StateMachine;
 use holdfast_durable::Durable;
 use holdfast_durable::application::Application;
-use holdfast_durable::internal::announced;
-use holdfast_log::RealDisk;
+use holdfast_durable::internal::{Backup, announced};
+use holdfast_log::{HomeOptions, RealDisk};
 use holdfast_socket::address::HostPort;
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -25,6 +26,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 
 const MEMBERS: &str = "initial_members";
+const SEGMENT_BYTES: u64 = 16 << 20;
 
 const REMEDIES: Remedies = Remedies {
     waiting_to_join: "this member is empty and is waiting for the leader to add it (`Host::join`, or \
@@ -42,6 +44,7 @@ pub struct Builder {
     data_dir: PathBuf,
     members: Vec<PeerAddress>,
     bootstrap: bool,
+    backup: Option<PathBuf>,
     token: Option<Token>,
     tls: TlsTable,
     insecure_peers: bool,
@@ -58,6 +61,7 @@ impl Builder {
             data_dir: data_dir.into(),
             members: Vec::new(),
             bootstrap: false,
+            backup: None,
             token: None,
             tls: TlsTable::default(),
             insecure_peers: false,
@@ -86,6 +90,21 @@ impl Builder {
     /// adds it. This has no effect on a directory that already belongs to a cluster.
     pub fn bootstrap(self, bootstrap: bool) -> Self {
         Self { bootstrap, ..self }
+    }
+
+    /// Makes an initial member of [`Builder::start_app`] bootstrap from this backup.
+    #[doc(hidden)]
+    pub fn restore_from(self, path: PathBuf) -> Self {
+        Self { backup: Some(path), ..self }
+    }
+
+    /// The existing data directory, for offline work.
+    #[doc(hidden)]
+    pub fn directory(&self) -> Result<(RealDisk, HomeOptions), HostError> {
+        let dir = self.data_dir.display().to_string();
+        let disk = holdfast_env::open_disk(&self.data_dir)
+            .map_err(|error| HostError::Disk { dir, error })?;
+        Ok((disk, home_options(&self.name, SEGMENT_BYTES).map_err(HostError::Random)?))
     }
 
     /// A secret that peers must prove to know. It does not encrypt their traffic.
@@ -138,9 +157,11 @@ impl Builder {
         listener: TcpListener,
     ) -> Result<Host<AppMachine<A>>, HostError> {
         let open = |disk: &RealDisk| Durable::<A, _>::open(disk.clone());
+        let backup = self.backup.clone().filter(|_| self.bootstraps());
+        let backup = backup.map(|path| BackupFile { path, load: Backup::load::<A> });
         let compare_interval = self.compare_interval;
         let settings = Settings { newest_type: announced::<A>(), ..self.validate(&listener)? };
-        let host = plain::start(settings, listener, open, AppRegistry::install).await?;
+        let host = plain::start(settings, backup, listener, open, AppRegistry::install).await?;
         let view = host.view().clone();
         holdfast_env::spawn(compare_states::<A>(Arc::clone(&host.core), view, compare_interval));
         Ok(host)
@@ -160,7 +181,7 @@ impl Builder {
         open: impl FnOnce(&RealDisk) -> Result<M, E> + Send + 'static,
     ) -> Result<Host<M>, HostError> {
         let without_registry = |_: &Arc<HostCore>, _: &M::View| {};
-        plain::start(self.validate(&listener)?, listener, open, without_registry).await
+        plain::start(self.validate(&listener)?, None, listener, open, without_registry).await
     }
 
     fn validate(self, listener: &TcpListener) -> Result<Settings, ConfigError> {
@@ -178,7 +199,7 @@ impl Builder {
         let snapshot_entries = at_least("snapshot_entries", self.snapshot_entries, 8192, 1)?;
         let mut snapshot_policy = SnapshotPolicy::default();
         snapshot_policy.fixed_snapshot_entries = self.snapshot_entries.is_some();
-        let bootstrap = self.members.iter().filter(|_| self.bootstrap).map(|at| at.name.clone());
+        let bootstrap = self.members.iter().filter(|_| self.bootstraps()).map(|at| at.name.clone());
         Ok(Settings {
             bootstrap: bootstrap.collect(),
             name: self.name,
@@ -193,13 +214,19 @@ impl Builder {
             snapshot_entries,
             kept_entries: snapshot_entries,
             snapshot_policy,
-            segment_bytes: 16 << 20,
+            segment_bytes: SEGMENT_BYTES,
             scrub_mib_per_s: 4,
             write_timeout: Duration::from_secs(10),
             newest_type: 0,
             lag: Lag::default(),
             remedies: REMEDIES,
         })
+    }
+
+    /// A backup implies a bootstrap, except for a member that lists only others, and therefore joins them.
+    fn bootstraps(&self) -> bool {
+        let joins = !self.members.is_empty() && self.members.iter().all(|at| at.name != self.name);
+        self.bootstrap || self.backup.is_some() && !joins
     }
 
     fn check_members(&self) -> Result<(), ConfigError> {
@@ -215,7 +242,7 @@ impl Builder {
                 return Err(wrong(MEMBERS, problem));
             }
         }
-        if self.bootstrap && self.members.iter().all(|member| member.name != self.name) {
+        if self.bootstraps() && self.members.iter().all(|member| member.name != self.name) {
             let problem = format!(
                 "does not list {}; add it, or turn bootstrap off to join a cluster",
                 self.name

@@ -113,11 +113,14 @@ impl Settings {
 
     /// The options to open the directory of any group, with a random member id in case it is new.
     pub fn home(&self) -> io::Result<HomeOptions> {
-        // Zero means "no member".
-        let fresh_member = MemberId(clock::random_u64()?.max(1));
-        let log = LogOptions { segment_bytes: self.segment_bytes };
-        Ok(HomeOptions { name: self.name.clone(), fresh_member, log })
+        home_options(&self.name, self.segment_bytes)
     }
+}
+
+pub(crate) fn home_options(name: &str, segment_bytes: u64) -> io::Result<HomeOptions> {
+    // Zero means "no member".
+    let fresh_member = MemberId(clock::random_u64()?.max(1));
+    Ok(HomeOptions { name: name.to_owned(), fresh_member, log: LogOptions { segment_bytes } })
 }
 
 /// The build and the newest entry type of each member.

@@ -69,6 +69,8 @@ pub mod peer;
 mod plain;
 mod proposer;
 mod registry;
+#[doc(hidden)]
+pub mod restore;
 mod runner;
 mod startup;
 #[cfg_attr(not(feature = "tls"), path = "tls/disabled.rs")]

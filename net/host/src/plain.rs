@@ -5,12 +5,13 @@ use crate::clock;
 use crate::error::HostError;
 use crate::host::Host;
 use crate::host_core::{HostCore, Settings};
+use crate::restore::{BackupFile, HostDirectory, reject_rival};
 use crate::startup::Startup;
 use holdfast_consensus::LogId;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::traits::StateMachine;
-use holdfast_log::startup::open_replica;
-use holdfast_log::{DataDir, RealDisk};
+use holdfast_log::RealDisk;
+use holdfast_log::startup::{Directory, open_replica};
 use std::fmt::Display;
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -30,6 +31,7 @@ impl Drop for StopOnDrop<'_> {
 /// Starts the core thread, and returns once the state machine is open. `prepare` runs before the replica starts.
 pub(crate) async fn start<M: StateMachine, E: Display>(
     settings: Settings,
+    backup: Option<BackupFile>,
     listener: TcpListener,
     open: impl FnOnce(&RealDisk) -> Result<M, E> + Send + 'static,
     prepare: fn(&Arc<HostCore>, &M::View),
@@ -37,9 +39,12 @@ pub(crate) async fn start<M: StateMachine, E: Display>(
     let startup = Startup::new(settings)?;
     let (host, (send_view, view)) = (Arc::clone(&startup.host), oneshot::channel());
     let admin = Admin::install(&host);
-    let running = startup.spawn(async move |startup| {
+    let running = startup.spawn(async move |mut startup| {
         let options = startup.host.settings.home().map_err(HostError::Random)?;
-        let home = DataDir::open(startup.disk.clone(), &options)?;
+        let mut home = HostDirectory::open(&startup.disk, &options)?;
+        if let Some(file) = backup.filter(|_| !home.is_formed()) {
+            startup.backup = Some(home.backup.insert(file.read()?).label.clone());
+        }
         let machine = open(&startup.disk).map_err(|e| HostError::Machine(e.to_string()))?;
         // Invariant: a new member starts from the empty state, like every other replica of its cluster.
         if !home.is_formed() && machine.applied().last != LogId::default() {
@@ -76,14 +81,15 @@ pub(crate) async fn start<M: StateMachine, E: Display>(
 async fn run<M: StateMachine>(
     startup: Startup,
     listener: TcpListener,
-    mut directory: DataDir<RealDisk>,
+    mut directory: HostDirectory,
     machine: M,
 ) -> Result<(), HostError> {
     startup.listen(&mut directory, listener.into())?;
+    reject_rival(&startup.disk, &startup.host.peers).await?;
     if !startup.admit::<_, HostError>(&mut directory, || ()).await? {
         return Ok(());
     }
-    let (_lock, identity, mut log) = directory.into_parts();
+    let (_lock, identity, mut log) = directory.home.into_parts();
     let (mut machine, disk) = (machine, startup.disk.clone());
     let config = startup.host.settings.replica(identity.member);
     let seed = clock::random_u64().map_err(HostError::Random)?;

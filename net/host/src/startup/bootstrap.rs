@@ -8,13 +8,18 @@ use crate::log_limiter::LogLimiter;
 use crate::peer::reach;
 use holdfast_consensus::bootstrap::{Bootstrap, Step, first_epoch};
 use holdfast_consensus::duty::rollback::LISTEN_ALONE;
-use holdfast_consensus::{ClusterId, Membership};
+use holdfast_consensus::{ClusterId, MemberId, Membership};
 use std::time::Duration;
 
 /// How often a waiting host updates its list of unreachable peers.
 const UPDATE_EVERY: Duration = Duration::from_secs(1);
 
 impl Startup {
+    pub(super) fn forming(&self, member: MemberId) -> Bootstrap {
+        let settings = &self.host.settings;
+        Bootstrap::new(&settings.name, member, &settings.bootstrap).restoring(self.backup.clone())
+    }
+
     /// Returns true once the directory belongs to a cluster, and false if the host was asked to stop first.
     pub(super) async fn bootstrap<D: Directory, E: From<D::Error> + From<HostError>>(
         &self,
@@ -22,8 +27,7 @@ impl Startup {
         on_bootstrap: impl FnOnce(),
     ) -> Result<bool, E> {
         let (settings, log_limiter) = (&self.host.settings, LogLimiter::default());
-        let mut forming =
-            Bootstrap::new(&settings.name, directory.identity().member, &settings.bootstrap);
+        let mut forming = self.forming(directory.identity().member);
         let mut step = forming.step();
         // A single initial member may have bootstrapped before and lost its directory. Members that joined it still
         // dial its address, so it listens for them before it creates a second cluster there.
@@ -81,7 +85,8 @@ impl Startup {
         let epoch = first_epoch(cluster, &membership);
         directory.create(cluster, epoch, membership.clone())?;
         tracing::info!(%cluster, "bootstrapped cluster {cluster}");
-        self.announce(cluster, epoch, membership);
+        // A restore uses another epoch.
+        self.announce(cluster, directory.identity().epoch, membership);
         Ok(())
     }
 

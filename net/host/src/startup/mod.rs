@@ -55,6 +55,8 @@ pub struct Startup {
     pub host: Arc<HostCore>,
     /// Its data directory.
     pub disk: RealDisk,
+    /// The label of the backup that an empty directory restores.
+    pub(crate) backup: Option<String>,
     inbox: Inbox,
     /// Runs the transport and the event loop.
     executor: Arc<Executor>,
@@ -109,7 +111,7 @@ impl Startup {
                 }
             });
         }
-        Ok(Self { host, disk, inbox, executor, remembered })
+        Ok(Self { host, disk, backup: None, inbox, executor, remembered })
     }
 
     /// Runs `lifecycle` on the core thread. However it ends, the host then publishes that and closes its connections.
@@ -146,14 +148,14 @@ impl Startup {
             let _entered = self.executor.enter();
             listener.reregistered().map_err(HostError::Thread)?
         };
-        let HostCore { peers, settings, .. } = &*self.host;
+        let peers = &self.host.peers;
         let (recovered, identity) = (directory.recovered(), directory.identity());
-        let bootstraps = identity.cluster == ClusterId::default() && !settings.bootstrap.is_empty();
+        let bootstraps = identity.cluster == ClusterId::default();
         peers.present(false, |me| {
             (me.member, me.cluster, me.epoch) = (identity.member, identity.cluster, identity.epoch);
             (me.boot, me.term) = (recovered.boot, recovered.hard.term);
             (me.durable, me.commit) = (recovered.last, recovered.commit);
-            me.forming = bootstraps.then(|| settings.bootstrap.clone());
+            me.forming = self.forming(identity.member).advertised().filter(|_| bootstraps);
             me.membership =
                 recovered.memberships.last().map(|(_, m)| m.clone()).unwrap_or_default();
         });

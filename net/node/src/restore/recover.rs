@@ -15,6 +15,7 @@ use holdfast_env as env;
 use holdfast_fsm::Image;
 use holdfast_fsm::backup::{BackupError, RECOVERY, Verifier};
 use holdfast_host::clock;
+use holdfast_host::restore::files::{add_to_old_files, set_aside};
 use holdfast_log::home::group_dir;
 use holdfast_log::{Disk, DiskFile, IdentityState, Mode, RealDisk, RealFile, inspect, whole};
 use serde::{Deserialize, Serialize};
@@ -25,12 +26,6 @@ const IMAGE: &str = "recovery.image";
 const PARTIAL_IMAGE: &str = "recovery.image.new";
 /// The size limit for reading the record.
 const RECORD_MAX: u64 = 1 << 20;
-/// The prefix of the numbered folders. A directory can be recovered several times.
-const FOLDER: &str = "before-recovery-";
-/// The old member's files. The identity is moved first, because older builds do not start without
-/// it.
-const OLD_FILES: [&str; 8] =
-    ["identity", "formed", "held", "peers", "peers.new", "store", "snap", "log"];
 
 /// What the operator has confirmed.
 #[derive(Copy, Clone, Debug)]
@@ -106,7 +101,8 @@ pub fn recover(
         let file = disk.open(IMAGE, Mode::Read).map_err(failed)?;
         let mut image =
             BufReader::with_capacity(64 << 10, ImageReader { file, offset: 0, progress });
-        set_aside(&disk, record.streams.as_ref()).map_err(failed)?;
+        let streams = record.streams.as_ref().map(|streams| group_dir(streams.group));
+        set_aside(&disk, streams.as_deref()).map_err(failed)?;
         let new = History { cluster: None, epoch: record.epoch };
         restore(&mut image, dir, &record.name, new).map_err(|error| match error {
             BackupError::Image(_) | BackupError::Read(_) => {
@@ -115,7 +111,7 @@ pub fn recover(
             other => other.into(),
         })?;
     }
-    Ok((record, finish(&disk).map_err(failed)?))
+    Ok((record, add_to_old_files(&disk, &[IMAGE, RECOVERY]).map_err(failed)?))
 }
 
 /// The error for a step that failed and can be repeated.
@@ -252,44 +248,4 @@ impl Read for ImageReader<'_> {
         (self.progress)(Stage::Restoring, length);
         Ok(length)
     }
-}
-
-/// Returns the highest folder number, or zero. An operator may have removed older folders.
-fn last_folder(disk: &RealDisk) -> io::Result<u32> {
-    let number = |name: &String| name.strip_prefix(FOLDER)?.parse().ok();
-    Ok(disk.list("")?.iter().filter_map(number).max().unwrap_or(0))
-}
-
-/// Moves `name` into the folder `aside` if it exists, and makes that durable.
-fn move_into(disk: &RealDisk, name: &str, aside: &str) -> io::Result<()> {
-    let parent = name.rsplit_once('/').map_or("", |(parent, _)| parent);
-    let target = if parent.is_empty() { aside.to_owned() } else { format!("{aside}/{parent}") };
-    if !parent.is_empty() {
-        disk.make_private_dir(&target)?;
-        disk.sync_dir(aside)?;
-    }
-    match disk.rename(name, &format!("{aside}/{name}")) {
-        Ok(()) => disk.sync_dir(&target).and_then(|()| disk.sync_dir(parent)),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(e) => Err(e),
-    }
-}
-
-/// Moves what is left of the old member, and of a new one that was interrupted, into a new folder.
-fn set_aside(disk: &RealDisk, streams: Option<&StreamsRecord>) -> io::Result<()> {
-    let aside = format!("{FOLDER}{}", last_folder(disk)?.saturating_add(1));
-    disk.make_private_dir(&aside)?;
-    disk.sync_dir("")?;
-    let streams = streams.map(|streams| group_dir(streams.group));
-    OLD_FILES
-        .into_iter()
-        .chain(streams.as_deref())
-        .try_for_each(|name| move_into(disk, name, &aside))
-}
-
-/// Moves the image and the record to the old files. From then on a node may start.
-fn finish(disk: &RealDisk) -> io::Result<String> {
-    let aside = format!("{FOLDER}{}", last_folder(disk)?);
-    [IMAGE, RECOVERY].into_iter().try_for_each(|name| move_into(disk, name, &aside))?;
-    Ok(aside)
 }

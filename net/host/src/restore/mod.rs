@@ -1,0 +1,144 @@
+//! Creates a cluster from the backup of an application, or from the directory of a surviving member.
+//!
+//! A restore is a bootstrap in which the bootstrap node writes a snapshot instead of a first entry. The other initial
+//! members start with empty logs, so they cannot lead before they have received it. Invariant: the state of a restored
+//! cluster comes from one file, whatever the other members were given.
+
+mod export;
+pub mod files;
+mod recover;
+#[cfg(test)]
+mod tests;
+
+pub use export::export;
+pub use recover::{last_entry, recover};
+
+use crate::clock;
+use crate::config::wrong;
+use crate::error::HostError;
+use crate::peer::Peers;
+use files::{RECOVERY, exists, lock, seed};
+use holdfast_consensus::{ClusterId, Membership, Recovered};
+use holdfast_durable::internal::Backup;
+use holdfast_log::startup::Directory;
+use holdfast_log::{DataDir, Disk, HomeOptions, Identity, IdentityState, RealDisk, inspect, whole};
+use std::io;
+use std::path::PathBuf;
+
+/// Exists while the bootstrap node writes its snapshot. No peer knows of the cluster yet.
+const INCOMPLETE: &str = "restore.incomplete";
+
+/// A backup that is read only if the directory is empty.
+pub(crate) struct BackupFile {
+    pub(crate) path: PathBuf,
+    pub(crate) load: fn(&[u8]) -> Result<Backup, String>,
+}
+
+impl BackupFile {
+    pub(crate) fn read(&self) -> Result<Backup, HostError> {
+        let bytes = std::fs::read(&self.path).map_err(|error| {
+            format!("cannot be read: {error}; correct the path, or remove the setting to join an existing cluster")
+        });
+        let backup = bytes.and_then(|bytes| (self.load)(&bytes));
+        Ok(backup.map_err(|why| wrong("restore_from", format!("{} {why}", self.path.display())))?)
+    }
+}
+
+/// The data directory of an embedded host. With a backup, it bootstraps from that state.
+pub(crate) struct HostDirectory {
+    pub(crate) home: DataDir<RealDisk>,
+    pub(crate) backup: Option<Backup>,
+    disk: RealDisk,
+}
+
+impl HostDirectory {
+    /// Opens the directory, after undoing an interrupted restore. An interrupted recovery is an error.
+    pub(crate) fn open(disk: &RealDisk, options: &HomeOptions) -> Result<Self, HostError> {
+        let failed = files::failed(disk);
+        if exists(disk, INCOMPLETE).map_err(&failed)? {
+            let _lock = lock(disk)?;
+            let is_formed =
+                inspect::identity(disk)?.is_some_and(|it| it.state == IdentityState::Formed);
+            clean_up(disk, is_formed).map_err(&failed)?;
+        }
+        let reject_recovery = || match exists(disk, RECOVERY).map_err(&failed)? {
+            true => Err(files::rejected(
+                disk,
+                "has an unfinished recovery; call `Builder::recover` again",
+            )),
+            false => Ok(()),
+        };
+        reject_recovery()?;
+        let home = DataDir::open(disk.clone(), options)?;
+        // A recovery may have started before the lock was taken.
+        reject_recovery()?;
+        Ok(Self { home, backup: None, disk: disk.clone() })
+    }
+}
+
+/// Fails if this is the first start after a recovery, and a listed peer was recovered too.
+pub(crate) async fn reject_rival(disk: &RealDisk, peers: &Peers) -> Result<(), HostError> {
+    let Some(peer) = files::find_rival(disk, peers).await.map_err(files::failed(disk))? else {
+        return Ok(());
+    };
+    let why = format!(
+        "was recovered, but {peer} in initial_members runs a different cluster, and both would accept writes; \
+         recover only one member, start the others with empty directories and add them"
+    );
+    Err(files::rejected(disk, why))
+}
+
+/// Removes the marker of a restore, and the member too unless it is complete.
+fn clean_up(disk: &RealDisk, is_formed: bool) -> io::Result<()> {
+    if !is_formed {
+        if exists(disk, "identity")? {
+            disk.unlink("identity")?;
+        }
+        for directory in ["snap", "log"] {
+            for name in disk.list(directory)? {
+                disk.unlink(&format!("{directory}/{name}"))?;
+            }
+            disk.sync_dir(directory)?;
+        }
+    }
+    disk.sync_dir("")?;
+    disk.unlink(INCOMPLETE)?;
+    disk.sync_dir("")
+}
+
+impl Directory for HostDirectory {
+    type Error = HostError;
+
+    fn identity(&self) -> &Identity {
+        self.home.identity()
+    }
+
+    fn recovered(&mut self) -> Recovered {
+        self.home.recovered()
+    }
+
+    fn create(&mut self, id: ClusterId, epoch: u64, first: Membership) -> Result<(), HostError> {
+        let Some(backup) = self.backup.take() else {
+            return Ok(self.home.create(id, epoch, first)?);
+        };
+        let failed = files::failed(&self.disk);
+        whole::replace(&self.disk, INCOMPLETE, &[]).map_err(&failed)?;
+        // With the given epoch, the other members would write a first entry and could elect a leader without the state.
+        seed(&mut self.home, backup, (id, !epoch), first, clock::wall_millis())?;
+        clean_up(&self.disk, true).map_err(failed)
+    }
+
+    fn join(
+        &mut self,
+        id: ClusterId,
+        epoch: u64,
+        first: Option<&Membership>,
+    ) -> Result<(), HostError> {
+        self.backup = None;
+        Ok(self.home.join(id, epoch, first)?)
+    }
+
+    fn fence(&mut self, why: &str) -> Result<(), HostError> {
+        Ok(self.home.fence(why)?)
+    }
+}
