@@ -75,6 +75,7 @@ macro_rules! example {
     };
 }
 
+mod backup;
 mod builder;
 mod error;
 mod events;
@@ -83,6 +84,7 @@ mod leadership;
 mod members;
 mod status;
 
+pub use backup::LogPosition;
 pub use builder::Builder;
 pub use error::{Error, ErrorKind};
 pub use events::{Applied, Subscription};

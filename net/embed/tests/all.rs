@@ -1,6 +1,7 @@
 //! The tests of the public API, in one binary.
 #![forbid(unsafe_code)]
 
+mod backup;
 mod cluster;
 mod commands;
 mod events;

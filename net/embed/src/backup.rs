@@ -1,0 +1,159 @@
+//! Backups, restores, and recovery after a lost quorum.
+
+use crate::App;
+use crate::builder::Builder;
+use crate::error::{Error, ErrorKind};
+use crate::host::Host;
+use holdfast_consensus::LogId;
+use holdfast_env::{self as env, clock};
+use holdfast_host::{HostError, restore};
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+use std::{fmt, io};
+
+/// The position of an entry in the log. Of two members of a cluster, the one with the greater last position is more up
+/// to date.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct LogPosition {
+    /// The term of the leader that wrote the entry. It is compared first.
+    pub term: u64,
+    /// The entry's [index](crate::Context::index).
+    pub index: u64,
+}
+
+impl LogPosition {
+    const fn of(id: LogId) -> Self {
+        Self { term: id.term.0, index: id.index.0 }
+    }
+}
+
+impl fmt::Display for LogPosition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "term {}, index {}", self.term, self.index)
+    }
+}
+
+impl<A: App> Host<A> {
+    /// Writes the state to a file for [`Builder::restore_from`], and returns its last entry. It works on any member, and
+    /// includes every command that was committed before the call.
+    ///
+    /// The file is checksummed, readable only by its owner, and replaced atomically. A crash can leave a `.tmp` file
+    /// beside it. Without [`App::cheap_clone`], this member applies no commands while the state is written.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Unavailable`] without a quorum, and [`ErrorKind::Storage`] if the file cannot be written.
+    /// [`ErrorKind::Invalid`] if the cluster has additional Raft groups, which a backup would omit.
+    pub async fn backup(&self, path: impl AsRef<Path>) -> Result<LogPosition, Error> {
+        let (path, view) = (path.as_ref().to_owned(), self.inner.view().clone());
+        self.catch_up().await?;
+        blocking(move || {
+            let failed = |kind, why| {
+                Error::new(kind, format!("cannot write the backup {}: {why}", path.display()))
+            };
+            let name = path.file_name().and_then(OsStr::to_str);
+            let name = name.ok_or_else(|| {
+                failed(ErrorKind::Invalid, "give a file name in UTF-8".to_owned())
+            })?;
+            let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+            env::open_disk(parent.unwrap_or(Path::new(".")))
+                .and_then(|disk| restore::export(&view, &disk, name, clock::random_u64()?))
+                .map_err(|error| match error.kind() {
+                    io::ErrorKind::Unsupported | io::ErrorKind::InvalidData => {
+                        failed(ErrorKind::Invalid, error.to_string())
+                    }
+                    _ => failed(
+                        ErrorKind::Storage,
+                        format!("{error}; choose a file in a writable directory with free space"),
+                    ),
+                })
+        })
+        .await
+    }
+}
+
+impl Builder {
+    /// Bootstraps a new cluster with the state in a file from [`Host::backup`]. Stop the old cluster first.
+    ///
+    /// Give every [initial member](Builder::initial_members) an empty directory and a copy of the same file. While one
+    /// has another backup or none, they wait and report that. The file is not read by a member that already belongs to
+    /// a cluster, or that lists only other members, so the setting can stay. It does take effect again if every member
+    /// loses its directory.
+    ///
+    /// Log time and remembered request ids continue from the backup. The [index](crate::Context::index) jumps to the
+    /// time in microseconds, so with a correct clock it also exceeds the indexes that were lost.
+    ///
+    #[doc = example!(
+        "let file = directory.path().join(\"counter.backup\");",
+        "host.execute(&5).await?;",
+        "host.backup(&file).await?;",
+        "host.stop().await?;",
+        "",
+        "let peers = tokio::net::TcpListener::bind(\"127.0.0.1:0\").await?;",
+        "let host = holdfast::Builder::new(\"n1\", directory.path().join(\"restored\"))",
+        "    .initial_members([(\"n1\", peers.local_addr()?)])",
+        "    .restore_from(&file)",
+        "    .start::<Counter>(peers)",
+        "    .await?;",
+        "host.ready().await?;",
+        "assert_eq!(host.execute(&1).await?, 6);",
+    )]
+    pub fn restore_from(self, path: impl Into<PathBuf>) -> Self {
+        Self { inner: self.inner.restore_from(path.into()), ..self }
+    }
+
+    /// Returns the last entry of this stopped member, without changing its directory. Compare the survivors of a cluster
+    /// before you [recover](Builder::recover) one.
+    ///
+    /// # Errors
+    /// As [`Builder::recover`].
+    pub async fn last_entry<A: App>(&self) -> Result<LogPosition, Error> {
+        let builder = self.inner.clone();
+        let read = move || {
+            let (disk, options) = builder.directory()?;
+            restore::last_entry::<A>(&disk, &options)
+        };
+        blocking(move || read().map_err(|error| Error::of_host(&error))).await
+    }
+
+    /// Makes this stopped member the only voter, after a majority was permanently lost. Returns its last entry.
+    ///
+    /// Call it once, on the survivor with the greatest [last entry](Builder::last_entry), and never at every start. Then
+    /// start this member, and [join](Host::join) the others with empty directories. Members with old directories are rejected, but a
+    /// majority of them would continue the old cluster on their own, so keep them stopped.
+    ///
+    /// Every command in this member's log takes effect, committed or not. **Commands that it had not received are
+    /// lost.** Indexes jump as in [`Builder::restore_from`]. The old files are kept in `before-recovery-N` in the data
+    /// directory. If the call is interrupted, repeat it.
+    ///
+    #[doc = example!(
+        "host.execute(&5).await?;",
+        "host.stop().await?;",
+        "",
+        "let builder = holdfast::Builder::new(\"n1\", directory.path().join(\"n1\"));",
+        "println!(\"recovered through {}\", builder.recover::<Counter>().await?);",
+        "# let peers = tokio::net::TcpListener::bind(\"127.0.0.1:0\").await?;",
+        "let host = builder.start::<Counter>(peers).await?;",
+        "host.ready().await?;",
+        "assert_eq!(host.execute(&1).await?, 6);",
+    )]
+    ///
+    /// # Errors
+    /// [`ErrorKind::Storage`] if the disk fails. Also, with the directory unchanged, if the member is running, fenced,
+    /// diverged, corrupt or removed, or if its cluster has additional Raft groups.
+    pub async fn recover<A: App>(&self) -> Result<LogPosition, Error> {
+        let builder = self.inner.clone();
+        let recover = move || {
+            let (disk, options) = builder.directory()?;
+            let epoch = clock::random_u64().map_err(HostError::Random)?;
+            restore::recover::<A>(&disk, &options, epoch, clock::wall_millis())
+        };
+        blocking(move || recover().map_err(|error| Error::of_host(&error))).await
+    }
+}
+
+async fn blocking(
+    work: impl FnOnce() -> Result<LogId, Error> + Send + 'static,
+) -> Result<LogPosition, Error> {
+    let done = env::blocking(work).await.map_err(|why| Error::new(ErrorKind::Stopped, why))?;
+    done.map(LogPosition::of)
+}
