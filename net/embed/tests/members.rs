@@ -36,14 +36,14 @@ async fn wipe<A: App>(cluster: &Cluster, hosts: &[Host<A>], n: usize) {
 async fn followers_and_learners_add_promote_and_transfer() {
     let (cluster, mut hosts) = three::<Counter>().await;
     hosts.push(cluster.start(4).await);
-    hosts[1].join_as_learner("n4").await.unwrap();
+    hosts[1].join_as_learner("n4").await.expect("a quorum");
     assert_eq!(hosts[1].status().members[3].role, Role::Learner);
     assert_fails(hosts[2].transfer("n4").await, ErrorKind::Invalid, false, "n4 is not a voter");
     for host in [&hosts[3], &hosts[1]] {
-        host.join("n4").await.unwrap();
+        host.join("n4").await.expect("a quorum");
         assert_eq!(voters(host), ["n1", "n2", "n3", "n4"]);
     }
-    hosts[2].transfer("n4").await.unwrap();
+    hosts[2].transfer("n4").await.expect("a quorum");
     assert_eq!(hosts[2].status().leader.as_deref(), Some("n4"));
     assert_eq!(hosts[3].read(|it| it.0).await, Ok(7));
     stop_all(&hosts).await;
@@ -64,9 +64,9 @@ async fn a_follower_replaces_a_wiped_member() {
     // The join is fulfilled by the old n3 until the leader has met the new one.
     let rejected = eventually(async || hosts[1].join("n3").await.err().ok_or("no error")).await;
     assert_fails(Err(rejected), ErrorKind::Invalid, false, remedy);
-    hosts[1].replace("n3").await.unwrap();
+    hosts[1].replace("n3").await.expect("a quorum");
     assert_eq!(voters(&hosts[1]), ["n1", "n2", "n3"]);
-    hosts[0].stop().await.unwrap();
+    hosts[0].stop().await.expect("a graceful stop");
     assert_eq!(hosts[2].execute_once("second", &1).await, Ok(8), "the new n3 votes");
     stop_all(&hosts).await;
 }
@@ -74,12 +74,12 @@ async fn a_follower_replaces_a_wiped_member() {
 #[tokio::test]
 async fn a_follower_removes_the_leader_and_then_itself() {
     let (_cluster, hosts) = three::<Counter>().await;
-    hosts[1].remove("n1").await.unwrap();
+    hosts[1].remove("n1").await.expect("a quorum");
     assert_eq!(voters(&hosts[1]), ["n2", "n3"]);
-    hosts[1].transfer("n3").await.unwrap();
-    hosts[1].remove("n2").await.unwrap();
+    hosts[1].transfer("n3").await.expect("a quorum");
+    hosts[1].remove("n2").await.expect("a quorum");
     for removed in &hosts[..2] {
-        soon(removed.stopped()).await.unwrap();
+        soon(removed.stopped()).await.expect("a graceful stop");
         assert_fails(removed.remove("n3").await, ErrorKind::Stopped, false, "has stopped");
         assert!(!removed.status().is_ready() && removed.status().leader.is_none());
     }
@@ -91,8 +91,8 @@ async fn a_follower_removes_the_leader_and_then_itself() {
 #[tokio::test]
 async fn the_leader_removes_itself() {
     let (_cluster, hosts) = three::<Counter>().await;
-    hosts[0].remove("n1").await.unwrap();
-    soon(hosts[0].stopped()).await.unwrap();
+    hosts[0].remove("n1").await.expect("a quorum");
+    soon(hosts[0].stopped()).await.expect("a graceful stop");
     assert_eq!(hosts[1].execute_once("second", &1).await, Ok(8));
     assert_eq!(voters(&hosts[1]), ["n2", "n3"]);
     stop_all(&hosts).await;
@@ -102,11 +102,11 @@ async fn the_leader_removes_itself() {
 async fn a_request_outlives_the_leader() {
     let (cluster, mut hosts) = three::<Counter>().await;
     let (joined, fourth) = tokio::join!(hosts[1].join("n4"), async {
-        hosts[0].stop().await.unwrap();
+        hosts[0].stop().await.expect("a graceful stop");
         cluster.start(4).await
     });
     hosts.push(fourth);
-    joined.unwrap();
+    joined.expect("a quorum");
     assert_eq!(voters(&hosts[1]), ["n1", "n2", "n3", "n4"]);
     stop_all(&hosts).await;
 }
@@ -125,9 +125,9 @@ async fn a_request_that_is_not_fulfilled_is_an_error() {
     }
     assert_fails(host.join(&"n".repeat(5000)).await, ErrorKind::Invalid, false, "name");
     assert_fails(hasty.join("n4").await, ErrorKind::Unknown, true, "add n4 timed out");
-    hosts[2].stop().await.unwrap();
+    hosts[2].stop().await.expect("a graceful stop");
     assert_fails(hasty.transfer("n3").await, ErrorKind::Unknown, true, "to n3 timed out");
-    hosts[0].stop().await.unwrap();
+    hosts[0].stop().await.expect("a graceful stop");
     assert_fails(hasty.remove("n3").await, ErrorKind::Unknown, true, "remove n3 timed out");
     stop_all(&hosts).await;
 }
