@@ -83,6 +83,8 @@ pub struct Handle {
     node_metrics: Arc<Metrics>,
     pub(crate) inbox: Sender,
     calls: Arc<Semaphore>,
+    /// The budget of `calls`.
+    call_bytes: usize,
     /// Batches have their own budget, because a waiting batch takes every permit that is released.
     batches: Arc<Semaphore>,
 }
@@ -92,7 +94,8 @@ impl Handle {
     pub(crate) fn new(inbox: Sender, metrics: Arc<Metrics>, call_bytes: usize) -> Self {
         let [calls, batches] = [call_bytes, BATCH_BYTES].map(|n| Arc::new(Semaphore::new(n)));
         let node_metrics = Arc::clone(&metrics);
-        Self { state: Arc::new(State::new()), metrics, node_metrics, inbox, calls, batches }
+        let state = Arc::new(State::new());
+        Self { state, metrics, node_metrics, inbox, calls, call_bytes, batches }
     }
 
     /// The handle of an additional group. It has its own latencies, so that they do not distort those of group 0.
@@ -161,7 +164,9 @@ impl Handle {
         within: Duration,
         steps: Option<Arc<OnceLock<StageTimes>>>,
     ) -> Result<Outcome, Refusal> {
-        let weight = u32::try_from(weight(&call)).unwrap_or(u32::MAX);
+        // A call above the whole budget would be `Busy` forever, and never reach the replica's own limit.
+        let weight = u32::try_from(weight(&call)).ok().filter(|it| *it as usize <= self.call_bytes);
+        let weight = weight.ok_or(Refusal::TooLarge)?;
         let Ok(permit) = Arc::clone(&self.calls).try_acquire_many_owned(weight) else {
             self.node_metrics.dropped("calls_full");
             return Err(Refusal::Busy);
@@ -235,6 +240,14 @@ mod tests {
             claimed.extend(is_write(&call.call).then(|| call.reply.claim_timeout()));
         }
         assert_eq!(claimed, [false]);
+    }
+
+    #[tokio::test]
+    async fn a_call_above_the_whole_budget_is_too_large() {
+        let (sender, _stalled) = inbox::inbox();
+        let handle = Handle::new(sender, Arc::default(), 1 << 10);
+        let outcome = handle.call(write(1 << 10), Duration::ZERO, None).await;
+        assert_eq!(outcome, Outcome::NotCommitted(Refusal::TooLarge));
     }
 
     #[tokio::test]
