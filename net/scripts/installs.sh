@@ -66,7 +66,7 @@ main_job() { # main_job NAME: with the binary that was installed under NAME
 # No registry holds our crates, so a configuration says where they are. A package has no profile of
 # its own either: that of the workspace goes along.
 crates() { # each crate of ours: name, folder, version
-  sed -n 's/^\(holdfast-[a-z-]*\) = { path = "\([^"]*\)", version = "\([^"]*\)".*/\1 \2 \3/p' "$top/Cargo.toml"
+  sed -n 's/^\(holdfast[a-z-]*\) = { path = "\([^"]*\)", version = "\([^"]*\)".*/\1 \2 \3/p' "$top/Cargo.toml"
 }
 
 git clone --quiet --no-local "$top" "$dir/clone"
