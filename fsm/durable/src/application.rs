@@ -12,17 +12,28 @@ use std::time::Duration;
 /// The state, commands and replies are encoded with [postcard](https://postcard.jamesmunns.com), which stores no field
 /// names. You may append variants to an enum; any other change to a stored type needs a new variant. The serde
 /// attributes `untagged`, `tag`, `flatten` and `skip_serializing_if` are not supported.
+///
+/// Members compare a hash of what the state serializes. It depends on the order of a `Vec`, a `VecDeque` or a slice, and
+/// of no other collection. So do not serialize a `HashMap` through a `Vec`, and treat the replacement of one of these
+/// three by another collection as a change of type.
 pub trait Application: Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// A request to change the state.
     type Command: Serialize + DeserializeOwned;
     /// The response to a command.
     type Reply: Serialize + DeserializeOwned;
 
-    /// The version that this member announces, at most 254. Raise it when you add a command.
+    /// The version that this member announces, at most 254. Raise it when you add a command. A node that is older than
+    /// every member cannot join.
     const VERSION: u16 = 0;
 
     /// How long the cluster remembers a [`RequestId`] and its reply, in log time.
     const RETRY_WINDOW: Duration = Duration::from_secs(600);
+
+    /// Whether a checkpoint is verified by decoding all of it, which needs memory for a second copy of the state.
+    ///
+    /// Otherwise the check of a large state keeps only the first element of each collection. Set this if your own
+    /// deserialization code, such as a `#[serde(from)]` that builds an index, would panic at that.
+    const VERIFY_IN_FULL: bool = cfg!(not(panic = "unwind"));
 
     /// The oldest version that can apply this command. The command is rejected while a member is older. Once it is
     /// committed, older versions can neither join nor restart.
@@ -50,6 +61,8 @@ pub trait Application: Default + Serialize + DeserializeOwned + Send + Sync + 's
 impl<A: crate::App> Application for A {
     type Command = A::Command;
     type Reply = A::Reply;
+
+    const VERIFY_IN_FULL: bool = true;
 
     fn apply(&mut self, command: Self::Command, _: &Context) -> Self::Reply {
         crate::App::apply(self, command)

@@ -71,6 +71,9 @@ impl<A: Application> State<A> {
 
     /// Like [`State::verify`] for `len` bytes, in little memory. False means that only `verify` can tell.
     pub(crate) fn skim(input: &mut dyn BufRead, len: u64) -> io::Result<bool> {
+        if A::VERIFY_IN_FULL {
+            return Ok(false);
+        }
         let mut content = input.take(len.saturating_sub(CHECKSUM_BYTES as u64));
         let mut header = [0; HEADER_BYTES];
         content.read_exact(&mut header)?;

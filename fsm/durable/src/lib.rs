@@ -89,7 +89,7 @@ pub mod internal {
     pub use crate::entry::{capture, compare, decode_command, encode_once, initial};
     pub use crate::hash::state_hash;
     pub use crate::version::{
-        Requirement, Unsupported, VERSIONED, announced, required, version_of,
+        Requirement, Unsupported, VERSIONED, announced, required, required_to_join, version_of,
     };
     pub use crate::view::{Observer, Summary};
 }

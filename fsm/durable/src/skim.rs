@@ -1,19 +1,21 @@
 //! Checks that a large value can be decoded, without building it.
 //!
 //! Every element of a collection is decoded, but only the first is kept. A type that validates a whole collection, or
-//! borrows from its input, may fail this check although it can be decoded. The caller then decodes it in full.
+//! borrows from its input, may fail this check or panic although it can be decoded. The caller then decodes it in full.
 
 use postcard::de_flavors::Flavor;
 use postcard::{Error, Result};
 use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, IntoDeserializer, Visitor};
 use std::io::{BufRead, Read};
 use std::marker::PhantomData;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// True if `input` holds exactly one `T`.
 pub(crate) fn decodes<T: de::DeserializeOwned>(input: &mut dyn BufRead) -> bool {
     let stream = Stream { input: &mut *input, scratch: Vec::new() };
-    let is_decoded = T::deserialize(&mut Skim(postcard::Deserializer::from_flavor(stream))).is_ok();
-    is_decoded && input.fill_buf().is_ok_and(<[u8]>::is_empty)
+    let decode = || T::deserialize(&mut Skim(postcard::Deserializer::from_flavor(stream))).is_ok();
+    catch_unwind(AssertUnwindSafe(decode)).unwrap_or(false)
+        && input.fill_buf().is_ok_and(<[u8]>::is_empty)
 }
 
 struct Stream<'de> {

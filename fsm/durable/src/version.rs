@@ -5,8 +5,7 @@
 //! protects an application that appends a command without a new version. Holdfast 0.1.2 announces zero.
 
 use crate::application::Application;
-use crate::encoding;
-use serde::de::{self, Deserialize, Deserializer, Visitor};
+use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, IntoDeserializer, Visitor};
 use thiserror::Error;
 
 /// The entry type of a command that needs version 0. A member that supports it supports all lower types.
@@ -44,6 +43,16 @@ pub fn required<A: Application>(command: &A::Command) -> u16 {
     }
 }
 
+/// The least that a new member must announce, given the newest entry type in the log and the members' announcements.
+///
+/// Invariant: a new member can apply every command that has passed the gate, even one that is still in flight.
+#[must_use]
+pub fn required_to_join(used: u16, members: impl Iterator<Item = u16>) -> u16 {
+    // Holdfast 0.1.2 applies the types below `VERSIONED`, although it announces zero.
+    let used = if used < VERSIONED { 0 } else { used };
+    members.min().unwrap_or(0).max(used)
+}
+
 /// What an entry requires of every member.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Requirement {
@@ -77,10 +86,11 @@ impl Requirement {
     #[must_use]
     pub fn command<A: Application>(command: &A::Command, has_request_id: bool) -> Self {
         let entry_type = required::<A>(command).max(if has_request_id { VERSIONED } else { 0 });
-        // A command that cannot be encoded is never proposed.
-        let bytes = encoding::append("command", Vec::new(), command).unwrap_or_default();
-        let variant = postcard::from_bytes::<u32>(&bytes).ok().and_then(|it| u8::try_from(it).ok());
-        Self { entry_type, variant: variant.filter(|variant| *variant < variants::<A>()) }
+        // The variant comes first, so the error for the rest of the command does not matter.
+        let mut start = [0; 2];
+        drop(postcard::to_slice(command, &mut start));
+        let variant = postcard::from_bytes::<u32>(&start).ok().and_then(|it| u8::try_from(it).ok());
+        Self { entry_type, variant: variant.filter(|variant| has_variant::<A>(*variant)) }
     }
 
     /// Checks one member, given its last announcement and the newest entry type that is already in the log.
@@ -110,15 +120,39 @@ impl Requirement {
 }
 
 fn variants<A: Application>() -> u8 {
-    let mut count = 0;
-    // The counter supplies no data, so the result is always an error.
-    drop(A::Command::deserialize(VariantCounter(&mut count)));
-    u8::try_from(count).unwrap_or(0)
+    (0..=u8::MAX).find(|variant| !has_variant::<A>(*variant)).unwrap_or(0)
 }
 
-struct VariantCounter<'a>(&'a mut usize);
+/// Serde's list of variant names includes aliases, so this asks the type itself.
+fn has_variant<A: Application>(variant: u8) -> bool {
+    let mut is_accepted = false;
+    // The probe supplies no data, so the result is always an error.
+    drop(A::Command::deserialize(VariantProbe { variant, is_accepted: &mut is_accepted }));
+    is_accepted
+}
 
-impl<'de> Deserializer<'de> for VariantCounter<'_> {
+struct VariantProbe<'a> {
+    variant: u8,
+    is_accepted: &'a mut bool,
+}
+
+impl<'de> de::EnumAccess<'de> for VariantProbe<'_> {
+    type Error = postcard::Error;
+    /// No variant is ever returned, so any type will do.
+    type Variant = <de::value::U32Deserializer<postcard::Error> as de::EnumAccess<'de>>::Variant;
+
+    fn variant_seed<S: DeserializeSeed<'de>>(
+        self,
+        seed: S,
+    ) -> postcard::Result<(S::Value, Self::Variant)> {
+        let variant: postcard::Result<_> =
+            seed.deserialize(u32::from(self.variant).into_deserializer());
+        *self.is_accepted = variant.is_ok();
+        Err(de::Error::custom("no data"))
+    }
+}
+
+impl<'de> Deserializer<'de> for VariantProbe<'_> {
     type Error = postcard::Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> postcard::Result<V::Value> {
@@ -128,11 +162,10 @@ impl<'de> Deserializer<'de> for VariantCounter<'_> {
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         _: &str,
-        variants: &[&str],
+        _: &[&str],
         visitor: V,
     ) -> postcard::Result<V::Value> {
-        *self.0 = variants.len();
-        self.deserialize_any(visitor)
+        visitor.visit_enum(self)
     }
 
     fn is_human_readable(&self) -> bool {

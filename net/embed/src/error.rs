@@ -32,6 +32,8 @@ pub enum ErrorKind {
     LeadershipLost,
     /// A [`Subscription`](crate::Subscription) has missed commands.
     Lagged,
+    /// The members' states differ, and none has a majority. The message says how to continue.
+    Diverged,
     /// A file or the data directory cannot be used.
     Storage,
     /// This member has stopped.

@@ -54,9 +54,10 @@ impl<A: App> Host<A> {
     /// Waits, without a timeout, until this member belongs to a cluster and has caught up with its leader.
     ///
     /// # Errors
-    /// The member has stopped or is fenced.
+    /// The member has stopped or is fenced, or the members have [diverged](ErrorKind::Diverged).
     pub async fn ready(&self) -> Result<(), Error> {
-        self.inner.ready().await.map_err(|error| self.stop_error(&error))
+        self.inner.ready().await.map_err(|error| self.stop_error(&error))?;
+        self.check_agreement()
     }
 
     /// Commits a command, and returns its reply once it is applied here. It takes effect at most once.
@@ -78,13 +79,15 @@ impl<A: App> Host<A> {
     )]
     ///
     /// # Errors
-    /// [`ErrorKind::Invalid`] if the id was used for another command. [`ErrorKind::Unknown`] is safe to retry.
+    /// [`ErrorKind::Invalid`] if the id was used for another command. [`ErrorKind::Unknown`] is safe to retry within the
+    /// window. It is not marked so if the call's timeout exceeds half of the window.
     pub async fn execute_once(
         &self,
         id: impl Into<RequestId>,
         command: &A::Command,
     ) -> Result<A::Reply, Error> {
-        self.submit(command, Some(id.into()), self.task_term()).await.map_err(Error::idempotent)
+        let result = self.submit(command, Some(id.into()), self.task_term()).await;
+        if self.fits_retry_window() { result.map_err(Error::idempotent) } else { result }
     }
 
     /// A new id for [`Host::execute_once`], for a request that did not come with one.
@@ -160,6 +163,17 @@ impl<A: App> Host<A> {
         Error::new(ErrorKind::Stopped, message)
     }
 
+    /// Invariant: a state that no majority shares is neither changed nor served as the cluster's.
+    fn check_agreement(&self) -> Result<(), Error> {
+        let dispute = self.inner.core().primary.state.dispute();
+        dispute.map_or(Ok(()), |why| Err(Error::new(ErrorKind::Diverged, why)))
+    }
+
+    /// True if the id of a call is still remembered when that call and one retry have ended.
+    fn fits_retry_window(&self) -> bool {
+        self.timeout <= A::RETRY_WINDOW / 2
+    }
+
     fn task_term(&self) -> Option<Term> {
         LEADS.try_with(|(core, term)| Arc::ptr_eq(core, self.inner.core()).then_some(*term)).ok()?
     }
@@ -174,7 +188,7 @@ impl<A: App> Host<A> {
         while let Err(error) = proposer.catch_up().await {
             self.prepare_retry(&error, None, proposer.remaining()).await?;
         }
-        Ok(())
+        self.check_agreement()
     }
 
     pub(crate) async fn submit(
@@ -183,6 +197,7 @@ impl<A: App> Host<A> {
         id: Option<RequestId>,
         term: Option<Term>,
     ) -> Result<A::Reply, Error> {
+        self.check_agreement()?;
         let (proposer, mut unknown) = (self.proposer(term), None);
         loop {
             let error = match proposer.execute(command, id).await {
@@ -191,7 +206,7 @@ impl<A: App> Host<A> {
             };
             if let CallError::Unknown(_) = error {
                 // Invariant: a command that may have run is sent again only while its id is remembered.
-                if id.is_none() || self.timeout > A::RETRY_WINDOW / 2 {
+                if id.is_none() || !self.fits_retry_window() {
                     return Err(Error::of_call(&error));
                 }
                 unknown = Some(Error::of_call(&error));

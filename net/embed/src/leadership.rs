@@ -1,7 +1,7 @@
 //! Work that belongs to one term of leadership.
 
 use crate::App;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::host::{Host, LEADS, RETRY_DELAY};
 use holdfast_consensus::Term;
 use holdfast_host::AsHost;
@@ -31,7 +31,7 @@ impl<A: App> Host<A> {
                 Ok(()) if state.get().led_term() == Some(term) => {
                     return Ok(Leadership { host: self.clone(), term });
                 }
-                Err(error) if !error.is_safe_to_retry() => return Err(error),
+                Err(error) if error.kind() == ErrorKind::Stopped => return Err(error),
                 _ => holdfast_env::sleep(RETRY_DELAY).await,
             }
         }
@@ -41,7 +41,8 @@ impl<A: App> Host<A> {
 /// One term in which this member leads.
 ///
 /// Its commands enter the log in that term or never, so none is applied after a command of a later leader. A leader that
-/// is cut off learns of its loss late, so fence any effect outside the cluster with [`Leadership::term`].
+/// is cut off learns of its loss late, so fence any effect outside the cluster with the
+/// [index](crate::Context::index) of a command that it has executed.
 #[derive(Debug)]
 pub struct Leadership<A: App> {
     host: Host<A>,
@@ -55,7 +56,7 @@ impl<A: App> Clone for Leadership<A> {
 }
 
 impl<A: App> Leadership<A> {
-    /// The number of the term. Every later leader has a higher one.
+    /// The number of the term. Every later leader has a higher one, except after a restore or a recovery.
     #[must_use]
     pub const fn term(&self) -> u64 {
         self.term.0

@@ -27,7 +27,7 @@ impl<A: App> Host<A> {
     ///
     /// # Errors
     /// - [`ErrorKind::Unknown`] if the change is not complete in time. It is safe to retry, which continues it.
-    /// - [`ErrorKind::OlderMember`] if the node cannot apply what the cluster has committed.
+    /// - [`ErrorKind::OlderMember`] if the node is older than every member, or than a committed command.
     /// - [`ErrorKind::Invalid`] if the change is not possible.
     /// - [`ErrorKind::Stopped`] if this member stops. The change may have started; repeat it on another member.
     pub async fn join(&self, name: &str) -> Result<(), Error> {
@@ -97,8 +97,8 @@ impl<A: App> Host<A> {
             AdminError::TooOld(needed) => {
                 let version = version_of(needed).unwrap_or(0);
                 let message = format!(
-                    "cannot {action} {name}: its build cannot apply entries that the cluster has committed, of \
-                     application version {version}; run the build of the other members there"
+                    "cannot {action} {name}: its build is older than the members', which need application \
+                     version {version} with all of its commands; run their build there"
                 );
                 (ErrorKind::OlderMember, message)
             }

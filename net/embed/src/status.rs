@@ -24,7 +24,7 @@ pub struct Status {
 }
 
 impl Status {
-    /// True if this member knows a leader and has caught up with it.
+    /// True if this member knows a leader and has caught up with it, and the members have not diverged.
     #[must_use]
     pub const fn is_ready(&self) -> bool {
         self.not_ready.is_none()
@@ -82,7 +82,7 @@ impl<A: App> Host<A> {
             term: replica.map_or(0, |it| it.hard.term.0),
             commit_index: replica.map_or(0, |it| it.commit.0),
             applied_index: replica.map_or(0, |it| it.applied.last.index.0),
-            not_ready: published.not_ready(),
+            not_ready: published.not_ready().or_else(|| self.inner.core().primary.state.dispute()),
             members,
         }
     }

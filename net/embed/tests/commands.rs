@@ -1,6 +1,6 @@
 //! Commands, retries, reads and their errors.
 
-use crate::cluster::{Cluster, Counter, soon, stop_all};
+use crate::cluster::{Cluster, Counter, eventually, soon, stop_all};
 use holdfast::{App, Context, ErrorKind};
 use std::time::Duration;
 
@@ -24,9 +24,12 @@ async fn a_retry_on_any_member_returns_the_first_reply_even_after_a_restart() {
 async fn calls_wait_for_the_cluster_and_say_why_they_fail() {
     let cluster = Cluster::new(2);
     let first = cluster.start::<Counter>(1).await;
-    let error = first.with_timeout(Duration::from_secs(1)).execute(&1).await.unwrap_err();
-    assert_eq!((error.kind(), error.is_safe_to_retry()), (ErrorKind::Unavailable, true));
-    assert!(error.to_string().contains("n2"), "{error}");
+    eventually(async || {
+        let error = first.with_timeout(Duration::from_secs(1)).execute(&1).await.unwrap_err();
+        assert_eq!((error.kind(), error.is_safe_to_retry()), (ErrorKind::Unavailable, true));
+        error.to_string().contains("n2").then_some(()).ok_or(error)
+    })
+    .await;
     let (read, second) = tokio::join!(first.read(|counter| counter.0), cluster.start(2));
     assert_eq!(read, Ok(0));
     stop_all(&[first.clone(), second]).await;
@@ -61,6 +64,40 @@ async fn index_and_time_advance_and_an_oversized_command_is_invalid() {
     }
     let after = host.execute(&String::new()).await.unwrap();
     assert!(before.0 < after.0 && before.1 < after.1, "{before:?} {after:?}");
+    host.stop().await.unwrap();
+}
+
+/// Remembers a request id for four seconds.
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct Forgetful;
+
+impl App for Forgetful {
+    type Command = ();
+    type Reply = ();
+    const RETRY_WINDOW: Duration = Duration::from_secs(4);
+
+    fn apply(&mut self, (): (), _: &Context) {}
+}
+
+#[tokio::test]
+async fn an_unknown_outcome_is_safe_to_retry_only_while_its_id_is_remembered() {
+    let cluster = Cluster::new(1);
+    let host = cluster.start::<Forgetful>(1).await;
+    host.execute(&()).await.unwrap();
+    for (seconds, is_safe) in [(1, true), (3, false)] {
+        // The reader keeps the command from being applied.
+        let (release, released) = std::sync::mpsc::channel();
+        let (enter, entered) = tokio::sync::oneshot::channel();
+        let reader = host.read(move |_| enter.send(()).map(|()| released.recv()));
+        let (_, error) = tokio::join!(reader, async {
+            entered.await.unwrap();
+            let hasty = host.with_timeout(Duration::from_secs(seconds));
+            let result = hasty.execute_once(host.request_id(), &()).await;
+            release.send(()).unwrap();
+            result.unwrap_err()
+        });
+        assert_eq!((error.kind(), error.is_safe_to_retry()), (ErrorKind::Unknown, is_safe));
+    }
     host.stop().await.unwrap();
 }
 

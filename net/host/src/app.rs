@@ -13,6 +13,7 @@ use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_durable::application::Application;
+use holdfast_durable::internal::required_to_join;
 use holdfast_durable::{App, Durable, View, decode_reply, encode, registry};
 use holdfast_log::RealDisk;
 use std::sync::{Arc, Weak};
@@ -128,7 +129,9 @@ impl<A: Application> Registry for AppRegistry<A> {
     }
 
     fn used_type(&self) -> Result<u16, String> {
-        Ok(self.view.summary().newest_type)
+        let builds = self.host.upgrade().ok_or("the host has stopped")?.member_builds();
+        let announced = builds.into_iter().filter_map(|build| Some(build.runs?.1));
+        Ok(required_to_join(self.view.summary().newest_type, announced))
     }
 
     fn diverged(&self, disk: &RealDisk, evidence: &str) -> Option<String> {

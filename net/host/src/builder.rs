@@ -11,6 +11,7 @@ use crate::plain;
 use crate::proposer::compare_states;
 use crate::restore::BackupFile;
 use crate::tls::Security;
+use crate::wording::{Wording, for_host};
 use holdfast_consensus::replica::{Lag, SnapshotPolicy};
 use holdfast_consensus::traits::StateMachine;
 use holdfast_durable::Durable;
@@ -33,7 +34,7 @@ const REMEDIES: Remedies = Remedies {
         `Host::replace` if it has lost its directory); to \
         create a new cluster, start every initial member with `bootstrap(true)`",
     replace_fenced: "start it with an empty directory, and call `Host::replace` on another member",
-    wording: crate::wording::for_embedder,
+    wording: for_host,
 };
 
 /// Configures and starts a [`Host`].
@@ -51,6 +52,7 @@ pub struct Builder {
     timing: Option<Timing>,
     snapshot_entries: Option<u64>,
     compare_interval: Option<Duration>,
+    wording: Wording,
 }
 
 impl Builder {
@@ -68,6 +70,7 @@ impl Builder {
             timing: None,
             snapshot_entries: None,
             compare_interval: None,
+            wording: REMEDIES.wording,
         }
     }
 
@@ -142,8 +145,14 @@ impl Builder {
         Self { snapshot_entries: Some(entries), ..self }
     }
 
-    /// The shortest time between two comparisons of an application's state; [`Duration::MAX`] turns them off. The
-    /// default is 10 seconds, except that a cluster which 0.1.2 has created makes none, so that it can be rolled back.
+    /// Adapts the remedies in messages to a crate that wraps this one.
+    #[doc(hidden)]
+    pub fn wording(self, wording: Wording) -> Self {
+        Self { wording, ..self }
+    }
+
+    /// Makes the members compare their application's state, at most this often. By default they compare only the
+    /// entries that they have applied.
     pub fn compare_states(self, interval: Duration) -> Self {
         Self { compare_interval: Some(interval), ..self }
     }
@@ -162,8 +171,10 @@ impl Builder {
         let compare_interval = self.compare_interval;
         let settings = Settings { newest_type: announced::<A>(), ..self.validate(&listener)? };
         let host = plain::start(settings, backup, listener, open, AppRegistry::install).await?;
-        let view = host.view().clone();
-        holdfast_env::spawn(compare_states::<A>(Arc::clone(&host.core), view, compare_interval));
+        if let Some(interval) = compare_interval {
+            let (core, view) = (Arc::clone(&host.core), host.view().clone());
+            holdfast_env::spawn(compare_states::<A>(core, view, interval));
+        }
         Ok(host)
     }
 
@@ -219,7 +230,7 @@ impl Builder {
             write_timeout: Duration::from_secs(10),
             newest_type: 0,
             lag: Lag::default(),
-            remedies: REMEDIES,
+            remedies: Remedies { wording: self.wording, ..REMEDIES },
         })
     }
 

@@ -110,7 +110,7 @@ pub mod internal {
     pub use crate::log_limiter::LogLimiter;
     pub use crate::membership::MemberBuild;
     pub use crate::peer::Listener;
-    pub use crate::proposer::{COMPARE_INTERVAL, Proposer};
+    pub use crate::proposer::Proposer;
     pub use crate::registry::{Pending, Registry};
     pub use crate::runner::{RealLog, Stopped, is_in_primary_loop};
     pub use crate::startup::{Running, Startup};

@@ -17,8 +17,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// The default for the shortest time between two comparisons of the state.
-pub const COMPARE_INTERVAL: Duration = Duration::from_secs(10);
+/// The pause while a member's first handshake is awaited.
+const HANDSHAKE_POLL: Duration = Duration::from_millis(20);
 
 /// Makes proposals that share a deadline.
 pub struct Proposer<'a, A> {
@@ -100,7 +100,16 @@ impl<'a, A: Application> Proposer<'a, A> {
             barrier(primary, self.remaining()).await?;
         }
         let used = self.view.summary().newest_type;
-        for build in self.host.member_builds() {
+        let mut builds = self.host.member_builds();
+        // Just after a bootstrap or a join, a member's first handshake may still be on its way.
+        while needs.entry_type > used
+            && builds.iter().any(|build| build.runs.is_none())
+            && self.remaining() > 2 * HANDSHAKE_POLL
+        {
+            env::sleep(HANDSHAKE_POLL).await;
+            builds = self.host.member_builds();
+        }
+        for build in builds {
             if let Err(older) = needs.check(&build.name, build.runs.map(|runs| runs.1), used) {
                 self.host.metrics.unsupported.fetch_add(1, Ordering::Relaxed);
                 return Err(CallError::OlderMember {
@@ -135,21 +144,18 @@ pub(crate) async fn barrier(group: &Handle, within: Duration) -> Result<(), Call
 }
 
 /// While this member leads, makes all replicas add the hash of their state to the digests that they compare.
-///
-/// Without an `interval`, a cluster that 0.1.2 can still read is left that way.
 pub(crate) async fn compare_states<A: Application>(
     host: Arc<HostCore>,
     view: View<A>,
-    interval: Option<Duration>,
+    interval: Duration,
 ) {
-    let least_type = if interval.is_some() { 1 } else { VERSIONED };
     let repeat = async {
         loop {
             // Hashing reads the whole state, so the pause grows by a second per megabyte.
             let by_size = Duration::from_micros(view.summary().checkpoint_bytes);
-            env::sleep(interval.unwrap_or(COMPARE_INTERVAL).max(by_size)).await;
+            env::sleep(interval.max(by_size)).await;
             let summary = view.summary();
-            let is_due = !summary.is_compared && summary.newest_type >= least_type;
+            let is_due = !summary.is_compared && !view.needs_initial();
             if let Some(term) = host.primary.state.get().led_term().filter(|_| is_due)
                 && let Err(error) = compare(&host, &view, term).await
             {

@@ -20,29 +20,48 @@ const PHRASES: &[(&str, &str)] = &[
     ("configure [tls] on", "use `Builder::tls` on"),
     (", or set tls.plaintext = \"accept\" there until it has one", ""),
     (", or set tls.plaintext = \"accept\" here until then", ""),
+    (
+        "Log compaction and partition removal are paused until a majority agrees: start the members that are down, \
+         or replace the one whose data is wrong",
+        "Start the members that are down. If no majority agrees then, `apply` depends on a clock, on randomness or \
+         on the order of a `HashMap`: fix it, and recover the cluster from the member whose state you want to keep",
+    ),
     // An embedded member has no HTTP address.
     (" still runs, at , and", " still runs, and"),
     (", )", ")"),
 ];
 
-/// The subcommands of `holdfast cluster` that have an equivalent method.
-const METHODS: [(&str, &str); 3] = [("join", "join"), ("leave", "remove"), ("replace", "replace")];
+/// The subcommands of `holdfast cluster`, with the equivalent method and [`MembershipRequest`](crate::MembershipRequest).
+const METHODS: [(&str, &str, &str); 3] =
+    [("join", "join", "Join"), ("leave", "remove", "Leave"), ("replace", "replace", "Replace")];
 
-/// Replaces the commands and settings of the executable with the methods that an embedder has.
+/// Replaces the commands and settings of the executable with the methods of the `holdfast` crate.
 #[must_use]
 pub fn for_embedder(message: &str) -> String {
-    let mut text =
-        PHRASES.iter().fold(message.to_owned(), |text, (old, new)| text.replace(old, new));
-    for (subcommand, method) in METHODS {
-        let command = format!("`holdfast cluster {subcommand}");
-        while let Some((before, rest)) = text.split_once(&command)
-            && let Some((name, after)) = rest.split_once('`')
-        {
-            text = match name.trim() {
-                "" => format!("{before}`Host::{method}`{after}"),
-                name => format!("{before}`Host::{method}(\"{name}\")`{after}"),
-            };
-        }
+    let text = PHRASES.iter().fold(message.to_owned(), |text, (old, new)| text.replace(old, new));
+    METHODS.iter().fold(text, |text, (subcommand, method, _)| {
+        replace_code(text, &format!("`holdfast cluster {subcommand}"), |name| match name.trim() {
+            "" => format!("`Host::{method}`"),
+            name => format!("`Host::{method}(\"{name}\")`"),
+        })
+    })
+}
+
+/// Like [`for_embedder`], for this crate's own `Host`.
+pub(crate) fn for_host(message: &str) -> String {
+    let text = for_embedder(message).replace("on another member", "on the leader");
+    METHODS.iter().fold(text, |text, (_, method, request)| {
+        let call = format!("`Host::change_members` with `{request}`");
+        replace_code(text, &format!("`Host::{method}"), |_| call.clone())
+    })
+}
+
+/// Replaces each span of code that begins with `start`. `new` gets the rest of the span.
+fn replace_code(mut text: String, start: &str, new: impl Fn(&str) -> String) -> String {
+    while let Some((before, rest)) = text.split_once(start)
+        && let Some((rest, after)) = rest.split_once('`')
+    {
+        text = format!("{before}{}{after}", new(rest));
     }
     text
 }
@@ -97,5 +116,6 @@ mod tests {
         let message = Unfulfilled::Alive { name: "n2".into() }.to_string();
         assert!(message.ends_with("run `holdfast cluster leave n2`"), "{message}");
         assert!(for_embedder(&message).ends_with("call `Host::remove(\"n2\")`"));
+        assert!(for_host(&message).ends_with("call `Host::change_members` with `Leave`"));
     }
 }

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 const FILE: &str = "store/checkpoint";
 
-fn hex(bytes: &[u8]) -> String {
+pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

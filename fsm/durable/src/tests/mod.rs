@@ -2,7 +2,10 @@
 
 mod compatibility;
 mod faults;
+mod large;
+mod versions;
 
+use crate::application::Application;
 use crate::{App, Durable, Restore, decode_reply, encode, registry};
 use bytes::Bytes;
 use holdfast_consensus::conformance::{self, MachineFactory};
@@ -57,7 +60,10 @@ fn lines(machine: &Machine) -> Vec<String> {
 }
 
 /// Applies commands as the next entries, and returns their results.
-fn apply<A: App>(machine: &mut Machine<A>, commands: &[Bytes]) -> Result<Vec<Bytes>, StoreFault> {
+fn apply<A: Application>(
+    machine: &mut Machine<A>,
+    commands: &[Bytes],
+) -> Result<Vec<Bytes>, StoreFault> {
     let entries =
         commands.iter().zip(machine.applied().last.index.0 + 1..).map(|(bytes, index)| Entry {
             id: LogId::new(1, index),
@@ -70,7 +76,7 @@ fn apply<A: App>(machine: &mut Machine<A>, commands: &[Bytes]) -> Result<Vec<Byt
 }
 
 /// Copies a snapshot of `from` into a restore of `to`.
-fn transfer<A: App>(from: &mut Machine<A>, to: &mut Machine<A>) -> Restore {
+fn transfer<A: Application>(from: &mut Machine<A>, to: &mut Machine<A>) -> Restore {
     let (meta, mut image) = from.pin().unwrap();
     let mut restore = to.restore(&meta).unwrap();
     while let Some(chunk) = image.next_chunk().unwrap() {

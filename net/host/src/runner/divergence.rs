@@ -17,12 +17,12 @@ impl<M: StateMachine> Runner<M> {
         let Compared { dispute, odd, .. } = self.replica.compared();
         let members = self.replica.core().membership().1;
         let why = dispute.as_ref().map(|difference| {
-            format!(
+            self.link.host.explain(format_args!(
                 "replicas hold different states, and no majority says which is right: {}. Log \
                  compaction and partition removal are paused until a majority agrees: start \
                  the members that are down, or replace the one whose data is wrong",
                 difference.told(members)
-            )
+            ))
         });
         match &why {
             // The text is not compared, because the index in it changes with every write.
