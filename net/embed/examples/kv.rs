@@ -1,12 +1,11 @@
 //! A replicated key-value server with a line protocol. The book's tutorial shows how to run it.
 
-use holdfast_host::{App, AppMachine, Builder, Host, MembershipRequest};
+// ANCHOR: server
+use holdfast::{App, Builder, Context, Host, Status};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, env, error::Error, io, time::Duration};
+use std::{collections::BTreeMap, env, error::Error, io};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
-
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Kv(BTreeMap<String, String>);
@@ -20,32 +19,32 @@ impl App for Kv {
     type Command = Command;
     type Reply = Option<String>; // The previous value.
 
-    fn apply(&mut self, command: Command) -> Option<String> {
+    fn apply(&mut self, command: Command, _: &Context) -> Option<String> {
         let Command::Set { key, value } = command;
         self.0.insert(key, value)
     }
 }
 
-async fn respond(host: &Host<AppMachine<Kv>>, line: &str) -> Result<String, Box<dyn Error>> {
+async fn respond(host: &Host<Kv>, line: &str) -> Result<String, Box<dyn Error>> {
     Ok(match line.split_whitespace().collect::<Vec<_>>()[..] {
         ["set", key, value] => {
             let command = Command::Set { key: key.into(), value: value.into() };
-            format!("ok, was {:?}", host.execute(&command, TIMEOUT).await?)
+            format!("ok, was {:?}", host.execute(&command).await?)
         }
-        ["get", key] => format!("{:?}", host.read(|kv| kv.0.get(key).cloned(), TIMEOUT).await?),
-        ["join", name] => {
-            let request = MembershipRequest::Join { name: name.into(), votes: true };
-            format!("{:?}", host.change_members(request, TIMEOUT).await)
+        ["get", key] => {
+            let key = key.to_owned();
+            format!("{:?}", host.read(move |kv| kv.0.get(&key).cloned()).await?)
         }
-        ["status"] => match host.status().not_ready() {
-            Some(reason) => format!("not ready: {reason}"),
-            None => format!("ready, leader {}", host.leader().unwrap_or_default()),
+        ["join", name] => host.join(name).await.map(|()| "ok".to_owned())?,
+        ["status"] => match host.status() {
+            Status { not_ready: Some(reason), .. } => format!("not ready: {reason}"),
+            Status { leader, .. } => format!("ready, leader {}", leader.unwrap_or_default()),
         },
         _ => return Err("use: set KEY VALUE | get KEY | join NAME | status".into()),
     })
 }
 
-async fn serve(host: Host<AppMachine<Kv>>, client: TcpStream) -> io::Result<()> {
+async fn serve(host: Host<Kv>, client: TcpStream) -> io::Result<()> {
     let mut lines = BufReader::new(client).lines();
     while let Some(line) = lines.next_line().await? {
         let response = respond(&host, &line).await.unwrap_or_else(|e| format!("error: {e}"));
@@ -64,13 +63,13 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let host = Builder::new(&name, format!("kv-data/{name}"))
         .bootstrap(members.iter().any(|(member, _)| *member == name))
         .initial_members(members)
-        .start_app::<Kv>(TcpListener::bind(setting("KV_PEER")?).await?)
-        .await
-        .map_err(|e| e.to_string())?;
+        .start::<Kv>(TcpListener::bind(setting("KV_PEER")?).await?)
+        .await?;
     loop {
         tokio::select! {
             client = clients.accept() => tokio::spawn(serve(host.clone(), client?.0)),
-            result = host.stopped() => return Ok(result.map_err(|e| e.to_string())?),
+            result = host.stopped() => return Ok(result?),
         };
     }
 }
+// ANCHOR_END: server

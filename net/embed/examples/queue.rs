@@ -106,7 +106,7 @@ async fn respond<const V: u16>(
 ) -> Result<String, Box<dyn Error>> {
     let ok = |done: Result<(), holdfast::Error>| Ok(done.map(|()| "ok".to_owned())?);
     let (key, command) = match line.split_whitespace().collect::<Vec<_>>()[..] {
-        ["push", key, text] => (key, Command::Push(text.into())),
+        ["push", key, ref words @ ..] => (key, Command::Push(words.join(" "))),
         ["claim", key, millis] => (key, Command::Claim(Duration::from_millis(millis.parse()?))),
         ["complete", key, job, lease] => {
             (key, Command::Complete { job: job.parse()?, lease: lease.parse()? })
@@ -114,6 +114,10 @@ async fn respond<const V: u16>(
         ["cancel", key, job] => (key, Command::Cancel(job.parse()?)),
         ["wait"] => return ok(host.wait_for(|queue| !queue.ready.is_empty()).await),
         ["list"] => return Ok(host.read(|queue| format!("{queue:?}")).await?),
+        ["status"] => return Ok(format!("{:?}", host.status())),
+        ["join", name] => return ok(host.join(name).await),
+        ["replace", name] => return ok(host.replace(name).await),
+        ["backup"] => return Ok(format!("saved through {}", host.backup("queue.backup").await?)),
         _ => return Err(USAGE.into()),
     };
     Ok(format!("{:?}", host.execute_once(key, &command).await?))
@@ -133,8 +137,18 @@ async fn run<const V: u16>() -> Result<(), Box<dyn Error>> {
     let (name, members) = (setting("QUEUE_NAME")?, setting("QUEUE_MEMBERS")?);
     let members: Option<Vec<_>> = members.split(',').map(|m| m.split_once('=')).collect();
     let members = members.ok_or("QUEUE_MEMBERS must be NAME=HOST:PORT,NAME=HOST:PORT,...")?;
-    let builder = Builder::new(&name, format!("queue-data/{name}")).initial_members(members);
-    let builder = builder.bootstrap(true);
+    let mut builder = Builder::new(&name, format!("queue-data/{name}"))
+        .bootstrap(members.iter().any(|(member, _)| *member == name))
+        .initial_members(members);
+    // ANCHOR: disaster
+    if let Some(file) = env::var_os("QUEUE_RESTORE") {
+        builder = builder.restore_from(file);
+    }
+    if env::var_os("QUEUE_RECOVER").is_some() {
+        println!("recovered through {}", builder.recover::<Queue<V>>().await?);
+        return Ok(());
+    }
+    // ANCHOR_END: disaster
     let clients = TcpListener::bind(setting("QUEUE_CLIENT")?).await?;
     let host = builder.start::<Queue<V>>(TcpListener::bind(setting("QUEUE_PEER")?).await?).await?;
     tokio::spawn(expire_leases(host.clone()));
@@ -150,6 +164,7 @@ async fn run<const V: u16>() -> Result<(), Box<dyn Error>> {
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     match env::var("QUEUE_VERSION").as_deref() {
         Ok("1") => run::<1>().await,
-        _ => run::<2>().await,
+        Ok("2") | Err(_) => run::<2>().await,
+        Ok(_) => Err("QUEUE_VERSION must be 1 or 2".into()),
     }
 }

@@ -6,4 +6,7 @@ mod cluster;
 mod commands;
 mod events;
 mod members;
+mod processes;
+mod queue;
+mod tutorial;
 mod upgrades;

@@ -5,4 +5,3 @@ mod cluster;
 mod failures;
 mod membership;
 mod tls;
-mod tutorial;

@@ -3,4 +3,3 @@
 mod counter;
 mod gallery;
 mod reports;
-mod tutorial;
