@@ -3,28 +3,27 @@
 use super::erased::AnyHarness;
 use super::reference::{Instance, Observation};
 use crate::check::Violation;
-use holdfast_consensus::Entry;
+use holdfast_consensus::{Entry, Index};
 use std::fmt::Debug;
+use std::ops::Range;
 use std::rc::Rc;
 
 pub(super) const DETERMINISM: &str = "deterministic-apply";
 /// Two equally likely outcomes occur in ascending order once in about 55,000 such series.
 const REPLAYS: usize = 20;
-/// Characters of a value that a message shows.
-const SHOWN: usize = 400;
-/// Of those, the characters before the first difference.
-const CONTEXT: usize = 120;
+/// The characters that a message shows before the first difference of two values, and after the last.
+const CONTEXT: usize = 200;
 
 const CLOCK: &str = "`apply` reads the clock, or a counter outside its state: its result changes with \
     real time. Put the time into the command, or use the `time` of the log entry";
 const ORDER: &str = "`apply` depends on the iteration order of a `HashMap` or `HashSet`, or on another \
     source of randomness: its result varies between instances. Use a `BTreeMap`, or sort first";
 
-/// Applies a log to fresh instances, and returns the violation if they differ.
+/// Applies a log to fresh instances, and returns the entry at which they differ, if any.
 pub(super) fn nondeterminism(
     harness: &Rc<dyn AnyHarness>,
     log: &[Entry],
-) -> Result<Option<Violation>, Violation> {
+) -> Result<Option<(Index, Violation)>, Violation> {
     let instances = std::iter::repeat_with(|| Instance::new(harness)).take(REPLAYS);
     let mut instances = instances.collect::<Result<Vec<_>, _>>()?;
     for entry in log {
@@ -33,7 +32,8 @@ pub(super) fn nondeterminism(
         if let Some(other) = seen.iter().find(|other| !other.equals(&seen[0])) {
             let numbers: Vec<_> = seen.iter().map(numbers).collect();
             let grows = numbers.is_sorted() && numbers.first() != numbers.last();
-            return Ok(Some(differs(if grows { CLOCK } else { ORDER }, entry, &seen[0], other)));
+            let cause = if grows { CLOCK } else { ORDER };
+            return Ok(Some((entry.id.index, differs(cause, entry, &seen[0], other))));
         }
     }
     Ok(None)
@@ -59,32 +59,29 @@ fn numbers(value: &impl Debug) -> Vec<u128> {
     all
 }
 
-/// Shows two named values on lines of their own. Long ones are cut around their first difference.
+/// Shows two named values on lines of their own. Only a long start or end that they share is cut.
 pub(super) fn contrast(one: (&str, &dyn Debug), other: (&str, &dyn Debug)) -> String {
     let (a, b) = (format!("{:?}", one.1), format!("{:?}", other.1));
     if a == b {
-        return format!(
-            "\n  both print as {}\n  but their digests differ, or `==` is false",
-            excerpt(&a, 0)
-        );
+        return format!("\n  both print as {a}\n  but their digests differ, or `==` is false");
     }
-    let same = a.chars().zip(b.chars()).take_while(|(a, b)| a == b).count();
-    let skip = if same > SHOWN / 2 { same - CONTEXT } else { 0 };
+    let is_same = |(a, b): &(char, char)| a == b;
+    let start = a.chars().zip(b.chars()).take_while(is_same).count();
+    let end = a.chars().rev().zip(b.chars().rev()).take_while(is_same).count();
+    let show = |text: &str| {
+        let until = (text.chars().count() - end).max(start) + CONTEXT;
+        excerpt(text, start.saturating_sub(CONTEXT)..until)
+    };
     let width = one.0.len().max(other.0.len());
-    format!(
-        "\n  {:width$}  {}\n  {:width$}  {}",
-        one.0,
-        excerpt(&a, skip),
-        other.0,
-        excerpt(&b, skip)
-    )
+    format!("\n  {:width$}  {}\n  {:width$}  {}", one.0, show(&a), other.0, show(&b))
 }
 
-pub(super) fn excerpt(text: &str, skip: usize) -> String {
-    let mut rest = text.chars().skip(skip);
-    let shown: String = rest.by_ref().take(SHOWN).collect();
+/// Returns a range of characters, with dots in place of the others.
+pub(super) fn excerpt(text: &str, range: Range<usize>) -> String {
+    let mut rest = text.chars().skip(range.start);
+    let shown: String = rest.by_ref().take(range.len()).collect();
     let dots = |is_cut| if is_cut { "..." } else { "" };
-    format!("{}{shown}{}", dots(skip > 0), dots(rest.next().is_some()))
+    format!("{}{shown}{}", dots(range.start > 0), dots(rest.next().is_some()))
 }
 
 #[cfg(test)]
@@ -92,10 +89,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_values_are_shown_around_their_first_difference() {
+    fn long_values_are_shown_with_every_difference() {
         let (mut a, mut b) = (vec![0; 5_000], vec![0; 5_000]);
-        (a[3_000], b[3_000]) = (1234, 5678);
+        (a[3_000], b[3_300]) = (1234, 5678);
         let shown = contrast(("a", &a), ("b", &b));
-        assert!(shown.contains("1234") && shown.contains("5678") && shown.len() < 1_000, "{shown}");
+        assert!(shown.contains("1234") && shown.contains("5678") && shown.len() < 3_000, "{shown}");
     }
 }

@@ -3,7 +3,7 @@
 //! The world is thus compiled once, with this crate's optimisation level, instead of once for each
 //! machine in the user's test build.
 
-use super::Harness;
+use super::{Harness, Random, Workload};
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{Applied, SnapshotSink, SnapshotSource, StateMachine};
@@ -11,6 +11,7 @@ use holdfast_consensus::{Entries, Index, SnapshotMeta};
 use holdfast_log::MemDisk;
 use std::any::Any;
 use std::fmt::Debug;
+use std::rc::Rc;
 use std::sync::Arc;
 
 /// A state or a reply.
@@ -25,7 +26,7 @@ impl<T: Any + Debug + PartialEq> Value for T {
 }
 
 /// A command. Its type is the harness's.
-pub(super) trait Command: Any + Debug {}
+pub(crate) trait Command: Any + Debug {}
 
 impl<T: Any + Debug> Command for T {}
 
@@ -40,6 +41,7 @@ pub(super) trait AnyHarness {
     fn state(&self, view: &View) -> Result<Box<dyn Value>, StoreFault>;
     fn encode(&self, command: &dyn Command, request_id: u128) -> Bytes;
     fn decode(&self, reply: &[u8]) -> Box<dyn Value>;
+    fn is_command(&self, entry: &[u8]) -> bool;
 }
 
 impl<H: Harness> AnyHarness for H {
@@ -58,6 +60,46 @@ impl<H: Harness> AnyHarness for H {
     fn decode(&self, reply: &[u8]) -> Box<dyn Value> {
         Box::new(Harness::decode(self, reply))
     }
+
+    fn is_command(&self, entry: &[u8]) -> bool {
+        Harness::is_command(self, entry)
+    }
+}
+
+/// A [`Workload`] without its types.
+pub(super) trait AnyWorkload {
+    fn cloned(&self) -> Box<dyn AnyWorkload>;
+    fn command(&mut self, random: &mut Random) -> Rc<dyn Command>;
+    fn on_reply(&mut self, command: &dyn Command, reply: &dyn Value);
+}
+
+impl<W: Workload<Command: Debug>> AnyWorkload for W {
+    fn cloned(&self) -> Box<dyn AnyWorkload> {
+        Box::new(self.clone())
+    }
+
+    fn command(&mut self, random: &mut Random) -> Rc<dyn Command> {
+        Rc::new(Workload::command(self, random))
+    }
+
+    fn on_reply(&mut self, command: &dyn Command, reply: &dyn Value) {
+        Workload::on_reply(self, restored(command), restored(reply));
+    }
+}
+
+/// A workload that is only a function.
+pub(super) struct Stateless<C>(pub(super) Rc<dyn Fn(&mut Random) -> C>);
+
+impl<C: Command> AnyWorkload for Stateless<C> {
+    fn cloned(&self) -> Box<dyn AnyWorkload> {
+        Box::new(Self(Rc::clone(&self.0)))
+    }
+
+    fn command(&mut self, random: &mut Random) -> Rc<dyn Command> {
+        Rc::new(self.0(random))
+    }
+
+    fn on_reply(&mut self, _: &dyn Command, _: &dyn Value) {}
 }
 
 /// Any state machine.

@@ -7,6 +7,9 @@ use crate::trace::{Recording, html};
 use std::path::{Path, PathBuf};
 use std::{env, fmt, fs, io, process, thread};
 
+/// The number of commands that a report prints.
+const LISTED: usize = 40;
+
 /// A violated property, with the means to reproduce it.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -15,6 +18,8 @@ pub struct Failure {
     pub seed: Option<u64>,
     /// The violation of the shrunk run.
     pub violation: Violation,
+    /// The committed commands that lead to the violation, each with its index and its reply.
+    pub commands: Vec<String>,
     /// The number of operations and faults, before and after shrinking.
     pub events: (u64, u64),
     /// The paths of the shrunk tape and of its trace page, or why they could not be written.
@@ -25,6 +30,15 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let source = self.seed.map_or_else(|| "the tape".to_owned(), |seed| format!("seed {seed}"));
         writeln!(f, "{source} violates {}\n", self.violation)?;
+        if !self.commands.is_empty() {
+            let (all, hidden) = (self.commands.len(), self.commands.len().saturating_sub(LISTED));
+            match hidden {
+                0 => writeln!(f, "commands, by log index:")?,
+                _ => writeln!(f, "the last {LISTED} of {all} commands, by log index:")?,
+            }
+            self.commands[hidden..].iter().try_for_each(|line| writeln!(f, "  {line}"))?;
+            writeln!(f)?;
+        }
         if let Some(seed) = self.seed {
             writeln!(f, "repeat the run:  HOLDFAST_SEEDS={seed} cargo test")?;
         }

@@ -39,6 +39,29 @@ pub trait Harness: 'static {
 
     /// Decodes the reply of the machine.
     fn decode(&self, reply: &[u8]) -> Self::Reply;
+
+    /// False for an entry that holds no [`Harness::Command`] of this build. Its reply is not decoded.
+    #[doc(hidden)]
+    fn is_command(&self, _entry: &[u8]) -> bool {
+        true
+    }
+}
+
+/// Generates commands that depend on earlier replies, such as "claim, then complete".
+///
+/// Each run starts with a clone, which all of its clients share. A clone must not share state with the
+/// original, or failures cannot be replayed.
+pub trait Workload: Clone + 'static {
+    /// The command of the state machine.
+    type Command;
+    /// Its reply.
+    type Reply;
+
+    /// Generates a client's next command. Other clients may still wait for their replies.
+    fn command(&mut self, random: &mut Random) -> Self::Command;
+
+    /// A client has received a reply. A command that was rejected gets none.
+    fn on_reply(&mut self, command: &Self::Command, reply: &Self::Reply);
 }
 
 /// The source of randomness for one command. A workload that uses no other can be replayed.

@@ -27,7 +27,7 @@
 //!     .run();
 //! ```
 //!
-//! [`Simulation::of_app`] takes an [`App`]. For any other
+//! [`Simulation::of_app`] takes an [`Application`] or an [`App`]. For any other
 //! [`StateMachine`](holdfast_consensus::traits::StateMachine), implement [`Harness`] and call
 //! [`Simulation::new`].
 //!
@@ -45,6 +45,8 @@
 //! | `crash-recovery` | After a crash at any point, the machine opens with the state of the index that it reports. |
 //! | `linearizability` | A command takes effect once, between its call and its reply. A read sees all earlier writes. |
 //! | `honest-results` | A rejected command never takes effect. |
+//! | `exactly-once` | The retry of a request with an id changes nothing, and gets the first reply. |
+//! | `upgrade` | The new version reads the old one's state and applies its commands alike. No member gets a command that it lacks. |
 //! | `invariant`, `model` | Your invariants hold in every state, and every reply is your model's. |
 //!
 //! # Limits
@@ -66,10 +68,12 @@ mod reference;
 mod search;
 mod simulation;
 pub(crate) mod subject;
+mod upgrade;
 
 pub use app::AppHarness;
 pub use failure::Failure;
-pub use harness::{Harness, Random};
+pub use harness::{Harness, Random, Workload};
 pub use holdfast_durable::App;
+pub use holdfast_durable::application::{Application, Context};
 pub use holdfast_log::MemDisk;
 pub use simulation::{Report, Simulation};

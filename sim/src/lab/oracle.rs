@@ -1,14 +1,19 @@
 //! Knows the correct state and reply at every index, and compares instances of the machine with them.
 
-use super::diagnosis::{self, contrast};
-use super::erased::{AnyHarness, Value};
+use super::Report;
+use super::diagnosis::{self, contrast, excerpt};
+use super::erased::{AnyHarness, Command, Value};
 use super::reference::{Instance, Observation, RECOVERY, SNAPSHOT};
 use crate::check::{Verdict, Violation};
 use bytes::Bytes;
 use holdfast_consensus::{Entry, Index};
+use std::cell::Cell;
+use std::fmt::Debug;
 use std::rc::Rc;
 
 const EQUAL: &str = "equal-states";
+/// Characters of a command or a reply in the list of commands.
+const LISTED: usize = 200;
 /// The twin goes through a snapshot and a power loss at this interval of entries.
 const ROUND_TRIP_EVERY: u64 = 16;
 
@@ -25,9 +30,37 @@ pub(super) enum After {
 pub(super) struct Transcript {
     log: Vec<Entry>,
     expected: Vec<Observation>,
+    /// The clients' commands in the log, and whether each repeats a request id.
+    pub(super) commands: Vec<(Index, Rc<dyn Command>, bool)>,
+    /// What only the lab counts.
+    pub(super) counts: Report,
+    /// The first entry that is known not to be deterministic. Later ones do not matter.
+    culprit: Cell<Option<Index>>,
 }
 
 impl Transcript {
+    fn at(&self, index: Index) -> Option<&Observation> {
+        self.expected.get(usize::try_from(index.0).ok()?)
+    }
+
+    /// Describes the commands that led to a violation, with their replies.
+    pub(super) fn list(&self) -> Vec<String> {
+        let short = |value: &dyn Debug| excerpt(&format!("{value:?}"), 0..LISTED);
+        let describe = |(index, command, is_retry): &(Index, Rc<dyn Command>, bool)| {
+            let reply = self.at(*index).and_then(|it| it.reply.as_ref());
+            let reply = reply.map(|it| format!(" -> {}", short(it))).unwrap_or_default();
+            let retry = if *is_retry { " (retry)" } else { "" };
+            format!("{}: {}{reply}{retry}", index.0, short(command))
+        };
+        let last = self.culprit.get().unwrap_or(Index(u64::MAX));
+        self.commands.iter().take_while(|it| it.0 <= last).map(describe).collect()
+    }
+
+    fn blame(&self, (index, violation): (Index, Violation)) -> Violation {
+        self.culprit.set(Some(index));
+        violation
+    }
+
     /// Applies the log again. Called later, this detects a clock that ticks only once a second.
     pub(super) fn check_again(&self, harness: &Rc<dyn AnyHarness>) -> Verdict {
         let mut instance = Instance::new(harness)?;
@@ -35,9 +68,8 @@ impl Transcript {
             let now = instance.apply(entry)?;
             if !now.equals(then) {
                 let cause = diagnosis::nondeterminism(harness, &self.log)?;
-                return Err(
-                    cause.unwrap_or_else(|| diagnosis::changed_with_time(entry, then, &now))
-                );
+                let clock = || (entry.id.index, diagnosis::changed_with_time(entry, then, &now));
+                return Err(self.blame(cause.unwrap_or_else(clock)));
             }
         }
         Ok(())
@@ -45,8 +77,8 @@ impl Transcript {
 }
 
 pub(super) struct Oracle {
-    harness: Rc<dyn AnyHarness>,
-    reference: Instance,
+    pub(super) harness: Rc<dyn AnyHarness>,
+    pub(super) reference: Instance,
     /// A second instance, which regularly continues from its snapshot and from its checkpoint.
     twin: Instance,
     pub(super) transcript: Transcript,
@@ -55,16 +87,17 @@ pub(super) struct Oracle {
 impl Oracle {
     pub(super) fn new(harness: &Rc<dyn AnyHarness>) -> Result<Self, Violation> {
         let (reference, twin) = (Instance::new(harness)?, Instance::new(harness)?);
-        let transcript = Transcript { log: Vec::new(), expected: vec![reference.observe()?] };
+        let transcript = Transcript { expected: vec![reference.observe()?], ..Default::default() };
         Ok(Self { harness: Rc::clone(harness), reference, twin, transcript })
     }
 
-    fn at(&self, index: Index) -> Option<&Observation> {
-        self.transcript.expected.get(usize::try_from(index.0).ok()?)
+    /// What the reference has shown after this entry.
+    pub(super) fn at(&self, index: Index) -> Option<&Observation> {
+        self.transcript.at(index)
     }
 
-    /// Applies the next committed entry, and returns what the reference shows after it.
-    pub(super) fn on_commit(&mut self, entry: &Entry) -> Result<&Observation, Violation> {
+    /// Applies the next committed entry.
+    pub(super) fn on_commit(&mut self, entry: &Entry) -> Verdict {
         let index = entry.id.index;
         self.transcript.log.push(entry.clone());
         self.transcript.expected.push(self.reference.apply(entry)?);
@@ -73,7 +106,7 @@ impl Oracle {
         if index.0.is_multiple_of(ROUND_TRIP_EVERY / 2) {
             self.round_trip(index)?;
         }
-        Ok(self.at(index).expect("entries commit in order"))
+        Ok(())
     }
 
     fn round_trip(&mut self, index: Index) -> Verdict {
@@ -84,7 +117,7 @@ impl Oracle {
             let old = std::mem::replace(&mut self.twin, Instance::new(&self.harness)?);
             (self.twin, points) = old.through_power_loss()?;
         } else {
-            self.twin = self.twin.through_snapshot()?;
+            self.twin = self.twin.through_snapshot(&self.harness)?;
         }
         if self.twin.applied() != index {
             let (property, method) =
@@ -121,9 +154,9 @@ impl Oracle {
         Err(Violation::new(EQUAL, what))
     }
 
-    fn rule_out_nondeterminism(&self) -> Verdict {
+    pub(super) fn rule_out_nondeterminism(&self) -> Verdict {
         match diagnosis::nondeterminism(&self.harness, &self.transcript.log)? {
-            Some(violation) => Err(violation),
+            Some(found) => Err(self.transcript.blame(found)),
             None => self.transcript.check_again(&self.harness),
         }
     }

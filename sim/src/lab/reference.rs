@@ -2,6 +2,7 @@
 
 use super::erased::{AnyHarness, Machine, Value};
 use crate::check::Violation;
+use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{SnapshotSink, SnapshotSource, StateMachine};
 use holdfast_consensus::{Body, Entries, Entry, Index};
@@ -22,6 +23,8 @@ pub(super) const CONTRACT: &str = "state-machine-contract";
 pub(super) struct Observation {
     pub(super) state: Box<dyn Value>,
     pub(super) reply: Option<Box<dyn Value>>,
+    /// The encoded reply.
+    pub(super) result: Option<Bytes>,
     pub(super) digest: u128,
 }
 
@@ -71,7 +74,7 @@ impl Instance {
 
     pub(super) fn observe(&self) -> Result<Observation, Violation> {
         let state = self.harness.state(&self.machine.view()).map_err(failed(CONTRACT, "state"))?;
-        Ok(Observation { state, reply: None, digest: self.machine.applied().digest })
+        Ok(Observation { state, reply: None, result: None, digest: self.machine.applied().digest })
     }
 
     pub(super) fn apply(&mut self, entry: &Entry) -> Result<Observation, Violation> {
@@ -90,19 +93,24 @@ impl Instance {
             );
             return Err(Violation::new(CONTRACT, what));
         }
-        let reply = replies.first().map(|(_, reply)| self.harness.decode(reply));
-        Ok(Observation { reply, ..self.observe()? })
+        let is_command = matches!(&entry.body, Body::Command(it) if self.harness.is_command(it));
+        let result = replies.pop().filter(|_| is_command).map(|(_, result)| result);
+        let reply = result.as_ref().map(|result| self.harness.decode(result));
+        Ok(Observation { reply, result, ..self.observe()? })
     }
 
-    /// Returns a new instance that is restored from a snapshot of this one.
-    pub(super) fn through_snapshot(&mut self) -> Result<Self, Violation> {
+    /// Returns a new instance of `harness` that is restored from a snapshot of this one.
+    pub(super) fn through_snapshot(
+        &mut self,
+        harness: &Rc<dyn AnyHarness>,
+    ) -> Result<Self, Violation> {
         let (mut meta, mut image) = self.machine.pin().map_err(failed(SNAPSHOT, "pin"))?;
         let mut chunks = Vec::new();
         while let Some(chunk) = image.next_chunk().map_err(failed(SNAPSHOT, "next_chunk"))? {
             chunks.push(chunk);
         }
         meta.bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
-        let mut copy = Self::new(&self.harness)?;
+        let mut copy = Self::new(harness)?;
         let mut restore = copy.machine.restore(&meta).map_err(failed(SNAPSHOT, "restore"))?;
         for chunk in chunks {
             restore.put_chunk(restore.offset(), &chunk).map_err(failed(SNAPSHOT, "put_chunk"))?;

@@ -7,16 +7,16 @@
 
 use super::failure::write_files;
 use super::oracle::Transcript;
-use super::subject::{Embedded, LARGEST_COMMAND, Specification};
+use super::subject::{Embedded, Specification};
 use super::{Failure, Report};
 use crate::check::Violation;
-use crate::choices::{Choices, EVERYTHING, EVERYTHING_SEEDS};
+use crate::choices::{Actor, Choices, EVERYTHING, EVERYTHING_SEEDS, Stream};
 use crate::faults::Fault;
 use crate::hash::TraceHash;
 use crate::profile::Profile;
 use crate::run::{Run, catch_violation, locate_panics, quietly};
 use crate::shrink::{Size, Trial, reduce};
-use crate::tape::Tape;
+use crate::tape::{Decision, Place, Tape, Value};
 use crate::trace::{Recording, Trace};
 use crate::world::WorldOf;
 use holdfast_consensus::Micros;
@@ -33,16 +33,25 @@ const PROFILE: Profile = Profile::Default;
 const CLOCK_TICK: Duration = Duration::from_millis(1_050);
 /// A machine that is not deterministic may pass a run that has failed before.
 const ATTEMPTS: usize = 4;
+/// The settings that decide which operations the clients start.
+const OF_CLIENTS: [&str; 6] = ["clients", "workload", "operations", "length", "stretch", "records"];
+
+/// The limit for shrinking.
+#[derive(Copy, Clone)]
+pub(super) enum Effort {
+    Time(Duration),
+    Runs(u64),
+}
 
 pub(super) struct Search {
     pub(super) seeds: Range<u64>,
-    pub(super) shrink_for: Duration,
+    pub(super) effort: Effort,
     pub(super) output: Option<PathBuf>,
 }
 
 impl Default for Search {
     fn default() -> Self {
-        Self { seeds: 0..20, shrink_for: Duration::from_secs(3), output: None }
+        Self { seeds: 0..20, effort: Effort::Time(Duration::from_secs(3)), output: None }
     }
 }
 
@@ -55,7 +64,7 @@ enum Source {
 /// Runs sources of one simulation.
 struct Runner<'a> {
     specification: &'a Rc<Specification>,
-    /// The transcript of the last run that passed.
+    /// The transcript of the last run.
     transcript: Rc<RefCell<Transcript>>,
 }
 
@@ -74,8 +83,7 @@ impl Runner<'_> {
         });
         match subject {
             Some(subject) => {
-                let mut world = WorldOf::with(subject, choices, PROFILE, trace);
-                world.setup.limits.admit(LARGEST_COMMAND);
+                let world = WorldOf::with(subject, choices, PROFILE, trace);
                 Run::of(world, PROFILE, until, None)
             }
             None => Run::unstarted(violation, Tape::calm(PROFILE)),
@@ -105,20 +113,24 @@ impl Search {
         for source in sources.unwrap_or_else(|why| panic!("{why}")) {
             let Run { summary, violation, .. } =
                 runner.run(&source, false, Trace::default(), Micros::MAX);
+            let transcript = runner.transcript.take();
             if let Some(violation) = violation {
-                return Err(self.report(&runner, &source, violation));
+                return Err(self.report(&runner, &source, violation, transcript.list()));
             }
             hash.fold(summary.hash);
             report.seeds += 1;
-            report.commands += summary.acked;
+            report.commands += transcript.counts.commands;
+            report.retries += transcript.counts.retries;
+            report.upgrades += transcript.counts.upgrades;
+            report.held_back += transcript.counts.held_back;
             report.reads += summary.reads;
             report.crashes += summary.faults.of(Fault::Crash) + summary.faults.of(Fault::Kill);
             report.snapshots += summary.snapshots[1];
             if let Some(due) = earlier.take_if(|(.., ended)| ended.elapsed() >= CLOCK_TICK) {
                 self.check_later(&runner, &due)?;
                 is_checked = true;
-            } else if !is_checked && earlier.is_none() && summary.acked > 0 {
-                earlier = Some((source, runner.transcript.take(), Instant::now()));
+            } else if !is_checked && earlier.is_none() && transcript.counts.commands > 0 {
+                earlier = Some((source, transcript, Instant::now()));
             }
         }
         earlier.iter().try_for_each(|due| self.check_later(&runner, due))?;
@@ -133,7 +145,32 @@ impl Search {
     ) -> Result<(), Box<Failure>> {
         thread::sleep(CLOCK_TICK.saturating_sub(ended.elapsed()));
         let violation = catch_violation(|| transcript.check_again(&runner.specification.harness));
-        violation.map_or(Ok(()), |violation| Err(self.report(runner, source, violation)))
+        violation.map_or(Ok(()), |violation| {
+            Err(self.report(runner, source, violation, transcript.list()))
+        })
+    }
+
+    /// Returns a smaller tape with the same failure, or `None` if shrinking is turned off.
+    fn shrink(&self, runner: &Runner<'_>, run: &Run, violation: &Violation) -> Option<Tape> {
+        let began = Instant::now();
+        let mut go_on = |runs, _| match self.effort {
+            Effort::Time(time) => began.elapsed() < time,
+            Effort::Runs(limit) => runs < limit,
+        };
+        let replay = |tape, until| runner.run(&Source::Tape(tape), true, Trace::default(), until);
+        let accepts = |_: &Tape, found: &Violation| cause(found) == cause(violation);
+        go_on(0, Size::default()).then(|| {
+            quietly(|| {
+                let calm = [1, run.summary.nodes].map(|nodes| without_faults(&run.tape, nodes));
+                let first = calm
+                    .into_iter()
+                    .map(|tape| replay(tape, Micros::MAX))
+                    .find(|it| it.violation.as_ref().is_some_and(|found| accepts(&it.tape, found)))
+                    .unwrap_or_else(|| Run { trace: Recording::default(), ..run.clone() });
+                let trial = Trial { run: &replay, accepts: &accepts, go_on: &mut go_on };
+                reduce(first, violation.clone(), trial).tape
+            })
+        })
     }
 
     fn report(
@@ -141,28 +178,22 @@ impl Search {
         runner: &Runner<'_>,
         source: &Source,
         mut violation: Violation,
+        mut commands: Vec<String>,
     ) -> Box<Failure> {
         let mut run = runner.record(source);
         let before = Size::of(&run).events;
-        let is_same = |run: &Run, first: &Violation| {
-            run.violation.as_ref().is_some_and(|it| it.property == first.property)
-        };
-        if is_same(&run, &violation) && !self.shrink_for.is_zero() {
-            let began = Instant::now();
-            let trial = Trial {
-                run: &|tape, until| runner.run(&Source::Tape(tape), true, Trace::default(), until),
-                accepts: &|_, found| cause(found) == cause(&violation),
-                go_on: &mut |_, _| began.elapsed() < self.shrink_for,
-            };
-            let first = Run { trace: Recording::default(), ..run.clone() };
-            let shrunk = quietly(|| reduce(first, violation.clone(), trial));
-            run = Some(runner.record(&Source::Tape(shrunk.tape)))
-                .filter(|it| is_same(it, &violation))
-                .unwrap_or(run);
-        }
-        match &run.violation {
-            Some(found) if cause(found) == cause(&violation) => violation = found.clone(),
-            _ => run.trace.conclude(Some(&violation)),
+        let is_same =
+            |run: &Run| run.violation.as_ref().is_some_and(|it| cause(it) == cause(&violation));
+        if is_same(&run) {
+            commands = runner.transcript.borrow().list();
+            let shrunk = self.shrink(runner, &run, &violation);
+            if let Some(shrunk) = shrunk.map(|it| runner.record(&Source::Tape(it))).filter(is_same)
+            {
+                (run, commands) = (shrunk, runner.transcript.borrow().list());
+            }
+            violation = run.violation.clone().unwrap_or(violation);
+        } else {
+            run.trace.conclude(Some(&violation));
         }
         let seed = match source {
             Source::Seed(seed) => Some(*seed),
@@ -172,8 +203,27 @@ impl Search {
         run.tape.header = violation.to_string().lines().map(str::to_owned).collect();
         run.tape.header.push(format!("replay it with {VARIABLE}=FILE cargo test"));
         let files = write_files(self.output.as_deref(), &run.tape, &run.trace);
-        Box::new(Failure { seed, violation, events: (before, Size::of(&run).events), files })
+        Box::new(Failure {
+            seed,
+            violation,
+            commands,
+            events: (before, Size::of(&run).events),
+            files,
+        })
     }
+}
+
+/// Returns a tape with only the clients' operations, on a cluster without faults. Most mistakes of an
+/// application need no more, and such a run is much faster to shrink.
+fn without_faults(tape: &Tape, nodes: u64) -> Tape {
+    let is_kept = |it: &&Decision| match it.place.stream {
+        Stream::Setup => OF_CLIENTS.contains(&&*it.name),
+        stream => stream == Stream::Op,
+    };
+    let (place, value) = (Place::new(Stream::Setup, Actor::World, "", 0), Value::Number(nodes));
+    let nodes = Decision { place, name: "nodes".into(), repeat: 0, calm: value.clone(), value };
+    let decisions = tape.decisions.iter().filter(is_kept).cloned().chain([nodes]).collect();
+    Tape { decisions, ..Tape::calm(PROFILE) }
 }
 
 /// The property and the start of the evidence, up to its first number or punctuation mark.

@@ -1,18 +1,18 @@
 //! The builder of a simulation.
 
-use super::erased::{Command, Value, restored};
-use super::search::Search;
+use super::erased::{AnyWorkload, Command, Stateless, Value, restored};
+use super::search::{Effort, Search};
 use super::subject::{Model, Specification};
-use super::{App, AppHarness, Failure, Harness, Random};
+use super::{AppHarness, Application, Failure, Harness, Random, Workload};
 use std::convert::Infallible;
-use std::fmt;
+use std::fmt::{self, Debug};
 use std::marker::PhantomData;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// A test of one state machine. See the [module's documentation](super).
+/// A test of one state machine in simulated clusters, one for each seed.
 #[must_use = "a simulation does nothing until `run` is called"]
 pub struct Simulation<H> {
     search: Search,
@@ -34,30 +34,75 @@ pub struct Report {
     pub crashes: u64,
     /// Snapshots that replicas have installed.
     pub snapshots: u64,
+    /// Committed retries that got the first reply instead of being executed again.
+    pub retries: u64,
+    /// Nodes that were upgraded.
+    pub upgrades: u64,
+    /// Commands that the version gate rejected.
+    pub held_back: u64,
     /// A hash of all runs. It repeats if the machine always encodes equal values as equal bytes.
     pub hash: u64,
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seeds, commands, reads, crashes, snapshots, hash } = self;
+        let Self { seeds, commands, reads, crashes, snapshots, retries, upgrades, held_back, hash } =
+            self;
         write!(
             f,
-            "{seeds} seeds passed: {commands} commands, {reads} reads, {crashes} crashes, \
-             {snapshots} snapshots installed, hash {hash:016x}"
-        )
+            "{seeds} seeds passed: {commands} commands, {retries} retries, {reads} reads, \
+             {crashes} crashes, {snapshots} snapshots installed, "
+        )?;
+        if *upgrades > 0 {
+            write!(f, "{upgrades} nodes upgraded, {held_back} commands held back, ")?;
+        }
+        write!(f, "hash {hash:016x}")
     }
 }
 
 impl Simulation<Infallible> {
-    /// Creates a simulation of an [`App`]. `workload` generates one command.
+    /// Creates a simulation of an application. `workload` generates one command. It must keep no state
+    /// between calls, or failures cannot be replayed.
     pub fn of_app<A>(
         workload: impl Fn(&mut Random) -> A::Command + 'static,
     ) -> Simulation<AppHarness<A>>
     where
-        A: App<Command: fmt::Debug, Reply: fmt::Debug + PartialEq> + Clone + fmt::Debug + PartialEq,
+        A: Application<Command: Debug, Reply: Debug + PartialEq> + Clone + Debug + PartialEq,
     {
-        Simulation::new(AppHarness(PhantomData), workload)
+        Simulation::new(AppHarness(PhantomData), workload).hosted()
+    }
+
+    /// Like [`Simulation::of_app`], with a workload that has state and sees replies.
+    pub fn of_app_with<A>(
+        workload: impl Workload<Command = A::Command, Reply = A::Reply>,
+    ) -> Simulation<AppHarness<A>>
+    where
+        A: Application<Command: Debug, Reply: Debug + PartialEq> + Clone + Debug + PartialEq,
+    {
+        Simulation::with_workload(AppHarness(PhantomData), workload).hosted()
+    }
+}
+
+impl<A> Simulation<AppHarness<A>>
+where
+    A: Application<Command: Debug, Reply: Debug + PartialEq> + Clone + Debug + PartialEq,
+{
+    fn hosted(mut self) -> Self {
+        self.specification.app = Some(Rc::new(AppHarness::<A>(PhantomData)));
+        self
+    }
+
+    /// Starts each cluster with the version `Old`, and upgrades it node by node.
+    ///
+    /// The workload, the invariants and the model use the types of the new version, but the cluster starts
+    /// from the `Default` of `Old`. A command is dropped if its node lacks it, or if the version gate
+    /// rejects it.
+    pub fn upgrade_from<Old>(mut self) -> Self
+    where
+        Old: Application<Command: Debug, Reply: Debug + PartialEq> + Clone + Debug + PartialEq,
+    {
+        self.specification.old = Some(Rc::new(AppHarness::<Old>(PhantomData)));
+        self
     }
 }
 
@@ -65,9 +110,24 @@ impl<H: Harness> Simulation<H> {
     /// Creates a simulation of any state machine. `workload` generates one command. It must keep no
     /// state between calls, or failures cannot be replayed.
     pub fn new(harness: H, workload: impl Fn(&mut Random) -> H::Command + 'static) -> Self {
+        Self::of(harness, Box::new(Stateless(Rc::new(workload))))
+    }
+
+    /// Like [`Simulation::new`], with a workload that has state and sees replies.
+    pub fn with_workload(
+        harness: H,
+        workload: impl Workload<Command = H::Command, Reply = H::Reply>,
+    ) -> Self {
+        Self::of(harness, Box::new(workload))
+    }
+
+    fn of(harness: H, workload: Box<dyn AnyWorkload>) -> Self {
         let specification = Specification {
             harness: Rc::new(harness),
-            workload: Box::new(move |random| Rc::new(workload(random))),
+            app: None,
+            old: None,
+            workload,
+            operations: None,
             invariants: Vec::new(),
             new_model: None,
         };
@@ -75,14 +135,24 @@ impl<H: Harness> Simulation<H> {
     }
 
     /// Adds a condition that must hold after every committed entry.
-    pub fn invariant(mut self, name: &str, holds: impl Fn(&H::State) -> bool + 'static) -> Self {
-        let holds = move |state: &dyn Value| holds(restored(state));
-        self.specification.invariants.push((name.to_owned(), Box::new(holds)));
+    pub fn invariant(self, name: &str, holds: impl Fn(&H::State) -> bool + 'static) -> Self {
+        self.check(name, move |state| holds(state).then_some(()).ok_or_else(String::new))
+    }
+
+    /// Adds an invariant that says what is wrong. The report shows its message.
+    pub fn check(
+        mut self,
+        name: &str,
+        check: impl Fn(&H::State) -> Result<(), String> + 'static,
+    ) -> Self {
+        let check = move |state: &dyn Value| check(restored(state));
+        self.specification.invariants.push((name.to_owned(), Box::new(check)));
         self
     }
 
     /// Sets a sequential model. Each run starts with a clone of `initial`. `step` applies one
-    /// committed command to it, and returns the reply that the machine must give.
+    /// committed command to it, and returns the reply that the machine must give. It does not see a
+    /// retry that repeats a request id.
     pub fn model<M: Clone + 'static>(
         mut self,
         initial: M,
@@ -103,9 +173,27 @@ impl<H: Harness> Simulation<H> {
         self
     }
 
+    /// Sets the length of the runs: each seed draws its number of client operations from this range.
+    /// Most operations are commands. By default, most runs have a few hundred and some over a thousand.
+    ///
+    /// # Panics
+    /// If the range is empty.
+    pub fn operations(mut self, operations: Range<u64>) -> Self {
+        assert!(!operations.is_empty(), "the range of operations {operations:?} is empty");
+        self.specification.operations = Some(operations);
+        self
+    }
+
     /// Sets how long a failure is shrunk. The default is three seconds.
     pub const fn shrink_for(mut self, time: Duration) -> Self {
-        self.search.shrink_for = time;
+        self.search.effort = Effort::Time(time);
+        self
+    }
+
+    /// Shrinks a failure for this many runs at most, instead of for a time. The result then does not
+    /// depend on the speed of the computer.
+    pub const fn shrink_runs(mut self, runs: u64) -> Self {
+        self.search.effort = Effort::Runs(runs);
         self
     }
 

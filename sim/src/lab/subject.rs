@@ -1,60 +1,99 @@
 //! The user's state machine as the [`Subject`] of a world.
 
 use super::Random;
+use super::app::Release;
 use super::command_log::CommandLog;
-use super::diagnosis::{contrast, excerpt};
-use super::erased::{AnyHarness, Command, Machine, Value, View};
+use super::diagnosis::contrast;
+use super::erased::{AnyHarness, AnyWorkload, Command, Machine, Value, View};
 use super::oracle::{After, Oracle, Transcript};
 use super::reference::{CONTRACT, NOT_ATOMIC, Observation};
+use super::upgrade::Upgrade;
 use crate::check::{Verdict, Violation};
+use crate::choices::{Actor, Choices, Stream};
 use crate::node::{NodeOf, Process, TheLog};
+use crate::profile::Setup;
 use crate::world::clients::Completed;
 use crate::world::{Started, Subject, WorldOf};
 use bytes::Bytes;
+use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::job::{Call, Done};
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::replica::ReplicaConfig;
 use holdfast_consensus::rng::SplitMix64;
 use holdfast_consensus::traits::StateMachine;
-use holdfast_consensus::{Body, Entry, LogId, Micros, Ticket};
+use holdfast_consensus::{Body, Entry, Index, LogId, Micros, Ticket};
+use holdfast_durable::application::RequestId;
+use holdfast_durable::internal::{capture, compare};
 use holdfast_log::startup::open_replica;
 use holdfast_log::{DataDir, HomeOptions, MemDisk};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::error::Error;
+use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
 /// The largest encoded command. It fits into the smallest log segment of a run.
-pub(super) const LARGEST_COMMAND: usize = 16 << 10;
+const LARGEST_COMMAND: usize = 16 << 10;
+/// The weight of each of the two entries of a comparison, among 1,000 other operations.
+const COMPARISONS: u64 = 15;
 
-pub(super) type Workload = dyn Fn(&mut Random) -> Rc<dyn Command>;
-pub(super) type Invariant = dyn Fn(&dyn Value) -> bool;
+pub(super) type Invariant = dyn Fn(&dyn Value) -> Result<(), String>;
 /// A sequential model in the middle of a run.
 pub(super) type Model = dyn FnMut(&dyn Command) -> Box<dyn Value>;
 
 /// Everything that the user supplies.
 pub(super) struct Specification {
     pub(super) harness: Rc<dyn AnyHarness>,
-    pub(super) workload: Box<Workload>,
+    /// The same harness, if it runs an application.
+    pub(super) app: Option<Rc<dyn Release>>,
+    /// The version from which each run upgrades.
+    pub(super) old: Option<Rc<dyn Release>>,
+    pub(super) workload: Box<dyn AnyWorkload>,
+    pub(super) operations: Option<Range<u64>>,
     pub(super) invariants: Vec<(String, Box<Invariant>)>,
     pub(super) new_model: Option<Box<dyn Fn() -> Box<Model>>>,
 }
 
-/// A client's command, or `None` for a linearizable read.
+/// What a client does. It also stands in for the host, which proposes the last three kinds.
 #[derive(Debug)]
-pub(crate) struct Operation(Option<Rc<dyn Command>>);
+pub(crate) enum Operation {
+    Read,
+    Command(Rc<dyn Command>, Option<RequestId>),
+    Initial,
+    Capture,
+    Compare,
+}
+
+/// An entry that was proposed.
+enum Sent {
+    Command { command: Rc<dyn Command>, once: Option<(RequestId, Duration)>, entry_type: u16 },
+    Initial,
+}
 
 /// The state of one run.
 pub(crate) struct Embedded {
     specification: Rc<Specification>,
+    workload: Box<dyn AnyWorkload>,
     oracle: Oracle,
+    upgrade: Option<Upgrade>,
     model: Option<Box<Model>>,
     log: CommandLog,
-    /// The commands that clients have sent, by their encoding.
-    commands: BTreeMap<Bytes, Rc<dyn Command>>,
-    /// Receives the transcript of a run that passes.
+    sent: BTreeMap<Bytes, Sent>,
+    /// The entry from which on all versions have the same state, or `None` until it is committed.
+    initial: Option<Index>,
+    last_request: u128,
+    /// The entry that executed each request, and the log time until which that is remembered.
+    executed: BTreeMap<RequestId, (Index, Duration)>,
+    /// Receives the transcript when the run ends, even after a panic.
     transcript: Rc<RefCell<Transcript>>,
+}
+
+impl Drop for Embedded {
+    fn drop(&mut self) {
+        self.transcript.replace(std::mem::take(&mut self.oracle.transcript));
+    }
 }
 
 impl Embedded {
@@ -64,42 +103,152 @@ impl Embedded {
     ) -> Result<Self, Violation> {
         Ok(Self {
             specification: Rc::clone(specification),
+            workload: specification.workload.cloned(),
             oracle: Oracle::new(&specification.harness)?,
+            upgrade: specification.old.as_ref().map(Upgrade::new).transpose()?,
             model: specification.new_model.as_ref().map(|new| new()),
             log: CommandLog::default(),
-            commands: BTreeMap::new(),
+            sent: BTreeMap::new(),
+            initial: None,
+            last_request: 0,
+            executed: BTreeMap::new(),
             transcript: Rc::clone(transcript),
         })
     }
 
-    fn commit(&mut self, entry: &Entry) -> Verdict {
+    /// The upgrade, if this node still runs the old version.
+    fn old_on(&self, node: usize) -> Option<&Upgrade> {
+        self.upgrade.as_ref().filter(|upgrade| upgrade.old_processes.contains(&node))
+    }
+
+    fn oracle_of(&self, node: usize) -> &Oracle {
+        self.old_on(node).map_or(&self.oracle, |upgrade| &upgrade.oracle)
+    }
+
+    fn release_of(&self, node: usize) -> Option<&Rc<dyn Release>> {
+        self.old_on(node).map(|upgrade| &upgrade.old).or(self.specification.app.as_ref())
+    }
+
+    fn commit(&mut self, entry: &Entry, nodes: &[NodeOf<Self>]) -> Verdict {
         self.log.on_commit(entry)?;
-        let Observation { state, reply, .. } = self.oracle.on_commit(entry)?;
-        let command = match &entry.body {
-            Body::Command(bytes) => self.commands.get(bytes),
+        let (index, time) = (entry.id.index, Duration::from_micros(entry.time));
+        let sent = match &entry.body {
+            Body::Command(bytes) => self.sent.get(bytes),
             Body::Blank | Body::Membership(_) => None,
         };
-        let after = || match command {
-            Some(command) => format!("{} at {}", excerpt(&format!("{command:?}"), 0), entry.id),
-            None => format!("entry {}", entry.id),
+        // `first` is the entry that has already executed this request.
+        let (mut typed, mut first) = (None, None);
+        match sent {
+            Some(Sent::Command { command, once, entry_type }) => {
+                if let Some((id, window)) = *once {
+                    first = self.executed.get(&id).filter(|it| time <= it.1).map(|it| it.0);
+                    if first.is_none() {
+                        self.executed.insert(id, (index, time.saturating_add(window)));
+                    }
+                }
+                self.upgrade.iter_mut().for_each(|it| it.used = it.used.max(*entry_type));
+                self.oracle.transcript.commands.push((index, Rc::clone(command), first.is_some()));
+                typed = Some(Rc::clone(command));
+            }
+            Some(Sent::Initial) => self.initial = self.initial.or(Some(index)),
+            None => {}
+        }
+        if let Some(upgrade) = &mut self.upgrade {
+            upgrade.apply_old(entry, typed.is_some(), nodes)?;
+        }
+        match self.upgrade.as_mut().filter(|_| self.initial.is_some()) {
+            Some(upgrade) => upgrade.apply_new(entry, &mut self.oracle)?,
+            None => self.oracle.on_commit(entry)?,
+        }
+        match first {
+            Some(first) => self.check_retry(index, first),
+            None => self.check_specification(entry.id, typed.as_deref()),
+        }
+    }
+
+    /// A retry must leave the state alone, and get the reply of the first attempt.
+    fn check_retry(&mut self, index: Index, first: Index) -> Verdict {
+        self.oracle.transcript.counts.retries += 1;
+        let [then, before, now] = [first, Index(index.0 - 1), index]
+            .map(|at| self.oracle.at(at).expect("entries commit in order"));
+        let values = if !now.state.equals(&*before.state) {
+            contrast(("before", &before.state), ("after", &now.state))
+        } else if now.result != then.result {
+            contrast(("first reply", &then.reply), ("second reply", &now.reply))
+        } else {
+            return Ok(());
         };
-        let mut invariants = self.specification.invariants.iter();
-        if let Some((name, _)) = invariants.find(|(_, holds)| !holds(&**state)) {
-            let state = excerpt(&format!("{state:?}"), 0);
-            let what = format!("\"{name}\" does not hold after {}:\n  {state}", after());
-            return Err(Violation::new("invariant", what));
+        let what = format!("a request is executed at {first} and again at {index}:{values}");
+        Err(Violation::new("exactly-once", what))
+    }
+
+    /// Checks the invariants and the model after an entry.
+    fn check_specification(&mut self, at: LogId, command: Option<&dyn Command>) -> Verdict {
+        let Observation { state, reply, .. } =
+            self.oracle.at(at.index).expect("entries commit in order");
+        let after = || match command {
+            Some(command) => format!("{command:?} at {at}"),
+            None => format!("entry {at}"),
+        };
+        for (name, check) in &self.specification.invariants {
+            if let Err(why) = check(&**state) {
+                let why = if why.is_empty() { why } else { format!(" {why}") };
+                let what = format!("\"{name}\" does not hold after {}:{why}\n  {state:?}", after());
+                return Err(Violation::new("invariant", what));
+            }
         }
         if let (Some(model), Some(command), Some(reply)) = (&mut self.model, command, reply) {
-            let expected = model(&**command);
+            let expected = model(command);
             if !expected.equals(&**reply) {
                 let values = contrast(("model", &expected), ("machine", reply));
-                return Err(Violation::new(
-                    "model",
-                    format!("the replies to {} differ:{values}", after()),
-                ));
+                let what = format!("the replies to {} differ:{values}", after());
+                return Err(Violation::new("model", what));
             }
         }
         Ok(())
+    }
+
+    /// Encodes a command as this node's host would. Returns `None` if the node's version lacks the
+    /// command, or its version gate rejects it.
+    fn encode(
+        &mut self,
+        (node, at): (usize, &NodeOf<Self>),
+        command: Rc<dyn Command>,
+        id: Option<RequestId>,
+        nonce: u128,
+    ) -> Option<Bytes> {
+        let plain = self.specification.harness.encode(&*command, nonce);
+        let (mut entry, mut once, mut entry_type) = (plain.clone(), None, 0);
+        if let Some(release) = self.release_of(node) {
+            // An id must not push a command over the limit.
+            let id = id.filter(|_| plain.len() + 64 <= LARGEST_COMMAND);
+            let proposal = release.propose(&plain, id, nonce)?;
+            let admits =
+                |it: &Upgrade| it.admits(at.member, release.announced(), proposal.requirement);
+            if !self.upgrade.as_ref().is_none_or(admits) {
+                self.oracle.transcript.counts.held_back += 1;
+                return None;
+            }
+            (entry, once, entry_type) =
+                (proposal.entry, proposal.once, proposal.requirement.entry_type);
+        }
+        self.sent.insert(entry.clone(), Sent::Command { command, once, entry_type });
+        Some(entry)
+    }
+}
+
+/// Sometimes upgrades a machine. In most runs, all are upgraded by the middle.
+fn upgrade_one(world: &mut WorldOf<Embedded>) {
+    let is_due = world.injects_faults() && world.subject.initial.is_some();
+    let Some(upgrade) = world.subject.upgrade.as_mut().filter(|_| is_due) else { return };
+    let (all, operations) = (world.nodes.len(), world.setup.quota * world.setup.clients as u64);
+    let old: Vec<_> = (0..all).filter(|node| upgrade.starts_old(&world.nodes[*node])).collect();
+    let per_mille = (3_000 * all as u64).div_ceil(operations.max(1));
+    if !old.is_empty() && world.choices.chance("upgrades", per_mille) {
+        let node = old[world.choices.pick("machine", old.len())];
+        upgrade.upgraded.insert(world.nodes[node].name.clone());
+        world.subject.oracle.transcript.counts.upgrades += 1;
+        world.restart_upgraded(node);
     }
 }
 
@@ -117,8 +266,13 @@ fn check_replica(
     process: &Process<Embedded>,
     after: After,
 ) -> Verdict {
-    let (node, harness) = (&world.nodes[node], &world.subject.specification.harness);
+    let (subject, oracle) = (&world.subject, world.subject.oracle_of(node));
+    let (node, harness) = (&world.nodes[node], &oracle.harness);
     let (who, applied) = (&node.name, process.machine.applied());
+    // Until the initial state is recorded, a replica may hold the `Default` of either version.
+    if subject.upgrade.is_some() && subject.initial.is_none_or(|at| applied.last.index < at) {
+        return Ok(());
+    }
     let read = |view: &View, which: &str| match harness.state(view) {
         Ok(state) => Ok(Some(state)),
         Err(_) if has_met_fault(node) => Ok(None),
@@ -128,8 +282,8 @@ fn check_replica(
         )),
     };
     let Some(state) = read(&process.machine.view(), "a new view")? else { return Ok(()) };
-    let seen = Observation { state, reply: None, digest: applied.digest };
-    world.subject.oracle.compare(who, applied.last.index, &seen, after)?;
+    let seen = Observation { state, reply: None, result: None, digest: applied.digest };
+    oracle.compare(who, applied.last.index, &seen, after)?;
     let Some(old) =
         read(&process.view, "the view from startup")?.filter(|old| !old.equals(&*seen.state))
     else {
@@ -168,7 +322,8 @@ impl Subject for Embedded {
         seed: u64,
         now: Micros,
     ) -> Result<Started<Self::Machine>, Self::Error> {
-        let machine = self.specification.harness.open(node.disk.clone());
+        let old = self.upgrade.as_ref().filter(|upgrade| upgrade.starts_old(node));
+        let machine = old.map_or(&self.oracle, |it| &it.oracle).harness.open(node.disk.clone());
         let mut machine = machine.map_err(|fault| format!("{NOT_ATOMIC}. It reports: {fault}"))?;
         let (lock, identity, mut log) = directory.into_parts();
         let replica = open_replica(config, seed, &mut log, &mut machine, now)?;
@@ -180,12 +335,54 @@ impl Subject for Embedded {
         Some((applied.last, applied.digest))
     }
 
+    /// The default of each decision gives the run that a tape without it was recorded from.
+    fn adjust(&mut self, setup: &mut Setup, choices: &mut Choices) {
+        setup.limits.admit(LARGEST_COMMAND);
+        choices.enter_at(Stream::Setup, Actor::World, 4);
+        setup.quota = match &self.specification.operations {
+            Some(range) => {
+                choices.between("length", range.start, range.end).div_ceil(setup.clients as u64)
+            }
+            // An upgrade needs a cluster that is in use.
+            None if setup.quota == 0 && self.upgrade.is_some() => 20,
+            None => setup.quota * choices.choose("stretch", (1, 5), &[1, 1, 1, 1, 1, 1, 2, 5]),
+        };
+        // With one version the record changes no state, so it can be left out.
+        let fits = |app: &Rc<dyn Release>| app.initial(0).len() <= LARGEST_COMMAND;
+        let records = self.upgrade.is_some()
+            || self.specification.app.as_ref().is_some_and(fits) && choices.chance("records", 1000);
+        self.initial = (!records).then_some(Index(0));
+        choices.leave();
+    }
+
     fn handle(_: &mut WorldOf<Self>, event: Infallible) -> Verdict {
         match event {}
     }
 
     fn on_open(world: &mut WorldOf<Self>, node: usize, process: &mut Process<Self>) -> Verdict {
+        if let Some(upgrade) = &mut world.subject.upgrade {
+            match upgrade.starts_old(&world.nodes[node]) {
+                true => upgrade.old_processes.insert(node),
+                false => upgrade.old_processes.remove(&node),
+            };
+        }
         check_replica(world, node, process, After::Reopen)
+    }
+
+    /// The gate does not protect a former member, which may still receive entries.
+    fn on_stop(world: &mut WorldOf<Self>, node: usize, _: &StopReason) -> Option<Verdict> {
+        world.subject.old_on(node).filter(|upgrade| upgrade.is_final)?;
+        world.restart_upgraded(node);
+        Some(Ok(()))
+    }
+
+    fn on_connect(world: &mut WorldOf<Self>, a: usize, b: usize) {
+        for (to, from) in [(a, b), (b, a)] {
+            let announced = world.subject.release_of(from).map(|release| release.announced());
+            if let (Some(upgrade), Some(announced)) = (&mut world.subject.upgrade, announced) {
+                upgrade.heard.insert((world.nodes[to].member, world.nodes[from].member), announced);
+            }
+        }
     }
 
     fn on_job_end(
@@ -204,17 +401,18 @@ impl Subject for Embedded {
             _ => return Ok(()),
         };
         check_replica(world, node, process, after)?;
-        for (index, reply) in &done.replies {
-            world.subject.oracle.check_reply(&world.nodes[node].name, *index, reply)?;
-            world.trace.label(reply, || {
-                format!("{:?}", world.subject.specification.harness.decode(reply))
-            });
+        let oracle = world.subject.oracle_of(node);
+        for (index, result) in &done.replies {
+            oracle.check_reply(&world.nodes[node].name, *index, result)?;
+            if let Some(reply) = oracle.at(*index).and_then(|it| it.reply.as_ref()) {
+                world.trace.label(result, || format!("{reply:?}"));
+            }
         }
         Ok(())
     }
 
     fn on_commit(world: &mut WorldOf<Self>, _: usize, entries: &[Entry]) -> Verdict {
-        entries.iter().try_for_each(|entry| world.subject.commit(entry))
+        entries.iter().try_for_each(|entry| world.subject.commit(entry, &world.nodes))
     }
 
     fn on_call(&mut self, ticket: Ticket, call: &Call) {
@@ -231,48 +429,80 @@ impl Subject for Embedded {
         if let Outcome::Committed { at, result } = outcome
             && world.subject.log.is_command(ticket)
         {
-            world.subject.oracle.check_reply(who, at.index, result)?;
+            world.subject.oracle_of(node).check_reply(who, at.index, result)?;
         }
         world.subject.log.on_outcome(who, ticket, outcome)
     }
 
     fn new_operation(world: &mut WorldOf<Self>, _: usize) -> Option<Operation> {
+        upgrade_one(world);
+        let (subject, choices) = (&mut world.subject, &mut world.choices);
         let (reads, _) = world.setup.workload.reads();
-        let kinds = [("nothing", 0), ("command", 1000 - reads), ("read", reads)];
-        match kinds[world.choices.among("kind", &kinds)].0 {
+        let is_app = subject.specification.app.is_some();
+        let kinds = [
+            ("nothing", 0),
+            ("command", 1000 - reads),
+            ("read", reads),
+            ("capture", COMPARISONS),
+            ("compare", COMPARISONS),
+        ];
+        match kinds[choices.among("kind", &kinds[..if is_app { 5 } else { 3 }])].0 {
+            "nothing" => None,
+            _ if subject.initial.is_none() => Some(Operation::Initial),
             "command" => {
-                let mut random =
-                    Random(SplitMix64::new(world.choices.between("command", 0, 1 << 32)));
-                Some(Operation(Some((world.subject.specification.workload)(&mut random))))
+                let mut random = Random(SplitMix64::new(choices.between("command", 0, 1 << 32)));
+                subject.last_request += 1;
+                let id = is_app && choices.chance("once", 500);
+                let id = id.then(|| RequestId::new(subject.last_request));
+                Some(Operation::Command(subject.workload.command(&mut random), id))
             }
-            "read" => Some(Operation(None)),
-            _ => None,
+            "capture" => Some(Operation::Capture),
+            "compare" => Some(Operation::Compare),
+            _ => Some(Operation::Read),
         }
     }
 
-    /// A retry has a new request id, so it is another command that may commit as well.
+    /// Each attempt has a new nonce, so it is another entry that may commit as well.
     fn new_call(
         world: &mut WorldOf<Self>,
         client: usize,
-        request: u128,
-        unique: bool,
-    ) -> Result<Call, Violation> {
-        let Some(Operation(Some(typed))) = world.clients.operation(client) else {
-            return Ok(Call::Barrier);
+        node: usize,
+        nonce: u128,
+        mut unique: bool,
+    ) -> Result<Option<Call>, Violation> {
+        let subject = &mut world.subject;
+        let Some(operation) = world.clients.operation(client) else { return Ok(None) };
+        let command = match &*operation {
+            Operation::Read => return Ok(Some(Call::Barrier)),
+            Operation::Command(typed, id) => {
+                let harness = &subject.specification.harness;
+                unique &= harness.encode(&**typed, nonce) != harness.encode(&**typed, !nonce);
+                subject.encode((node, &world.nodes[node]), Rc::clone(typed), *id, nonce)
+            }
+            Operation::Initial => {
+                let first =
+                    subject.specification.old.as_ref().or(subject.specification.app.as_ref());
+                let entry = first.map(|release| release.initial(nonce));
+                subject.sent.extend(entry.clone().map(|entry| (entry, Sent::Initial)));
+                entry
+            }
+            Operation::Capture => Some(capture(nonce)),
+            Operation::Compare => Some(compare(nonce)),
         };
-        let harness = &world.subject.specification.harness;
-        let command = harness.encode(&**typed, request);
+        let Some(command) = command else { return Ok(None) };
         if command.len() > LARGEST_COMMAND {
             let what = format!(
-                "a command has {} bytes, but the simulator supports {LARGEST_COMMAND}; generate smaller ones",
+                "a command or the initial state has {} bytes, but the simulator supports {LARGEST_COMMAND}; \
+                 generate smaller ones",
                 command.len()
             );
             return Err(Violation::new("workload", what));
         }
-        let unique = unique && command != harness.encode(&**typed, !request);
-        world.trace.label(&command, || format!("{typed:?}"));
-        world.subject.commands.insert(command.clone(), Rc::clone(typed));
-        Ok(if unique { Call::ProposeUnique { command } } else { Call::Propose { command } })
+        world.trace.label(&command, || match &*operation {
+            Operation::Command(typed, _) => format!("{typed:?}"),
+            other => format!("{other:?}"),
+        });
+        Ok(Some(if unique { Call::ProposeUnique { command } } else { Call::Propose { command } }))
     }
 
     fn abandon(_: &mut WorldOf<Self>, _: usize, _: usize) -> bool {
@@ -281,6 +511,13 @@ impl Subject for Embedded {
 
     /// The state was compared when it was applied, so only its index remains to be checked.
     fn on_completed(world: &mut WorldOf<Self>, completed: Completed<Operation>) -> Verdict {
+        if let (Operation::Command(command, _), Some((_, result))) =
+            (&completed.operation, &completed.write)
+        {
+            let subject = &mut world.subject;
+            subject.oracle.transcript.counts.commands += 1;
+            subject.workload.on_reply(&**command, &*subject.oracle.harness.decode(result));
+        }
         let node = &world.nodes[completed.node];
         let Some(applied) = node.process().map(|it| it.machine.applied().last.index) else {
             return Ok(());
@@ -302,8 +539,6 @@ impl Subject for Embedded {
     }
 
     fn finish(world: &mut WorldOf<Self>) -> Verdict {
-        let subject = &mut world.subject;
-        subject.transcript.replace(std::mem::take(&mut subject.oracle.transcript));
-        subject.log.finish()
+        world.subject.log.finish()
     }
 }

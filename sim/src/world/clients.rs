@@ -194,7 +194,11 @@ impl<S: Subject> WorldOf<S> {
         self.next_ticket += 1;
         let ticket = Ticket(self.next_ticket);
         let timeout = self.choices.between("patience", 300_000, 2_500_000);
-        let call = self.new_call(client)?;
+        let Some(call) = self.new_call(client, node)? else {
+            self.clients.all[client].work = None;
+            self.finish_operation(client);
+            return Ok(());
+        };
         self.clients.all[client].ticket = Some((ticket, node));
         let timeout_at = self.now + timeout + 4_000_000;
         self.queue.push(timeout_at, Event::ClientTimeout { client, ticket });
@@ -240,11 +244,11 @@ impl<S: Subject> WorldOf<S> {
     }
 
     /// Builds the call for one attempt. Half of the writes carry a unique request id.
-    fn new_call(&mut self, client: usize) -> Result<Call, Violation> {
+    fn new_call(&mut self, client: usize, node: usize) -> Result<Option<Call>, Violation> {
         let unique = self.choices.chance("unique", 500);
         let request = u128::from(self.choices.bits("request")) << 64 | u128::from(self.next_ticket);
-        let call = S::new_call(self, client, request, unique)?;
-        if let (Call::Barrier, Some(work)) = (&call, &mut self.clients.all[client].work) {
+        let call = S::new_call(self, client, node, request, unique)?;
+        if let (Some(Call::Barrier), Some(work)) = (&call, &mut self.clients.all[client].work) {
             work.floor = self.clients.floor;
         }
         Ok(call)

@@ -256,8 +256,14 @@ impl World {
 }
 
 impl<S: Subject> WorldOf<S> {
-    pub(crate) fn with(subject: S, mut choices: Choices, profile: Profile, trace: Trace) -> Self {
-        let setup = Setup::draw(profile, &mut choices);
+    pub(crate) fn with(
+        mut subject: S,
+        mut choices: Choices,
+        profile: Profile,
+        trace: Trace,
+    ) -> Self {
+        let mut setup = Setup::draw(profile, &mut choices);
+        subject.adjust(&mut setup, &mut choices);
         let names = (1..=setup.nodes).map(|n| format!("n{n}")).collect();
         Self::build(subject, choices, names, setup, trace)
     }
@@ -498,6 +504,11 @@ impl<S: Subject> WorldOf<S> {
     /// True if the process of this generation is still running.
     fn is_alive(&self, node: usize, life: u64) -> bool {
         self.nodes[node].life == life && self.nodes[node].is_running()
+    }
+
+    /// True until the faults end.
+    pub(crate) fn injects_faults(&self) -> bool {
+        self.phase == Phase::Active
     }
 
     pub(crate) fn committed(&self) -> Index {

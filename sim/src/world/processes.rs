@@ -294,6 +294,14 @@ impl<S: Subject> WorldOf<S> {
         self.end_process(node, if power { End::Power } else { End::Kill });
     }
 
+    /// Kills a node's process, if it has one, so that it starts again with another build.
+    pub(crate) fn restart_upgraded(&mut self, node: usize) {
+        self.note(Some(node), || What::life("upgrade", "is upgraded"));
+        if self.nodes[node].is_running() {
+            self.crash(node, false);
+        }
+    }
+
     pub(super) fn end_process(&mut self, node: usize, how: End) {
         let power = how != End::Kill;
         self.faults.count(if power { Fault::Crash } else { Fault::Kill });

@@ -3,7 +3,9 @@
 use super::WorldOf;
 use super::clients::Completed;
 use crate::check::{Verdict, Violation};
+use crate::choices::Choices;
 use crate::node::{NodeOf, Process, TheLog};
+use crate::profile::Setup;
 use bytes::Bytes;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::job::{Call, Done};
@@ -65,6 +67,8 @@ pub trait Subject: Sized + 'static {
     /// Returns the last applied entry and the digest, or `None` while the store is closed.
     fn applied(process: &Process<Self>) -> Option<(LogId, u128)>;
 
+    /// Changes the settings that were drawn for a run.
+    fn adjust(&mut self, _setup: &mut Setup, _choices: &mut Choices) {}
     /// A run with random clients and faults begins.
     fn begin(_world: &mut WorldOf<Self>) {}
     /// Nothing more happens before the next event, or before the next action of a script.
@@ -111,13 +115,14 @@ pub trait Subject: Sized + 'static {
     /// Draws a client's next operation. Returns `None` for one that a tape has removed.
     fn new_operation(world: &mut WorldOf<Self>, client: usize) -> Option<Self::Operation>;
     /// Encodes one attempt of a client's operation. If `unique` is true, a write should carry the
-    /// request id.
+    /// request id. Returns `None` if the node does not propose it; the client then gives it up.
     fn new_call(
         world: &mut WorldOf<Self>,
         client: usize,
+        node: usize,
         request: u128,
         unique: bool,
-    ) -> Result<Call, Violation>;
+    ) -> Result<Option<Call>, Violation>;
     /// Every attempt of a client's operation was rejected. Returns true if the client gives it up.
     fn abandon(world: &mut WorldOf<Self>, client: usize, node: usize) -> bool;
     /// A client's operation has succeeded.

@@ -190,10 +190,11 @@ impl Subject for Metadata {
     fn new_call(
         world: &mut World,
         client: usize,
+        _: usize,
         request: u128,
         unique: bool,
-    ) -> Result<Call, Violation> {
-        world.encode_attempt(client, request, unique)
+    ) -> Result<Option<Call>, Violation> {
+        world.encode_attempt(client, request, unique).map(Some)
     }
 
     fn abandon(world: &mut World, client: usize, node: usize) -> bool {
