@@ -1,19 +1,28 @@
-//! Five broken state machines. The book shows them, so each is as short as its mistake allows.
+//! Broken state machines. The book shows them, so each is as short as its mistake allows.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "these are the mistakes")]
 
 use super::counter::{self, CORRECT, State, Storage, read, replace, write_and_rename};
 use holdfast_log::disk::Disk;
-use holdfast_sim::lab::{App, Harness, MemDisk, Simulation};
+use holdfast_sim::lab::{AppHarness, Application as App, Context, Harness, MemDisk, Simulation};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+/// The failure must be found, and shrink to fewer than 20 commands, which the report lists.
 #[track_caller]
-fn assert_reported<H: Harness>(simulation: Simulation<H>, property: &str, mistake: &str) {
-    let failure = simulation.try_run().expect_err("the machine is broken");
+pub(super) fn assert_reported<H: Harness>(
+    simulation: Simulation<H>,
+    property: &str,
+    mistake: &str,
+) -> Vec<String> {
+    let failure = simulation.shrink_runs(300).try_run().expect_err("the machine is broken");
     println!("{failure}");
     assert_eq!(failure.violation.property, property, "{failure}");
     assert!(failure.violation.evidence.contains(mistake), "{failure}");
+    assert!(failure.commands.len() < 20, "{failure}");
+    let text = failure.to_string();
+    assert!(failure.commands.iter().all(|command| text.contains(command)), "{text}");
+    failure.commands
 }
 
 #[test]
@@ -27,7 +36,7 @@ fn a_machine_that_iterates_a_hash_map() {
         type Command = u64;
         type Reply = Option<u64>;
 
-        fn apply(&mut self, new_worker: u64) -> Option<u64> {
+        fn apply(&mut self, new_worker: u64, _: &Context) -> Option<u64> {
             self.0.entry(new_worker).or_default();
             // Among workers with equal loads, the order of iteration decides.
             let (worker, load) = self.0.iter_mut().min_by_key(|(_, load)| **load)?;
@@ -51,7 +60,7 @@ fn a_machine_that_reads_the_clock() {
         type Command = u64;
         type Reply = ();
 
-        fn apply(&mut self, lease: u64) {
+        fn apply(&mut self, lease: u64, _: &Context) {
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             self.0.insert(lease, now.as_secs() + 30);
         }
@@ -70,7 +79,7 @@ fn a_machine_that_reads_a_fine_clock_is_not_blamed_for_its_hash_map() {
         type Command = u64;
         type Reply = ();
 
-        fn apply(&mut self, key: u64) {
+        fn apply(&mut self, key: u64, _: &Context) {
             self.0.insert(key, UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos());
         }
     }
@@ -92,7 +101,7 @@ fn a_machine_whose_snapshot_omits_a_field() {
         type Command = ();
         type Reply = u64;
 
-        fn apply(&mut self, (): ()) -> u64 {
+        fn apply(&mut self, (): (), _: &Context) -> u64 {
             self.last_id += 1;
             self.open.push(self.last_id);
             self.last_id
@@ -145,6 +154,44 @@ fn a_machine_that_removes_its_last_checkpoint_too_early() {
         }
         replace(disk, "store/state", state)
     };
-    let simulation = counter::simulation(Storage { save, ..CORRECT }).shrink_for(Duration::ZERO);
+    let simulation = counter::simulation(Storage { save, ..CORRECT });
     assert_reported(simulation, "durable-checkpoint", "gives up its last checkpoint");
+}
+
+/// Charges each client once. It detects retries with a table of the last `CLIENTS` clients.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Charges<const CLIENTS: usize>(VecDeque<u64>);
+
+impl<const CLIENTS: usize> App for Charges<CLIENTS> {
+    type Command = u64;
+    type Reply = bool;
+
+    fn apply(&mut self, client: u64, _: &Context) -> bool {
+        let is_new = !self.0.contains(&client);
+        if is_new {
+            self.0.push_front(client);
+            self.0.truncate(CLIENTS);
+        }
+        is_new
+    }
+}
+
+fn charges<const CLIENTS: usize>(clients: u64) -> Simulation<AppHarness<Charges<CLIENTS>>> {
+    Simulation::of_app(move |random| random.below(clients))
+        .model(BTreeSet::new(), |charged, client| charged.insert(*client))
+}
+
+#[test]
+fn a_table_of_retries_that_forgets_clients() {
+    let commands = assert_reported(charges::<8>(12), "model", "the replies to");
+    assert_eq!(commands.len(), 10, "nine clients and one retry: {commands:?}");
+}
+
+/// This takes 129 clients and one retry, so no run of fewer than 130 commands shows it.
+#[test]
+fn a_table_of_retries_that_forgets_clients_after_the_128th() {
+    let failure = charges::<128>(132).shrink_for(Duration::ZERO).try_run().expect_err("it forgets");
+    assert_eq!(failure.violation.property, "model", "{failure}");
+    assert!(failure.commands.len() >= 130, "{failure}");
+    assert!(failure.to_string().contains("the last 40 of"), "{failure}");
 }

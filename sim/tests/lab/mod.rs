@@ -1,5 +1,7 @@
 //! The simulation of an embedder's state machine.
 
+mod applications;
 mod counter;
 mod gallery;
 mod reports;
+mod upgrades;

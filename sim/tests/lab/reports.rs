@@ -97,8 +97,8 @@ fn commands_may_be_large_up_to_the_stated_limit() {
         Simulation::of_app::<Names>(move |_| "x".repeat(bytes)).shrink_for(Duration::ZERO)
     };
     for seed in 0..8 {
-        let report =
-            of_size(16_000).seeds(seed..seed + 1).try_run().unwrap_or_else(|it| panic!("{it}"));
+        let simulation = of_size(16_000).operations(100..200);
+        let report = simulation.seeds(seed..seed + 1).try_run().unwrap_or_else(|it| panic!("{it}"));
         assert!(report.commands > 0 || report.reads == 0, "seed {seed}: {report}");
     }
     let failure = of_size(17_000).try_run().expect_err("it is too large");
