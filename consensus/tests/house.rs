@@ -46,6 +46,8 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
     ("net/env", &["consensus", "disk"]),
     // Runs any state machine, so it must not know the metadata store.
     ("net/host", &["consensus", "log", "durable", "env", "socket"]),
+    // The one crate of an embedder. Only its feature `sim` needs the simulator.
+    ("net/embed", &["consensus", "durable", "env", "host", "sim"]),
     ("net/explain", &["log", "fsm"]),
     ("net/client", &["consensus", "command", "socket"]),
     // Starts nodes as processes, so it must not use their internals.

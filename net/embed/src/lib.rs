@@ -82,6 +82,8 @@ mod events;
 mod host;
 mod leadership;
 mod members;
+#[cfg(feature = "sim")]
+pub mod sim;
 mod status;
 
 pub use backup::LogPosition;

@@ -5,6 +5,7 @@ mod backup;
 mod cluster;
 mod commands;
 mod events;
+mod lab;
 mod members;
 mod processes;
 mod queue;
