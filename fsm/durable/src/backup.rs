@@ -4,7 +4,7 @@ use crate::application::Application;
 use crate::format::{LoadError, MAGIC};
 use crate::state::State;
 use holdfast_consensus::types::{Index, LogId, Membership, SnapshotMeta};
-use std::io::{self, BufReader, Read};
+use std::io::{self, Read};
 
 /// Why a state with additional groups is neither backed up, restored nor recovered.
 pub const HAS_GROUPS: &str = "belongs to a cluster with additional Raft groups, whose state would be lost; \
@@ -56,11 +56,6 @@ impl Backup {
 
     /// Checks that a file that was just exported can be decoded, in little memory where the type allows it.
     pub fn verify<A: Application, R: Read>(open: impl Fn() -> R, len: u64) -> io::Result<()> {
-        if State::<A>::skim(&mut BufReader::new(open()), len)? {
-            return Ok(());
-        }
-        let mut bytes = Vec::new();
-        open().read_to_end(&mut bytes)?;
-        State::<A>::verify(&bytes)
+        State::<A>::verify_stream(open, len)
     }
 }

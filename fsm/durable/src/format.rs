@@ -9,7 +9,7 @@ use crate::state::{Extension, Metadata, State};
 use crate::version::{VERSIONED, supported, version_of};
 use crate::{encoding, skim};
 use holdfast_consensus::codec::CodecError;
-use std::io::{self, BufRead, BufWriter, Read, Write};
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use thiserror::Error;
 
 pub(crate) const MAGIC: [u8; 8] = *b"HFAPPSTA";
@@ -37,7 +37,7 @@ pub(crate) enum LoadError {
 }
 
 impl<A: Application> State<A> {
-    /// Serializes the state. The result must pass [`State::verify`] or [`State::skim`] before it is stored.
+    /// Serializes the state. The result must pass [`State::verify`] or [`State::verify_stream`] before it is stored.
     pub(crate) fn write(&self, output: &mut dyn Write) -> io::Result<()> {
         let mut content = BufWriter::with_capacity(BUFFER_BYTES, crc32c::Crc32cWriter::new(output));
         let is_extended = self.metadata.newest_type >= VERSIONED;
@@ -69,11 +69,19 @@ impl<A: Application> State<A> {
         })
     }
 
-    /// Like [`State::verify`] for `len` bytes, in little memory. False means that only `verify` can tell.
-    pub(crate) fn skim(input: &mut dyn BufRead, len: u64) -> io::Result<bool> {
-        if A::VERIFY_IN_FULL {
-            return Ok(false);
+    /// Like [`State::verify`] for `len` bytes, in little memory where the type allows it.
+    pub(crate) fn verify_stream<R: Read>(open: impl Fn() -> R, len: u64) -> io::Result<()> {
+        let buffered = || BufReader::with_capacity(BUFFER_BYTES, open());
+        if !A::VERIFY_IN_FULL && Self::skim(&mut buffered(), len)? {
+            return Ok(());
         }
+        let mut bytes = Vec::new();
+        open().read_to_end(&mut bytes)?;
+        Self::verify(&bytes)
+    }
+
+    /// False means that only a full decode can tell.
+    fn skim(input: &mut dyn BufRead, len: u64) -> io::Result<bool> {
         let mut content = input.take(len.saturating_sub(CHECKSUM_BYTES as u64));
         let mut header = [0; HEADER_BYTES];
         content.read_exact(&mut header)?;

@@ -2,7 +2,7 @@
 
 use crate::application::Application;
 use crate::entry::Operation;
-use crate::spool::Spool;
+use crate::spool::{Finish, SharedSpool, Spool};
 use crate::state::{Effect, State};
 use crate::version::supported;
 use crate::{Image, Poisoned, Restore, View, checkpoint};
@@ -12,6 +12,7 @@ use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{Applied, StateMachine};
 use holdfast_consensus::types::{Body, Entry, Index, LogId, SnapshotMeta};
 use holdfast_disk::{Disk, DiskFile};
+use std::sync::Weak;
 use std::thread::{self, JoinHandle};
 
 /// The last entry and the size of a checkpoint that was written.
@@ -31,6 +32,8 @@ pub struct Durable<A: Application, D: Disk> {
     writer: Option<JoinHandle<Written>>,
     /// True from a failed write until the next successful one.
     write_failed: bool,
+    /// The last entry and the content of the newest snapshot image.
+    pinned: Option<(LogId, Weak<SharedSpool<D>>)>,
 }
 
 impl From<Poisoned> for StoreFault {
@@ -55,7 +58,15 @@ impl<A: Application, D: Disk> Durable<A, D> {
         let durable = state.metadata.applied;
         let view = View::new(state);
         view.summary_mut().checkpoint_bytes = bytes;
-        Ok(Self { disk, view, durable, skipped: 0, writer: None, write_failed: false })
+        Ok(Self {
+            disk,
+            view,
+            durable,
+            skipped: 0,
+            writer: None,
+            write_failed: false,
+            pinned: None,
+        })
     }
 
     #[cfg(test)]
@@ -65,11 +76,17 @@ impl<A: Application, D: Disk> Durable<A, D> {
 
     /// Captures the state, and returns the remaining work of a checkpoint, which needs no lock.
     fn prepare_checkpoint(
-        &self,
+        &mut self,
     ) -> Result<impl FnOnce() -> Written + Send + use<A, D>, StoreFault> {
         let state = self.view.lock()?;
         let (last, disk) = (state.metadata.applied, self.disk.clone());
-        let finish = Spool::new(disk.clone(), checkpoint::TEMPORARY, false).capture(&state);
+        let spool = Spool::new(disk.clone(), checkpoint::TEMPORARY, false);
+        // A checkpoint follows every snapshot. Commands then wait for only one serialization.
+        let pinned = self.pinned.take().filter(|(at, _)| *at == last);
+        let finish: Finish<D> = match pinned.and_then(|(_, image)| image.upgrade()) {
+            Some(image) => Box::new(move || spool.copy(image.get()?)),
+            None => Box::new(spool.capture(&state)),
+        };
         let sync = move |mut spool: Spool<D>| spool.file()?.sync().map(|()| (last, spool.len));
         Ok(move || checkpoint::publish(&disk, finish().and_then(sync)))
     }
@@ -186,7 +203,9 @@ impl<A: Application, D: Disk> StateMachine for Durable<A, D> {
 
     fn pin(&mut self) -> Result<(SnapshotMeta, Image), StoreFault> {
         let state = self.view.lock()?;
-        Ok((state.metadata.snapshot_meta(), Image::of(&state, self.disk.clone())))
+        let (image, content) = Image::of(&state, self.disk.clone());
+        self.pinned = Some((state.metadata.applied, content));
+        Ok((state.metadata.snapshot_meta(), image))
     }
 
     fn restore(&mut self, meta: &SnapshotMeta) -> Result<Restore, StoreFault> {

@@ -2,7 +2,7 @@
 
 use crate::application::Application;
 use crate::checkpoint;
-use crate::spool::Spool;
+use crate::spool::{SharedSpool, Spool};
 use crate::state::State;
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
@@ -10,7 +10,7 @@ use holdfast_consensus::traits::{SNAPSHOT_CHUNK_MAX, SnapshotSink, SnapshotSourc
 use holdfast_consensus::types::SnapshotMeta;
 use holdfast_disk::{Disk, is_full};
 use std::io::{self, Read};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 const SPOOL: &str = "store/image.tmp";
 
@@ -23,19 +23,21 @@ pub struct Image {
 }
 
 impl Image {
-    pub(crate) fn of<A: Application>(state: &State<A>, disk: impl Disk) -> Self {
-        let mut finish = Some(Spool::new(disk, SPOOL, true).capture(state));
-        let mut spool = None;
+    /// Captures the state. A checkpoint of the same state can reuse the second value while the image exists.
+    pub(crate) fn of<A: Application, D: Disk>(
+        state: &State<A>,
+        disk: D,
+    ) -> (Self, Weak<SharedSpool<D>>) {
+        let spool = SharedSpool::capture(Spool::new(disk, SPOOL, true), state);
+        let (shared, mut offset) = (Arc::downgrade(&spool), 0);
         let next_chunk = move || {
             // This runs on the snapshot's thread, so that commands do not wait for it.
-            if let Some(finish) = finish.take() {
-                spool = Some(finish()?);
-            }
-            let spool = spool.as_mut().ok_or_else(|| io::Error::other("it has failed before"))?;
             let mut chunk = Vec::new();
-            spool.take(SNAPSHOT_CHUNK_MAX as u64).read_to_end(&mut chunk).map(|_| chunk)
+            let mut rest = spool.get()?.reader(offset).take(SNAPSHOT_CHUNK_MAX as u64);
+            offset += rest.read_to_end(&mut chunk)? as u64;
+            Ok(chunk)
         };
-        Self { next_chunk: Mutex::new(Box::new(next_chunk)) }
+        (Self { next_chunk: Mutex::new(Box::new(next_chunk)) }, shared)
     }
 }
 

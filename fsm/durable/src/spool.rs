@@ -6,25 +6,46 @@ use crate::state::State;
 use holdfast_consensus::traits::SNAPSHOT_CHUNK_MAX;
 use holdfast_disk::{Disk, DiskFile};
 use std::io::{self, BufReader, Read, Write};
+use std::sync::{Arc, LazyLock};
 
 /// A state up to this size stays in memory, and is verified by decoding it in full.
 const MEMORY_BYTES: usize = 2 << 20;
+/// A checkpoint that is written in the background syncs after this many bytes. The log shares the disk, and would
+/// otherwise wait for one long sync.
+const SYNC_BYTES: u64 = 2 << 20;
 
 pub(crate) struct Spool<D: Disk> {
     disk: D,
     path: &'static str,
     /// Whether the file loses its name at once, so that it disappears with the spool or the process.
     is_anonymous: bool,
+    /// Whether the file is synced while it grows. That is never done while commands wait.
+    is_paced: bool,
     /// Holds the content until there is a file.
     memory: Vec<u8>,
     file: Option<D::File>,
     pub(crate) len: u64,
-    read_offset: u64,
+}
+
+/// The work that remains after a capture.
+pub(crate) type Finish<D> = Box<dyn FnOnce() -> io::Result<Spool<D>> + Send>;
+
+/// A captured state that several threads read. The first of them finishes it.
+pub(crate) struct SharedSpool<D: Disk>(LazyLock<io::Result<Spool<D>>, Finish<D>>);
+
+impl<D: Disk> SharedSpool<D> {
+    pub(crate) fn capture<A: Application>(spool: Spool<D>, state: &State<A>) -> Arc<Self> {
+        Arc::new(Self(LazyLock::new(Box::new(spool.capture(state)))))
+    }
+
+    pub(crate) fn get(&self) -> io::Result<&Spool<D>> {
+        self.0.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))
+    }
 }
 
 impl<D: Disk> Spool<D> {
     pub(crate) const fn new(disk: D, path: &'static str, is_anonymous: bool) -> Self {
-        Self { disk, path, is_anonymous, memory: Vec::new(), file: None, len: 0, read_offset: 0 }
+        Self { disk, path, is_anonymous, is_paced: false, memory: Vec::new(), file: None, len: 0 }
     }
 
     /// Captures the state, and returns the remaining work of serializing and verifying it, which needs no lock.
@@ -35,25 +56,29 @@ impl<D: Disk> Spool<D> {
         let copy = state.cheap_clone();
         let written = if copy.is_none() { state.write(&mut self) } else { Ok(()) };
         move || {
+            self.is_paced = !self.is_anonymous;
             copy.map_or(written, |copy| copy.write(&mut self))?;
-            self.verify::<A>()?;
-            self.read_offset = 0;
-            Ok(self)
+            self.verify::<A>().map(|()| self)
         }
     }
 
-    fn verify<A: Application>(&mut self) -> io::Result<()> {
-        if self.file.is_none() {
-            return State::<A>::verify(&self.memory);
+    fn verify<A: Application>(&self) -> io::Result<()> {
+        match self.file {
+            None => State::<A>::verify(&self.memory),
+            Some(_) => State::<A>::verify_stream(|| self.reader(0), self.len),
         }
-        let len = self.len;
-        if State::<A>::skim(&mut BufReader::with_capacity(SNAPSHOT_CHUNK_MAX, &mut *self), len)? {
-            return Ok(());
-        }
-        let mut bytes = Vec::new();
-        self.read_offset = 0;
-        self.read_to_end(&mut bytes)?;
-        State::<A>::verify(&bytes)
+    }
+
+    /// Reads the content from `offset` on.
+    pub(crate) const fn reader(&self, offset: u64) -> Reader<'_, D> {
+        Reader { spool: self, offset }
+    }
+
+    /// Appends the content of another spool.
+    pub(crate) fn copy(mut self, from: &Self) -> io::Result<Self> {
+        self.is_paced = true;
+        let mut content = BufReader::with_capacity(SNAPSHOT_CHUNK_MAX, from.reader(0));
+        io::copy(&mut content, &mut self).map(|_| self)
     }
 
     /// Returns the file, after moving the content there if it is still in memory.
@@ -81,6 +106,12 @@ impl<D: Disk> Write for Spool<D> {
             false => self.file()?.write_at(offset, bytes)?,
         }
         self.len += bytes.len() as u64;
+        if let Some(file) = &self.file
+            && self.is_paced
+            && offset / SYNC_BYTES < self.len / SYNC_BYTES
+        {
+            file.sync()?;
+        }
         Ok(bytes.len())
     }
 
@@ -89,16 +120,22 @@ impl<D: Disk> Write for Spool<D> {
     }
 }
 
-impl<D: Disk> Read for Spool<D> {
+pub(crate) struct Reader<'a, D: Disk> {
+    spool: &'a Spool<D>,
+    offset: u64,
+}
+
+impl<D: Disk> Read for Reader<'_, D> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let remaining = usize::try_from(self.len - self.read_offset).unwrap_or(usize::MAX);
+        let Spool { memory, file, len, .. } = self.spool;
+        let remaining = usize::try_from(len - self.offset).unwrap_or(usize::MAX);
         let len = into.len().min(remaining);
         let into = &mut into[..len];
-        match &self.file {
-            Some(file) => file.read_at(self.read_offset, into)?,
-            None => into.copy_from_slice(&self.memory[self.memory.len() - remaining..][..len]),
+        match file {
+            Some(file) => file.read_at(self.offset, into)?,
+            None => into.copy_from_slice(&memory[memory.len() - remaining..][..len]),
         }
-        self.read_offset += len as u64;
+        self.offset += len as u64;
         Ok(len)
     }
 }

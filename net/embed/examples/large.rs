@@ -85,7 +85,7 @@ async fn measure<const CLONES: bool>(length: Duration) -> Result<(), Box<dyn Err
         let one = client.await??;
         (count, paused, longest) = (count + one.0, paused.max(one.1), longest.max(one.2));
     }
-    let (peak, seconds) = (memory("VmHWM:")?, length.as_secs_f64());
+    let (peak, seconds) = (memory("VmHWM:")? - empty, length.as_secs_f64());
     println!("{:.0} writes per second", f64::from(count) / seconds);
     println!(
         "paused {:.2} % of the time; longest wait {longest:.0?}",

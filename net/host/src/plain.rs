@@ -17,6 +17,9 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
+/// A quarter of a node's cache of entries, because the memory belongs to the embedder. Older entries are read from the log.
+const CACHE_BYTES: usize = 4 << 20;
+
 /// Stops a host whose start is cancelled, because no handle to it would exist.
 struct StopOnDrop<'a>(Option<&'a HostCore>);
 
@@ -91,7 +94,8 @@ async fn run<M: StateMachine>(
     }
     let (_lock, identity, mut log) = directory.home.into_parts();
     let (mut machine, disk) = (machine, startup.disk.clone());
-    let config = startup.host.settings.replica(identity.member);
+    let mut config = startup.host.settings.replica(identity.member);
+    config.core.cache_bytes = CACHE_BYTES;
     let seed = clock::random_u64().map_err(HostError::Random)?;
     let replica = open_replica(config, seed, &mut log, &mut machine, clock::now());
     let registry = startup.host.registry().cloned();

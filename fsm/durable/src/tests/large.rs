@@ -5,6 +5,7 @@ use crate::application::{Application, Context};
 use crate::{encode, internal};
 use holdfast_consensus::traits::{SnapshotSource, StateMachine};
 use holdfast_disk::MemDisk;
+use holdfast_disk::mem_disk::LoseAll;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -95,6 +96,37 @@ fn a_large_state_whose_last_element_cannot_be_read_back_is_never_stored() {
     let fault = filled::<Large<Lines>>(&disk).checkpoint().unwrap_err();
     assert!(fault.to_string().contains("skip_serializing_if"), "{fault}");
     assert!(disk.files().is_empty());
+}
+
+#[test]
+fn a_checkpoint_reuses_the_image_of_the_same_state_only() {
+    static SERIALIZED: AtomicUsize = AtomicUsize::new(0);
+    fn count<S: Serializer>(lines: &[String], serializer: S) -> Result<S::Ok, S::Error> {
+        SERIALIZED.fetch_add(usize::from(!lines.is_empty()), Relaxed);
+        lines.serialize(serializer)
+    }
+    #[derive(Default, Serialize, Deserialize)]
+    struct Counted(#[serde(serialize_with = "count")] Vec<String>);
+    impl FromIterator<String> for Counted {
+        fn from_iter<I: IntoIterator<Item = String>>(lines: I) -> Self {
+            Self(lines.into_iter().collect())
+        }
+    }
+
+    for (commands_between, serializations) in [(0, 1), (1, 2)] {
+        let disk = MemDisk::new();
+        let mut machine = filled::<Large<Counted>>(&disk);
+        let _image = machine.pin().unwrap();
+        let command = encode::<Large<Counted>>(&(), 1).unwrap();
+        for _ in 0..commands_between {
+            apply(&mut machine, std::slice::from_ref(&command)).unwrap();
+        }
+        let applied = machine.checkpoint().unwrap();
+        assert_eq!(SERIALIZED.swap(0, Relaxed), serializations);
+        let reopened = Machine::<Large<Counted>>::open(disk.crash(&mut LoseAll)).unwrap();
+        assert_eq!(reopened.applied(), applied);
+        assert_eq!(reopened.view().read(|large| large.0.0.len()), 4096);
+    }
 }
 
 /// Serializing it waits while its gate is locked.
