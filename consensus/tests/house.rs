@@ -46,14 +46,14 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
     ("net/env", &["consensus", "disk"]),
     // Runs any state machine, so it must not know the metadata store.
     ("net/host", &["consensus", "log", "durable", "env", "socket"]),
-    // The one crate of an embedder. Only its feature `sim` needs the simulator.
-    ("net/embed", &["consensus", "durable", "env", "host", "sim"]),
+    // The one crate of an embedder. Only its features need the simulator and the metadata store.
+    ("net/embed", &["consensus", "durable", "env", "host", "sim", "fsm", "partitions", "net"]),
     ("net/explain", &["log", "fsm"]),
     ("net/client", &["consensus", "command", "socket"]),
     // Starts nodes as processes, so it must not use their internals.
     ("net/chaos", &["consensus", "client", "sim"]),
-    // An example of a program that embeds a node.
-    ("net/broker", &["consensus", "fsm", "partitions", "net"]),
+    // An example of a program that embeds a node. It names only the crate `holdfast`.
+    ("net/broker", &[]),
     ("net/node", &["consensus", "log", "fsm", "partitions", "controller", "client", "env", "host"]),
     (
         "net/service",
@@ -487,7 +487,7 @@ fn every_test_file_is_compiled() {
         }
         roots += 1;
     }
-    assert_eq!(roots, 9, "the crates whose tests are one binary");
+    assert_eq!(roots, 10, "the crates whose tests are one binary");
 }
 
 #[test]

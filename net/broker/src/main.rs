@@ -19,9 +19,9 @@ mod wire;
 use broker::Broker;
 use broker::caution::{Caution, Guarded, Trusting};
 use clap::{Parser, ValueEnum};
-use holdfast_net::config::{MemberEntry, Settings};
-use holdfast_net::http::Server;
-use holdfast_net::node::{self, Node};
+use holdfast::broker::config::{MemberEntry, Settings};
+use holdfast::broker::http::Server;
+use holdfast::broker::node::{self, Node};
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -62,14 +62,14 @@ enum Guard {
 }
 
 fn main() -> ExitCode {
-    if let Some(code) = holdfast_net::schema_worker() {
+    if let Some(code) = holdfast::broker::schema_worker() {
         return code;
     }
     let args = Args::parse();
     let say = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         // Half a broker would go on acknowledging. Damage of the store is the node's to deal with.
-        if !holdfast_fsm::panic_is_contained() {
+        if !holdfast::broker::store::panic_is_contained() {
             say(panic);
             std::process::abort();
         }

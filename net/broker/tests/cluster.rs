@@ -1,7 +1,7 @@
 //! A three-broker test cluster, with client and operator helpers.
 
 use crate::wire::{Reply, ask};
-use holdfast_net::client::once;
+use holdfast::broker::client::once;
 use hyper::Method;
 use serde_json::{Value, json};
 use std::fs::{self, File};

@@ -76,6 +76,8 @@ macro_rules! example {
 }
 
 mod backup;
+#[cfg(feature = "broker")]
+pub mod broker;
 mod builder;
 mod error;
 mod events;

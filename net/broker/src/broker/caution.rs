@@ -5,9 +5,9 @@ use super::Broker;
 use super::outbox::Accepted;
 use crate::Failed;
 use crate::records;
-use holdfast_fsm::records::{CopyStamp, Link};
-use holdfast_partitions::guard::{Claim, Permit};
-use holdfast_partitions::plane::Cursor;
+use holdfast::broker::partitions::guard::{Claim, Permit};
+use holdfast::broker::partitions::plane::Cursor;
+use holdfast::broker::store::records::{CopyStamp, Link};
 use std::path::PathBuf;
 
 pub(crate) trait Caution: Send + Sync {

@@ -3,8 +3,8 @@
 
 use super::{Broker, address};
 use crate::Failed;
-use holdfast_fsm::records::{CopyStamp, Link};
-use holdfast_net::clock::wall_millis;
+use holdfast::broker::clock::wall_millis;
+use holdfast::broker::store::records::{CopyStamp, Link};
 
 /// Feeds the children of all partitions that this node owns.
 pub(crate) fn feed(broker: &Broker) -> Vec<Failed> {

@@ -6,11 +6,11 @@
 use super::{Broker, Copy, WITHIN, address};
 use crate::Failed;
 use crate::records::{RECORDS, Records};
-use holdfast_consensus::message::Outcome;
-use holdfast_fsm::command::{CompleteMove, PartitionRef};
-use holdfast_fsm::records::{Assignment, CopyStamp};
-use holdfast_fsm::{Answer, Command};
-use holdfast_partitions::plane::PlaneError;
+use holdfast::broker::Outcome;
+use holdfast::broker::partitions::plane::PlaneError;
+use holdfast::broker::store::command::{CompleteMove, PartitionRef};
+use holdfast::broker::store::records::{Assignment, CopyStamp};
+use holdfast::broker::store::{Answer, Command};
 use std::time::Instant;
 
 /// The copy with its file of records; `None` while the node has yet to make its directory.

@@ -4,7 +4,7 @@
 use super::Broker;
 use crate::Failed;
 use crate::records::{self, Records};
-use holdfast_fsm::records::Stamp;
+use holdfast::broker::store::records::Stamp;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io;
