@@ -66,7 +66,7 @@ main_job() { # main_job NAME: with the binary that was installed under NAME
 # No registry holds our crates, so a configuration says where they are. A package has no profile of
 # its own either: that of the workspace goes along.
 crates() { # each crate of ours: name, folder, version
-  sed -n 's/^\(holdfast[a-z-]*\) = { path = "\([^"]*\)", version = "\([^"]*\)".*/\1 \2 \3/p' "$top/Cargo.toml"
+  sed -n 's/^\(holdfast-[a-z-]*\) = { path = "\([^"]*\)", version = "\([^"]*\)".*/\1 \2 \3/p' "$top/Cargo.toml"
 }
 
 git clone --quiet --no-local "$top" "$dir/clone"
@@ -75,15 +75,11 @@ main_job git
 
 {
   echo '[patch.crates-io]'
-  crates | while read -r name path _; do echo "$name.path = '$dir/clone/$path'"; done
-} >"$dir/workspace.toml"
-{
-  echo '[patch.crates-io]'
   crates | while read -r name _ version; do echo "$name.path = '$dir/unpacked/$name-$version'"; done
   sed -n '/^\[profile/,$p' "$top/Cargo.toml"
 } >"$dir/packages.toml"
 cd "$dir/clone"
-cargo package --quiet --no-verify --workspace --exclude holdfast-fuzz --config "$dir/workspace.toml"
+cargo package --quiet --no-verify --workspace --exclude=holdfast-{broker,chaos,fuzz,sim-node}
 mkdir -p "$dir/unpacked"
 for packed in "$CARGO_TARGET_DIR"/package/*.crate; do tar -xzf "$packed" -C "$dir/unpacked"; done
 cd "$dir"
