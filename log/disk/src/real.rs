@@ -183,6 +183,17 @@ fn parent_dir(path: &Path) -> &Path {
     path.parent().unwrap_or(path)
 }
 
+/// Releases a lock when it is dropped. Closing is not enough, because a child process that another thread is starting
+/// holds a copy of the descriptor.
+struct Locked(File);
+
+impl Drop for Locked {
+    fn drop(&mut self) {
+        // If this fails, closing the last descriptor releases the lock.
+        self.0.unlock().ok();
+    }
+}
+
 /// Locks the directory that contains a lock file. Returns `None` if the file system cannot lock
 /// directories, for example because it requires write access. Only the file is locked then.
 fn lock_parent_dir(path: &Path) -> io::Result<Option<File>> {
@@ -341,7 +352,7 @@ impl Disk for RealDisk {
             // Lock the directory too. If the lock file were removed, a second process could
             // otherwise create and lock a new one. Both locks are released when the descriptors
             // close, even if the process is killed.
-            Ok(()) => Ok(Box::new((file, lock_parent_dir(&path)?))),
+            Ok(()) => Ok(Box::new((Locked(file), lock_parent_dir(&path)?.map(Locked)))),
             Err(TryLockError::WouldBlock) => {
                 Err(with_context("lock", &path, &io::Error::from(io::ErrorKind::WouldBlock)))
             }

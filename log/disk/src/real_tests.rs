@@ -245,3 +245,14 @@ fn sync_fails_for_an_unreachable_file() {
     fs::rename(&aside, dir.path()).unwrap();
     file.sync().unwrap();
 }
+
+#[test]
+fn a_lock_is_released_although_a_copy_of_its_descriptor_is_open() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let lock = || lock_parent_dir(&directory.path().join("lock"));
+    let locked = Locked(lock().expect("free").expect("supported"));
+    let _inherited = locked.0.try_clone().expect("a descriptor");
+    assert!(lock().is_err());
+    drop(locked);
+    assert!(lock().is_ok());
+}
