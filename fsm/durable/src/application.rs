@@ -35,6 +35,10 @@ pub trait Application: Default + Serialize + DeserializeOwned + Send + Sync + 's
     /// deserialization code, such as a `#[serde(from)]` that builds an index, would panic at that.
     const VERIFY_IN_FULL: bool = cfg!(not(panic = "unwind"));
 
+    /// False for the older trait, whose host makes no comparisons by default.
+    #[doc(hidden)]
+    const IS_COMPARED: bool = true;
+
     /// The oldest version that can apply this command. The command is rejected while a member is older. Once it is
     /// committed, older versions can neither join nor restart.
     fn needs(command: &Self::Command) -> u16 {
@@ -63,6 +67,7 @@ impl<A: crate::App> Application for A {
     type Reply = A::Reply;
 
     const VERIFY_IN_FULL: bool = true;
+    const IS_COMPARED: bool = false;
 
     fn apply(&mut self, command: Self::Command, _: &Context) -> Self::Reply {
         crate::App::apply(self, command)

@@ -58,6 +58,8 @@ pub(super) struct Proposal {
 pub(super) trait Release: AnyHarness {
     /// What a member announces in its handshake.
     fn announced(&self) -> u16;
+    /// Whether its host compares the members' states.
+    fn is_compared(&self) -> bool;
     /// The entry that records the initial state.
     fn initial(&self, nonce: u128) -> Bytes;
     /// Takes the command from an entry of any version. Returns `None` if this version lacks it.
@@ -70,6 +72,10 @@ where
 {
     fn announced(&self) -> u16 {
         internal::announced::<A>()
+    }
+
+    fn is_compared(&self) -> bool {
+        A::IS_COMPARED
     }
 
     fn initial(&self, nonce: u128) -> Bytes {

@@ -53,8 +53,13 @@ fn differs(cause: &str, entry: &Entry, one: &Observation, other: &Observation) -
 /// The numbers in a value's text, largest first, so that the order of a map does not matter.
 fn numbers(value: &impl Debug) -> Vec<u128> {
     let text = format!("{value:?}");
-    let mut all: Vec<u128> =
-        text.split(|c: char| !c.is_ascii_digit()).flat_map(str::parse).collect();
+    // A `Duration` prints no trailing zeros, so fractions are padded to nanoseconds.
+    let nanos = |word: &str| {
+        let (whole, fraction) = word.split_once('.').unwrap_or((word, ""));
+        whole.parse::<u128>().and_then(|whole| format!("{whole}{fraction:0<9}").parse())
+    };
+    let words = text.split(|c: char| !c.is_ascii_digit() && c != '.');
+    let mut all: Vec<u128> = words.flat_map(nanos).collect();
     all.sort_unstable_by(|a, b| b.cmp(a));
     all
 }
@@ -87,6 +92,12 @@ pub(super) fn excerpt(text: &str, range: Range<usize>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn later_durations_have_larger_numbers() {
+        let at = |nanos| numbers(&std::time::Duration::new(1_700_000_000, nanos));
+        assert!(at(230_268_997) < at(230_279_700));
+    }
 
     #[test]
     fn long_values_are_shown_with_every_difference() {

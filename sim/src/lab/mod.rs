@@ -27,7 +27,7 @@
 //!     .run();
 //! ```
 //!
-//! [`Simulation::of_app`] takes an [`Application`] or an [`App`]. For any other
+//! [`Simulation::of_app`] takes an [`Application`](holdfast_durable::application::Application) or an [`App`]. For any other
 //! [`StateMachine`](holdfast_consensus::traits::StateMachine), implement [`Harness`] and call
 //! [`Simulation::new`].
 //!
@@ -74,6 +74,5 @@ pub use app::AppHarness;
 pub use failure::Failure;
 pub use harness::{Harness, Random, Workload};
 pub use holdfast_durable::App;
-pub use holdfast_durable::application::{Application, Context};
 pub use holdfast_log::MemDisk;
 pub use simulation::{Report, Simulation};

@@ -3,7 +3,8 @@
 use super::erased::{AnyWorkload, Command, Stateless, Value, restored};
 use super::search::{Effort, Search};
 use super::subject::{Model, Specification};
-use super::{AppHarness, Application, Failure, Harness, Random, Workload};
+use super::{AppHarness, Failure, Harness, Random, Workload};
+use holdfast_durable::application::Application;
 use std::convert::Infallible;
 use std::fmt::{self, Debug};
 use std::marker::PhantomData;

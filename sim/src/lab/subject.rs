@@ -439,6 +439,7 @@ impl Subject for Embedded {
         let (subject, choices) = (&mut world.subject, &mut world.choices);
         let (reads, _) = world.setup.workload.reads();
         let is_app = subject.specification.app.is_some();
+        let compares = subject.specification.app.as_ref().is_some_and(|app| app.is_compared());
         let kinds = [
             ("nothing", 0),
             ("command", 1000 - reads),
@@ -446,7 +447,7 @@ impl Subject for Embedded {
             ("capture", COMPARISONS),
             ("compare", COMPARISONS),
         ];
-        match kinds[choices.among("kind", &kinds[..if is_app { 5 } else { 3 }])].0 {
+        match kinds[choices.among("kind", &kinds[..if compares { 5 } else { 3 }])].0 {
             "nothing" => None,
             _ if subject.initial.is_none() => Some(Operation::Initial),
             "command" => {

@@ -1,6 +1,7 @@
 //! Request ids, workloads with state, messages of invariants, and the length of a run.
 
-use holdfast_sim::lab::{AppHarness, Application, Context, Random, Simulation, Workload};
+use holdfast_durable::application::{Application, Context};
+use holdfast_sim::lab::{AppHarness, Random, Simulation, Workload};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;

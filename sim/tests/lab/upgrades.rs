@@ -1,7 +1,8 @@
 //! Upgrades from one version of an application to the next: a correct one, and each usual mistake.
 
 use super::gallery::assert_reported;
-use holdfast_sim::lab::{AppHarness, Application, Context, Simulation};
+use holdfast_durable::application::{Application, Context};
+use holdfast_sim::lab::{AppHarness, Simulation};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt::Debug;
