@@ -27,7 +27,10 @@ pub(crate) enum LoadError {
         "has format version {0}, but this build reads version {VERSION}; install a newer build"
     )]
     Version(u32),
-    #[error("needs version {0} of the application; run that version or a later one")]
+    #[error(
+        "needs version {0} of the application; run that version or a later one, or check that the file \
+         belongs to this application"
+    )]
     Application(u16),
     #[error(
         "is intact, but does not match this build's state type ({0}); run a build with the type \

@@ -13,6 +13,8 @@ const MEMORY_BYTES: usize = 2 << 20;
 /// A checkpoint that is written in the background syncs after this many bytes. The log shares the disk, and would
 /// otherwise wait for one long sync.
 const SYNC_BYTES: u64 = 2 << 20;
+/// The CRC-32C of any content that ends with its own CRC-32C.
+const CRC_RESIDUE: u32 = 0x4867_4bc7;
 
 pub(crate) struct Spool<D: Disk> {
     disk: D,
@@ -74,11 +76,16 @@ impl<D: Disk> Spool<D> {
         Reader { spool: self, offset }
     }
 
-    /// Appends the content of another spool.
+    /// Appends the content of another spool. Its file is never synced, so a failed write shows only in the checksum.
     pub(crate) fn copy(mut self, from: &Self) -> io::Result<Self> {
         self.is_paced = true;
-        let mut content = BufReader::with_capacity(SNAPSHOT_CHUNK_MAX, from.reader(0));
-        io::copy(&mut content, &mut self).map(|_| self)
+        let content = crc32c::Crc32cReader::new(from.reader(0));
+        let mut content = BufReader::with_capacity(SNAPSHOT_CHUNK_MAX, content);
+        io::copy(&mut content, &mut self)?;
+        match content.get_ref().crc32c() {
+            CRC_RESIDUE => Ok(self),
+            _ => Err(io::Error::other(format!("{} is corrupt", from.path))),
+        }
     }
 
     /// Returns the file, after moving the content there if it is still in memory.
@@ -137,5 +144,22 @@ impl<D: Disk> Read for Reader<'_, D> {
         }
         self.offset += len as u64;
         Ok(len)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_disk::MemDisk;
+
+    #[test]
+    fn a_copy_verifies_the_checksum() {
+        let spool = || Spool::new(MemDisk::new(), "store/spool", false);
+        let mut source = spool();
+        source.write_all(b"state").unwrap();
+        source.write_all(&crc32c::crc32c(b"state").to_le_bytes()).unwrap();
+        assert_eq!(spool().copy(&source).unwrap().memory, source.memory);
+        source.memory[0] ^= 1;
+        assert!(spool().copy(&source).is_err());
     }
 }

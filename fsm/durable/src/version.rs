@@ -45,7 +45,8 @@ pub fn required<A: Application>(command: &A::Command) -> u16 {
 
 /// The least that a new member must announce, given the newest entry type in the log and the members' announcements.
 ///
-/// Invariant: a new member can apply every command that has passed the gate, even one that is still in flight.
+/// Invariant: a new member supports every version in the log. The announcements also cover a command that is in flight
+/// or lacks `needs`, provided that the leader has seen the same ones as its proposer.
 #[must_use]
 pub fn required_to_join(used: u16, members: impl Iterator<Item = u16>) -> u16 {
     // Holdfast 0.1.2 applies the types below `VERSIONED`, although it announces zero.
