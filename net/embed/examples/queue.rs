@@ -144,6 +144,10 @@ async fn run<const V: u16>() -> Result<(), Box<dyn Error>> {
     if let Some(file) = env::var_os("QUEUE_RESTORE") {
         builder = builder.restore_from(file);
     }
+    if env::var_os("QUEUE_LAST_ENTRY").is_some() {
+        println!("{}", builder.last_entry::<Queue<V>>().await?);
+        return Ok(());
+    }
     if env::var_os("QUEUE_RECOVER").is_some() {
         println!("recovered through {}", builder.recover::<Queue<V>>().await?);
         return Ok(());

@@ -138,8 +138,9 @@ impl Builder {
     )]
     ///
     /// # Errors
-    /// [`ErrorKind::Storage`] if the disk fails. Also, with the directory unchanged, if the member is running, fenced,
-    /// diverged, corrupt or removed, or if its cluster has additional Raft groups.
+    /// [`ErrorKind::Storage`] if the disk fails. Also, with the directory unchanged, if the member is running, corrupt
+    /// or removed, has lost votes or entries, or was stopped because a majority had another state. The same applies if its
+    /// cluster has additional Raft groups.
     pub async fn recover<A: App>(&self) -> Result<LogPosition, Error> {
         let builder = self.inner.clone();
         let recover = move || {

@@ -30,7 +30,7 @@ impl Builder {
         Self { inner, timeout: Duration::from_secs(10), invalid: None }
     }
 
-    /// The members' names and `HOST:PORT` peer addresses. To bootstrap, give every member the same list. To join, list
+    /// The members' names and `HOST:PORT` peer addresses. To bootstrap, give every member the same list, in the same order. To join, list
     /// at least one existing member. Afterwards the list only supplies addresses.
     pub fn initial_members(
         self,

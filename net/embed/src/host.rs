@@ -57,7 +57,7 @@ impl<A: App> Host<A> {
     /// The member has stopped or is fenced, or the members have [diverged](ErrorKind::Diverged).
     pub async fn ready(&self) -> Result<(), Error> {
         self.inner.ready().await.map_err(|error| self.stop_error(&error))?;
-        self.check_agreement()
+        self.await_agreement(&self.proposer(None)).await
     }
 
     /// Commits a command, and returns its reply once it is applied here. It takes effect at most once.
@@ -158,15 +158,26 @@ impl<A: App> Host<A> {
         };
         let why = self.inner.view().summary().unsupported;
         let why = why.as_deref().unwrap_or("it needs a later version of the application");
-        let message =
-            format!("cannot apply entry {at}: {why}; run the build that the other members run");
+        let message = format!(
+            "cannot apply entry {at}: {why}; run the build that wrote it, and check that the directory and the \
+             cluster belong to this application"
+        );
         Error::new(ErrorKind::Stopped, message)
     }
 
     /// Invariant: a state that no majority shares is neither changed nor served as the cluster's.
-    fn check_agreement(&self) -> Result<(), Error> {
-        let dispute = self.inner.core().primary.state.dispute();
-        dispute.map_or(Ok(()), |why| Err(Error::new(ErrorKind::Diverged, why)))
+    ///
+    /// Two members that differ are in dispute until a third one reports, so this waits for the outcome.
+    async fn await_agreement(&self, call: &Proposer<'_, A>) -> Result<(), Error> {
+        while let Some(why) = self.inner.core().primary.state.dispute() {
+            if self.inner.status().is_ending() {
+                return Err(self.ended().await);
+            } else if call.remaining() <= RETRY_DELAY {
+                return Err(Error::new(ErrorKind::Diverged, why));
+            }
+            env::sleep(RETRY_DELAY).await;
+        }
+        Ok(())
     }
 
     /// True if the id of a call is still remembered when that call and one retry have ended.
@@ -188,7 +199,7 @@ impl<A: App> Host<A> {
         while let Err(error) = proposer.catch_up().await {
             self.prepare_retry(&error, None, proposer.remaining()).await?;
         }
-        self.check_agreement()
+        self.await_agreement(&proposer).await
     }
 
     pub(crate) async fn submit(
@@ -197,19 +208,22 @@ impl<A: App> Host<A> {
         id: Option<RequestId>,
         term: Option<Term>,
     ) -> Result<A::Reply, Error> {
-        self.check_agreement()?;
         let (proposer, mut unknown) = (self.proposer(term), None);
+        self.await_agreement(&proposer).await?;
         loop {
             let error = match proposer.execute(command, id).await {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
             if let CallError::Unknown(_) = error {
+                let cause = self.inner.status().not_ready().map(|why| format!("; {why}"));
+                let error = format!("{error}{}", cause.unwrap_or_default());
+                let error = Error::new(ErrorKind::Unknown, error);
                 // Invariant: a command that may have run is sent again only while its id is remembered.
                 if id.is_none() || !self.fits_retry_window() {
-                    return Err(Error::of_call(&error));
+                    return Err(error);
                 }
-                unknown = Some(Error::of_call(&error));
+                unknown = Some(error);
             }
             if let Err(last) = self.prepare_retry(&error, term, proposer.remaining()).await {
                 // A later rejection says nothing about an earlier attempt.

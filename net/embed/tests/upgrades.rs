@@ -3,6 +3,7 @@
 use crate::cluster::{Cluster, eventually, soon, stop_all};
 use holdfast::{App, Context, ErrorKind};
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 #[derive(Serialize, Deserialize)]
 enum Old {
@@ -83,7 +84,7 @@ async fn a_new_command_waits_for_every_member_and_a_new_default_changes_nothing(
             assert!(error.to_string().contains("runs a build that lacks this command"), "{error}");
         }
         new.push(cluster.start::<New>(n).await);
-        // Wait until n1 has seen every member that runs.
+        // The check needs some announcement of every member.
         eventually(async || {
             let status = new[0].status();
             let is_known = status.members.iter().all(|member| member.version.is_some());
@@ -91,8 +92,10 @@ async fn a_new_command_waits_for_every_member_and_a_new_default_changes_nothing(
         })
         .await;
     }
-    let charged = eventually(async || new[0].execute_once("charge", &NewCommand::Charge).await);
-    assert_eq!(charged.await, 1000);
+    for host in &new {
+        let charged = eventually(async || host.execute_once("charge", &NewCommand::Charge).await);
+        assert_eq!(charged.await, 1000);
+    }
     let outdated = cluster.start::<Old>(5).await;
     assert_eq!(new[1].join("n5").await.unwrap_err().kind(), ErrorKind::OlderMember);
     outdated.stop().await.unwrap();
@@ -145,7 +148,12 @@ async fn without_a_majority_no_state_is_served_until_one_member_is_recovered() {
     let cluster = Cluster::new(2);
     let (first, second) = (cluster.start::<Local<1>>(1).await, cluster.start::<Local<2>>(2).await);
     first.execute_once("only", &()).await.unwrap();
-    let error = eventually(async || first.read(|_| ()).await.err().ok_or("no error")).await;
+    let first = first.with_timeout(Duration::from_secs(1));
+    let error = eventually(async || {
+        let error = first.read(|_| ()).await.err();
+        error.filter(|error| error.kind() != ErrorKind::Unavailable).ok_or("no dispute yet")
+    })
+    .await;
     assert_eq!((error.kind(), error.is_safe_to_retry()), (ErrorKind::Diverged, false));
     assert!(error.to_string().contains("`apply` depends on a clock"), "{error}");
     assert_eq!(first.execute(&()).await.unwrap_err().kind(), ErrorKind::Diverged);
@@ -158,4 +166,20 @@ async fn without_a_majority_no_state_is_served_until_one_member_is_recovered() {
     let survivor = cluster.start::<Local<2>>(2).await;
     assert_eq!(survivor.read(|local| local.0).await, Ok(2));
     survivor.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_call_waits_for_the_member_that_settles_a_dispute() {
+    let cluster = Cluster::new(3);
+    let (first, odd) = (cluster.start::<Local<1>>(1).await, cluster.start::<Local<2>>(2).await);
+    let third = cluster.start::<Local<1>>(3).await;
+    third.read(|_| ()).await.unwrap();
+    third.stop().await.unwrap();
+    first.execute_once("only", &()).await.unwrap();
+    eventually(async || first.status().not_ready.filter(|why| why.contains("`apply`")).ok_or(()))
+        .await;
+    let (read, third) = tokio::join!(first.read(|local| local.0), cluster.start(3));
+    assert_eq!(read, Ok(1));
+    assert!(soon(odd.stopped()).await.is_err());
+    stop_all(&[first, third]).await;
 }

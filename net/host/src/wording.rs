@@ -20,12 +20,7 @@ const PHRASES: &[(&str, &str)] = &[
     ("configure [tls] on", "use `Builder::tls` on"),
     (", or set tls.plaintext = \"accept\" there until it has one", ""),
     (", or set tls.plaintext = \"accept\" here until then", ""),
-    (
-        "Log compaction and partition removal are paused until a majority agrees: start the members that are down, \
-         or replace the one whose data is wrong",
-        "Start the members that are down. If no majority agrees then, `apply` depends on a clock, on randomness or \
-         on the order of a `HashMap`: fix it, and recover the cluster from the member whose state you want to keep",
-    ),
+    ("Log compaction and partition removal are paused", "Log compaction is paused"),
     // An embedded member has no HTTP address.
     (" still runs, at , and", " still runs, and"),
     (", )", ")"),
@@ -38,6 +33,14 @@ const METHODS: [(&str, &str, &str); 3] =
 /// Replaces the commands and settings of the executable with the methods of the `holdfast` crate.
 #[must_use]
 pub fn for_embedder(message: &str) -> String {
+    translate(message).replace(
+        ", or replace the one whose data is wrong",
+        ". If none is, `apply` depends on a clock, on randomness or on the order of a `HashMap`: fix it, and recover \
+         the cluster from the member whose state you want to keep",
+    )
+}
+
+fn translate(message: &str) -> String {
     let text = PHRASES.iter().fold(message.to_owned(), |text, (old, new)| text.replace(old, new));
     METHODS.iter().fold(text, |text, (subcommand, method, _)| {
         replace_code(text, &format!("`holdfast cluster {subcommand}"), |name| match name.trim() {
@@ -49,7 +52,7 @@ pub fn for_embedder(message: &str) -> String {
 
 /// Like [`for_embedder`], for this crate's own `Host`.
 pub(crate) fn for_host(message: &str) -> String {
-    let text = for_embedder(message).replace("on another member", "on the leader");
+    let text = translate(message).replace("on another member", "on the leader");
     METHODS.iter().fold(text, |text, (_, method, request)| {
         let call = format!("`Host::change_members` with `{request}`");
         replace_code(text, &format!("`Host::{method}"), |_| call.clone())
