@@ -182,12 +182,13 @@ mod tests {
     /// The node simulator is only known by its command line, so a script stands in for it.
     #[test]
     fn node_simulator_runs_in_chunks_until_one_fails() {
-        use std::os::unix::fs::PermissionsExt;
         let program = std::env::temp_dir().join(format!("sim-node-{}", std::process::id()));
         let script = "#!/bin/sh\n[ \"$*\" = 'run --seeds 3..7 --jobs 2' ] || exit 0\n\
             echo 'seed 5 failed: rights: n1 wrote' >&2\nexit 1\n";
-        std::fs::write(&program, script).expect("a file");
-        std::fs::set_permissions(&program, PermissionsExt::from_mode(0o700)).expect("a mode");
+        // Another test's child could inherit a file that this process writes, which then cannot be executed.
+        let mut write = std::process::Command::new("sh");
+        write.args(["-c", r#"printf %s "$0" >"$1" && chmod 700 "$1""#, script]).arg(&program);
+        assert!(write.status().expect("a shell").success());
         let effort = Effort { jobs: 2, budget: Some(HANG_TIMEOUT) };
         let search = |seeds| campaign(&program, hunter::NODE_SIMULATOR, seeds, effort);
         let (found, missed) = (search(0..100), search(0..3));
