@@ -1,5 +1,6 @@
 //! Atomic replacement of small files. A crash leaves either the old or the new content.
 
+use crate::disk::parent;
 use crate::{Disk, DiskFile, Mode};
 use std::io;
 
@@ -26,8 +27,8 @@ pub fn read<D: Disk>(disk: &D, path: &str, max_bytes: u64) -> io::Result<Option<
     Ok(Some(bytes))
 }
 
-/// Atomically and durably replaces the file `path` in the root directory. It removes any leftover
-/// `path.tmp`, writes and syncs the content under that name, and renames it.
+/// Atomically and durably replaces the file `path`. It removes any leftover `path.tmp`, writes and
+/// syncs the content under that name, and renames it.
 ///
 /// # Errors
 /// Any I/O error. The old content remains, unless only the directory sync failed. In that case a
@@ -42,7 +43,7 @@ pub fn replace<D: Disk>(disk: &D, path: &str, bytes: &[u8]) -> io::Result<()> {
     file.write_at(0, bytes)?;
     file.sync()?;
     disk.rename(&tmp, path)?;
-    disk.sync_dir("")
+    disk.sync_dir(parent(path))
 }
 
 #[cfg(test)]
@@ -68,6 +69,14 @@ mod tests {
             seen.insert(found);
         }
         assert_eq!(seen.len(), 2, "both outcomes occur");
+    }
+
+    #[test]
+    fn replace_is_durable_in_a_subdirectory() {
+        let disk = MemDisk::new();
+        disk.within("store").unwrap();
+        replace(&disk, "store/small", b"new").unwrap();
+        assert_eq!(read(&disk.synced(&[""]), "store/small", 8).unwrap().unwrap(), b"new");
     }
 
     #[test]

@@ -152,3 +152,8 @@ pub trait DiskFile: Send + Sync + Debug + 'static {
         true
     }
 }
+
+/// The directory that contains `path`. The root is the empty string.
+pub(crate) fn parent(path: &str) -> &str {
+    path.rsplit_once('/').map_or("", |(parent, _)| parent)
+}

@@ -9,6 +9,7 @@
 //! file that disappears before it is opened is `NotFound`. An overlay is never full, and syncs do
 //! nothing.
 
+use crate::disk::parent;
 use crate::{Disk, DiskFile, Mode};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -113,10 +114,6 @@ fn record_denial(denied: &mut Option<String>, error: &io::Error) {
     if error.kind() == io::ErrorKind::PermissionDenied {
         denied.get_or_insert_with(|| error.to_string());
     }
-}
-
-fn parent(path: &str) -> &str {
-    path.rsplit_once('/').map_or("", |(parent, _)| parent)
 }
 
 /// Everything beneath a directory.

@@ -1,8 +1,9 @@
 //! Computes the disk image after a power loss.
 
 use super::SECTOR;
-use super::image::{File, Image, Node, parent};
+use super::image::{File, Image, Node};
 use super::names::{NameOp, depends_on, replay};
+use crate::disk::parent;
 use crate::rng::SplitMix64;
 use std::collections::BTreeMap;
 use std::sync::Arc;

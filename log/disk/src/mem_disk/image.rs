@@ -4,6 +4,7 @@ use super::names::{self, NameOp};
 use super::rot::WriteFault;
 use super::{DiskCounts, Op, OpCounts, SECTOR};
 use crate::Mode;
+use crate::disk::parent;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
@@ -169,10 +170,6 @@ pub(super) struct Image {
     pub(super) hash: u64,
     /// The crash points before each operation, if recording is enabled.
     pub(super) crash_points: Option<Vec<super::CrashPoint>>,
-}
-
-pub(super) fn parent(path: &str) -> &str {
-    path.rfind('/').map_or("", |slash| &path[..slash])
 }
 
 fn is_store(path: &str) -> bool {

@@ -4,7 +4,8 @@
 //! directory and not to a path. If it survives a crash but an earlier rename of that directory does
 //! not, it applies under the directory's old name.
 
-use super::image::{Node, parent};
+use super::image::Node;
+use crate::disk::parent;
 use std::collections::BTreeMap;
 
 /// A directory operation that has not been synced.

@@ -9,9 +9,10 @@
 //! trace an application from outside, whereas here the disk itself is the model.
 
 use super::crash::{SectorFate, fate_bytes, kept_is_legal, survive};
-use super::image::{File, Image, Ino, Node, mix, parent};
+use super::image::{File, Image, Ino, Node, mix};
 use super::names::replay;
 use super::{MemDisk, Op, PowerLoss, RandomLoss, SECTOR};
+use crate::disk::parent;
 use crate::rng::SplitMix64;
 use std::collections::BTreeMap;
 use std::sync::Arc;

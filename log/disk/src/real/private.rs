@@ -55,7 +55,7 @@ impl super::RealDisk {
         self.opened(file, path).map(RealFile::system)
     }
 
-    /// Atomically and durably replaces a file in the root directory with one that only its owner can read. The
+    /// Atomically and durably replaces a file with one that only its owner can read. The
     /// temporary name is `path.new`.
     ///
     /// # Errors
@@ -67,7 +67,7 @@ impl super::RealDisk {
         file.write_at(0, bytes)?;
         file.sync()?;
         self.rename(&fresh, path)?;
-        self.sync_dir("")
+        self.sync_dir(crate::disk::parent(path))
     }
 
     /// Creates a directory that only its owner can use, unless it exists.
