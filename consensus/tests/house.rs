@@ -47,7 +47,10 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
     // Runs any state machine, so it must not know the metadata store.
     ("net/host", &["consensus", "log", "durable", "env", "socket"]),
     // The one crate of an embedder. Only its features need the simulator and the metadata store.
-    ("net/embed", &["consensus", "durable", "env", "host", "sim", "fsm", "partitions", "net"]),
+    (
+        "net/embed",
+        &["consensus", "durable", "env", "host", "sim", "fsm", "node", "server", "service"],
+    ),
     ("net/explain", &["log", "fsm"]),
     ("net/client", &["consensus", "command", "socket"]),
     // Starts nodes as processes, so it must not use their internals.

@@ -1,199 +1,199 @@
-//! The copies that this node owns, what clients may ask, and one pass over all that there is to do.
+//! Everything that a broker does with Holdfast.
 
-pub(crate) mod caution;
-pub(crate) mod fanout;
-pub(crate) mod moves;
-pub(crate) mod outbox;
+use crate::outbox::Outbox;
+use crate::records::{Files, split_time};
+use crate::schema::Schema;
+use crate::wire::{Peers, Refused, Reply, Request, Target};
+use crate::{Args, Failed};
+use holdfast::broker::{Batch, Builder, Link, Node, Partition, Records, Schemas, State, TopicId};
+use std::{io, path::Path, time::Duration};
 
-use crate::Failed;
-use crate::records::Records;
-use crate::wire::{self, Reply};
-use caution::Caution;
-use holdfast::broker::Outcome;
-use holdfast::broker::clock::wall_millis;
-use holdfast::broker::node::{Node, Partitions};
-use holdfast::broker::partitions::plane::Lease;
-use holdfast::broker::store::View;
-use holdfast::broker::store::records::{Assignment, CopyStamp, Stamp, Topic};
-use outbox::Outbox;
-use std::collections::BTreeMap;
-use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
-use tokio::runtime::Handle;
-
-/// How long a leader may take to answer.
-pub(crate) const WITHIN: Duration = Duration::from_secs(2);
-/// Longest record, in bytes: half of a request, so that it can be passed on to a topic of any name.
-const TEXT_MAX: usize = wire::REQUEST_MAX as usize / 2;
-const USAGE: &str = "expected `append TOPIC/PARTITION TEXT`, `send TOPIC/PARTITION TEXT` or `read TOPIC/PARTITION FIRST`";
-
-/// A partition of one incarnation of a topic, as brokers name it among themselves: `orders/0@6`.
-pub(crate) fn address(topic: &Stamp, partition: u32) -> String {
-    format!("{}/{partition}@{}", topic.name, topic.incarnation)
-}
-
-/// A partition that this node owns. Each record is the time at which it was stored, and a text.
-pub(crate) struct Copy {
-    pub(crate) stamp: CopyStamp,
-    pub(crate) lease: Lease,
-    pub(crate) records: Records,
-    /// Since when it accepts no records; `None` while it does.
-    pub(crate) closed: Option<Instant>,
-}
+/// A record that waits for its owner. Another topic with the same name never gets it.
+pub(crate) type Accepted = (TopicId, u32, String);
 
 pub(crate) struct Broker {
-    pub(crate) node: Arc<Node>,
-    pub(crate) runtime: Handle,
-    /// The own replica. It may be behind, and does not know by how much.
-    pub(crate) view: View,
-    pub(crate) partitions: Partitions,
-    pub(crate) caution: Box<dyn Caution>,
-    /// Where the brokers listen, by the names of their nodes.
-    brokers: BTreeMap<String, String>,
-    outbox: Outbox,
-    /// By [`address`]. A real broker would have a lock for each.
-    copies: Mutex<BTreeMap<String, Copy>>,
-    /// What was applied when the newest pass began, and behind all that the first one may have destroyed.
-    passes: Mutex<Option<(u64, u64)>>,
+    pub(crate) node: Node,
+    pub(crate) files: Files,
+    pub(crate) outbox: Outbox<Accepted>,
+    peers: Peers,
+    schemas: Schemas<Schema>,
 }
 
+// ANCHOR: records
+struct Mover(Files, Peers);
+
+impl Records for Mover {
+    fn length(&self, directory: &Path) -> io::Result<u64> {
+        self.0.count(directory)
+    }
+
+    async fn send(&self, batch: &Batch) -> io::Result<u64> {
+        let records = self.0.read(&batch.directory, batch.records.clone())?;
+        self.1.ask(&batch.to, format!("receive {}", batch.ticket), records).await
+    }
+}
+// ANCHOR_END: records
+
 impl Broker {
-    pub(crate) fn open(
-        node: &Arc<Node>,
-        runtime: Handle,
-        brokers: BTreeMap<String, String>,
-        caution: Box<dyn Caution>,
-    ) -> Result<Self, Failed> {
-        let (view, partitions) =
-            node.view().zip(node.partitions()).ok_or("the node has stopped")?;
-        let outbox = Outbox::open(&node.config().data_dir)?;
-        let (node, view) = (Arc::clone(node), view.clone());
-        let (copies, passes) = Default::default();
-        Ok(Self { node, runtime, view, partitions, caution, brokers, outbox, copies, passes })
+    pub(crate) async fn start(args: &Args) -> Result<Self, Failed> {
+        let (files, peers) = (Files::default(), Peers::new(&args.brokers));
+        // ANCHOR: start
+        let node = Builder::new(&args.name, &args.data_dir)
+            .initial_members(args.initial_members.clone())
+            .bootstrap(args.cluster_state == "new")
+            .http_addr(&args.http_addr)
+            .timeout(Duration::from_secs(2))
+            .start(Mover(files.clone(), peers.clone()))
+            .await?;
+        // ANCHOR_END: start
+        let schemas = node.schemas(Schema::compile);
+        Ok(Self { node, files, outbox: Outbox::open(&args.data_dir)?, peers, schemas })
     }
 
-    pub(crate) fn copies(&self) -> MutexGuard<'_, BTreeMap<String, Copy>> {
-        self.copies.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Does what there is to do. What could not be done is told, and tried again in the next pass.
-    pub(crate) fn pass(&self) -> Vec<Failed> {
-        let applied = || self.view.applied().map_or(0, |(last, _)| last.index.0);
-        let before = applied();
-        let mut troubles = Vec::from_iter(moves::open_and_close(self).err());
-        troubles.extend(self.caution.sweep(self).err());
-        troubles.extend(self.outbox.dispatch(self).err());
-        troubles.extend(fanout::feed(self));
-        let mut passes = self.passes.lock().unwrap_or_else(PoisonError::into_inner);
-        *passes = Some((before, passes.map_or_else(applied, |(_, first)| first)));
-        drop(passes);
-        troubles.extend(moves::admit(self).err());
-        troubles.extend(moves::take_over(self));
-        troubles
-    }
-
-    /// Placements that name this node, as the owner or as the target of a move.
-    pub(crate) fn rows(&self) -> Result<Vec<Assignment>, Failed> {
-        let mut rows = Vec::<Assignment>::new();
-        loop {
-            let after = rows.last().map(|row| (row.topic.name.as_str(), row.partition));
-            let page = self.view.assignments_of(self.partitions.owner(), after, usize::MAX)?.value;
-            if page.is_empty() {
-                return Ok(rows);
+    /// Returns when the node has stopped.
+    pub(crate) async fn follow_events(&self) {
+        // ANCHOR: events
+        let mut events = self.node.events();
+        while let Some(event) = events.next().await {
+            tracing::info!("{} is {:?}", event.partition, event.state);
+            if event.state == State::Gone {
+                self.files.release(event.partition.directory());
             }
-            rows.extend(page);
+        }
+        // ANCHOR_END: events
+    }
+
+    pub(crate) async fn answer(&self, request: Request) -> Result<Reply, Refused> {
+        let files = self.files.clone();
+        match request {
+            Request::Append(to, text) => {
+                let topic = self.topic(&to, Some(&text)).await?;
+                // ANCHOR: write
+                let partition = self.node.partition(&topic, to.partition)?;
+                let offset =
+                    partition.write(move |directory| files.append(directory, &text)).await??;
+                // ANCHOR_END: write
+                Ok((offset, Vec::new()))
+            }
+            Request::Send(to, text) => {
+                let topic = self.topic(&to, Some(&text)).await?;
+                Ok((self.outbox.accept(&(topic, to.partition, text))?, Vec::new()))
+            }
+            Request::Read(from, first) => {
+                let partition =
+                    self.node.partition(&self.topic(&from, None).await?, from.partition)?;
+                Ok(partition.read(move |directory| files.page(directory, first)).await??)
+            }
+            // ANCHOR: receive
+            Request::Receive(ticket, records) => {
+                let append = move |directory: &Path| files.extend(directory, records);
+                Ok((self.node.receive(&ticket, append).await?, Vec::new()))
+            } // ANCHOR_END: receive
         }
     }
 
-    /// Asks the broker of a node; a refusal is an error.
-    pub(crate) fn ask(&self, node: &str, request: &str) -> Result<(u64, Vec<String>), Failed> {
-        let at = self.brokers.get(node).ok_or_else(|| format!("--brokers does not name {node}"))?;
-        let reply = wire::ask(at, request).unwrap_or_else(|why| Err(why.to_string()));
-        Ok(reply.map_err(|why| format!("the broker of {node}: {why}"))?)
-    }
-
-    /// Gives a record to the owner of its partition. After an error it may be there or not.
-    pub(crate) fn deliver(&self, topic: &Stamp, partition: u32, text: &str) -> Result<(), Failed> {
-        let to = address(topic, partition);
-        let row = self.view.assignment(&topic.name, partition)?.value;
-        let row = row.ok_or_else(|| format!("{to} has no owner"))?;
-        let asked = self.ask(&row.owner.node, &format!("append {to} {text}"));
-        Ok(asked.map(drop).map_err(|why| format!("records for {to} are delayed: {why}"))?)
-    }
-
-    /// True once the own replica holds all that was committed before the call.
-    pub(crate) fn catch_up(&self) -> bool {
-        matches!(self.runtime.block_on(self.node.barrier(WITHIN)), Outcome::Ready { .. })
-    }
-
-    /// The topic and the partition that a client means.
-    fn meant(&self, name: &str, writes: bool) -> Result<(Stamp, u32), String> {
-        let parts = name.split('@').next().and_then(|name| name.split_once('/'));
-        let parts = parts.and_then(|(topic, partition)| Some((topic, partition.parse().ok()?)));
-        let (topic, partition) = parts.ok_or(USAGE)?;
-        // Else a record for a topic that was made anew could be taken for the old one, and go with that.
-        if writes && !name.contains('@') && !self.catch_up() {
-            return Err("no leader can confirm which topic has this name; try again".to_owned());
+    /// The topic that a client means, if it accepts the client's record.
+    async fn topic(&self, target: &Target, record: Option<&str>) -> Result<TopicId, Refused> {
+        // ANCHOR: resolve
+        // A stale replica may know only a deleted topic of this name, whose records go to the trash.
+        let record = record.filter(|_| target.incarnation.is_none());
+        let metadata =
+            if record.is_some() { self.node.read().await? } else { self.node.read_stale()? };
+        let topic = metadata.topic(&target.topic).await?;
+        // ANCHOR_END: resolve
+        let topic = topic.filter(|it| target.fits(it.id.incarnation(), it.settings.partitions));
+        let topic = topic.ok_or_else(|| Refused::no("this node knows no such partition"))?.id;
+        if let Some(record) = record
+            && let Some(schema) = self.schemas.latest(&topic).await?
+        {
+            schema.check(record).map_err(Refused::no)?;
         }
-        let topic = self.view.topic(topic).map_err(|why| why.to_string())?.value;
-        let fits = |topic: &Topic| {
-            partition < topic.partitions
-                && (!name.contains('@') || name == address(&topic.stamp, partition))
-        };
-        let topic = topic.filter(fits).ok_or("this node knows no such partition")?;
-        Ok((topic.stamp, partition))
+        Ok(topic)
     }
 
-    pub(crate) fn answer(&self, request: &str) -> io::Result<Reply> {
-        let no = |why: &str| Ok(Err(why.to_owned()));
-        let words: Vec<&str> = request.splitn(3, ' ').collect();
-        let (verb, name, rest) = match words[..] {
-            ["passes"] => return Ok(self.passes()),
-            [verb, name, rest] if rest.len() <= TEXT_MAX => (verb, name, rest),
-            [_, _, _] => return no(&format!("a record has at most {TEXT_MAX} bytes")),
-            _ => return no(USAGE),
-        };
-        let (topic, partition) = match self.meant(name, matches!(verb, "append" | "send")) {
-            Ok(meant) => meant,
-            Err(why) => return Ok(Err(why)),
-        };
-        if verb == "send" {
-            return Ok(Ok((self.outbox.accept(topic, partition, rest)?, Vec::new())));
+    /// Forwards the accepted records and feeds the children. Returns what has failed, which the next pass repeats.
+    pub(crate) async fn pass(&self) -> Vec<Failed> {
+        let mut failures = Vec::from_iter(self.outbox.drain(|it| self.dispatch(it)).await.err());
+        for (partition, link) in self.links(&mut failures).await {
+            failures.extend(self.feed(&partition, &link).await.err());
         }
-        let mut copies = self.copies();
-        let Some(copy) = copies.get_mut(&address(&topic, partition)) else {
-            return no(
-                "the partition is not on this node, or not yet; use `send` to reach its owner",
-            );
-        };
-        let (count, placed) = (copy.records.count(), copy.stamp.placed.incarnation);
-        let numbers: Result<Vec<u64>, _> = rest.split(' ').map(str::parse).collect();
-        match (verb, numbers.as_deref()) {
-            ("append", _) => {
-                // The directory stays where it is until the record is in it.
-                let (None, Ok(_inside)) = (copy.closed, copy.lease.enter()) else {
-                    return no("the partition is moving or has just arrived; try again");
-                };
-                copy.records.append(vec![format!("{} {rest}", wall_millis())])?;
-                Ok(Ok((count, Vec::new())))
-            }
-            // Brokers name the placement that they mean: a node that is behind may have opened an older one.
-            ("read", Ok([_, meant])) | ("close", Ok([meant])) if *meant != placed => {
-                no("this node has another placement of the partition")
-            }
-            ("read", Ok([first] | [first, _])) => Ok(Ok((count, copy.records.since(*first)))),
-            ("close", Ok([_])) => {
-                copy.closed = Some(Instant::now());
-                Ok(Ok((count, Vec::new())))
-            }
-            _ => no(USAGE),
-        }
+        failures
     }
 
-    fn passes(&self) -> Reply {
-        let passes = *self.passes.lock().unwrap_or_else(PoisonError::into_inner);
-        let (newest, first) = passes.ok_or("no copy has been created yet")?;
-        Ok((newest, vec![first.to_string()]))
+    // ANCHOR: discard
+    async fn dispatch(&self, (topic, partition, text): Accepted) -> Result<(), Failed> {
+        if self.knows(&topic).await? {
+            return self.deliver(&topic, partition, &text).await;
+        }
+        // The replica may be stale. The record stays in the outbox unless the guard has a proof.
+        self.node.discard(&topic, 1, text.into_bytes()).await?;
+        tracing::info!("discarded a record of {}, which was deleted", topic.name());
+        Ok(())
+    }
+    // ANCHOR_END: discard
+
+    // ANCHOR: feed
+    async fn feed(&self, partition: &Partition, link: &Link) -> Result<(), Failed> {
+        let first = partition.cursor(link).await?;
+        self.forward(partition, link, first, async |next| Ok(partition.advance(link, next).await?))
+            .await
+    }
+    // ANCHOR_END: feed
+
+    /// The links of the partitions that this node owns.
+    pub(crate) async fn links(&self, failures: &mut Vec<Failed>) -> Vec<(Partition, Link)> {
+        let mut all = Vec::new();
+        for partition in self.node.partitions() {
+            match async { self.node.read_stale()?.children(partition.topic()).await }.await {
+                Ok(links) => all.extend(links.into_iter().map(|link| (partition.clone(), link))),
+                Err(why) => failures.push(why.into()),
+            }
+        }
+        all
+    }
+
+    /// Gives a child the records from `first` on whose delay has passed, and reports the progress.
+    pub(crate) async fn forward(
+        &self,
+        partition: &Partition,
+        link: &Link,
+        first: u64,
+        progress: impl AsyncFn(u64) -> Result<(), Failed>,
+    ) -> Result<(), Failed> {
+        let (files, child) =
+            (self.files.clone(), self.node.read_stale()?.topic(link.child.name()).await?);
+        let to = partition.number() % child.ok_or("a child was deleted")?.settings.partitions;
+        let (_, records) = partition.read(move |directory| files.page(directory, first)).await??;
+        let due = records.iter().map(|it| split_time(it)).take_while(|(age, _)| *age >= link.delay);
+        for ((_, text), number) in due.zip(first..) {
+            self.deliver(&link.child, to, text).await?;
+            progress(number + 1).await?;
+        }
+        Ok(())
+    }
+
+    /// True if the local replica has this topic. False proves nothing.
+    pub(crate) async fn knows(&self, topic: &TopicId) -> Result<bool, Failed> {
+        Ok(self.node.read_stale()?.topic(topic.name()).await?.is_some_and(|it| it.id == *topic))
+    }
+
+    /// Gives a record to the owner of its partition. After an error, it may have arrived.
+    pub(crate) async fn deliver(
+        &self,
+        topic: &TopicId,
+        partition: u32,
+        text: &str,
+    ) -> Result<(), Failed> {
+        let to = format!("{}/{partition}@{}", topic.name(), topic.incarnation());
+        let owner = self.node.read_stale()?.owner(topic, partition).await?;
+        let owner = owner.ok_or_else(|| format!("{to} has no owner"))?;
+        let sent = self.peers.ask(&owner, format!("append {to} {text}"), Vec::new()).await;
+        Ok(sent.map(drop).map_err(|why| format!("records for {to} are delayed: {why}"))?)
+    }
+}
+
+impl From<holdfast::Error> for Refused {
+    fn from(why: holdfast::Error) -> Self {
+        if why.kind() == holdfast::ErrorKind::Unknown { Self::unknown(why) } else { Self::no(why) }
     }
 }

@@ -1,35 +1,31 @@
-//! A small message broker with a node of Holdfast inside. It keeps records in the directories of its partitions,
-//! follows their moves, passes records on to their owners, and feeds child topics.
+//! A small message broker with a node of Holdfast inside. It stores records in its partitions, forwards records to their
+//! owners, and feeds child topics.
 //!
-//! | module | what it does |
+//! | module | purpose |
 //! |---|---|
-//! | [`wire`] | requests and answers, a line each |
-//! | [`records`] | a file of records |
-//! | [`broker`] | the copies of this node, and one pass over all that there is to do |
-//! | [`broker::moves`] | when a copy accepts records, and how it gets to another node |
-//! | [`broker::outbox`] | records that were accepted for the partitions of others |
-//! | [`broker::fanout`] | records of a parent for its children |
-//! | [`broker::caution`] | all that destroys something: with the guard, and as brokers did it without |
+//! | [`broker`] | everything that a broker does with Holdfast |
+//! | [`records`] | files of records |
+//! | [`outbox`] | records that wait for their partition's owner |
+//! | [`schema`] | the validation of records |
+//! | [`wire`] | the line protocol |
+//! | [`losses`] | the demonstration of what happens without the deletion guard |
 #![forbid(unsafe_code)]
 
 mod broker;
+mod losses;
+mod outbox;
 mod records;
+mod schema;
 mod wire;
 
 use broker::Broker;
-use broker::caution::{Caution, Guarded, Trusting};
 use clap::{Parser, ValueEnum};
-use holdfast::broker::config::{MemberEntry, Settings};
-use holdfast::broker::http::Server;
-use holdfast::broker::node::{self, Node};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 use std::{io, net, thread};
-use tokio::net::TcpListener;
-use tokio::runtime::{Handle, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tracing_subscriber::EnvFilter;
@@ -42,39 +38,52 @@ const PASS_EVERY: Duration = Duration::from_millis(25);
 #[derive(Parser)]
 #[command(name = "holdfast-broker", version)]
 struct Args {
+    /// The name of this node
+    #[arg(long)]
+    name: String,
+    /// The directory of its metadata and records
+    #[arg(long)]
+    data_dir: PathBuf,
+    /// The peer address of every node, including this one: n1=127.0.0.1:7700,n2=127.0.0.1:7701
+    #[arg(long, value_name = "NAME=HOST:PORT", value_delimiter = ',', required = true, value_parser = named)]
+    initial_members: Vec<(String, String)>,
     /// The broker address of every node, including this one: n1=127.0.0.1:7900,n2=127.0.0.1:7901
-    #[arg(long, value_name = "NAME=HOST:PORT", value_delimiter = ',', required = true)]
-    brokers: Vec<MemberEntry>,
+    #[arg(long, value_name = "NAME=HOST:PORT", value_delimiter = ',', required = true, value_parser = named)]
+    brokers: Vec<(String, String)>,
+    /// The address of the node's HTTP API
+    #[arg(long, default_value = "127.0.0.1:7600")]
+    http_addr: String,
+    /// `new` lets an empty node bootstrap a cluster
+    #[arg(long, default_value = "existing", value_parser = ["new", "existing"])]
+    cluster_state: String,
     /// With `off` the broker trusts its local replica and LOSES RECORDS
     #[arg(long, value_enum, default_value = "on")]
     guard: Guard,
     /// Stop when standard input ends
     #[arg(long)]
     stop_with_stdin: bool,
-    #[command(flatten)]
-    node: Settings,
 }
 
-#[derive(Copy, Clone, ValueEnum)]
+#[derive(Copy, Clone, PartialEq, Eq, ValueEnum)]
 enum Guard {
     On,
     Off,
 }
 
-fn main() -> ExitCode {
-    if let Some(code) = holdfast::broker::schema_worker() {
-        return code;
-    }
-    let args = Args::parse();
-    let say = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        // Half a broker would go on acknowledging. Damage of the store is the node's to deal with.
-        if !holdfast::broker::store::panic_is_contained() {
-            say(panic);
-            std::process::abort();
-        }
-    }));
-    match Runtime::new().map_err(Failed::from).and_then(|runtime| runtime.block_on(run(args))) {
+fn named(text: &str) -> Result<(String, String), &'static str> {
+    let (name, address) = text.split_once('=').ok_or("write NAME=HOST:PORT")?;
+    Ok((name.trim().to_owned(), address.trim().to_owned()))
+}
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
+    tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(io::stderr)
+        .with_ansi(false)
+        .init();
+    match run(Args::parse()).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             eprintln!("error: {why}");
@@ -84,80 +93,52 @@ fn main() -> ExitCode {
 }
 
 async fn run(args: Args) -> Result<(), Failed> {
-    let config = args.node.validate()?;
-    let log = tracing_subscriber::fmt().with_env_filter(EnvFilter::new(&config.log));
-    log.with_writer(io::stderr).with_ansi(false).init();
-    let brokers: BTreeMap<_, _> = args.brokers.into_iter().map(|b| (b.name, b.peer)).collect();
-    let own = brokers.get(&config.name).ok_or("--brokers must name this node too")?;
-    let taken = |flag: &str, at: String, e| format!("cannot listen on {at} ({flag}): {e}");
-    let clients = net::TcpListener::bind(own).map_err(|e| taken("--brokers", own.clone(), e))?;
-    let bind = async |flag, at: net::SocketAddr| {
-        TcpListener::bind(at).await.map_err(|e| taken(flag, at.to_string(), e))
-    };
-    let api = bind("--http-addr", config.http_addr).await?;
-    let peers = bind("--peer-addr", config.peer_addr).await?;
-    let asked = asked_to_stop(args.stop_with_stdin)?;
-
-    let running = node::Node::builder(config).start(peers)?;
-    let node = Arc::clone(&running.node);
-    let (_serves, ends) = oneshot::channel();
-    tokio::spawn(Server::of(api, &node, node.config().http_connections).run(ends));
-    let caution: Box<dyn Caution> = match args.guard {
-        Guard::On => Box::new(Guarded),
-        Guard::Off => Box::new(Trusting),
-    };
-    let runtime = Handle::current();
-    let (done, mut worked) = oneshot::channel();
+    let own = args.brokers.iter().find(|(name, _)| *name == args.name);
+    let (_, own) = own.ok_or("--brokers must name this node too")?;
+    let clients = net::TcpListener::bind(own);
+    let clients = clients.map_err(|why| format!("cannot listen on {own} (--brokers): {why}"))?;
+    let stop = asked_to_stop(args.stop_with_stdin)?;
+    let broker = Arc::new(Broker::start(&args).await?);
+    let demonstration = Arc::new(losses::Demonstration::new(&args));
+    let (runtime, server, progress) =
+        (tokio::runtime::Handle::current(), Arc::clone(&broker), Arc::clone(&demonstration));
     thread::spawn(move || {
-        let told = done.send(work(&node, runtime, brokers, caution, clients, &asked));
-        node.stop();
-        told
+        wire::serve(&clients, |request| match request {
+            None => progress.passes(),
+            Some(request) => runtime.block_on(server.answer(request)),
+        });
     });
-    running.join().await?;
-    // A node that was removed ends by itself, and the broker with it.
-    worked.try_recv().unwrap_or(Ok(()))
+    let work = async {
+        let mut logged = BTreeSet::new();
+        loop {
+            let failures = demonstration.pass(&broker).await;
+            let failures = BTreeSet::from_iter(failures.iter().map(Failed::to_string));
+            failures.difference(&logged).for_each(|why| tracing::warn!("{why}"));
+            logged = failures;
+            tokio::time::sleep(PASS_EVERY).await;
+        }
+    };
+    tokio::select! {
+        () = work => {}
+        () = stop => {}
+        () = broker.follow_events() => {}
+    }
+    Ok(broker.node.stop().await?)
 }
 
-/// Hears of signals, and of the end of the input.
-fn asked_to_stop(with_stdin: bool) -> io::Result<Receiver<()>> {
-    let (stop, asked) = channel();
-    for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
-        let (mut signal, stop) = (signal(kind)?, stop.clone());
-        tokio::spawn(async move { signal.recv().await.map(|()| stop.send(())) });
-    }
+/// Completes on a signal, or at the end of the input.
+fn asked_to_stop(with_stdin: bool) -> io::Result<impl Future<Output = ()>> {
+    let (mut interrupt, mut terminate) =
+        (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let (closed, input) = oneshot::channel();
     if with_stdin {
-        thread::spawn(move || (io::copy(&mut io::stdin(), &mut io::sink()), stop.send(())));
+        thread::spawn(move || closed.send(io::copy(&mut io::stdin(), &mut io::sink())));
     }
-    Ok(asked)
-}
-
-/// Serves clients and makes pass after pass, until somebody asks it to stop.
-fn work(
-    node: &Arc<Node>,
-    runtime: Handle,
-    brokers: BTreeMap<String, String>,
-    caution: Box<dyn Caution>,
-    clients: net::TcpListener,
-    asked: &Receiver<()>,
-) -> Result<(), Failed> {
-    let goes_on = || asked.recv_timeout(PASS_EVERY) == Err(RecvTimeoutError::Timeout);
-    // To know a leader says nothing of how far the own state has come. Brokers have taken it for that.
-    while node.published().replica.as_ref().is_none_or(|replica| replica.leader.is_none()) {
-        if !goes_on() {
-            return Ok(());
+    Ok(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+            _ = input, if with_stdin => {}
         }
-    }
-    let broker = Arc::new(Broker::open(node, runtime, brokers, caution)?);
-    let answers = Arc::clone(&broker);
-    thread::spawn(move || wire::serve(&clients, |request| answers.answer(request)));
-    let mut said = BTreeSet::new();
-    loop {
-        let troubles: BTreeSet<String> = broker.pass().iter().map(Failed::to_string).collect();
-        troubles.difference(&said).for_each(|why| tracing::warn!("{why}"));
-        said = troubles;
-        if !goes_on() {
-            broker.copies().clear();
-            return Ok(());
-        }
-    }
+    })
 }

@@ -1,6 +1,7 @@
-//! Three brokers as real processes.
+//! The broker API, and three example brokers as real processes.
 #![forbid(unsafe_code)]
 
+mod api;
 mod cluster;
 mod losses;
 mod moves;

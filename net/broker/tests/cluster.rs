@@ -1,38 +1,49 @@
 //! A three-broker test cluster, with client and operator helpers.
 
 use crate::wire::{Reply, ask};
-use holdfast::broker::client::once;
-use hyper::Method;
 use serde_json::{Value, json};
 use std::fs::{self, File};
-use std::net::TcpListener;
+use std::io::Write;
+use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-use tokio::runtime::Runtime;
 
 pub(crate) const NODES: [u8; 3] = [1, 2, 3];
 const PATIENCE: Duration = Duration::from_secs(120);
 
 pub(crate) struct Cluster {
     guard: &'static str,
-    /// The first three octets of the addresses, and a listener that reserves them for this cluster.
     net: (String, TcpListener),
     brokers: [Option<Child>; 3],
-    runtime: Runtime,
     dir: TempDir,
+}
+
+/// The first three octets of some loopback addresses, and a listener that reserves them.
+pub(crate) fn reserve_addresses() -> (String, TcpListener) {
+    let claim = |net| TcpListener::bind(format!("{net}.254:7900")).ok().map(|held| (net, held));
+    let mut nets = (0..=u8::MAX).map(|third| format!("127.78.{third}"));
+    nets.find_map(claim).expect("free addresses on loopback")
+}
+
+/// The status and the body of the response to one HTTP request.
+pub(crate) fn request(at: &str, method: &str, path: &str, body: &Value) -> Option<(u16, Value)> {
+    let mut stream = TcpStream::connect(at).ok()?;
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let head = format!("{method} {path} HTTP/1.0\r\nHost: {at}\r\nContent-Length: {}", body.len());
+    stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).ok()?;
+    let response = std::io::read_to_string(stream).ok()?;
+    let json = serde_json::from_str(response.split_once("\r\n\r\n")?.1).unwrap_or_default();
+    Some((response.split(' ').nth(1)?.parse().ok()?, json))
 }
 
 impl Cluster {
     pub(crate) fn new(guard: &'static str) -> Self {
-        let claim = |net| TcpListener::bind(format!("{net}.254:7900")).ok().map(|held| (net, held));
-        let nets = (0..=u8::MAX).map(|third| format!("127.78.{third}"));
         let mut cluster = Self {
             guard,
-            net: nets.into_iter().find_map(claim).expect("free addresses on loopback"),
+            net: reserve_addresses(),
             brokers: [None, None, None],
-            runtime: Runtime::new().expect("a runtime"),
             dir: tempfile::tempdir().expect("a directory"),
         };
         NODES.into_iter().for_each(|node| cluster.start(node));
@@ -56,9 +67,7 @@ impl Cluster {
         command.args(["--name", &format!("n{node}"), "--data-dir"]).arg(self.data(node));
         command.args(["--brokers", &all(7900), "--initial-members", &all(7700)]);
         command.args(["--http-addr", &format!("{net}.{node}:7600"), "--cluster-state", "new"]);
-        command.args(["--guard", self.guard, "--stop-with-stdin", "--segment-bytes", "1048576"]);
-        // A rolled-back store must catch up from the log, not from a snapshot.
-        command.args(["--snapshot-entries", "1000000"]);
+        command.args(["--guard", self.guard, "--stop-with-stdin"]);
         let log = File::create(self.data(node).with_extension("log")).expect("a log");
         let child = command.stdin(Stdio::piped()).stderr(log).spawn().expect("it starts");
         self.brokers[usize::from(node - 1)] = Some(child);
@@ -91,46 +100,53 @@ impl Cluster {
     }
 
     /// Calls the API of a node until it succeeds.
-    pub(crate) fn call(&self, node: u8, method: &Method, path: &str, body: &Value) -> Value {
-        let url = format!("http://{}.{node}:7600", self.net.0);
-        let body = if body.is_null() { String::new() } else { body.to_string() };
+    pub(crate) fn call(&self, node: u8, method: &str, path: &str, body: &Value) -> Value {
         let mut was_unsure = false;
         self.eventually(&format!("{method} {path}"), || {
-            let asked = once(&url, method.clone(), path, body.clone().into(), PATIENCE);
-            let answer = self.runtime.block_on(asked).ok()?;
+            let (status, json) =
+                request(&format!("{}.{node}:7600", self.net.0), method, path, body)?;
             // If an earlier attempt may have taken effect, "already done" counts as success.
-            let done = matches!(answer.status.as_u16(), 200 | 201)
-                || was_unsure && matches!(answer.status.as_u16(), 404 | 409);
-            was_unsure |= answer.json()["may_commit"] == true;
-            done.then(|| answer.json())
+            let done = matches!(status, 200 | 201) || was_unsure && matches!(status, 404 | 409);
+            was_unsure |= json["may_commit"] == true;
+            done.then_some(json)
         })
     }
 
+    /// Asks a node to move a partition, without waiting for the end of the move.
+    pub(crate) fn start_move(&self, node: u8, topic: &str, to: u8) {
+        let (at, path) = (
+            format!("{}.{node}:7600", self.net.0),
+            format!("/v1/partitions/{topic}/0/move?to=n{to}"),
+        );
+        let send = || request(&at, "POST", &format!("{path}&timeout_ms=300"), &Value::Null);
+        self.eventually("the move starts", || send().filter(|(status, _)| *status == 202));
+    }
+
     pub(crate) fn await_ready(&self, node: u8) {
-        self.call(node, &Method::GET, "/readyz", &Value::Null);
+        self.call(node, "GET", "/readyz", &Value::Null);
     }
 
     /// The index up to which everything is committed by now.
     pub(crate) fn committed(&self, node: u8) -> u64 {
-        let listed = self.call(node, &Method::GET, "/v1/links?level=linearizable", &Value::Null);
+        let listed = self.call(node, "GET", "/v1/links?level=linearizable", &Value::Null);
         listed["applied"].as_u64().expect("an index")
     }
 
     /// Makes a topic whose only partition is on this node.
     pub(crate) fn create(&self, topic: &str, owner: u8) {
-        self.call(1, &Method::POST, "/v1/topics", &json!({ "name": topic, "partitions": 1 }));
+        self.call(1, "POST", "/v1/topics", &json!({ "name": topic, "partitions": 1 }));
         self.move_to(topic, owner);
     }
 
     /// The address of the partition of the topic's current incarnation.
     pub(crate) fn address(&self, topic: &str) -> String {
-        let found = self.call(1, &Method::GET, &format!("/v1/topics/{topic}"), &Value::Null);
+        let found = self.call(1, "GET", &format!("/v1/topics/{topic}"), &Value::Null);
         format!("{topic}/0@{}", found["incarnation"])
     }
 
     pub(crate) fn move_to(&self, topic: &str, owner: u8) {
         let path = format!("/v1/partitions/{topic}/0/move?to=n{owner}");
-        self.call(1, &Method::POST, &path, &Value::Null);
+        self.call(1, "POST", &path, &Value::Null);
         self.granted(owner, &format!("read {topic}/0 0"));
     }
 
@@ -138,7 +154,7 @@ impl Cluster {
         format!("{}.{node}:7900", self.net.0)
     }
 
-    pub(crate) fn ask(&self, node: u8, request: &str) -> Reply {
+    pub(crate) fn ask(&self, node: u8, request: &str) -> Result<Reply, String> {
         ask(&self.broker(node), request).unwrap_or_else(|why| Err(why.to_string()))
     }
 
@@ -149,11 +165,14 @@ impl Cluster {
 
     /// The records of a topic at the broker that owns it, once this one is among them.
     pub(crate) fn read_through(&self, node: u8, topic: &str, last: &str) -> Vec<String> {
+        let mut texts = Vec::new();
         self.eventually(&format!("{last} in {topic}"), || {
-            let (_, lines) = self.ask(node, &format!("read {topic}/0 0")).ok()?;
-            let texts = lines.iter().filter_map(|line| Some(line.split_once(' ')?.1.to_owned()));
-            Some(texts.collect::<Vec<_>>()).filter(|texts| texts.iter().any(|text| text == last))
-        })
+            let (length, lines) =
+                self.ask(node, &format!("read {topic}/0 {}", texts.len())).ok()?;
+            texts.extend(lines.iter().filter_map(|line| Some(line.split_once(' ')?.1.to_owned())));
+            (texts.len() as u64 == length && texts.iter().any(|text| text == last)).then_some(())
+        });
+        texts
     }
 
     /// Waits until a broker has reconciled a state that includes `index`. Returns its applied index

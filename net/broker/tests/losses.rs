@@ -5,7 +5,6 @@
 //! log.
 
 use crate::cluster::Cluster;
-use hyper::Method;
 use serde_json::{Value, json};
 use std::fs;
 
@@ -33,7 +32,7 @@ impl Play {
             cluster.create(parent, 1);
             cluster.create(child, 2);
             let path = format!("/v1/links/{child}");
-            cluster.call(1, &Method::PUT, &path, &json!({ "parent": parent }));
+            cluster.call(1, "PUT", &path, &json!({ "parent": parent }));
         }
         cluster.stop(1);
         let old_store = fs::read(cluster.data(1).join(STORE)).expect("a store");
@@ -42,7 +41,7 @@ impl Play {
         let busy = json!({ "then": (0..128).map(put).collect::<Vec<_>>() });
         std::thread::scope(|scope| {
             for _ in 0..8 {
-                let write = |_| drop(cluster.call(2, &Method::POST, "/v1/txn", &busy));
+                let write = |_| drop(cluster.call(2, "POST", "/v1/txn", &busy));
                 scope.spawn(move || (0..backlog / 8).for_each(write));
             }
         });
@@ -52,8 +51,8 @@ impl Play {
     /// Detaches and reattaches a link, and waits until records flow through the new one.
     fn attach_again(&self, child: &str, parent: &str) {
         let (cluster, path) = (&self.cluster, format!("/v1/links/{child}"));
-        cluster.call(1, &Method::DELETE, &path, &Value::Null);
-        cluster.call(1, &Method::PUT, &path, &json!({ "parent": parent }));
+        cluster.call(1, "DELETE", &path, &Value::Null);
+        cluster.call(1, "PUT", &path, &json!({ "parent": parent }));
         cluster.await_pass(1, cluster.committed(1));
         cluster.granted(1, &format!("append {parent}/0 first"));
         cluster.read_through(2, child, "first");

@@ -2,12 +2,12 @@
 
 use crate::cluster::{Cluster, NODES};
 use crate::wire::ask;
-use hyper::Method;
 use serde_json::{Value, json};
 use std::fs;
 use std::io::Write;
-use std::net::TcpListener;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::net::{TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
 fn entries(cluster: &Cluster, node: u8, folder: &str) -> usize {
     fs::read_dir(cluster.data(node).join("data").join(folder)).expect("a folder").count()
@@ -53,13 +53,89 @@ fn moves_under_load_keep_each_acknowledged_record_once() {
     assert_eq!(cluster.read_through(3, "orders", last), acknowledged);
 }
 
+/// Appends records at whichever broker takes them, until `stop`. Returns those that were acknowledged.
+fn produce(
+    brokers: &[String; 3],
+    topic: &str,
+    stop: &AtomicBool,
+    count: &AtomicUsize,
+) -> Vec<String> {
+    let texts = (0_u64..).map(|number| format!("record {number}")).zip(brokers.iter().cycle());
+    let is_taken = |(text, broker): &(String, &String)| {
+        let is_taken = ask(broker, &format!("append {topic}/0 {text}")).is_ok_and(|it| it.is_ok());
+        count.fetch_add(usize::from(is_taken), Ordering::Relaxed);
+        std::thread::sleep(Duration::from_millis(2));
+        is_taken
+    };
+    texts.take_while(|_| !stop.load(Ordering::Relaxed)).filter(is_taken).map(|it| it.0).collect()
+}
+
+#[test]
+fn acknowledged_records_survive_a_killed_owner_and_a_recreated_topic() {
+    let mut cluster = Cluster::new("on");
+    cluster.create("orders", 1);
+    cluster.create("scratch", 3);
+    cluster.granted(3, "append scratch/0 old");
+    let (brokers, stop, count) =
+        (NODES.map(|it| cluster.broker(it)), AtomicBool::new(false), AtomicUsize::new(0));
+    let more_records = |cluster: &Cluster| {
+        let wanted = count.load(Ordering::Relaxed) + 50;
+        cluster
+            .eventually("more records", || (count.load(Ordering::Relaxed) > wanted).then_some(()));
+    };
+    let acknowledged = std::thread::scope(|scope| {
+        let (writer, stop) =
+            (scope.spawn(|| produce(&brokers, "orders", &stop, &count)), Stop(&stop));
+        more_records(&cluster);
+        // The target serves one client at a time, so an idle client keeps the move in progress.
+        let idle = TcpStream::connect(&brokers[1]).expect("a connection");
+        cluster.start_move(3, "orders", 2);
+        cluster.kill(1);
+        drop(idle);
+        cluster.start(1);
+        cluster.move_to("orders", 2);
+        more_records(&cluster);
+
+        cluster.kill(3);
+        cluster.call(1, "DELETE", "/v1/topics/scratch", &Value::Null);
+        cluster.create("scratch", 1);
+        cluster.granted(1, "append scratch/0 new");
+        cluster.start(3);
+        cluster.await_ready(3);
+        ["scratch", "orders"].into_iter().for_each(|topic| cluster.move_to(topic, 3));
+        more_records(&cluster);
+        drop(stop);
+        writer.join().expect("it writes")
+    });
+    let mut found = cluster.read_through(3, "orders", acknowledged.last().expect("some"));
+    println!("{} records were acknowledged, and {} read back", acknowledged.len(), found.len());
+    // A record whose response was lost may be there too.
+    found.retain(|text| acknowledged.contains(text));
+    assert_eq!(found, acknowledged);
+    assert_eq!(cluster.read_through(3, "scratch", "new"), ["new"]);
+    let copies = || NODES.map(|node| entries(&cluster, node, "topics"));
+    cluster.eventually("the old copies are removed", || (copies() == [0, 0, 2]).then_some(()));
+}
+
+#[test]
+fn records_must_fit_the_latest_schema() {
+    let cluster = Cluster::new("on");
+    cluster.create("orders", 1);
+    for (kind, fits, misfits) in [("number", "1", "\"one\""), ("string", "\"one\"", "1")] {
+        cluster.call(2, "POST", "/v1/topics/orders/schemas", &json!({ "type": kind }));
+        cluster.granted(1, &format!("append orders/0 {fits}"));
+        let why = cluster.ask(1, &format!("append orders/0 {misfits}")).expect_err(kind);
+        assert!(why.contains(kind), "{why}");
+    }
+}
+
 #[test]
 fn records_for_a_deleted_topic_never_reach_its_next_incarnation() {
     let mut cluster = Cluster::new("on");
     cluster.create("orders", 2);
     cluster.kill(2);
     cluster.granted(1, "send orders/0 old");
-    cluster.call(1, &Method::DELETE, "/v1/topics/orders", &Value::Null);
+    cluster.call(1, "DELETE", "/v1/topics/orders", &Value::Null);
     cluster.start(2);
     cluster.create("orders", 3);
     cluster.granted(1, "send orders/0 new");
@@ -78,7 +154,7 @@ fn an_acknowledged_record_never_blocks_later_records() {
     }
     for (child, tail) in [("child", 0), ("never", u64::MAX)] {
         let link = json!({ "parent": "p", "tails": [tail] });
-        cluster.call(1, &Method::PUT, &format!("/v1/links/{child}"), &link);
+        cluster.call(1, "PUT", &format!("/v1/links/{child}"), &link);
     }
     // Each forwarding hop makes the request longer.
     let longest = (6..=16).rev().map(|bits| (1 << bits) - 10).map(|bytes| "x".repeat(bytes));

@@ -36,13 +36,20 @@ pub enum ErrorKind {
     Diverged,
     /// A file or the data directory cannot be used.
     Storage,
+    /// The topic, partition or link does not exist.
+    NotFound,
+    /// The command conflicts with the current state, for example because its topic exists.
+    Conflict,
+    /// The deletion guard keeps the data, because it has no proof yet. Ask again later.
+    Kept,
     /// This member has stopped.
     Stopped,
 }
 
 impl Error {
     pub(crate) fn new(kind: ErrorKind, message: impl fmt::Display) -> Self {
-        let is_safe_to_retry = matches!(kind, ErrorKind::Unavailable | ErrorKind::OlderMember);
+        let is_safe_to_retry =
+            matches!(kind, ErrorKind::Unavailable | ErrorKind::OlderMember | ErrorKind::Kept);
         Self { kind, is_safe_to_retry, message: message.to_string() }
     }
 

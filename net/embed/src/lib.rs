@@ -51,6 +51,7 @@
 //! - `tls`: mutual TLS between members. It needs a C compiler.
 //! - `sim`: tests your application in a deterministic simulator.
 //! - `broker`: the metadata store and the deletion guard for a message broker.
+//! - `schemas`: a broker's node accepts JSON Schemas for its topics.
 #![forbid(unsafe_code)]
 
 /// Wraps lines in a documentation test that has a `host` of a `Counter`, its `address` and its `directory`.

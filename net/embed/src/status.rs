@@ -4,6 +4,7 @@ use crate::App;
 use crate::host::Host;
 use holdfast_durable::internal::version_of;
 use holdfast_host::AsHost;
+use holdfast_host::internal::HostCore;
 
 /// What one member knows about itself and its cluster. It may be stale.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +25,33 @@ pub struct Status {
 }
 
 impl Status {
+    pub(crate) fn of(core: &HostCore) -> Self {
+        let (published, builds) = (core.primary.state.get(), core.member_builds());
+        let replica = published.replica.as_ref();
+        let leader = replica.filter(|_| !published.is_ending()).and_then(|it| it.leader);
+        let membership = replica.map(|it| it.membership.clone()).unwrap_or_default();
+        let members = membership.names.iter().map(|(id, name)| {
+            let role = match membership.is_voter(*id) {
+                _ if leader == Some(*id) => Role::Leader,
+                true => Role::Follower,
+                false => Role::Learner,
+            };
+            let build = builds.iter().find(|build| build.member == *id);
+            let version = build.and_then(|build| version_of(build.runs.as_ref()?.1));
+            Member { name: name.clone(), role, version }
+        });
+        let mut members: Vec<_> = members.collect();
+        members.sort_by(|a, b| a.name.cmp(&b.name));
+        Self {
+            leader: leader.and_then(|id| membership.names.get(&id).cloned()),
+            term: replica.map_or(0, |it| it.hard.term.0),
+            commit_index: replica.map_or(0, |it| it.commit.0),
+            applied_index: replica.map_or(0, |it| it.applied.last.index.0),
+            not_ready: published.not_ready().or_else(|| core.primary.state.dispute()),
+            members,
+        }
+    }
+
     /// True if this member knows a leader and has caught up with it, and the members have not diverged.
     #[must_use]
     pub const fn is_ready(&self) -> bool {
@@ -61,30 +89,7 @@ impl<A: App> Host<A> {
     #[doc = example!("let status = host.status();", "assert!(status.is_ready());", "assert_eq!(status.leader.as_deref(), Some(\"n1\"));")]
     #[must_use]
     pub fn status(&self) -> Status {
-        let (published, builds) = (self.inner.status(), self.inner.core().member_builds());
-        let replica = published.replica.as_ref();
-        let leader = replica.filter(|_| !published.is_ending()).and_then(|it| it.leader);
-        let membership = replica.map(|it| it.membership.clone()).unwrap_or_default();
-        let members = membership.names.iter().map(|(id, name)| {
-            let role = match membership.is_voter(*id) {
-                _ if leader == Some(*id) => Role::Leader,
-                true => Role::Follower,
-                false => Role::Learner,
-            };
-            let build = builds.iter().find(|build| build.member == *id);
-            let version = build.and_then(|build| version_of(build.runs.as_ref()?.1));
-            Member { name: name.clone(), role, version }
-        });
-        let mut members: Vec<_> = members.collect();
-        members.sort_by(|a, b| a.name.cmp(&b.name));
-        Status {
-            leader: leader.and_then(|id| membership.names.get(&id).cloned()),
-            term: replica.map_or(0, |it| it.hard.term.0),
-            commit_index: replica.map_or(0, |it| it.commit.0),
-            applied_index: replica.map_or(0, |it| it.applied.last.index.0),
-            not_ready: published.not_ready().or_else(|| self.inner.core().primary.state.dispute()),
-            members,
-        }
+        Status::of(self.inner.core())
     }
 
     /// This member's metrics in the Prometheus text format, for your own endpoint. They include `holdfast_ready`,

@@ -48,7 +48,9 @@ pub fn since(earlier: Instant) -> Duration {
 }
 
 /// Microseconds since 1970.
-fn wall() -> Micros {
+#[doc(hidden)]
+#[must_use]
+pub fn wall() -> Micros {
     if let Some(simulation) = simulation() {
         return simulation.wall();
     }

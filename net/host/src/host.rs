@@ -2,7 +2,7 @@
 
 use crate::admin::Admin;
 use crate::error::HostError;
-use crate::handle::state::{Phase, Published};
+use crate::handle::state::Published;
 use crate::host_core::{AsHost, HostCore};
 use crate::metrics::Metrics;
 use crate::startup::Running;
@@ -112,12 +112,7 @@ impl<M: StateMachine> Host<M> {
     /// # Errors
     /// The host has stopped or is fenced, so it will not become ready.
     pub async fn ready(&self) -> Result<(), Arc<HostError>> {
-        let fenced = |it: &Published| it.replica.as_ref().and_then(|replica| replica.held.clone());
-        // The replica is published just before the phase changes, and until then the status gives no reason.
-        let is_fenced = |it: &Published| it.phase == Phase::Running && fenced(it).is_some();
-        let is_decided =
-            |it: &Published| it.not_ready().is_none() || it.is_ending() || is_fenced(it);
-        let status = self.core.primary.state.wait_for(is_decided).await;
+        let status = self.core.primary.state.decided().await;
         let Some(why) = status.not_ready() else { return Ok(()) };
         if status.is_ending() {
             self.stopped().await?;

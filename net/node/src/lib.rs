@@ -5,6 +5,7 @@
 
 #[doc(hidden)]
 pub mod auth;
+pub mod broker;
 pub mod client;
 pub mod config;
 #[doc(hidden)]

@@ -9,8 +9,7 @@ use serde_json::json;
 use std::fmt;
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
-use tracing_subscriber::fmt::format::Writer;
-use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// True if the log format is JSON.
 static JSON: AtomicBool = AtomicBool::new(false);
@@ -49,13 +48,16 @@ fn write_line(to: &mut impl Write, line: impl fmt::Display) {
     }
 }
 
+/// The current time as log lines show it: RFC 3339 in UTC, with microseconds.
+pub(crate) fn timestamp() -> String {
+    // The formatter fails after the year 9999.
+    let micros = holdfast_env::clock::wall().min(253_402_300_799_999_999);
+    humantime::format_rfc3339_micros(UNIX_EPOCH + Duration::from_micros(micros)).to_string()
+}
+
 /// Formats a message like a JSON log line.
 fn as_json(message: &str) -> serde_json::Value {
-    let mut now = String::new();
-    if SystemTime.format_time(&mut Writer::new(&mut now)).is_err() {
-        // Writing to a string cannot fail, and a line without a time is better than none.
-        now.clear();
-    }
+    let now = timestamp();
     json!({
         "timestamp": now, "level": "ERROR", "fields": { "message": message }, "target": "holdfast",
     })

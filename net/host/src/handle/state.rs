@@ -132,6 +132,15 @@ impl State {
         Arc::clone(&found.expect("the sender lives in `self`"))
     }
 
+    /// Waits until the replica is ready, or never will be because it is fenced or ending.
+    pub async fn decided(&self) -> Arc<Published> {
+        // The replica is published just before the phase changes, and until then the status gives no reason.
+        let is_fenced = |it: &Published| {
+            it.phase == Phase::Running && it.replica.as_ref().is_some_and(|it| it.held.is_some())
+        };
+        self.wait_for(|it| it.not_ready().is_none() || it.is_ending() || is_fenced(it)).await
+    }
+
     /// Only the owner of the replica calls this, so updates do not race.
     pub(crate) fn update(&self, change: impl FnOnce(&mut Published)) {
         let mut next = (*self.get()).clone();

@@ -18,8 +18,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use tracing_subscriber::fmt::format::Writer;
-use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
 /// The capacity of the write queue. Excess lines are dropped with a warning, so requests never wait
 /// for the disk.
@@ -131,10 +129,7 @@ impl Audit {
     /// Queues a line for a completed or rejected operation.
     pub(super) fn record(&self, event: &AuditEvent<'_>) {
         let Some(lines) = &self.lines else { return };
-        let mut at = String::new();
-        if SystemTime.format_time(&mut Writer::new(&mut at)).is_err() {
-            at.clear();
-        }
+        let at = crate::stderr::timestamp();
         let AuditEvent { who, from, did, detail, outcome } = *event;
         let (did, detail) = (masked(did), masked(detail));
         let (did, detail) = (&*sanitize(&did), &*sanitize(&detail));

@@ -29,7 +29,6 @@ pub use settings::KEYS;
 pub use settings::Settings;
 pub use tables::{ReadyTable, RemotesTable, Tables, TracesTable, UpgradeTable};
 
-use clap::ValueEnum;
 use holdfast_host::peer::PeerAddress;
 use holdfast_host::peer::auth::Token;
 use serde::{Deserialize, Serialize};
@@ -87,7 +86,8 @@ impl FromStr for MemberEntry {
 }
 
 /// Whether an empty node may take part in forming a cluster.
-#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 #[serde(rename_all = "lowercase")]
 pub enum ClusterState {
     /// An empty node takes part in forming one.
@@ -98,7 +98,8 @@ pub enum ClusterState {
 }
 
 /// How log lines look.
-#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
     /// For people.

@@ -2,86 +2,88 @@
 
 use super::file::File;
 use super::{ClusterState, Config, ConfigError, LogFormat, MemberEntry, duration};
-use clap::Args;
-use clap::builder::BoolishValueParser;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
 /// Every key, each optional: the same struct is the file, the environment and the flags.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Args)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "clap", derive(clap::Args))]
 #[serde(deny_unknown_fields)]
 pub struct Settings {
     /// Name of this node: 1 to 64 letters, digits, `.`, `-` and `_`. Required
-    #[arg(long, env = "HOLDFAST_NAME")]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_NAME"))]
     pub name: Option<String>,
     /// Directory of this node's data, which is locked while the node runs. Required
-    #[arg(long, env = "HOLDFAST_DATA_DIR")]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_DATA_DIR"))]
     pub data_dir: Option<PathBuf>,
     /// Listen address of all client protocols [default: 127.0.0.1:7600]
-    #[arg(long, env = "HOLDFAST_HTTP_ADDR")]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_HTTP_ADDR"))]
     pub http_addr: Option<String>,
     /// URL at which clients and peers reach the API, with a path if a proxy needs one [default: derived from
     /// http_addr]
-    #[arg(long, env = "HOLDFAST_HTTP_ADVERTISE")]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_HTTP_ADVERTISE"))]
     pub http_advertise: Option<String>,
     /// Address of the peer listener [default: this node's entry in initial_members]
-    #[arg(long, env = "HOLDFAST_PEER_ADDR")]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_PEER_ADDR"))]
     pub peer_addr: Option<String>,
     /// Members as NAME=HOST:PORT, comma separated. To bootstrap, give every node the same list in the same order. A
     /// node that joins later needs only peer_addr and one member
-    #[arg(long, env = "HOLDFAST_INITIAL_MEMBERS", value_delimiter = ',')]
+    #[cfg_attr(
+        feature = "clap",
+        arg(long, env = "HOLDFAST_INITIAL_MEMBERS", value_delimiter = ',')
+    )]
     pub initial_members: Option<Vec<MemberEntry>>,
     /// `new` lets an empty node bootstrap a cluster; remove it afterwards. `existing` makes the node wait for one
     /// [default: existing]
-    #[arg(long, env = "HOLDFAST_CLUSTER_STATE", ignore_case = true)]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_CLUSTER_STATE", ignore_case = true))]
     pub cluster_state: Option<ClusterState>,
     /// File with the token that all peers share, at least 32 characters. Required unless peers use loopback or TLS
-    #[arg(long, env = "HOLDFAST_PEER_TOKEN_FILE")]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_PEER_TOKEN_FILE"))]
     pub peer_token_file: Option<PathBuf>,
     /// Allow a peer listener off loopback without a token [default: false]
-    #[arg(long, env = "HOLDFAST_INSECURE_PEERS", num_args = 0..=1, default_missing_value = "true", require_equals = true, value_parser = BoolishValueParser::new())]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_INSECURE_PEERS", num_args = 0..=1, default_missing_value = "true", require_equals = true, value_parser = clap::builder::BoolishValueParser::new()))]
     pub insecure_peers: Option<bool>,
     /// Heartbeat interval; a bare number is milliseconds [default: 50ms]
-    #[arg(long, env = "HOLDFAST_HEARTBEAT_MS", value_name = "TIME", value_parser = duration::millis)]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_HEARTBEAT_MS", value_name = "TIME", value_parser = duration::millis))]
     #[serde(default, deserialize_with = "duration::deserialize")]
     pub heartbeat_ms: Option<u64>,
     /// Shortest election timeout, which must exceed the heartbeat interval; a bare number is milliseconds [default:
     /// 150ms]
-    #[arg(long, env = "HOLDFAST_ELECTION_MIN_MS", value_name = "TIME", value_parser = duration::millis)]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_ELECTION_MIN_MS", value_name = "TIME", value_parser = duration::millis))]
     #[serde(default, deserialize_with = "duration::deserialize")]
     pub election_min_ms: Option<u64>,
     /// Longest election timeout, up to 10m; a bare number is milliseconds [default: twice the shortest]
-    #[arg(long, env = "HOLDFAST_ELECTION_MAX_MS", value_name = "TIME", value_parser = duration::millis)]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_ELECTION_MAX_MS", value_name = "TIME", value_parser = duration::millis))]
     #[serde(default, deserialize_with = "duration::deserialize")]
     pub election_max_ms: Option<u64>,
     /// Take a snapshot after this many entries, or earlier if the log grows large [default: 8192, or more for a
     /// large state]
-    #[arg(long, env = "HOLDFAST_SNAPSHOT_ENTRIES")]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_SNAPSHOT_ENTRIES"))]
     pub snapshot_entries: Option<u64>,
     /// Entries before the latest snapshot that the log keeps for lagging followers and watches [default:
     /// snapshot_entries, limited by their size]
-    #[arg(long, env = "HOLDFAST_KEPT_ENTRIES")]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_KEPT_ENTRIES"))]
     pub kept_entries: Option<u64>,
     /// Size of a log segment in bytes, a multiple of 4096 from 65536 to 1073741824 [default: 16777216]
-    #[arg(long, env = "HOLDFAST_SEGMENT_BYTES")]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_SEGMENT_BYTES"))]
     pub segment_bytes: Option<u64>,
     /// Rate of background verification of sealed log segments in MiB/s, up to 1024; 0 turns it off
     /// [default: 4]
-    #[arg(long, env = "HOLDFAST_SCRUB_MIB_PER_S")]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_SCRUB_MIB_PER_S"))]
     pub scrub_mib_per_s: Option<u64>,
     /// Timeout of writes that do not specify one; a bare number is milliseconds [default: 10s]
-    #[arg(long, env = "HOLDFAST_WRITE_TIMEOUT_MS", value_name = "TIME", value_parser = duration::millis)]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_WRITE_TIMEOUT_MS", value_name = "TIME", value_parser = duration::millis))]
     #[serde(default, deserialize_with = "duration::deserialize")]
     pub write_timeout_ms: Option<u64>,
     /// Maximum concurrent client connections, at least 8. The open file limit may lower it [default: 12288]
-    #[arg(long, env = "HOLDFAST_HTTP_CONNECTIONS")]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_HTTP_CONNECTIONS"))]
     pub http_connections: Option<u64>,
     /// Log lines as text or json [default: text]
-    #[arg(long, env = "HOLDFAST_LOG_FORMAT", ignore_case = true)]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_LOG_FORMAT", ignore_case = true))]
     pub log_format: Option<LogFormat>,
     /// Log level (error, warn, info, debug, trace or off), or RUST_LOG directives such as
     /// `info,holdfast_host::peer=debug`. With only module directives, other modules log at warn [default: info]
-    #[arg(long, env = "HOLDFAST_LOG")]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_LOG"))]
     pub log: Option<String>,
 }
 

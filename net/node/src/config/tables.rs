@@ -9,7 +9,6 @@ use super::limits::at_least;
 use super::{ConfigError, TlsTable, duration, path, wrong};
 use crate::seal::Keys;
 pub use crate::traces::TracesTable;
-use clap::Args;
 use holdfast_consensus::replica::Lag;
 use holdfast_fsm::command::kind;
 use holdfast_fsm::levels::TYPE_OF_FIRST_RELEASE;
@@ -18,43 +17,48 @@ use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
 /// Every table, each key optional: the same struct is the file, the environment and the flags.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Args)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "clap", derive(clap::Args))]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct Tables {
     /// TLS.
-    #[command(flatten)]
+    #[cfg_attr(feature = "clap", command(flatten))]
     #[serde(skip_serializing_if = "TlsTable::is_empty")]
     pub tls: TlsTable,
     /// OpenTelemetry tracing.
-    #[command(flatten)]
+    #[cfg_attr(feature = "clap", command(flatten))]
     #[serde(skip_serializing_if = "TracesTable::is_empty")]
     pub traces: TracesTable,
     /// Rolling upgrades.
-    #[command(flatten)]
+    #[cfg_attr(feature = "clap", command(flatten))]
     #[serde(skip_serializing_if = "UpgradeTable::is_empty")]
     pub upgrade: UpgradeTable,
     /// When a node counts as ready.
-    #[command(flatten)]
+    #[cfg_attr(feature = "clap", command(flatten))]
     #[serde(skip_serializing_if = "ReadyTable::is_empty")]
     pub ready: ReadyTable,
     /// Encryption of the credentials of remote clusters.
-    #[command(flatten)]
+    #[cfg_attr(feature = "clap", command(flatten))]
     #[serde(skip_serializing_if = "RemotesTable::is_empty")]
     pub remotes: RemotesTable,
 }
 
 /// `[remotes]`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Args)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "clap", derive(clap::Args))]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct RemotesTable {
     /// Keys that encrypt the credentials of remotes, one per line, the same on all nodes; the first encrypts, all decrypt
-    #[arg(
-        id = "remotes_key_file",
-        long = "remotes-key-file",
-        env = "HOLDFAST_REMOTES_KEY_FILE",
-        value_name = "FILE"
+    #[cfg_attr(
+        feature = "clap",
+        arg(
+            id = "remotes_key_file",
+            long = "remotes-key-file",
+            env = "HOLDFAST_REMOTES_KEY_FILE",
+            value_name = "FILE"
+        )
     )]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_file: Option<PathBuf>,
@@ -76,28 +80,32 @@ impl RemotesTable {
 }
 
 /// `[ready]`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Args)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "clap", derive(clap::Args))]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct ReadyTable {
     /// Report not ready while more than N committed entries are unapplied [default: 10000]
-    #[arg(
-        id = "ready_lag_entries",
-        long = "ready-lag-entries",
-        env = "HOLDFAST_READY_LAG_ENTRIES",
-        value_name = "N"
+    #[cfg_attr(
+        feature = "clap",
+        arg(
+            id = "ready_lag_entries",
+            long = "ready-lag-entries",
+            env = "HOLDFAST_READY_LAG_ENTRIES",
+            value_name = "N"
+        )
     )]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lag_entries: Option<u64>,
     /// Report not ready while a committed entry stays unapplied for longer than this, up to 1d; a bare number is
     /// milliseconds [default: 3s]
-    #[arg(
+    #[cfg_attr(feature = "clap", arg(
         id = "ready_lag_ms",
         long = "ready-lag-ms",
         env = "HOLDFAST_READY_LAG_MS",
         value_name = "TIME",
         value_parser = duration::millis
-    )]
+    ))]
     #[serde(deserialize_with = "duration::deserialize", skip_serializing_if = "Option::is_none")]
     pub lag_ms: Option<u64>,
 }
@@ -128,17 +136,21 @@ impl ReadyTable {
 }
 
 /// `[upgrade]`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Args)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "clap", derive(clap::Args))]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct UpgradeTable {
     /// Act as a build that knows entry types only up to this one (at least 1012), so that no member writes a newer
     /// one. The node does not start if its store already has a newer one [default: this build's newest]
-    #[arg(
-        id = "upgrade_entry_types",
-        long = "upgrade-entry-types",
-        env = "HOLDFAST_UPGRADE_ENTRY_TYPES",
-        value_name = "TYPE"
+    #[cfg_attr(
+        feature = "clap",
+        arg(
+            id = "upgrade_entry_types",
+            long = "upgrade-entry-types",
+            env = "HOLDFAST_UPGRADE_ENTRY_TYPES",
+            value_name = "TYPE"
+        )
     )]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub entry_types: Option<u16>,

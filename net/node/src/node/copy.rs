@@ -10,7 +10,7 @@ use std::path::Path;
 /// The node's own file in every such directory.
 const STAMP: &str = "stamp";
 /// The file in which a broker stores a copy's record count once it has stopped writing to it.
-pub(super) const CLOSED: &str = "closed";
+pub(crate) const CLOSED: &str = "closed";
 /// Digits of the largest number, and a line end.
 const CLOSED_MAX: u64 = 21;
 
@@ -40,7 +40,7 @@ pub fn exists(data_dir: &Path, place: &Place) -> bool {
 }
 
 /// True if the directory of a copy contains this regular file.
-pub(super) fn has_file(data_dir: &Path, place: &Place, name: &str) -> bool {
+pub(crate) fn has_file(data_dir: &Path, place: &Place, name: &str) -> bool {
     env::open_disk(&data_dir.join(place.dir())).and_then(|disk| disk.inode(name)).is_ok()
 }
 

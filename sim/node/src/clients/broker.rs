@@ -1,20 +1,21 @@
-//! A broker in the process of each node. It writes records into the partitions that the node owns, and copies them when
-//! a partition moves. A partition's records are one file, which holds their number.
+//! A broker in the process of each node. It writes records into the partitions that the node owns, and the library moves
+//! them. A partition's records are one file, which holds their number.
 
-use super::calls::execute;
-use super::operator::{Command, Operation};
-use super::request::Request;
+use super::request::inside;
 use crate::world::machine::{DATA_DIR, Machine};
-use crate::world::{MILLISECOND, World, sleep};
-use holdfast_fsm::records::{Assignment, Owner};
+use crate::world::{MILLISECOND, World, sleep, world};
+use holdfast_env as env;
+use holdfast_fsm::records::{Assignment, CopyStamp, Owner};
 use holdfast_log::{Disk, MemDisk, whole};
+use holdfast_node::broker::{Batch, Copies, Records, State};
+use holdfast_node::node::Node;
 use holdfast_node::node::copy::wanted;
-use holdfast_node::node::{Node, Partitions};
 use holdfast_partitions::plane::Place;
-use holdfast_service::Need;
 use std::io;
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
+use tokio::sync::oneshot;
 
 pub(crate) const RECORDS: &str = "records";
 
@@ -49,82 +50,78 @@ pub(crate) fn number(directory: &MemDisk, file: &str) -> Option<u64> {
 }
 
 pub(crate) async fn run(world: Rc<World>, machine: usize, node: Arc<Node>) {
+    // The other topics have no broker, so the nodes move their empty partitions.
+    let copies = Copies::start(&node, Counts, |topic| topic.starts_with("data"));
+    let machine = &world.machines[machine];
+    machine.copies.replace(Some(copies.clone()));
     loop {
         // The volume must be known before the node can be assigned a partition.
-        let Some((partitions, view)) = node.partitions().zip(node.view()) else {
+        let Some(owner) = node.partitions().map(|it| it.owner().clone()) else {
             sleep(5 * MILLISECOND).await;
             continue;
         };
-        world.machines[machine].owner.replace(Some(partitions.owner().clone()));
-        let rows = view
-            .assignments_of(partitions.owner(), None, 100)
-            .map(|rows| rows.value)
-            .unwrap_or_default();
-        let works =
-            world.brokers.get() != Activity::Stopped && node.published().not_ready().is_none();
-        for row in rows.iter().filter(|row| works && row.topic.name.starts_with("data")) {
-            let done = match row.owner == *partitions.owner() {
-                true => write(&world, &partitions, row),
-                false => take_over(&world, machine, partitions.owner(), row),
-            };
-            if let Err(error) = done {
-                tracing::debug!("the broker will retry: {error}");
-            }
+        machine.owner.replace(Some(owner));
+        let all = Vec::from_iter(copies.listing().borrow().values().cloned());
+        let is_moving = all.iter().any(|copy| copy.state() != State::Open);
+        for copy in all.into_iter().filter(|_| world.brokers.get() == Activity::Writing) {
+            let stamp = copy.stamp().clone();
+            env::spawn(async move { copy.write(move |directory| append(directory, &stamp)).await });
         }
-        drop(partitions);
-        sleep(300 * MILLISECOND).await;
+        // Writes must race with each step of a move.
+        sleep(if is_moving { 1 + machine.random() % 40 } else { 300 } * MILLISECOND).await;
     }
 }
 
-/// Adds a record, or closes the copy if the partition is moving away. An empty copy is left to the node's takeover.
-fn write(world: &World, partitions: &Partitions, row: &Assignment) -> io::Result<()> {
-    let (Some(copy), Some(directory)) =
-        (partitions.copy_of(row), directory(world, row, &row.owner))
-    else {
-        return Ok(());
-    };
-    let count = number(&directory, RECORDS);
-    match (&row.target, count) {
-        _ if partitions.is_closed(&copy) => {}
-        (Some(_), Some(count)) => partitions.close(&copy, count)?,
-        (Some(_), None) if directory.is_dir("records.tmp").is_ok() => {
-            directory.unlink("records.tmp")?
-        }
-        (None, _) if world.brokers.get() == Activity::Writing => {
-            let count = count.unwrap_or(0) + 1;
-            whole::replace(&directory, RECORDS, count.to_string().as_bytes())?;
-            let mut acknowledged = world.records.borrow_mut();
-            let acknowledged =
-                acknowledged.entry((row.topic.incarnation, row.partition)).or_default();
-            *acknowledged += 1;
-        }
-        _ => {}
+/// Adds a record and acknowledges it.
+fn append(directory: &Path, copy: &CopyStamp) -> io::Result<()> {
+    store(directory, Counts.length(directory)? + 1)?;
+    let (world, partition) = (world(), (copy.topic.incarnation, copy.partition));
+    // A forced move gives up the records of the old copy, including those that it has yet to accept.
+    let rows = world.ledger.borrow().metadata.latest().assignments();
+    let row = rows.iter().find(|row| (row.topic.incarnation, row.partition) == partition);
+    if row.is_none_or(|row| row.forced_at <= Some(copy.placed.incarnation)) {
+        *world.records.borrow_mut().entry(partition).or_default() += 1;
     }
     Ok(())
 }
 
-/// Copies the records of a closed source, and completes the move.
-fn take_over(world: &Rc<World>, machine: usize, me: &Owner, row: &Assignment) -> io::Result<()> {
-    let length = directory(world, row, &row.owner).and_then(|source| number(&source, "closed"));
-    let (Some(length), Some(directory), Some(target)) =
-        (length, directory(world, row, me), &row.target)
-    else {
-        return Ok(());
-    };
-    if number(&directory, RECORDS) < Some(length) {
-        whole::replace(&directory, RECORDS, length.to_string().as_bytes())?;
-    }
-    let (partition, of) = ((row.topic.name.clone(), row.partition), target.stamp.incarnation);
-    let request = Request::by_owner(world, machine, Need::Recent);
-    world.spawn(complete(request, partition, of, length));
-    Ok(())
+fn store(directory: &Path, count: u64) -> io::Result<()> {
+    whole::replace(&env::open_disk(directory)?, RECORDS, count.to_string().as_bytes())
 }
 
-/// Reports that the move `of` is complete.
-async fn complete(request: Request, partition: (String, u32), of: u64, length: u64) {
-    let (world, command) =
-        (Rc::clone(&request.world), Command::Complete { partition, of, length, forced: false });
-    if execute(request, Operation::new(&world, command, false)).await.is_ok() {
+struct Counts;
+
+impl Records for Counts {
+    fn length(&self, directory: &Path) -> io::Result<u64> {
+        let disk = env::open_disk(directory)?;
+        let Some(text) = whole::read(&disk, RECORDS, 32)? else { return Ok(0) };
+        // The last write may have failed before this sync.
+        disk.sync_dir("")?;
+        String::from_utf8_lossy(&text).parse().map_err(io::Error::other)
+    }
+
+    fn send(&self, batch: &Batch) -> impl Future<Output = io::Result<u64>> + Send {
+        let (sender, response) = oneshot::channel();
+        world().spawn(deliver(world(), batch.clone(), sender));
+        async { response.await.map_err(io::Error::other) }
+    }
+}
+
+/// Delivers a part of a batch, even if its sender has died. Some batches are late, and their responses are lost.
+async fn deliver(world: Rc<World>, batch: Batch, response: oneshot::Sender<u64>) {
+    let Some(target) = world.machines.iter().find(|it| it.name == batch.to) else { return };
+    let is_late = world.is_turbulent() && target.random().is_multiple_of(8);
+    let response = Some(response).filter(|_| !is_late);
+    sleep(target.random() % if is_late { 500 * MILLISECOND } else { 5 * MILLISECOND }).await;
+    let end = batch.records.end.min(batch.records.start + 1 + target.random() % 16);
+    let copies =
+        target.copies.borrow().clone().filter(|_| world.brokers.get() != Activity::Stopped);
+    let receive =
+        async move |_| copies?.receive(&batch.ticket, move |it| store(it, end)).await.ok();
+    if let Some((length, response)) = inside(&world, target, receive).await.flatten().zip(response)
+        && response.send(length).is_ok()
+        && length > 0
+    {
         world.mark("records-moved");
     }
 }

@@ -8,6 +8,7 @@ use holdfast_consensus::rng::SplitMix64;
 use holdfast_fsm::records::Owner;
 use holdfast_log::MemDisk;
 use holdfast_log::home::group_dir;
+use holdfast_node::broker::Copies;
 use holdfast_node::node::Node;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -34,6 +35,8 @@ pub(crate) struct Machine {
     /// The last process that was asked to stop.
     pub(super) stopped: Cell<Option<ProcessId>>,
     pub(super) node: RefCell<Option<Arc<Node>>>,
+    /// The partitions of its broker.
+    pub(crate) copies: RefCell<Option<Copies>>,
     /// The supervisor keeps a node running here.
     pub(crate) is_enabled: Cell<bool>,
     /// An empty node takes part in bootstrapping.
@@ -87,6 +90,7 @@ impl Machine {
             process: Cell::new(None),
             stopped: Cell::new(None),
             node: RefCell::default(),
+            copies: RefCell::default(),
             is_enabled: Cell::new(number < setup.nodes),
             bootstraps: Cell::new(number < setup.nodes),
             outdated_until: Cell::new(if number == 0 { setup.upgrade_at } else { 0 }),

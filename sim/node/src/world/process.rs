@@ -178,7 +178,7 @@ impl World {
     fn end_process(&self, machine: &Machine, survivor: MemDisk) {
         if let Some(process) = machine.process.take() {
             self.executor.kill(process);
-            self.executor.enter(process, || drop(machine.node.take()));
+            self.executor.enter(process, || drop((machine.copies.take(), machine.node.take())));
         }
         survivor.set_fuse(None);
         self.executor.trace(survivor.trace_hash());

@@ -1,0 +1,140 @@
+//! The settings of a broker's node.
+
+use super::{Node, Records};
+use crate::{Error, ErrorKind};
+use holdfast_host::peer::auth::Token;
+use holdfast_node::client;
+use holdfast_node::config::{ClusterState, Config, File, MemberEntry};
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::net::TcpListener;
+
+/// Configures and starts a [`Node`]. The [module's documentation](super) has an example.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Builder {
+    file: File,
+    token: Option<Result<Token, Error>>,
+}
+
+impl Builder {
+    /// A node with this name, which keeps its metadata and its partitions in `data_dir`.
+    pub fn new(name: impl Into<String>, data_dir: impl Into<PathBuf>) -> Self {
+        let mut file = File::default();
+        (file.settings.name, file.settings.data_dir) = (Some(name.into()), Some(data_dir.into()));
+        Self { file, token: None }
+    }
+
+    /// A node with the settings in a configuration file of `holdfast serve`. Use it for the settings that have no method
+    /// here. The settings for logs and traces have no effect, because your program installs the `tracing` subscriber.
+    ///
+    /// # Errors
+    /// The file cannot be read or is invalid.
+    pub fn from_file(path: impl AsRef<Path>) -> Result<Self, Error> {
+        Ok(Self { file: File::read(path.as_ref()).map_err(invalid)?, token: None })
+    }
+
+    /// The members' names and `HOST:PORT` peer addresses. To bootstrap, give every node the same list, in the same order.
+    /// To join, list this node and at least one member.
+    pub fn initial_members(
+        mut self,
+        members: impl IntoIterator<Item = (impl Display, impl Display)>,
+    ) -> Self {
+        let members = members.into_iter().map(|(name, peer)| MemberEntry {
+            name: name.to_string(),
+            peer: peer.to_string(),
+            http: None,
+        });
+        self.file.settings.initial_members = Some(members.collect());
+        self
+    }
+
+    /// Whether an empty directory creates a cluster with the other initial members. By default it waits for
+    /// `holdfast cluster join`. A directory that belongs to a cluster ignores this.
+    pub fn bootstrap(mut self, bootstrap: bool) -> Self {
+        let state = if bootstrap { ClusterState::New } else { ClusterState::Existing };
+        self.file.settings.cluster_state = Some(state);
+        self
+    }
+
+    /// Where the node listens for its peers. The default is its own address in [`Builder::initial_members`].
+    pub fn peer_addr(mut self, address: impl Display) -> Self {
+        self.file.settings.peer_addr = Some(address.to_string());
+        self
+    }
+
+    /// Where the node serves its HTTP API to operators and to other members. The default is `127.0.0.1:7600`.
+    pub fn http_addr(mut self, address: impl Display) -> Self {
+        self.file.settings.http_addr = Some(address.to_string());
+        self
+    }
+
+    /// A secret that peers must prove to know, such as the output of `openssl rand -hex 32`. A peer address beyond
+    /// loopback needs this or TLS.
+    pub fn peer_token(self, token: &str) -> Self {
+        Self { token: Some(Token::parse(token).map_err(invalid)), ..self }
+    }
+
+    /// TLS for both listeners, from PEM files. It is mutual between the members.
+    pub fn tls(
+        mut self,
+        ca: impl Into<PathBuf>,
+        cert: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+    ) -> Self {
+        let tls = &mut self.file.tables.tls;
+        (tls.ca, tls.cert, tls.key) = (Some(ca.into()), Some(cert.into()), Some(key.into()));
+        self
+    }
+
+    /// How long a call may wait for the cluster. The default is 10 seconds, and the limit is 5 minutes.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.file.settings.write_timeout_ms = Some(super::metadata::millis(timeout));
+        self
+    }
+
+    /// Opens both listeners and starts the node. It returns once the directory is open; [`Node::ready`] waits for the
+    /// cluster. Call it inside a tokio runtime.
+    ///
+    /// # Errors
+    /// A setting is invalid, an address is in use, or the directory cannot be opened.
+    pub async fn start(self, records: impl Records) -> Result<Node, Error> {
+        let (File { mut settings, tables }, token) = (self.file, self.token.transpose()?);
+        if token.is_some() {
+            // The checks know only a token in a file. The listener gets this one below.
+            settings.insecure_peers = Some(true);
+        }
+        let checked = settings.check_with(tables).map_err(invalid)?;
+        for note in checked.notes.iter().filter(|note| note.warning) {
+            tracing::warn!("{}", note.text);
+        }
+        let (http, http_addr) = listen("http_addr", checked.http.to_string()).await?;
+        let (peers, peer_addr) = listen("peer_addr", checked.peer.to_string()).await?;
+        let config = checked.clone().listening(http_addr, peer_addr).map_err(invalid)?;
+        let config = Config { token: token.or(config.token.clone()), ..config };
+        if let Some(security) = &checked.security {
+            client::trust(security.dialler().clone());
+        }
+        let running = holdfast_node::node::Node::builder(config)
+            .snapshot_policy(checked.snapshot_policy())
+            .security(checked.security)
+            .newest_entry_type(checked.newest_type)
+            .ready_lag(checked.lag)
+            .remote_key_file(checked.tables.remotes.key_file)
+            .start(peers)
+            .map_err(|why| Error::new(ErrorKind::Storage, why))?;
+        Node::run(running, http, records).await
+    }
+}
+
+async fn listen(key: &str, at: String) -> Result<(TcpListener, std::net::SocketAddr), Error> {
+    let bound = TcpListener::bind(&at).await.and_then(|it| it.local_addr().map(|addr| (it, addr)));
+    bound.map_err(|why| {
+        invalid(format!("{key}: cannot listen on {at}: {why}; choose another address"))
+    })
+}
+
+fn invalid(why: impl Display) -> Error {
+    Error::new(ErrorKind::Invalid, why)
+}

@@ -1,0 +1,90 @@
+//! A node of the metadata store inside a message broker.
+//!
+//! The [`Node`] replicates topics, assigns their partitions to nodes, and gives each partition a directory. It moves
+//! partitions without losing an acknowledged record, and removes a directory only with proof that it is obsolete. The
+//! broker stores its records in these directories, and implements [`Records`].
+//!
+//! ```
+//! use holdfast::broker::{Batch, Builder, Records, State, TopicSettings};
+//! use std::{fs, io, path::Path};
+//!
+//! /// Each record is a file. This broker has only one node, so it sends nothing.
+//! struct Files;
+//!
+//! impl Records for Files {
+//!     fn length(&self, directory: &Path) -> io::Result<u64> {
+//!         Ok((0..).take_while(|number: &u64| directory.join(number.to_string()).exists()).count() as u64)
+//!     }
+//!
+//!     async fn send(&self, batch: &Batch) -> io::Result<u64> {
+//!         Err(io::Error::other(format!("no connection to {}", batch.to)))
+//!     }
+//! }
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let directory = tempfile::tempdir()?;
+//!     let builder = Builder::new("n1", directory.path()).http_addr("127.0.0.1:0");
+//!     let node = builder.initial_members([("n1", "127.0.0.1:0")]).bootstrap(true).start(Files).await?;
+//!     node.ready().await?;
+//!
+//!     let mut events = node.events();
+//!     let orders = node.create_topic("orders", &TopicSettings::new(1)).await?;
+//!     while let Some(event) = events.next().await {
+//!         if event.state == State::Open && *event.partition.topic() == orders {
+//!             // A real broker also syncs the file and its directory before it acknowledges the record.
+//!             event.partition.write(|directory| fs::write(directory.join("0"), "hello")).await??;
+//!             break;
+//!         }
+//!     }
+//!     Ok(node.stop().await?)
+//! }
+//! ```
+//!
+//! | to | use |
+//! |---|---|
+//! | change topics, links and owners | [`Node::create_topic`], [`Node::attach`], [`Node::move_partition`] |
+//! | look up a topic or an owner | [`Node::read`], [`Node::read_stale`], [`Node::schemas`] |
+//! | learn of this node's partitions | [`Node::events`], [`Node::partition`] |
+//! | store and read records | [`Partition::write`], [`Partition::read`] |
+//! | take part in a move | [`Records`], [`Node::receive`] |
+//! | feed a linked topic | [`Partition::cursor`], [`Partition::advance`] |
+//! | drop the records of a deleted topic | [`Node::discard`] |
+//!
+//! The node also serves the HTTP API, so operators manage it with the `holdfast` command line.
+
+mod builder;
+mod commands;
+mod metadata;
+mod node;
+mod partition;
+
+pub use builder::Builder;
+#[doc(inline)]
+pub use holdfast_node::broker::{Batch, Records, State};
+#[cfg(feature = "schemas")]
+#[doc(inline)]
+pub use holdfast_service::schema_worker;
+pub use metadata::{Link, Metadata, Schemas, Topic, TopicId, TopicSettings};
+pub use node::Node;
+pub use partition::{Event, Events, Partition};
+
+use crate::{Error, ErrorKind};
+use holdfast_node::broker::KEPT;
+use holdfast_node::error::{self, Kind};
+
+/// Converts an error of the node or its service.
+fn error(error: error::Error) -> Error {
+    let kind = match error.kind {
+        _ if error.is_in_doubt() => ErrorKind::Unknown,
+        _ if error.code == KEPT => ErrorKind::Kept,
+        _ if error.details.contains_key("older_member") => ErrorKind::OlderMember,
+        Kind::Busy | Kind::Unavailable | Kind::DiskFull => ErrorKind::Unavailable,
+        Kind::NotFound | Kind::Gone => ErrorKind::NotFound,
+        Kind::Conflict | Kind::PreconditionFailed => ErrorKind::Conflict,
+        Kind::Internal => ErrorKind::Storage,
+        Kind::Invalid | Kind::TooLarge | Kind::Unprocessable => ErrorKind::Invalid,
+        Kind::Unauthenticated | Kind::Forbidden => ErrorKind::Invalid,
+    };
+    Error::new(kind, error.message)
+}

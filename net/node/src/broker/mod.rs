@@ -1,0 +1,251 @@
+//! Runs the partitions of a broker in the node's process: it decides when a copy accepts records, and moves copies
+//! between nodes. The broker supplies only [`Records`].
+//!
+//! [`Copies`] finds the copies that the metadata assigns to this node, and starts a task for each. That task runs the
+//! [`protocol`], and the broker reaches the records only through the [`LocalCopy`].
+
+mod copy;
+mod protocol;
+
+pub use copy::{KEPT, LocalCopy, State, kept};
+
+use crate::error::Error;
+use crate::node::copy::wanted;
+use crate::node::{Node, Partitions};
+use holdfast_env as env;
+use holdfast_fsm::View;
+use holdfast_fsm::records::{Assignment, CopyStamp};
+use holdfast_host::clock;
+use holdfast_host::internal::{LogLimiter, spawn_critical};
+use holdfast_partitions::plane::PlaneError;
+use protocol::Protocol;
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The interval at which the placements are checked for a change.
+const POLL: Duration = Duration::from_millis(25);
+/// A scan reads all placements of the node, so it is followed by a pause of this many times its duration.
+const PAUSE_FACTOR: u32 = 4;
+/// The number of placements read at a time.
+const PAGE: usize = 1000;
+
+/// The broker's part in moving a partition: how long a copy is, and how its records get to another node.
+///
+/// A copy is a directory of records that are numbered from zero and only appended to. The unit is the broker's choice,
+/// and may be bytes.
+pub trait Records: Send + Sync + 'static {
+    /// Returns the number of records in a copy. All of them must be durable. It runs on a blocking thread.
+    ///
+    /// # Errors
+    /// The copy cannot be read. The node tries again.
+    fn length(&self, directory: &Path) -> io::Result<u64>;
+
+    /// Sends a batch of records to the broker of another node, which passes it to `Node::receive`. Returns the result
+    /// of that call. The future is dropped after a minute, or when the move is aborted.
+    ///
+    /// # Errors
+    /// Any failure, even if the batch may have arrived. The node tries again.
+    fn send(&self, batch: &Batch) -> impl Future<Output = io::Result<u64>> + Send;
+}
+
+/// The records that [`Records::send`] must send.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Batch {
+    /// The name of the receiving node.
+    pub to: String,
+    /// Identifies the receiving copy and the first record. Pass it to `Node::receive` there. It is ASCII, without spaces.
+    pub ticket: String,
+    /// The directory of the sending copy.
+    pub directory: PathBuf,
+    /// Send at least the first of these records, and as many of the next as is convenient. If the range is empty, send
+    /// the ticket without records.
+    pub records: Range<u64>,
+}
+
+/// The copies that have a running task, by topic name, partition and placement.
+pub type Listing = BTreeMap<(String, u32, u64), Arc<LocalCopy>>;
+
+/// The copies of a node. Cheap to clone.
+#[derive(Clone)]
+pub struct Copies {
+    listing: watch::Receiver<Listing>,
+    records: Arc<Length>,
+}
+
+type Length = dyn Fn(&Path) -> io::Result<u64> + Send + Sync;
+
+impl Copies {
+    /// Runs the partitions of the topics that `serves` selects, until the node stops.
+    ///
+    /// The listing changes for the first time once the store is open, and closes after the last write has ended.
+    pub fn start<R: Records>(node: &Arc<Node>, records: R, serves: fn(&str) -> bool) -> Self {
+        let (sender, listing) = watch::channel(Listing::new());
+        let (node, records) = (Arc::clone(node), Arc::new(records));
+        let lengths = Arc::clone(&records);
+        spawn_critical("broker's partitions", async move {
+            let (partitions, view) = loop {
+                if let Some((partitions, view)) = node.partitions().zip(node.view()) {
+                    break (partitions, view.clone());
+                }
+                if node.published().is_ending() {
+                    return;
+                }
+                env::sleep(POLL).await;
+            };
+            let log = LogLimiter::default();
+            let protocol = Protocol { node, partitions, view, records, listing: sender, log };
+            Scanner { protocol: Arc::new(protocol), serves, tasks: BTreeMap::new() }.run().await;
+        });
+        Self { listing, records: Arc::new(move |directory| lengths.length(directory)) }
+    }
+
+    /// The listing. It also changes when the state of a copy does.
+    #[must_use]
+    pub fn listing(&self) -> watch::Receiver<Listing> {
+        self.listing.clone()
+    }
+
+    /// The copies of every incarnation of a partition.
+    #[must_use]
+    pub fn of(&self, topic: &str, partition: u32) -> Vec<Arc<LocalCopy>> {
+        let listing = self.listing.borrow();
+        let key = |placed| (topic.to_owned(), partition, placed);
+        listing.range(key(0)..=key(u64::MAX)).map(|(_, copy)| Arc::clone(copy)).collect()
+    }
+
+    /// Stores the batch that another node has sent with this ticket. Returns the length of the receiving copy.
+    ///
+    /// # Errors
+    /// The ticket is malformed, the copy is not arriving here, or `append` failed.
+    pub async fn receive(
+        &self,
+        ticket: &str,
+        append: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
+    ) -> Result<u64, Error> {
+        let malformed = || Error::invalid("the ticket is malformed; pass it on unchanged");
+        let (name, first) = ticket.rsplit_once(':').ok_or_else(malformed)?;
+        let first = first.parse().map_err(|_| malformed())?;
+        let mut parts = name.split(':');
+        let (topic, partition) = parts.next().zip(parts.next()).ok_or_else(malformed)?;
+        let copies = self.of(topic, partition.parse().map_err(|_| malformed())?);
+        let copy = copies.iter().find(|copy| copy_name(copy.stamp()) == name).ok_or_else(|| {
+            Error::unavailable(format!("this node does not expect {topic}/{partition} yet"))
+        })?;
+        let length = Arc::clone(&self.records);
+        copy.receive(first, move |directory| length(directory), append).await
+    }
+}
+
+/// Names one copy among those of all nodes and clusters.
+fn copy_name(copy: &CopyStamp) -> String {
+    let CopyStamp { volume, topic, partition, placed } = copy;
+    format!("{}:{partition}:{volume}:{:x}:{}", topic.name, placed.epoch, placed.incarnation)
+}
+
+/// Starts and ends the task of each copy, as the placements change.
+struct Scanner<R> {
+    protocol: Arc<Protocol<R>>,
+    serves: fn(&str) -> bool,
+    /// Sends each task its placement. Dropping the sender ends the task.
+    tasks: BTreeMap<CopyStamp, watch::Sender<Assignment>>,
+}
+
+impl<R: Records> Scanner<R> {
+    async fn run(mut self) {
+        let (protocol, mut scanned) = (Arc::clone(&self.protocol), None);
+        let Protocol { node, view, .. } = &*protocol;
+        let mut has_closed_old_copies = false;
+        while !node.published().is_ending() {
+            let (started, version) = (clock::instant(), view.placement_changes());
+            if scanned != Some(version) {
+                match self.scan().await {
+                    Ok(is_complete) => scanned = is_complete.then_some(version),
+                    Err(why) => protocol.report("cannot read the placements", &why),
+                }
+                protocol.listing.send_modify(|_| {});
+            }
+            if !has_closed_old_copies && node.has_caught_up() {
+                let closed = protocol.close_old_copies(self.serves).await;
+                has_closed_old_copies = closed
+                    .inspect_err(|why| protocol.report("cannot close old copies", why))
+                    .is_ok();
+            }
+            env::sleep(POLL.max(PAUSE_FACTOR * clock::since(started))).await;
+        }
+    }
+
+    /// Returns false if a copy cannot be used yet, usually because the node has not created its directory.
+    async fn scan(&mut self) -> Result<bool, Error> {
+        let (protocol, serves) = (Arc::clone(&self.protocol), self.serves);
+        let rows =
+            blocking(move || placements(&protocol.partitions, &protocol.view, serves)).await?;
+        self.tasks.retain(|stamp, _| rows.contains_key(stamp));
+        let mut is_complete = true;
+        for (stamp, row) in rows {
+            if let Some(task) = self.tasks.get(&stamp) {
+                task.send_if_modified(|old| std::mem::replace(old, row.clone()) != row);
+                continue;
+            }
+            let (protocol, copy) = (Arc::clone(&self.protocol), stamp.clone());
+            let state = if row.stamp == stamp.placed { State::Paused } else { State::Arriving };
+            let open = move || match protocol.partitions.plane().lease(&copy) {
+                Ok(lease) => {
+                    LocalCopy::open(&protocol.node, &protocol.partitions, copy, lease, state)
+                        .map(Some)
+                }
+                Err(PlaneError::Missing(_) | PlaneError::Closed(_)) => Ok(None),
+                Err(why) => Err(storage(why)),
+            };
+            let opened = blocking(open).await.unwrap_or_else(|why| {
+                self.protocol.report(&format!("cannot open {}", stamp.placed.name), &why);
+                None
+            });
+            is_complete &= opened.is_some();
+            if let Some(copy) = opened {
+                self.tasks.insert(stamp, self.protocol.start(copy, row));
+            }
+        }
+        Ok(is_complete)
+    }
+}
+
+/// The copies that this node should have, with their placements.
+fn placements(
+    partitions: &Partitions,
+    view: &View,
+    serves: fn(&str) -> bool,
+) -> Result<BTreeMap<CopyStamp, Assignment>, Error> {
+    let (me, mut all, mut after) = (partitions.owner(), BTreeMap::new(), None::<(String, u32)>);
+    loop {
+        let from = after.as_ref().map(|(topic, partition)| (topic.as_str(), *partition));
+        let rows = view.assignments_of(me, from, PAGE)?.value;
+        for row in rows.iter().filter(|row| serves(&row.topic.name)) {
+            all.extend(wanted(row, me).map(|copy| (copy, row.clone())));
+        }
+        after = rows.last().map(|row| (row.topic.name.clone(), row.partition));
+        if after.is_none() {
+            return Ok(all);
+        }
+    }
+}
+
+/// Runs work that uses the disk or the broker's code. A panic becomes an error.
+///
+/// # Errors
+/// The error of `work`. After a panic, the effect of `work` is unknown.
+pub async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    let interrupted = |why| Error { may_commit: Some(true), ..Error::internal(format!("{why}")) };
+    env::blocking(work).await.map_err(interrupted)?
+}
+
+fn storage(why: impl std::fmt::Display) -> Error {
+    Error::internal(why.to_string())
+}

@@ -1,0 +1,267 @@
+//! The protocol that opens a copy for writes and moves it to another node. The owner runs all of it.
+//!
+//! Invariant: the new owner has every record that the old owner acknowledged.
+//!
+//! 1. A copy starts paused. It opens only if the state after a read barrier shows that this node owns it, and no move.
+//! 2. During a move, the owner sends its records while it continues to accept writes.
+//! 3. It pauses, waits for the writes in progress, and sends the rest.
+//! 4. It proposes to complete the move, once the target reports a durable copy of the same length.
+//! 5. After that proposal, only step 1 can open the copy again. A completion names its move, so it has no effect after
+//!    an abort.
+//! 6. Once the partition has a newer placement, the old copy's length is recorded. The guard compares the two lengths
+//!    before it permits the removal.
+
+use super::copy::{LocalCopy, State};
+use super::{Batch, Listing, Records, blocking, copy_name, storage};
+use crate::error::Error;
+use crate::node::copy::wanted;
+use crate::node::{Node, Partitions};
+use crate::store;
+use holdfast_controller::moves::complete;
+use holdfast_env::{self as env, Interrupted};
+use holdfast_fsm::records::{Assignment, CopyStamp};
+use holdfast_fsm::{Answer, View};
+use holdfast_host::internal::{LogLimiter, spawn_critical};
+use holdfast_partitions::plane::PlaneError;
+use std::collections::BTreeSet;
+use std::future::pending;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The first and the longest pause after a failed step.
+const RETRY: Duration = Duration::from_millis(50);
+const RETRY_MAX: Duration = Duration::from_secs(1);
+/// The timeout of a read barrier or a proposal, in milliseconds.
+const CALL_TIMEOUT_MS: Option<u64> = Some(2_000);
+/// The timeout of one batch.
+const SEND_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often the owner sends its new records before it pauses. Each round shortens the pause.
+const OPEN_ROUNDS: usize = 3;
+
+/// What the tasks of all copies share.
+pub(super) struct Protocol<R> {
+    pub(super) node: Arc<Node>,
+    pub(super) partitions: Partitions,
+    pub(super) view: View,
+    pub(super) records: Arc<R>,
+    pub(super) listing: watch::Sender<Listing>,
+    pub(super) log: LogLimiter,
+}
+
+impl<R: Records> Protocol<R> {
+    /// Lists a copy and starts its task. The task ends when the returned sender is dropped.
+    pub(super) fn start(
+        self: &Arc<Self>,
+        copy: LocalCopy,
+        row: Assignment,
+    ) -> watch::Sender<Assignment> {
+        let (protocol, copy) = (Arc::clone(self), Arc::new(copy));
+        let stamp = copy.stamp();
+        let key = (stamp.topic.name.clone(), stamp.partition, stamp.placed.incarnation);
+        self.listing.send_modify(|all| drop(all.insert(key.clone(), Arc::clone(&copy))));
+        let (sender, mut rows) = watch::channel(row);
+        spawn_critical("partition copy", async move {
+            loop {
+                let row = rows.borrow_and_update().clone();
+                tokio::select! {
+                    biased;
+                    changed = rows.changed() => if changed.is_err() { break },
+                    () = protocol.follow(&copy, &row) => {}
+                }
+            }
+            if copy.state().is_writable() {
+                copy.set_state(State::Paused).await;
+            }
+            // The broker releases its files when the copy is gone, so it is asked for the length first.
+            protocol.close(copy.stamp()).await;
+            copy.set_state(State::Gone).await;
+            protocol.listing.send_modify(|all| drop(all.remove(&key)));
+        });
+        sender
+    }
+
+    /// Brings a copy into the state that its placement asks for, and then waits forever. It may be cancelled anywhere.
+    async fn follow(&self, copy: &Arc<LocalCopy>, row: &Assignment) {
+        let mut pause = RETRY;
+        loop {
+            let (what, result) = match &row.target {
+                _ if row.stamp != copy.stamp().placed => break,
+                None => ("open", self.open(copy).await),
+                Some(_) => ("move", self.hand_over(copy, row).await),
+            };
+            let Err(why) = result else { break };
+            // The first attempts often fail only because another node has not applied the same entry yet.
+            if pause == RETRY_MAX {
+                self.report(&format!("cannot {what} {}", row.stamp.name), &why);
+            }
+            env::sleep(pause).await;
+            pause = RETRY_MAX.min(2 * pause);
+        }
+        pending().await
+    }
+
+    async fn set(&self, copy: &LocalCopy, state: State) {
+        if copy.state() != state {
+            copy.set_state(state).await;
+            self.listing.send_modify(|_| {});
+        }
+    }
+
+    /// Step 1.
+    async fn open(&self, copy: &Arc<LocalCopy>) -> Result<(), Error> {
+        if !copy.state().is_writable() {
+            self.set(copy, State::Paused).await;
+            store::newest_view(&self.node, CALL_TIMEOUT_MS).await?;
+            let row = self.placement(copy.stamp()).await?;
+            if !row.is_some_and(|row| row.stamp == copy.stamp().placed && row.target.is_none()) {
+                // The scanner cancels this step when it sees the same change. A move that is aborted first is a retry.
+                return Err(Error::unavailable("its placement has changed"));
+            }
+            copy.forget_length().await?;
+        }
+        self.set(copy, State::Open).await;
+        Ok(())
+    }
+
+    /// Steps 2 to 4.
+    async fn hand_over(&self, copy: &Arc<LocalCopy>, row: &Assignment) -> Result<(), Error> {
+        let target = row.target.as_ref().map(|it| &it.owner);
+        let Some((to, destination)) = target.and_then(|it| Some((it, wanted(row, it).last()?)))
+        else {
+            return Ok(());
+        };
+        let was_writable = copy.state().is_writable();
+        self.set(copy, if was_writable { State::Leaving } else { State::Paused }).await;
+        let mut batch = Batch {
+            to: to.node.clone(),
+            ticket: String::new(),
+            directory: copy.directory().to_owned(),
+            records: 0..0,
+        };
+        // The empty batch asks how many records the target has from earlier attempts.
+        batch.records.start = self.send(&mut batch, &destination).await?;
+        for _ in 0..OPEN_ROUNDS {
+            self.send_rest(copy, &mut batch, &destination).await?;
+        }
+        self.set(copy, State::Paused).await;
+        let sent = self.send_rest(copy, &mut batch, &destination).await;
+        // No completion was proposed since the copy was opened, so it need not wait for a target that has failed.
+        if sent.is_err() && was_writable {
+            self.set(copy, State::Leaving).await;
+        }
+        let completion = complete(row, destination.placed.incarnation, sent?, false);
+        match store::propose(&self.node, &completion, CALL_TIMEOUT_MS).await?.1 {
+            Answer::MoveCompleted { .. } => Ok(()),
+            _ => Err(Error::conflict("the move has ended")),
+        }
+    }
+
+    /// Sends batches until the target has the records that the copy has now. Returns their number.
+    async fn send_rest(
+        &self,
+        copy: &Arc<LocalCopy>,
+        batch: &mut Batch,
+        destination: &CopyStamp,
+    ) -> Result<u64, Error> {
+        let records = Arc::clone(&self.records);
+        let length =
+            copy.read(move |directory| records.length(directory)).await?.map_err(storage)?;
+        batch.records.end = length;
+        while batch.records.start < length {
+            let (first, received) = (batch.records.start, self.send(batch, destination).await?);
+            if received <= first {
+                return Err(storage(format!("{} has not stored record {first}", batch.to)));
+            }
+            batch.records.start = received;
+        }
+        if batch.records.start > length {
+            return Err(storage(format!(
+                "{} reports {} records, but this copy has only {length}; abort the move, and check the broker's lengths",
+                batch.to, batch.records.start
+            )));
+        }
+        Ok(length)
+    }
+
+    /// Sends one batch, and returns the length of the target's copy.
+    async fn send(&self, batch: &mut Batch, destination: &CopyStamp) -> Result<u64, Error> {
+        batch.ticket = format!("{}:{}", copy_name(destination), batch.records.start);
+        let batch = &*batch;
+        let send = pin!(async { self.records.send(batch).await });
+        let why = match env::timeout(SEND_TIMEOUT, env::catch_panic(send)).await {
+            Ok(Ok(Ok(length))) => return Ok(length),
+            Ok(Ok(Err(why))) => why.to_string(),
+            Ok(Err(panic)) => Interrupted::Panicked(panic).to_string(),
+            Err(_) => format!("no response within {SEND_TIMEOUT:?}"),
+        };
+        Err(Error::unavailable(format!("sending records to {} failed: {why}", batch.to)))
+    }
+
+    /// The current placement of a copy's partition, in the local state.
+    async fn placement(&self, copy: &CopyStamp) -> Result<Option<Assignment>, Error> {
+        let (topic, partition) = (copy.topic.clone(), copy.partition);
+        let read = move |view: &View| {
+            Ok(view.assignment(&topic.name, partition)?.value.filter(|row| row.topic == topic))
+        };
+        store::reading(&self.view, read).await?
+    }
+
+    /// Step 6, for a copy that accepts no writes. It retries until the node stops.
+    async fn close(&self, copy: &CopyStamp) {
+        while !self.node.published().is_ending()
+            && let Err(why) = self.record_length(copy).await
+        {
+            self.report(&format!("cannot close the old copy of {}", copy.placed.name), &why);
+            env::sleep(RETRY_MAX).await;
+        }
+    }
+
+    async fn record_length(&self, copy: &CopyStamp) -> Result<(), Error> {
+        let row = self.placement(copy).await?;
+        if row.is_none_or(|row| row.stamp.incarnation <= copy.placed.incarnation) {
+            return Ok(());
+        }
+        let (partitions, records) = (self.partitions.clone(), Arc::clone(&self.records));
+        let copy = copy.clone();
+        blocking(move || {
+            let _pin = match partitions.plane().lease(&copy).and_then(|lease| lease.enter()) {
+                Err(PlaneError::Missing(_) | PlaneError::Closed(_)) => return Ok(()),
+                pin => pin.map_err(storage)?,
+            };
+            let length = records.length(&partitions.directory(&copy));
+            length.and_then(|length| partitions.close(&copy, length)).map_err(storage)
+        })
+        .await
+    }
+
+    /// Step 6, for the copies that moved away before this process had a task for them.
+    pub(super) async fn close_old_copies(
+        self: &Arc<Self>,
+        serves: fn(&str) -> bool,
+    ) -> Result<(), Error> {
+        let listed =
+            BTreeSet::from_iter(self.listing.borrow().values().map(|it| it.stamp().clone()));
+        let partitions = self.partitions.clone();
+        let list = move || {
+            let found = partitions.plane().list().map_err(storage)?.into_iter();
+            let copies = found.filter_map(|it| it.stamp.ok()).filter(|it| serves(&it.topic.name));
+            Ok(Vec::from_iter(
+                copies.filter(|it| !listed.contains(it) && !partitions.is_closed(it)),
+            ))
+        };
+        for copy in blocking(list).await? {
+            let protocol = Arc::clone(self);
+            spawn_critical("old partition copy", async move { protocol.close(&copy).await });
+        }
+        Ok(())
+    }
+
+    /// Logs a failed step, unless it was logged recently.
+    pub(super) fn report(&self, what: &str, why: &Error) {
+        if self.log.is_due(what, &why.message) {
+            tracing::warn!("{what}: {}; retrying", why.message);
+        }
+    }
+}
