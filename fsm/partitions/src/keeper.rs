@@ -4,14 +4,16 @@
 
 use crate::guard::{Claim, Guard, Keep, Permit, Proof, RuntimeStatus};
 use crate::metadata::{Metadata, Unreadable};
-use crate::plane::{PartitionStorage, Place, PlaneError, Reason, Sweep, Volume};
+use crate::plane::{Found, PartitionStorage, Place, PlaneError, Reason, Sweep, Volume};
 use crate::stamp::CopyStamp;
 use bytes::Bytes;
 use holdfast_consensus::Micros;
 use holdfast_consensus::message::Outcome;
 use holdfast_disk::Disk;
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
 use thiserror::Error;
 
 /// The maximum number of leader confirmations per pass over the trash.
@@ -39,11 +41,46 @@ pub trait Host {
         let _ = (what, why);
     }
 
+    /// Receives the result of each attempt to remove a trash entry permanently: the proof that
+    /// removed it, or the reason why it stays.
+    fn trash_checked(&self, name: &str, result: Result<&Proof, &Keep>) {
+        let _ = (name, result);
+    }
+
     /// Returns the number of records in a copy whose partition has moved away. Return `None` if it
     /// may still be written to, and the copy is kept.
     fn length(&self, place: &Place) -> Option<u64> {
         let _ = place;
         None
+    }
+}
+
+/// The points at which a pass may be suspended, for a caller that cannot block in [`Host::ask`].
+/// The pass holds no lock at these points, but its disk operations still block.
+pub trait Waiter {
+    /// Like [`Host::ask`], which the pass then never calls.
+    fn ask(&self, question: Bytes) -> impl Future<Output = Outcome>;
+
+    /// Runs before a permit is used, after each [`Event::Permitted`].
+    fn before_removal(&self) -> impl Future<Output = ()> {
+        async {}
+    }
+}
+
+/// Blocks in the host, and so never suspends a pass.
+struct Blocking<'a, H>(&'a H);
+
+impl<H: Host> Waiter for Blocking<'_, H> {
+    async fn ask(&self, question: Bytes) -> Outcome {
+        self.0.ask(question)
+    }
+}
+
+/// Runs a pass whose waiter is [`Blocking`]. It completes in its first poll.
+fn complete<T>(pass: impl Future<Output = T>) -> T {
+    match pin!(pass).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(result) => result,
+        Poll::Pending => unreachable!("a blocking waiter never suspends a pass"),
     }
 }
 
@@ -137,7 +174,7 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
     pub fn ask_permit(&self, claim: Claim) -> Result<Permit, Keep> {
         self.current_epoch()?;
         let proved = self.guard.prove(claim.clone(), &self.metadata, &self.status());
-        self.permit(claim, proved, &mut 1)
+        complete(self.permit(claim, proved, &mut 1, &Blocking(&self.host)))
     }
 
     /// Drops the cursors of attachments that the local state proves deleted, and returns how many.
@@ -187,25 +224,45 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
     ///
     /// # Errors
     /// [`PassError`].
-    pub fn sweep(&self, mut questions: usize) -> Result<Sweep, PassError> {
+    pub fn sweep(&self, questions: usize) -> Result<Sweep, PassError> {
+        complete(self.sweep_async(questions, &Blocking(&self.host)))
+    }
+
+    /// The resumable form of [`Self::sweep`].
+    ///
+    /// # Errors
+    /// [`PassError`].
+    pub async fn sweep_async(
+        &self,
+        mut questions: usize,
+        waiter: &impl Waiter,
+    ) -> Result<Sweep, PassError> {
         let epoch = self.current_epoch()?;
-        let mut moved = BTreeMap::new();
-        let mut sweep = self.storage.sweep_with(
-            &self.metadata,
-            |copy| {
+        let (mut sweep, mut moved) = (Sweep::default(), BTreeMap::new());
+        // Each copy is evaluated separately, because the state may change during a long pass.
+        for Found { place, stamp } in self.storage.list()? {
+            let gone = async {
+                let copy = stamp?;
                 let claim = Claim::CopyGone(copy.clone());
                 let proved = self.guard.prove(claim.clone(), &self.metadata, &self.status());
                 if matches!(proved, Err(Keep::Unknown { .. })) && self.has_moved(&copy)? {
-                    moved.insert(Place::of(&copy), copy);
+                    moved.insert(place.clone(), copy);
                     return Err(Keep::AskLeader);
                 }
-                self.permit(claim, proved, &mut questions)
-            },
-            |place, proof| self.host.done(Event::Trashed(place, proof)),
-        )?;
+                let permit = self.permit(claim, proved, &mut questions, waiter).await?;
+                let proof = permit.proof().clone();
+                self.storage.trash(permit, &self.metadata)?;
+                self.host.done(Event::Trashed(&place, &proof));
+                Ok(())
+            };
+            match gone.await {
+                Ok(()) => sweep.trashed.push(place),
+                Err(keep) => sweep.kept.push((place, keep)),
+            }
+        }
         for (place, keep) in std::mem::take(&mut sweep.kept) {
             let gone = match moved.remove(&place) {
-                Some(copy) => self.trash_moved_copy(copy, &place, &mut questions),
+                Some(copy) => self.trash_moved_copy(copy, &place, &mut questions, waiter).await,
                 None => Err(keep),
             };
             match gone {
@@ -218,21 +275,26 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
     }
 
     /// Returns the result of the local proof, or asks the leader if that may help.
-    fn permit(
+    async fn permit(
         &self,
         claim: Claim,
         proved: Result<Permit, Keep>,
         questions: &mut usize,
+        waiter: &impl Waiter,
     ) -> Result<Permit, Keep> {
         let permit = match proved {
             Err(keep) if keep.needs_leader() && *questions > 0 => {
                 *questions -= 1;
-                let (status, ask) = (|| self.status(), |question| self.host.ask(question));
-                self.guard.ask_leader(claim, &self.metadata, status, self.host.nonce(), ask)
+                let nonce = self.host.nonce();
+                let inquiry = self.guard.inquire(claim, &self.metadata, &self.status(), nonce)?;
+                let outcome = waiter.ask(inquiry.question().encode()?).await;
+                // Read the status again, because the replica may have changed during the wait.
+                self.guard.conclude(inquiry, &outcome, &self.metadata, &self.status())
             }
             proved => proved,
         }?;
         self.host.done(Event::Permitted(permit.proof()));
+        waiter.before_removal().await;
         Ok(permit)
     }
 
@@ -246,16 +308,17 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
     }
 
     /// Trashes a copy whose partition has moved away.
-    fn trash_moved_copy(
+    async fn trash_moved_copy(
         &self,
         copy: CopyStamp,
         place: &Place,
         questions: &mut usize,
+        waiter: &impl Waiter,
     ) -> Result<(), Keep> {
         let length = || self.host.length(place).ok_or(Keep::InUse);
         let claim = Claim::MovedAway { copy, length: length()? };
         let proved = self.guard.prove(claim.clone(), &self.metadata, &self.status());
-        let permit = self.permit(claim, proved, questions)?;
+        let permit = self.permit(claim, proved, questions, waiter).await?;
         let proof = permit.proof().clone();
         self.storage.trash_moved(permit, &self.metadata, length)?;
         self.host.done(Event::Trashed(place, &proof));
@@ -269,6 +332,19 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
     /// # Errors
     /// [`PlaneError::Disk`] if the trash cannot be listed.
     pub fn look_through_trash(&self, now: Micros, delay: Micros) -> Result<usize, PlaneError> {
+        complete(self.look_through_trash_async(now, delay, &Blocking(&self.host)))
+    }
+
+    /// The resumable form of [`Self::look_through_trash`].
+    ///
+    /// # Errors
+    /// [`PlaneError::Disk`] if the trash cannot be listed.
+    pub async fn look_through_trash_async(
+        &self,
+        now: Micros,
+        delay: Micros,
+        waiter: &impl Waiter,
+    ) -> Result<usize, PlaneError> {
         let trashed = self.storage.trashed()?;
         let (entries, mut questions) = (trashed.len(), REAP_QUESTIONS);
         let mut on_kept = self.first_failure();
@@ -277,38 +353,46 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
             if status.shutting_down {
                 break;
             }
-            if let (None, Ok(reason)) = (&entry.copy, &entry.reason)
-                && let Err(why) = self.reap_note(&entry.name, reason, now, delay)
-            {
-                on_kept(&format!("{} in the trash", entry.name), &why);
-            }
-            let Some(Ok(copy)) = entry.copy else { continue };
-            match self.put_back(&copy) {
-                Ok(()) => continue,
-                Err(why) => on_kept(&format!("{} in the trash", entry.name), &why),
-            }
-            let gone = self.guard.prove(Claim::CopyGone(copy), &self.metadata, &status);
-            let permit = match (gone, entry.reason) {
-                // Ask the leader only after the delay, because the partition may move back until
-                // then.
-                (Err(Keep::Unknown { .. }), Ok(Reason { claim, .. }))
-                    if matches!(claim, Claim::MovedAway { .. }) =>
-                {
-                    self.storage.old_enough(&entry.name, now, delay).and_then(|()| {
-                        let proved = self.guard.prove(claim.clone(), &self.metadata, &status);
-                        self.permit(claim, proved, &mut questions)
-                    })
+            let reaped = match (entry.copy, entry.reason) {
+                (None, Ok(reason)) => self.reap_note(&entry.name, &reason, now, delay),
+                (Some(Ok(copy)), reason) => {
+                    match self.put_back(&copy) {
+                        Ok(()) => continue,
+                        Err(why) => on_kept(&format!("{} in the trash", entry.name), &why),
+                    }
+                    let gone = self.guard.prove(Claim::CopyGone(copy), &self.metadata, &status);
+                    let permit = match (gone, reason) {
+                        // Ask the leader only after the delay, because the partition may move back
+                        // until then.
+                        (Err(Keep::Unknown { .. }), Ok(Reason { claim, .. }))
+                            if matches!(claim, Claim::MovedAway { .. }) =>
+                        {
+                            let proved =
+                                self.storage.old_enough(&entry.name, now, delay).and_then(|()| {
+                                    self.guard.prove(claim.clone(), &self.metadata, &status)
+                                });
+                            self.permit(claim, proved, &mut questions, waiter).await
+                        }
+                        (gone, _) => gone,
+                    };
+                    permit.and_then(|permit| self.reap(permit, now, delay))
                 }
-                (gone, _) => gone,
+                _ => continue,
             };
-            let reaped =
-                permit.and_then(|permit| self.storage.reap(permit, &self.metadata, now, delay));
-            match reaped {
-                Ok(place) => self.host.done(Event::Reaped(&place)),
-                Err(why) => on_kept(&format!("{} in the trash", entry.name), &why),
+            self.host.trash_checked(&entry.name, reaped.as_ref());
+            if let Err(why) = reaped {
+                on_kept(&format!("{} in the trash", entry.name), &why);
             }
         }
         Ok(entries)
+    }
+
+    /// Removes a copy from the trash permanently.
+    fn reap(&self, permit: Permit, now: Micros, delay: Micros) -> Result<Proof, Keep> {
+        let proof = permit.proof().clone();
+        let place = self.storage.reap(permit, &self.metadata, now, delay)?;
+        self.host.done(Event::Reaped(&place));
+        Ok(proof)
     }
 
     /// Removes the note for a cursor or for discarded records, once its delay has passed and its
@@ -319,9 +403,10 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
         reason: &Reason,
         now: Micros,
         delay: Micros,
-    ) -> Result<(), Keep> {
+    ) -> Result<Proof, Keep> {
         let permit = self.guard.prove(reason.claim.clone(), &self.metadata, &self.status())?;
-        self.storage.reap_note(permit, name, &self.metadata, now, delay)
+        let proof = permit.proof().clone();
+        self.storage.reap_note(permit, name, &self.metadata, now, delay).map(|()| proof)
     }
 
     fn put_back(&self, copy: &CopyStamp) -> Result<(), Keep> {
