@@ -23,7 +23,7 @@ pub(super) enum Authority {
 #[derive(Debug, Default)]
 pub(super) struct DelayedActions {
     /// The time between two actions.
-    delay: Micros,
+    pub(super) delay: Micros,
     waiting: VecDeque<(Micros, Act, Authority)>,
 }
 
@@ -44,6 +44,7 @@ impl Broker {
     #[must_use]
     pub fn hesitates(&self) -> bool {
         !self.delayed.waiting.is_empty()
+            || self.sweep.as_ref().is_some_and(|pass| pass.delayed_until.is_some())
     }
 
     /// Queues an action if a delay is set. Otherwise returns its authority for immediate use.

@@ -9,10 +9,12 @@ use super::layout::Copy;
 use super::ledger::Place;
 use super::reaping::Reaper;
 use super::records::{self, Record};
+use super::sweeper::Pass;
 use super::writer::Writer;
 use super::{Mode, layout, meta};
 use crate::trace::Decision;
 use holdfast_consensus::Micros;
+use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::replica::ReplicaStatus;
@@ -64,6 +66,8 @@ pub(super) enum Pending {
     Leader(Act),
     /// The guard's inquiry.
     Guard(Act, Box<Inquiry>),
+    /// The inquiry of the production sweep.
+    Sweep,
     /// A proposal of the duty that removes tombstones.
     Reaping,
     /// The write of the rule that enables that duty.
@@ -79,6 +83,8 @@ pub struct Broker {
     pub(super) accepted: AcceptedLog,
     pub(super) cursors: BTreeMap<(String, u32), Cursor>,
     pub(super) guard: Guarded,
+    /// The suspended pass of the production sweep.
+    pub(super) sweep: Option<Pass>,
     pending: BTreeMap<u64, (Micros, Pending)>,
     /// Actions that are being decided, with their deadlines.
     busy: BTreeMap<String, Micros>,
@@ -112,6 +118,7 @@ impl Broker {
             guard,
             owner,
             cursors: BTreeMap::new(),
+            sweep: None,
             pending: BTreeMap::new(),
             busy: BTreeMap::new(),
             writer: None,
@@ -135,7 +142,7 @@ impl Broker {
     /// Returns true if a destructive action is waiting for a response.
     #[must_use]
     pub fn asks(&self) -> bool {
-        !self.busy.is_empty()
+        !self.busy.is_empty() || self.sweep.is_some()
     }
 
     /// Returns the effects produced since the last call.
@@ -152,6 +159,14 @@ impl Broker {
         self.pending.retain(|_, (until, _)| *until > local.now);
         self.guard.scan_store(local.view);
         self.run_due_actions(local)?;
+        let is_asking = self.pending.values().any(|(_, pending)| matches!(pending, Pending::Sweep));
+        match self.sweep.as_ref().map(|pass| pass.delayed_until) {
+            Some(Some(due)) if due <= local.now => self.resume_sweep(None, local)?,
+            Some(None) if !is_asking => {
+                self.resume_sweep(Some(Outcome::Unknown(Refusal::Deadline)), local)?;
+            }
+            _ => {}
+        }
         // The duty expects no timer while it waits for the outcome of a proposal.
         let is_reaping =
             self.pending.values().any(|(_, pending)| matches!(pending, Pending::Reaping));
@@ -299,6 +314,7 @@ impl Broker {
                 self.busy.remove(&act.key());
                 self.conclude(&act, *inquiry, outcome, local)
             }
+            Pending::Sweep => self.resume_sweep(Some(outcome.clone()), local),
             Pending::Reaping => self.reaped(outcome, local),
             Pending::Leader(_) | Pending::ReapingRule => Ok(()),
         }
@@ -366,43 +382,44 @@ impl Broker {
 
     /// Keeps the data and reports the reason, once per action and reason.
     pub(super) fn keep(&mut self, act: &Act, why: &str) {
-        let line = format!("does not {}: {why}", act.describe());
+        self.report_keep(&act.describe(), why);
+    }
+
+    pub(super) fn report_keep(&mut self, action: &str, why: &str) {
+        let line = format!("does not {action}: {why}");
         if self.reported.insert(line.clone()) {
             self.effects.push(BrokerEffect::Decided(Decision::Keeps, line));
         }
     }
 
-    /// Looks for directories of deleted topics and for expired trash. The listings are only hints.
+    /// Removes the directories of deleted topics and of partitions that moved away.
     fn sweep(&mut self, local: &BrokerView<'_>) -> io::Result<()> {
+        if self.mode == Mode::On {
+            return self.start_sweep(local);
+        }
         for copy in layout::copies(&self.disk)? {
             match meta::topic(local.view, &copy.place.topic) {
-                Ok(Some(incarnation)) if incarnation == copy.place.incarnation => {
-                    self.reclaim(copy, local)?;
-                }
-                Ok(Some(_)) if self.mode != Mode::On => {}
-                Ok(_) => self.consider(Act::Remove(copy), local)?,
-                // Unguarded brokers mistook a read error for a missing topic.
-                Err(_) if self.mode == Mode::Off => self.consider(Act::Remove(copy), local)?,
-                Err(why) => {
+                // Unguarded brokers identify a topic by its name.
+                Ok(Some(incarnation)) if incarnation != copy.place.incarnation => {}
+                // With no check at all, they mistook a read error for a missing topic.
+                Err(why) if self.mode != Mode::Off => {
                     self.keep(&Act::Remove(copy), &format!("cannot read the metadata: {why}"))
                 }
+                _ => {
+                    self.removal_of(copy, local).map_or(Ok(()), |act| self.consider(act, local))?
+                }
             }
         }
-        match self.mode {
-            Mode::On => self.empty_trash(local),
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
-    /// Considers removing a copy if its partition has another owner.
-    fn reclaim(&mut self, copy: Copy, local: &BrokerView<'_>) -> io::Result<()> {
-        match meta::owner(local.view, &copy.place) {
-            Ok(Some(owner)) if owner != local.me => {
-                let node = local.me.to_owned();
-                self.consider(Act::Reclaim { copy, node }, local)
-            }
-            _ => Ok(()),
+    /// Returns the removal that the local metadata suggests for a copy, if any.
+    pub(super) fn removal_of(&self, copy: Copy, local: &BrokerView<'_>) -> Option<Act> {
+        if meta::topic(local.view, &copy.place.topic).ok() != Some(Some(copy.place.incarnation)) {
+            return Some(Act::Remove(copy));
         }
+        let owner = meta::owner(local.view, &copy.place).ok()??;
+        (owner != local.me).then(|| Act::Reclaim { copy, node: self.owner.node.clone() })
     }
 
     /// Moves accepted records to their partitions.

@@ -3,37 +3,34 @@
 use super::accepted::Accepted;
 use super::delayed_actions::Authority;
 use super::engine::{Broker, BrokerView, Pending};
-use super::io::{Act, BrokerEffect, Seen};
+use super::io::{Act, Seen};
 use super::layout::{self, Copy};
 use super::ledger::Place;
 use super::records;
-use crate::trace::Decision;
-use holdfast_consensus::Micros;
+use super::sweeper::{self, BrokerReconciler};
+use holdfast_consensus::ClusterId;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::View;
 use holdfast_fsm::guard::{Claim, Guard, Inquiry, Keep, Permit, RuntimeStatus};
-use holdfast_fsm::plane::{Cursor as Position, Entered, PartitionStorage, PlaneError, Trashed};
-use holdfast_fsm::records::{CopyStamp, Link, Owner, ResourceKind, Stamp};
+use holdfast_fsm::plane::{Cursor as Position, Entered, PartitionStorage, PlaneError};
+use holdfast_fsm::records::{CopyStamp, Link, Owner, ResourceKind, Stamp, VolumeId};
 use holdfast_fsm::view::{DigestWalk, ReadError, Trust, WalkStep};
 use holdfast_log::mem_disk::MemDisk;
 use std::io;
+use std::sync::Arc;
 
 /// The number of store rows that one pass scans.
 const SCAN_ROWS: usize = 500;
-
-/// How long data stays in the trash. This is short, so that a scenario loses wrongly trashed data
-/// unless it is restored immediately.
-const TRASH_DELAY: Micros = 1_000_000;
 
 /// The partition storage and the deletion guard.
 pub(super) struct Guarded {
     guard: Guard,
     walk: Option<DigestWalk>,
     nonce: u64,
-    /// The partition storage, or the reason why it is unusable. Without it, the broker neither
-    /// creates nor destroys data.
-    plane: Result<PartitionStorage<MemDisk>, String>,
+    /// The reconciler with its partition storage, or the reason why that is unusable. Without it,
+    /// the broker neither creates nor destroys data.
+    pub(super) reconciler: Result<Arc<BrokerReconciler>, String>,
 }
 
 impl Guarded {
@@ -43,34 +40,22 @@ impl Guarded {
     /// A disk operation failed.
     pub(super) fn open(disk: MemDisk, owner: &Owner, view: &View) -> io::Result<Self> {
         let held = view.held().map_err(|e| io::Error::other(e.to_string()))?;
-        let plane = match PartitionStorage::open(disk, held.cluster, &owner.node, owner.volume) {
-            Ok(plane) => Ok(plane),
+        let storage = PartitionStorage::open(disk.clone(), held.cluster, &owner.node, owner.volume);
+        let reconciler = match storage {
+            Ok(storage) => Ok(sweeper::reconciler(storage, disk, view.clone())),
             Err(PlaneError::Foreign(why)) => Err(why),
             Err(e) => return Err(io::Error::other(e.to_string())),
         };
-        Ok(Self { guard: Guard::new(), walk: None, nonce: 0, plane })
+        Ok(Self { guard: Guard::new(), walk: None, nonce: 0, reconciler })
     }
 
-    pub(super) fn plane(&self) -> Option<&PartitionStorage<MemDisk>> {
-        self.plane.as_ref().ok()
-    }
-
-    /// Drops the cursors of attachments that have ended.
-    pub(super) fn drop_ended_cursors(
-        &self,
-        local: &BrokerView<'_>,
-        owner: &Owner,
-    ) -> io::Result<()> {
-        let (Ok(plane), Ok(status)) = (&self.plane, runtime_status(local, owner)) else {
-            return Ok(());
-        };
-        let permit = |claim| self.guard.prove(claim, local.view, &status);
-        plane.drop_ended_cursors(local.view, permit).map(drop).map_err(io::Error::other)
+    fn plane(&self) -> Result<&PartitionStorage<MemDisk>, &String> {
+        self.reconciler.as_ref().map(|reconciler| reconciler.plane())
     }
 
     /// Returns the reason if the partition storage is unusable.
     pub(super) fn refusal(&self) -> Option<&str> {
-        self.plane.as_ref().err().map(String::as_str)
+        self.plane().err().map(String::as_str)
     }
 
     /// Scans part of the store. The guard issues no permit until a scan has verified the entire
@@ -90,7 +75,7 @@ impl Guarded {
 
     /// Reads a copy's stamp from disk, or returns the reason why it is not trusted.
     fn stamp(&self, copy: &Copy) -> io::Result<Result<CopyStamp, Keep>> {
-        let Ok(plane) = &self.plane else {
+        let Ok(plane) = self.plane() else {
             return Ok(Err(Keep::BadStamp(
                 "the partition storage belongs to another node or cluster".to_owned(),
             )));
@@ -103,20 +88,24 @@ impl Guarded {
     /// Pins a copy for the duration of one write.
     pub(super) fn enter(&self, copy: &Copy) -> io::Result<Entered> {
         let stamp = self.stamp(copy)?.map_err(|keep| io::Error::other(keep.to_string()))?;
-        let plane = self.plane.as_ref().map_err(|why| io::Error::other(why.clone()))?;
+        let plane = self.plane().map_err(|why| io::Error::other(why.clone()))?;
         let pin = plane.lease(&stamp).and_then(|lease| lease.enter());
         pin.map_err(|e| io::Error::other(e.to_string()))
     }
 }
 
 /// Builds the replica status that the guard needs.
-fn runtime_status(local: &BrokerView<'_>, owner: &Owner) -> Result<RuntimeStatus, ReadError> {
-    let held = local.view.held()?;
-    Ok(RuntimeStatus {
+pub(super) fn runtime_status(
+    local: &BrokerView<'_>,
+    cluster: ClusterId,
+    volume: VolumeId,
+    state_epoch: u64,
+) -> RuntimeStatus {
+    RuntimeStatus {
         member: local.status.member,
-        cluster: held.cluster,
-        volume: owner.volume,
-        state_epoch: held.state_epoch,
+        cluster,
+        volume,
+        state_epoch,
         now: local.shown,
         contact: local.status.contact,
         stopped: local.stopped,
@@ -126,7 +115,7 @@ fn runtime_status(local: &BrokerView<'_>, owner: &Owner) -> Result<RuntimeStatus
         // Divergence fails a run unless a script modified a store, and no broker deletes data in
         // those scripts.
         dispute: false,
-    })
+    }
 }
 
 /// The stamp of the topic that a record was accepted for.
@@ -143,14 +132,14 @@ fn topic_of(accepted: &Accepted, view: &View) -> Result<Stamp, Keep> {
 }
 
 impl Broker {
-    /// Returns the claim that must be true before an action.
-    fn claim(&self, act: &Act, local: &BrokerView<'_>) -> io::Result<Result<Claim, Keep>> {
-        Ok(match act {
-            Act::Remove(copy) => self.guard.stamp(copy)?.map(Claim::CopyGone),
-            Act::Reclaim { copy, .. } => {
-                let length = records::read(&self.disk, &layout::log_of(&copy.dir))?.len() as u64;
-                self.guard.stamp(copy)?.map(|copy| Claim::MovedAway { copy, length })
-            }
+    fn status(&self, local: &BrokerView<'_>) -> Result<RuntimeStatus, ReadError> {
+        let held = local.view.held()?;
+        Ok(runtime_status(local, held.cluster, self.owner.volume, held.state_epoch))
+    }
+
+    /// Returns the claim that must be true before an action on a cursor or a record.
+    fn claim(act: &Act, local: &BrokerView<'_>) -> Result<Claim, Keep> {
+        match act {
             Act::Anchor { link, seen, .. } => match &**seen {
                 Seen::Unreadable(keep) => Err(keep.clone()),
                 Seen::Nothing | Seen::Offset(_) => {
@@ -163,17 +152,18 @@ impl Broker {
             },
             Act::Clean { link, .. } => Ok(Claim::Gone(link.stamp.clone())),
             Act::Discard(accepted) => topic_of(accepted, local.view).map(Claim::Gone),
-            Act::Reap { claim, .. } => Ok((**claim).clone()),
-        })
+            // Only the reconciler removes copies and trash.
+            Act::Remove(_) | Act::Reclaim { .. } | Act::Reap { .. } => Err(Keep::WrongPermit),
+        }
     }
 
     /// Requests a permit on local evidence, and falls back to an inquiry to the leader.
     pub(super) fn request_permit(&mut self, act: Act, local: &BrokerView<'_>) -> io::Result<()> {
-        let claim = match self.claim(&act, local)? {
+        let claim = match Self::claim(&act, local) {
             Ok(claim) => claim,
             Err(keep) => return self.kept(&act, &keep),
         };
-        let status = match runtime_status(local, &self.owner) {
+        let status = match self.status(local) {
             Ok(status) => status,
             Err(why) => return self.kept(&act, &Keep::Unreadable(why.to_string())),
         };
@@ -205,7 +195,7 @@ impl Broker {
         outcome: &Outcome,
         local: &BrokerView<'_>,
     ) -> io::Result<()> {
-        let status = match runtime_status(local, &self.owner) {
+        let status = match self.status(local) {
             Ok(status) => status,
             Err(why) => return self.kept(act, &Keep::Unreadable(why.to_string())),
         };
@@ -235,28 +225,10 @@ impl Broker {
         permit: Permit,
         local: &BrokerView<'_>,
     ) -> io::Result<()> {
-        let line = format!("gets a permit to {}: {}", act.describe(), permit.proof());
+        let proof = permit.proof().clone();
         match self.execute(act, permit, local)? {
-            Ok(()) => {
-                self.effects.push(BrokerEffect::Decided(Decision::Permits, line));
-                Ok(())
-            }
-            // The entry only has to age, so there is no decision to report.
-            Err(Keep::TooYoung { .. }) => Ok(()),
-            Err(keep) => self.kept(act, &keep),
-        }
-    }
-
-    /// Considers each trash entry for permanent removal. That is irreversible, so each entry needs
-    /// a new permit.
-    pub(super) fn empty_trash(&mut self, local: &BrokerView<'_>) -> io::Result<()> {
-        let Ok(plane) = &self.guard.plane else { return Ok(()) };
-        let all = plane.trashed().map_err(|e| io::Error::other(e.to_string()))?;
-        for Trashed { name, copy, reason } in all {
-            if let Ok(reason) = reason {
-                let (claim, note) = (Box::new(reason.claim), copy.is_none());
-                self.consider(Act::Reap { name, claim, note }, local)?;
-            }
+            Ok(()) => self.report_permit(&act.describe(), &proof),
+            Err(keep) => self.keep(act, &keep.to_string()),
         }
         Ok(())
     }
@@ -268,17 +240,8 @@ impl Broker {
         local: &BrokerView<'_>,
     ) -> io::Result<Result<(), Keep>> {
         let view = local.view;
-        let Ok(plane) = &self.guard.plane else { return Ok(Err(Keep::NoIdentity)) };
+        let Ok(plane) = self.guard.plane() else { return Ok(Err(Keep::NoIdentity)) };
         match act {
-            Act::Remove(_) => Ok(plane.trash(permit, view).map(|_| ())),
-            Act::Reclaim { copy, .. } => {
-                let log = layout::log_of(&copy.dir);
-                let length = || {
-                    let log = records::read(&self.disk, &log);
-                    log.map(|log| log.len() as u64).map_err(|e| Keep::Disk(e.to_string()))
-                };
-                Ok(plane.trash_moved(permit, view, length).map(|_| ()))
-            }
             Act::Discard(accepted) => {
                 let accepted_for = match topic_of(accepted, view) {
                     Ok(stamp) => stamp,
@@ -315,10 +278,7 @@ impl Broker {
                 }
                 Ok(done)
             }
-            Act::Reap { name, note: true, .. } => {
-                Ok(plane.reap_note(permit, name, view, local.shown, TRASH_DELAY))
-            }
-            Act::Reap { .. } => Ok(plane.reap(permit, view, local.shown, TRASH_DELAY).map(|_| ())),
+            Act::Remove(_) | Act::Reclaim { .. } | Act::Reap { .. } => Ok(Err(Keep::WrongPermit)),
         }
     }
 
@@ -329,7 +289,7 @@ impl Broker {
         else {
             return Ok(None);
         };
-        let Ok(plane) = &self.guard.plane else { return Ok(None) };
+        let Ok(plane) = self.guard.plane() else { return Ok(None) };
         if row.topic.incarnation != place.incarnation {
             return Ok(None);
         }
@@ -354,7 +314,7 @@ impl Broker {
 
     /// The cursor of a child in a copy of its parent.
     pub(super) fn cursor_in(&self, copy: &Copy, link: &Link) -> io::Result<Seen> {
-        let Ok(plane) = &self.guard.plane else { return Ok(Seen::Nothing) };
+        let Ok(plane) = self.guard.plane() else { return Ok(Seen::Nothing) };
         let stamp = match self.guard.stamp(copy)? {
             Ok(stamp) => stamp,
             Err(keep) => return Ok(Seen::Unreadable(keep)),
@@ -368,7 +328,7 @@ impl Broker {
 
     /// Advances a cursor. Returns `false` if its file now belongs to another attachment.
     pub(super) fn advance_cursor(&self, copy: &Copy, link: &Link, next: u64) -> io::Result<bool> {
-        let Ok(plane) = &self.guard.plane else { return Ok(false) };
+        let Ok(plane) = self.guard.plane() else { return Ok(false) };
         let Ok(stamp) = self.guard.stamp(copy)? else { return Ok(false) };
         match plane.advance_cursor(&stamp, &link.child, &position(link, next)) {
             Ok(()) => Ok(true),

@@ -144,6 +144,11 @@ pub enum Act {
     },
 }
 
+/// Describes the permanent removal of a trash entry.
+pub(super) fn reaping_of(name: &str) -> String {
+    format!("permanently remove {name} {FROM_TRASH}")
+}
+
 impl Act {
     /// Describes the action.
     #[must_use]
@@ -165,7 +170,7 @@ impl Act {
                 "discard an accepted record for {} (incarnation {})",
                 accepted.topic, accepted.incarnation
             ),
-            Self::Reap { name, .. } => format!("permanently remove {name} {FROM_TRASH}"),
+            Self::Reap { name, .. } => reaping_of(name),
         }
     }
 

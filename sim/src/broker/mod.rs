@@ -4,8 +4,8 @@
 //! The broker has partition logs, a log of accepted records and fan-out cursors. It reads topics,
 //! assignments and links from its node's local store. It destroys data when it sweeps orphaned
 //! directories, resets a cursor, removes a cursor, or discards accepted records of a deleted topic.
-//! Its [`Mode`] selects what it checks first. With the guard on, it calls `holdfast_fsm::guard`.
-//! The other modes model unguarded brokers, and are not part of the production code.
+//! Its [`Mode`] selects what it checks first. With the guard on, it runs the production sweep and
+//! guard. The other modes model unguarded brokers, and are not part of the production code.
 //!
 //! The broker takes inputs and returns effects. The world drives it, and it stops with its process.
 
@@ -21,6 +21,7 @@ pub mod meta;
 mod mode;
 mod reaping;
 pub mod records;
+mod sweeper;
 mod writer;
 
 pub use mode::Mode;

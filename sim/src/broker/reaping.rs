@@ -60,14 +60,14 @@ impl Broker {
 
     fn step_reaping(&mut self, event: Event<Cleared>, local: &BrokerView<'_>) -> io::Result<()> {
         let observed = self.observe(local);
-        let (Some(reaper), Some(plane)) = (&mut self.reaping, self.guard.plane()) else {
+        let (Some(reconciler), Some(reaper)) = (self.reconciler(local), &mut self.reaping) else {
             return Ok(());
         };
         let mut cx = Context { observed: &observed, view: local.view, notices: Vec::new() };
         match reaper.duty.step(event, &mut cx).map_err(io::Error::other)? {
             Action::Request(ScanDirectories { applied }) => {
-                self.guard.drop_ended_cursors(local, &self.owner)?;
-                let cleared = reaper.clearing.look(plane, local.view, applied);
+                reconciler.drop_ended_cursors().map_err(io::Error::other)?;
+                let cleared = reaper.clearing.look(reconciler.plane(), local.view, applied);
                 self.step_reaping(Event::Response(Ok(cleared.map_err(io::Error::other)?)), local)
             }
             Action::Propose(proposals) => proposals
