@@ -7,7 +7,7 @@ use super::{ENVIRONMENT, Exit, USAGE, fail, parse_count, parse_seeds, passed, pr
 use clap::{Args, Subcommand};
 use holdfast_sim::broker::Mode;
 use holdfast_sim::campaign::driver::run_seeds;
-use holdfast_sim::scenario::{self, Report, Scenario};
+use holdfast_sim::scenario::{self, Cause, Report, Scenario};
 use serde_json::{Value, json};
 use std::ops::Range;
 use std::time::Instant;
@@ -39,6 +39,10 @@ struct Run {
     /// seems up to date), `leader` (ask the leader by name) or `on` (the deletion guard).
     #[arg(long, default_value = "on", value_parser = parse_mode)]
     guard: Mode,
+    /// The fault that makes the metadata stale in one of the four losses, instead of a power
+    /// failure: `snapshot-restore`, `stale-leader` or `disk-full`.
+    #[arg(long, value_parser = parse_cause)]
+    cause: Option<Cause>,
     /// Run this seed and print its events.
     #[arg(long, default_value_t = 0, conflicts_with = "seeds")]
     seed: u64,
@@ -64,6 +68,12 @@ impl ScenarioCommand {
             Verb::Run(run) => run.execute(),
         }
     }
+}
+
+fn parse_cause(name: &str) -> Result<Cause, String> {
+    Cause::ALL.into_iter().find(|cause| cause.name() == name).ok_or_else(|| {
+        format!("unknown cause; expected one of {}", Cause::ALL.map(Cause::name).join(", "))
+    })
 }
 
 fn list(json: bool) -> Exit {
@@ -93,10 +103,24 @@ impl Run {
             );
             return Err(USAGE.into());
         };
+        let caused = match self.cause.map(|cause| scenario.caused_by(cause)) {
+            Some(None) => {
+                let four = "orphan-sweep, stale-cursor, discarded-records and fresh-leader";
+                return Err(fail(USAGE, format!("--cause applies only to {four}; remove it")));
+            }
+            caused => caused.flatten(),
+        };
+        let scenario = caused.as_ref().unwrap_or(scenario);
         match self.seeds.clone() {
             None => self.one(scenario),
             Some(seeds) => self.many(scenario, seeds),
         }
+    }
+
+    /// Returns the arguments that select the scenario.
+    fn label(&self) -> String {
+        let cause = self.cause.map(|cause| format!(" --cause {}", cause.name()));
+        format!("{}{}", self.name, cause.unwrap_or_default())
     }
 
     fn one(&self, scenario: &Scenario) -> Exit {
@@ -115,7 +139,7 @@ impl Run {
 
     fn write_trace(&self, path: &str, scenario: &Scenario, report: &Report) -> Exit {
         let mut recording = report.trace.clone();
-        let (name, guard) = (scenario.name, self.guard.name());
+        let (name, guard) = (self.label(), self.guard.name());
         recording.title = format!("{name}, guard {guard}: {}", report.verdict());
         recording.conclude(report.broken().as_ref());
         let again =
@@ -130,7 +154,7 @@ impl Run {
     }
 
     fn as_story(&self, scenario: &Scenario, report: &Report) -> String {
-        let mut lines = vec![format!("{} with the guard {}", scenario.name, self.guard.name())];
+        let mut lines = vec![format!("{} with the guard {}", self.label(), self.guard.name())];
         lines.push(scenario.summary.to_owned());
         lines.push(String::new());
         lines.extend(report.story.iter().cloned());
@@ -154,7 +178,7 @@ impl Run {
         lines.join("\n") + "\n"
     }
 
-    fn many(&self, scenario: &'static Scenario, seeds: Range<u64>) -> Exit {
+    fn many(&self, scenario: &Scenario, seeds: Range<u64>) -> Exit {
         let progress = Progress::new(seeds.end - seeds.start);
         let begun = Instant::now();
         let (mut reports, mut failed) = (Vec::new(), 0);
@@ -181,7 +205,7 @@ impl Run {
             format!(
                 "{} with the guard {}: {} seeds, {losing} lost data, {} violated another \
                  property, {wall:.1} s\n{verdict}\n",
-                scenario.name,
+                self.label(),
                 self.guard.name(),
                 reports.len(),
                 bad.len() - losing.min(bad.len()),
@@ -193,7 +217,7 @@ impl Run {
                 "seed {}: {}\n  holdfast-sim scenario run {} --guard {} --seed {}",
                 report.seed,
                 report.verdict(),
-                scenario.name,
+                self.label(),
                 self.guard.name(),
                 report.seed
             );
@@ -208,7 +232,7 @@ impl Run {
             .map(|report| json!({ "seed": report.seed, "lost": report.lost.len(), "verdict": report.verdict() }))
             .collect();
         let lost: usize = reports.iter().map(|report| report.lost.len()).sum();
-        json!({
+        let mut json = json!({
             "name": scenario.name,
             "guard": self.guard.name(),
             "seeds": reports.len(),
@@ -220,7 +244,11 @@ impl Run {
                 false if lost > 0 => format!("LOST {lost}"),
                 false => "FAILED".to_owned(),
             },
-        })
+        });
+        if let Some(cause) = self.cause {
+            json["cause"] = cause.name().into();
+        }
+        json
     }
 }
 

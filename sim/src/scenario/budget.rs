@@ -13,6 +13,8 @@ use crate::broker::{Mode, io};
 use crate::check::{Verdict, Violation};
 use crate::world::World;
 use holdfast_consensus::Micros;
+use holdfast_fsm::plane::DATA_DIR;
+use holdfast_log::Disk;
 
 /// The name of this property.
 const PROPERTY: &str = "guard-liveness";
@@ -181,4 +183,17 @@ pub(super) fn budget_alone(driver: &mut ScenarioDriver) -> Verdict {
     within(driver, "an orphan is removed", ORPHAN, move |world| !has_directory(world, R, &place))?;
     driver.produce_all(R, "orders", 5)?;
     driver.finish(5 * SECOND)
+}
+
+/// The old owner of a moved partition trashes its copy and then empties its trash. The leader must
+/// confirm both steps.
+pub(super) fn budget_moved(driver: &mut ScenarioDriver) -> Verdict {
+    driver.open_led_by(L)?;
+    let place = first("orders", driver.create_orders(L, R, 20)?);
+    driver.move_partition(L, &place, Some(R), M)?;
+    within(driver, "a moved copy is removed", ORPHAN, |world| !has_directory(world, R, &place))?;
+    within(driver, "the trash is emptied", ORPHAN, |world| {
+        world.disk(R).list(&format!("{DATA_DIR}/trash")).is_ok_and(|names| names.is_empty())
+    })?;
+    driver.finish(SECOND)
 }

@@ -4,7 +4,7 @@
 use super::broker_losses::{advance_cluster, freeze_checkpoint};
 use super::delayed_actions::copied_to;
 use super::driver::{SECOND, ScenarioDriver, off_plot};
-use crate::check::Verdict;
+use crate::check::{Verdict, Violation};
 use crate::world::World;
 use crate::world::clocks::TRUE_RATE;
 use crate::world::restored_cluster::ClusterBackup;
@@ -27,7 +27,7 @@ fn split(driver: &mut ScenarioDriver, off: &[usize]) {
 }
 
 /// Undoes [`split`].
-fn join(driver: &mut ScenarioDriver, off: &[usize]) {
+pub(super) fn join(driver: &mut ScenarioDriver, off: &[usize]) {
     let all = driver.world.names().len();
     for node in off {
         for other in (0..all).filter(|other| !off.contains(other)) {
@@ -49,10 +49,10 @@ pub(super) fn minority_self(driver: &mut ScenarioDriver) -> Verdict {
     minority(driver, &[R])
 }
 
-fn minority(driver: &mut ScenarioDriver, off: &[usize]) -> Verdict {
+/// Cuts off these nodes, of which the last is the leader, and slows their clocks. Returns the
+/// majority's new leader.
+pub(super) fn depose(driver: &mut ScenarioDriver, off: &[usize]) -> Result<usize, Violation> {
     let leader = off[off.len() - 1];
-    driver.open_led_by(leader)?;
-    let moving = copied_to(driver, R, M)?;
     for node in off {
         driver.world.clock_at(*node, TRUE_RATE / 50);
     }
@@ -65,7 +65,14 @@ fn minority(driver: &mut ScenarioDriver, off: &[usize]) -> Verdict {
         best.is_some()
     };
     driver.until("the majority has a leader", 10 * SECOND, elected)?;
-    let next = driver.world.leader().unwrap_or(M);
+    Ok(driver.world.leader().unwrap_or(M))
+}
+
+fn minority(driver: &mut ScenarioDriver, off: &[usize]) -> Verdict {
+    let leader = off[off.len() - 1];
+    driver.open_led_by(leader)?;
+    let moving = copied_to(driver, R, M)?;
+    let next = depose(driver, off)?;
     moving.complete(driver, next)?;
     driver.tell("the majority completes a move to n1, whose copy is now the authoritative one");
     let believed = driver.world.status(R).and_then(|status| status.leader);

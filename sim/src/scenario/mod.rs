@@ -8,9 +8,11 @@
 
 mod broker_losses;
 mod budget;
+mod cause;
 mod confirmations;
 mod corruption;
 mod delayed_actions;
+mod deposed;
 mod divergence;
 pub mod driver;
 mod failover;
@@ -19,6 +21,7 @@ mod leases;
 mod log_size;
 mod logs;
 mod members;
+mod rollback;
 mod space;
 mod starts;
 mod storm;
@@ -34,9 +37,11 @@ use crate::choices::Choices;
 use crate::tape::Decision;
 use crate::trace::Recording;
 use crate::world::{Frame, Summary};
+pub use cause::Cause;
 #[doc(hidden)]
 pub use corruption::repair_without_scrub;
 use driver::ScenarioDriver;
+use rollback::Rollback::PowerFailure;
 
 /// The former name of [`driver`].
 #[doc(hidden)]
@@ -63,26 +68,26 @@ pub const ALL: &[Scenario] = &[
         name: "orphan-sweep",
         summary: "a restarted node deletes the directory of a topic that its stale metadata lacks",
         loss: true,
-        program: broker_losses::orphan_sweep,
+        program: |driver| broker_losses::orphan_sweep(driver, PowerFailure),
     },
     Scenario {
         name: "stale-cursor",
         summary: "a restarted node resets a fan-out cursor to the tail because of an outdated \
             attachment",
         loss: true,
-        program: broker_losses::stale_cursor,
+        program: |driver| broker_losses::stale_cursor(driver, PowerFailure),
     },
     Scenario {
         name: "discarded-records",
         summary: "a restarted node discards accepted records of a topic that its stale metadata lacks",
         loss: true,
-        program: broker_losses::discarded_records,
+        program: |driver| broker_losses::discarded_records(driver, PowerFailure),
     },
     Scenario {
         name: "fresh-leader",
         summary: "a newly elected leader trusts its metadata before it has replayed its log",
         loss: true,
-        program: broker_losses::fresh_leader,
+        program: |driver| broker_losses::fresh_leader(driver, PowerFailure),
     },
     Scenario {
         name: "recreated",
@@ -283,6 +288,12 @@ pub const ALL: &[Scenario] = &[
         summary: "deleted data is cleaned up in time on a single node",
         loss: false,
         program: budget::budget_alone,
+    },
+    Scenario {
+        name: "budget-moved",
+        summary: "the old copy of a moved partition is trashed and removed permanently in time",
+        loss: false,
+        program: budget::budget_moved,
     },
     Scenario {
         name: "storm",

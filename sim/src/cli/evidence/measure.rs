@@ -3,7 +3,7 @@
 use super::{Kind, Row};
 use crate::cli::tla;
 use holdfast_sim::broker::Mode;
-use holdfast_sim::scenario;
+use holdfast_sim::scenario::{self, Cause, Scenario};
 use serde_json::Value;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -18,7 +18,7 @@ const STATES: &str = "states";
 pub(super) fn is_quick(kind: Kind, known: Option<&Row>) -> bool {
     let states = |column| known?.get(column)?.replace(',', "").parse::<u64>().ok();
     match kind {
-        Kind::Scenarios => true,
+        Kind::Scenarios | Kind::Causes => true,
         Kind::Explore => states(EXPLORED).is_some_and(|states| states <= QUICK_EXPLORE),
         Kind::Tla => states(STATES).is_some_and(|states| states <= QUICK_TLA),
         Kind::Mutants => false,
@@ -42,7 +42,8 @@ pub(super) fn rows(
     };
     for name in names {
         let row = match kind {
-            Kind::Scenarios => lost_records(name),
+            Kind::Scenarios => lost_by_mode(name),
+            Kind::Causes => lost_by_cause(name),
             Kind::Explore => explored(&run_json(
                 ["explore", "--entries", "0", "--terms", "1"]
                     .into_iter()
@@ -63,19 +64,33 @@ fn row(cells: impl IntoIterator<Item = (&'static str, String)>) -> Row {
     cells.into_iter().map(|(column, cell)| (column.to_owned(), cell)).collect()
 }
 
-fn lost_records(name: &str) -> Result<Row, String> {
-    let scenario = scenario::named(name).ok_or("there is no such scenario")?;
-    let cell = |mode: Mode| {
-        let report = scenario::run(scenario, mode, 0, false);
-        match report.lost.len() {
-            _ if report.violation.is_some() || (mode == Mode::On && !report.is_good()) => {
-                Err(format!("with the guard {}: {}", mode.name(), report.verdict()))
-            }
-            0 => Ok((mode.name(), "0".to_owned())),
-            lost => Ok((mode.name(), format!("**{lost}**"))),
+/// Runs seed 0, and formats the number of lost records.
+fn lost_records(scenario: &Scenario, mode: Mode) -> Result<String, String> {
+    let report = scenario::run(scenario, mode, 0, false);
+    match report.lost.len() {
+        _ if report.violation.is_some() || (mode == Mode::On && !report.is_good()) => {
+            Err(format!("with the guard {}: {}", mode.name(), report.verdict()))
         }
-    };
+        0 => Ok("0".to_owned()),
+        lost => Ok(format!("**{lost}**")),
+    }
+}
+
+fn lost_by_mode(name: &str) -> Result<Row, String> {
+    let scenario = scenario::named(name).ok_or("there is no such scenario")?;
+    let cell = |mode: Mode| Ok((mode.name(), lost_records(scenario, mode)?));
     Mode::ALL.into_iter().map(cell).collect::<Result<Vec<_>, _>>().map(row)
+}
+
+fn lost_by_cause(name: &str) -> Result<Row, String> {
+    let cell = |cause: Cause| {
+        let scenario = scenario::named(name).and_then(|scenario| scenario.caused_by(cause));
+        let scenario = scenario.ok_or("it is not one of the four losses")?;
+        let lost =
+            |mode| lost_records(&scenario, mode).map_err(|e| format!("{}, {e}", cause.name()));
+        Ok((cause.name(), format!("{} / {}", lost(Mode::Off)?, lost(Mode::On)?)))
+    };
+    Cause::ALL.into_iter().map(cell).collect::<Result<Vec<_>, _>>().map(row)
 }
 
 fn explored(report: &Value) -> Result<Row, String> {

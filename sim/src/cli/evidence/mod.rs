@@ -21,6 +21,8 @@ const RESULTS: &str = "evidence.json";
 enum Kind {
     /// The records that each scenario loses in each guard mode.
     Scenarios,
+    /// The records that each of the four losses loses with each cause.
+    Causes,
     /// The states of the exhaustive searches.
     Explore,
     /// The states of the TLA+ models.

@@ -477,6 +477,11 @@ impl Script {
         }
     }
 
+    /// Processes that start from now on reserve space for their store's growth, as real nodes do.
+    pub(crate) fn reserve_store_space(&mut self) {
+        self.world.subject.has_store_reserves = true;
+    }
+
     /// Processes that start from now on have log segments of this many bytes.
     pub fn set_segments(&mut self, bytes: u64) {
         if !self.acts(Actor::World, "segments") {

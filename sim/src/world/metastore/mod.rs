@@ -43,6 +43,8 @@ pub struct Metadata {
     writebacks: writeback::Writebacks,
     /// The overlay of each store holds only a few rows, so that applying has to wait for checkpoints.
     has_tiny_stores: bool,
+    /// True if stores reserve space for their growth, as on a real node.
+    has_store_reserves: bool,
     frames: Option<frames::Frames>,
     pub(super) scripted: script::Calls,
     pub(super) brokers: Option<broker::Brokers>,
@@ -74,7 +76,13 @@ impl Subject for Metadata {
             cache_bytes: 2 << 10,
             ..StoreOptions::small(cluster, epoch)
         };
-        let store = if self.has_tiny_stores { tiny } else { StoreOptions::small };
+        let reserving =
+            |cluster, epoch| StoreOptions { reserve: true, ..StoreOptions::small(cluster, epoch) };
+        let store = match (self.has_tiny_stores, self.has_store_reserves) {
+            (true, _) => tiny,
+            (false, true) => reserving,
+            (false, false) => StoreOptions::small,
+        };
         Directory::open_group(disk, node.group, options, store, node.partitions)
     }
 

@@ -3,11 +3,11 @@
 use crate::broker::io::{Note, Task};
 use crate::broker::ledger::Place;
 use crate::broker::records::Record;
-use crate::check::Verdict;
+use crate::check::{Verdict, Violation};
 use crate::choices::Actor;
-use crate::world::Event;
 use crate::world::metastore::Timer;
 use crate::world::script::Script;
+use crate::world::{Event, World};
 use holdfast_consensus::Micros;
 
 impl Script {
@@ -79,6 +79,22 @@ impl Script {
     #[deprecated(note = "call `delay_acts`")]
     pub fn slow_hands(&mut self, node: usize, by: Micros) {
         self.delay_acts(node, by);
+    }
+
+    /// Runs for at most `within` until a condition is true, and returns whether it is. The node's
+    /// broker does nothing meanwhile, as if it had not started yet.
+    pub(crate) fn run_without_broker(
+        &mut self,
+        node: usize,
+        done: impl FnMut(&World) -> bool,
+        within: Micros,
+    ) -> Result<bool, Violation> {
+        let broker = self.world.subject.brokers.as_mut().and_then(|b| b.all[node].take());
+        let is_done = self.run_until_true(done, self.world.now + within);
+        if let Some(brokers) = &mut self.world.subject.brokers {
+            brokers.all[node] = broker;
+        }
+        is_done
     }
 
     /// Runs a node's sweep immediately, before any pending events.

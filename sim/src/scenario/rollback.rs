@@ -1,0 +1,157 @@
+//! Faults that revert a node's metadata to an earlier state, while its partition data stays.
+
+use super::broker_losses::{L, R, freeze_checkpoint};
+use super::driver::{MILLI, SECOND, ScenarioDriver, off_plot};
+use crate::check::Verdict;
+use crate::trace::{What, figure};
+use crate::world::World;
+use crate::world::script::{DiskImage, Part};
+use holdfast_consensus::job::Lane;
+use holdfast_consensus::traits::Applied;
+use holdfast_fsm::Command;
+
+/// The free space of a nearly full disk: enough for records, but not for the store to grow.
+const FREE_BYTES: u64 = 32 << 10;
+/// The number and size of values that together exceed the store's free pages and its reserve.
+const VALUES: (usize, usize) = (8, 60_000);
+
+/// The way in which R's metadata is reverted.
+#[derive(Copy, Clone, PartialEq, Eq)]
+pub(super) enum Rollback {
+    /// Power fails before the next checkpoint and before the commit index is durable.
+    PowerFailure,
+    /// The store has a current checkpoint but is lost, so startup restores an older snapshot.
+    SnapshotRestore,
+    /// Checkpoints do not fit on the disk, and the process exits when its records do not either.
+    DiskFull,
+}
+
+fn applied(driver: &ScenarioDriver) -> Option<Applied> {
+    driver.world.status(R).map(|status| status.applied)
+}
+
+/// Returns the index that R has applied.
+pub(super) fn applied_index(driver: &ScenarioDriver) -> u64 {
+    applied(driver).map_or(0, |applied| applied.last.index.0)
+}
+
+impl Rollback {
+    /// Starts the cluster.
+    pub(super) fn open(self, driver: &mut ScenarioDriver) -> Verdict {
+        if self == Self::DiskFull {
+            driver.world.reserve_store_space();
+            // The log has room for the whole run, and a burst of writes shares one checkpoint.
+            driver.world.set_segments(1 << 20);
+            driver.world.set_checkpoints(u64::MAX, 500 * MILLI);
+        }
+        driver.open()
+    }
+
+    /// Makes the current metadata the state that R will revert to. Makes L the leader.
+    pub(super) fn prepare(self, driver: &mut ScenarioDriver) -> Verdict {
+        match self {
+            Self::PowerFailure => freeze_checkpoint(driver),
+            Self::SnapshotRestore => take_snapshot(driver),
+            Self::DiskFull => block_checkpoints(driver),
+        }
+    }
+
+    /// Ends the setup with the fault, which stops R.
+    pub(super) fn strike(self, driver: &mut ScenarioDriver) -> Verdict {
+        driver.world.note(None, || What::life(figure::SETUP_DONE, "the setup is complete"));
+        if self == Self::PowerFailure {
+            driver.power_cut(R);
+            return Ok(());
+        }
+        // Give checkpoints and the commit index time to become durable, so that a crash alone would
+        // revert nothing.
+        driver.world.run_for(2 * SECOND)?;
+        let is_durable = applied(driver).is_some_and(|applied| applied.durable == applied.last);
+        match (self, is_durable) {
+            (Self::SnapshotRestore, true) => {
+                driver.world.crash(R, false);
+                driver.world.restore(R, &DiskImage::default(), Part::Store);
+                driver.tell_of(R, "stops with a current checkpoint, but its store's file is lost");
+                Ok(())
+            }
+            (Self::DiskFull, false) => exit_on_full_disk(driver),
+            _ => Err(off_plot("the checkpoint of n1 is not the one that the fault needs")),
+        }
+    }
+
+    /// Starts R with reverted metadata. Except after a power failure, R knows which entries are
+    /// committed, so only a stalled replay keeps it stale. [`Self::end_stall`] ends that.
+    pub(super) fn restart(self, driver: &mut ScenarioDriver) -> Verdict {
+        driver.world.start(R)?;
+        if self == Self::SnapshotRestore {
+            let is_restored = |world: &World| {
+                world.status(R).is_some_and(|n1| n1.applied.last.index == n1.snapshot)
+            };
+            // Before that the store is empty, and an unguarded sweep would remove every copy.
+            if !driver.world.run_without_broker(R, is_restored, SECOND)? {
+                return Err(off_plot("n1 does not restore its snapshot"));
+            }
+            driver.tell_of(R, "restores its store from the snapshot");
+        }
+        if self != Self::PowerFailure {
+            driver.world.stall_lane(R, Lane::Apply);
+        }
+        Ok(())
+    }
+
+    /// Lets R replay its log.
+    pub(super) fn end_stall(self, driver: &mut ScenarioDriver) {
+        if self != Self::PowerFailure {
+            driver.tell_of(R, "continues to replay its log");
+            driver.world.free_lane(R, Lane::Apply);
+        }
+    }
+}
+
+/// Makes R take a snapshot of the current state, and no later one.
+fn take_snapshot(driver: &mut ScenarioDriver) -> Verdict {
+    for entries in [1, u64::MAX] {
+        driver.world.set_snapshots(entries, 0);
+        driver.world.crash(R, false);
+        driver.world.start(R)?;
+        driver.world.run_until_serving()?;
+        driver.lead(L)?;
+        driver.until_current(R)?;
+        driver.world.run_for(SECOND)?;
+    }
+    let snapshot = driver.world.status(R).map_or(0, |status| status.snapshot.0);
+    driver.tell_of(R, format!("has a snapshot of index {snapshot}"));
+    Ok(())
+}
+
+/// Fills R's disk almost completely, and writes values for which its store would have to grow.
+fn block_checkpoints(driver: &mut ScenarioDriver) -> Verdict {
+    driver.lead(L)?;
+    driver.until_current(R)?;
+    driver.world.run_for(SECOND)?;
+    let disk = driver.world.disk(R);
+    disk.set_budget(Some(disk.used() + FREE_BYTES));
+    for n in 0..VALUES.0 {
+        let (key, value) = (format!("large-{n}").into(), "v".repeat(VALUES.1).into());
+        driver.commit(L, &Command::KvPut { key, value })?;
+    }
+    driver.until("n1 reports that its disk is full", 5 * SECOND, |world| {
+        world.status(R).is_some_and(|status| status.no_space.is_some())
+    })?;
+    driver.tell_of(R, "has no disk space for its next checkpoint");
+    Ok(())
+}
+
+/// Uses up the rest of R's disk, so that its broker fails to write a record and exits.
+fn exit_on_full_disk(driver: &mut ScenarioDriver) -> Verdict {
+    driver.world.keep_down(R);
+    let disk = driver.world.disk(R);
+    disk.set_budget(Some(disk.used()));
+    if driver.produce(R, "orders", 1)? > 0 || driver.world.is_running(R) {
+        return Err(off_plot("n1 survives a write to its full disk"));
+    }
+    driver.tell_of(R, "has no space for the next record and exits; an operator frees space");
+    driver.world.run_for(100 * MILLI)?;
+    driver.world.disk(R).set_budget(None);
+    Ok(())
+}
