@@ -135,6 +135,8 @@ fn block_checkpoints(driver: &mut ScenarioDriver) -> Verdict {
         let (key, value) = (format!("large-{n}").into(), "v".repeat(VALUES.1).into());
         driver.commit(L, &Command::KvPut { key, value })?;
     }
+    // Let R acknowledge the values, so that they do not occupy its replication window.
+    driver.world.run_for(200 * MILLI)?;
     driver.until("n1 reports that its disk is full", 5 * SECOND, |world| {
         world.status(R).is_some_and(|status| status.no_space.is_some())
     })?;
