@@ -44,7 +44,7 @@ pub trait Host {
     /// Receives the result of each attempt to remove a trash entry permanently: the proof that
     /// removed it, or the reason why it stays.
     fn trash_checked(&self, name: &str, result: Result<&Proof, &Keep>) {
-        let _ = (name, result);
+        let (_name, _result) = (name, result);
     }
 
     /// Returns the number of records in a copy whose partition has moved away. Return `None` if it
