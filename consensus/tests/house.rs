@@ -90,7 +90,7 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
             "server",
         ],
     ),
-    ("sim", &["consensus", "log", "fsm", "controller", "durable"]),
+    ("sim", &["consensus", "log", "fsm", "partitions", "controller", "durable"]),
     (
         "sim/node",
         &[
