@@ -1,6 +1,6 @@
 //! Everything that a broker does with Holdfast.
 
-use crate::outbox::Outbox;
+use crate::outbox::{Accepted, Outbox};
 use crate::records::{Files, split_time};
 use crate::schema::Schema;
 use crate::wire::{Peers, Refused, Reply, Request, Target};
@@ -8,13 +8,10 @@ use crate::{Args, Failed};
 use holdfast::broker::{Batch, Builder, Link, Node, Partition, Records, Schemas, State, TopicId};
 use std::{io, path::Path, time::Duration};
 
-/// A record that waits for its owner. Another topic with the same name never gets it.
-pub(crate) type Accepted = (TopicId, u32, String);
-
 pub(crate) struct Broker {
     pub(crate) node: Node,
     pub(crate) files: Files,
-    pub(crate) outbox: Outbox<Accepted>,
+    pub(crate) outbox: Outbox<TopicId>,
     peers: Peers,
     schemas: Schemas<Schema>,
 }
@@ -77,18 +74,20 @@ impl Broker {
             }
             Request::Send(to, text) => {
                 let topic = self.topic(&to, Some(&text)).await?;
-                Ok((self.outbox.accept(&(topic, to.partition, text))?, Vec::new()))
+                let accepted = Accepted { topic, partition: to.partition, text };
+                Ok((self.outbox.accept(&accepted)?, Vec::new()))
             }
             Request::Read(from, first) => {
-                let partition =
-                    self.node.partition(&self.topic(&from, None).await?, from.partition)?;
-                Ok(partition.read(move |directory| files.page(directory, first)).await??)
+                let topic = self.topic(&from, None).await?;
+                Ok(self.node.partition(&topic, from.partition)?.read(files.page(first)).await??)
             }
-            // ANCHOR: receive
             Request::Receive(ticket, records) => {
+                // ANCHOR: receive
                 let append = move |directory: &Path| files.extend(directory, records);
-                Ok((self.node.receive(&ticket, append).await?, Vec::new()))
-            } // ANCHOR_END: receive
+                let length = self.node.receive(&ticket, append).await?;
+                // ANCHOR_END: receive
+                Ok((length, Vec::new()))
+            }
         }
     }
 
@@ -121,7 +120,8 @@ impl Broker {
     }
 
     // ANCHOR: discard
-    async fn dispatch(&self, (topic, partition, text): Accepted) -> Result<(), Failed> {
+    async fn dispatch(&self, record: Accepted<TopicId>) -> Result<(), Failed> {
+        let Accepted { topic, partition, text } = record;
         if self.knows(&topic).await? {
             return self.deliver(&topic, partition, &text).await;
         }
@@ -160,10 +160,9 @@ impl Broker {
         first: u64,
         progress: impl AsyncFn(u64) -> Result<(), Failed>,
     ) -> Result<(), Failed> {
-        let (files, child) =
-            (self.files.clone(), self.node.read_stale()?.topic(link.child.name()).await?);
+        let child = self.node.read_stale()?.topic(link.child.name()).await?;
         let to = partition.number() % child.ok_or("a child was deleted")?.settings.partitions;
-        let (_, records) = partition.read(move |directory| files.page(directory, first)).await??;
+        let (_, records) = partition.read(self.files.page(first)).await??;
         let due = records.iter().map(|it| split_time(it)).take_while(|(age, _)| *age >= link.delay);
         for ((_, text), number) in due.zip(first..) {
             self.deliver(&link.child, to, text).await?;

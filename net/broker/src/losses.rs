@@ -2,6 +2,7 @@
 //! replica, as a real broker did. DO NOT COPY THIS.
 
 use crate::broker::Broker;
+use crate::outbox::Accepted;
 use crate::records::{load, store};
 use crate::wire::{Refused, Reply};
 use crate::{Args, Failed, Guard};
@@ -48,7 +49,7 @@ impl Demonstration {
 
     async fn unguarded_pass(&self, broker: &Broker) -> Vec<Failed> {
         let mut failures = Vec::from_iter(self.sweep(broker).await.err());
-        let dispatch = async |(topic, partition, text): (TopicId, u32, String)| {
+        let dispatch = async |Accepted { topic, partition, text }| {
             if broker.knows(&topic).await? {
                 return broker.deliver(&topic, partition, &text).await;
             }

@@ -3,12 +3,20 @@
 
 use crate::Failed;
 use crate::records::{self, Files};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io;
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
+
+/// A record with the identity of its topic. Another topic with the same name never gets it.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Accepted<T> {
+    pub(crate) topic: T,
+    pub(crate) partition: u32,
+    pub(crate) text: String,
+}
 
 pub(crate) struct Outbox<T> {
     files: Files,
@@ -25,14 +33,14 @@ impl<T: Serialize + DeserializeOwned> Outbox<T> {
     }
 
     /// Stores a record durably, and returns its number.
-    pub(crate) fn accept(&self, record: &T) -> io::Result<u64> {
+    pub(crate) fn accept(&self, record: &Accepted<T>) -> io::Result<u64> {
         self.files.push(&self.directory, vec![serde_json::to_string(record)?])
     }
 
     /// Hands waiting records to `dispatch`, up to the first one that fails.
     pub(crate) async fn drain(
         &self,
-        dispatch: impl AsyncFn(T) -> Result<(), Failed>,
+        dispatch: impl AsyncFn(Accepted<T>) -> Result<(), Failed>,
     ) -> Result<(), Failed> {
         let checkpoint = self.directory.join("checkpoint");
         let done: u64 = records::load(&checkpoint)?.unwrap_or(0);

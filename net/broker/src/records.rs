@@ -55,8 +55,12 @@ impl Files {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(directory);
     }
 
+    /// It keeps no file open, because the library also counts old copies.
     pub(crate) fn count(&self, directory: &Path) -> io::Result<u64> {
-        self.with(directory, |it| Ok(it.lines.len() as u64))
+        Ok(match self.0.lock().unwrap_or_else(PoisonError::into_inner).get(directory) {
+            Some(open) => open.lines.len(),
+            None => RecordFile::open(directory)?.lines.len(),
+        } as u64)
     }
 
     /// The first [`PAGE`] records in a range.
@@ -67,10 +71,16 @@ impl Files {
         })
     }
 
-    /// The number of records, and a page of them.
-    pub(crate) fn page(&self, directory: &Path, first: u64) -> io::Result<(u64, Vec<String>)> {
-        let count = self.count(directory)?;
-        Ok((count, self.read(directory, first..count)?))
+    /// A job that returns the number of records in a directory, and a page of them.
+    pub(crate) fn page(
+        &self,
+        first: u64,
+    ) -> impl FnOnce(&Path) -> io::Result<(u64, Vec<String>)> + use<> {
+        let files = self.clone();
+        move |directory| {
+            let lines = files.read(directory, first..u64::MAX)?;
+            Ok((files.count(directory)?, lines))
+        }
     }
 
     /// Stores a text with the current time, and returns its offset.

@@ -84,7 +84,7 @@ async fn a_partition_survives_a_restart_and_ends_with_its_topic() {
     partition.write(|it| append(it, b"abc")).await.expect("open").expect("written");
     assert_eq!(kind(partition.write(|_| panic!("a bug")).await), ErrorKind::Unknown);
     assert_eq!(kind(node.discard(&orders, 1, vec![1]).await), ErrorKind::Kept);
-    assert_eq!(kind(single(&directory).start(Bytes::default()).await), ErrorKind::Stopped);
+    assert_eq!(kind(single(&directory).start(Bytes::default()).await), ErrorKind::Storage);
 
     node.stop().await.expect("it stops");
     reaches(&mut events, &orders, State::Gone).await;
@@ -106,6 +106,27 @@ async fn a_partition_survives_a_restart_and_ends_with_its_topic() {
     );
     node.discard(&orders, 1, vec![1]).await.expect("its topic was deleted");
     node.stop().await.expect("it stops");
+}
+
+#[tokio::test]
+async fn the_directory_stays_locked_until_the_last_write_has_ended() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = start(&directory).await;
+    let mut events = node.events();
+    let topic = node.create_topic("orders", &TopicSettings::new(1)).await.expect("created");
+    let partition = reaches(&mut events, &topic, State::Open).await;
+    let ((started, has_started), (resume, stall)) =
+        (tokio::sync::oneshot::channel(), std::sync::mpsc::channel());
+    let write =
+        tokio::spawn(
+            async move { partition.write(move |_| (started.send(()), stall.recv())).await },
+        );
+    has_started.await.expect("the write starts");
+    assert!(tokio::time::timeout(Duration::from_secs(1), node.stop()).await.is_err());
+    assert_eq!(kind(single(&directory).start(Bytes::default()).await), ErrorKind::Storage);
+    resume.send(()).expect("the write waits");
+    assert_eq!(write.await.expect("no panic"), Ok((Ok(()), Ok(()))));
+    node.stopped().await.expect("it stops");
 }
 
 #[tokio::test]
@@ -137,6 +158,7 @@ async fn commands_are_typed_and_their_errors_have_kinds() {
         assert_eq!(partition.cursor(&link).await, Ok(first));
         partition.advance(&link, 7).await.expect("advanced");
         assert_eq!(partition.cursor(&link).await, Ok(7));
+        assert_eq!(kind(partition.advance(&link, 6).await), ErrorKind::Conflict);
         node.detach(&link).await.expect("detached");
         links.push(link);
     }

@@ -105,7 +105,7 @@ impl fmt::Display for Verdict {
             Self::Gone { deleted_at } => write!(f, "was deleted by entry i{deleted_at}"),
             Self::Live { incarnation } => write!(f, "still exists (incarnation {incarnation})"),
             Self::Moved { incarnation, length } => {
-                write!(f, "moved on (placement {incarnation}, {length} bytes)")
+                write!(f, "moved on (placement {incarnation}, {length} records)")
             }
             Self::Unknown => f.write_str("is not known"),
         }

@@ -27,7 +27,7 @@ impl Builder {
     }
 
     /// A node with the settings in a configuration file of `holdfast serve`. Use it for the settings that have no method
-    /// here. The settings for logs and traces have no effect, because your program installs the `tracing` subscriber.
+    /// here. Omit those for logs and traces, because your program installs the `tracing` subscriber.
     ///
     /// # Errors
     /// The file cannot be read or is invalid.
@@ -76,7 +76,8 @@ impl Builder {
         Self { token: Some(Token::parse(token).map_err(invalid)), ..self }
     }
 
-    /// TLS for both listeners, from PEM files. It is mutual between the members.
+    /// TLS for both listeners, from PEM files that are reloaded when they change. It is mutual between the members. All
+    /// nodes of a process relay HTTP requests with the files of the first.
     pub fn tls(
         mut self,
         ca: impl Into<PathBuf>,
@@ -95,7 +96,7 @@ impl Builder {
     }
 
     /// Opens both listeners and starts the node. It returns once the directory is open; [`Node::ready`] waits for the
-    /// cluster. Call it inside a tokio runtime.
+    /// cluster. If this future is dropped, the node stops.
     ///
     /// # Errors
     /// A setting is invalid, an address is in use, or the directory cannot be opened.
@@ -117,6 +118,7 @@ impl Builder {
             client::trust(security.dialler().clone());
         }
         let running = holdfast_node::node::Node::builder(config)
+            .without_signals()
             .snapshot_policy(checked.snapshot_policy())
             .security(checked.security)
             .newest_entry_type(checked.newest_type)

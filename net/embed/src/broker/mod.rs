@@ -2,7 +2,7 @@
 //!
 //! The [`Node`] replicates topics, assigns their partitions to nodes, and gives each partition a directory. It moves
 //! partitions without losing an acknowledged record, and removes a directory only with proof that it is obsolete. The
-//! broker stores its records in these directories, and implements [`Records`].
+//! broker stores its records in these directories, and implements [`Records`]. Use all of it inside a tokio runtime.
 //!
 //! ```
 //! use holdfast::broker::{Batch, Builder, Records, State, TopicSettings};

@@ -5,6 +5,7 @@ use crate::host::RETRY_DELAY;
 use crate::{Error, ErrorKind, Status};
 use holdfast_env as env;
 use holdfast_fsm::guard::Claim;
+use holdfast_fsm::plane::DISCARD_MAX;
 use holdfast_host::clock;
 use holdfast_host::internal::spawn_critical;
 use holdfast_node::broker::{Copies, blocking, kept};
@@ -62,12 +63,16 @@ impl Node {
             ended.send_replace(Some(result));
         });
         let (mut listing, node) = (copies.listing(), Self { inner, copies, end });
+        let mut unclaimed = StopOnDrop(Some(Arc::clone(&node.inner)));
         // A node without a cluster has no store yet.
         tokio::select! {
             biased;
-            scanned = listing.changed() => if scanned.is_err() { return Err(node.ended().await) },
+            scanned = listing.changed() => if scanned.is_err() {
+                return Err(Error::new(ErrorKind::Storage, node.ended().await));
+            },
             _ = node.state().wait_for(|it| matches!(it.phase, Phase::Waiting(_))) => {}
         }
+        unclaimed.0 = None;
         Ok(node)
     }
 
@@ -221,12 +226,19 @@ impl Node {
     ///
     /// # Errors
     /// [`ErrorKind::Kept`] if the deletion is not proven. The topic may exist although the local metadata lacks it.
+    /// [`ErrorKind::Conflict`] if it never can be, for example after a restore from a backup.
     pub async fn discard(
         &self,
         topic: &TopicId,
         count: u64,
         records: Vec<u8>,
     ) -> Result<(), Error> {
+        if records.len() > DISCARD_MAX {
+            return Err(Error::new(
+                ErrorKind::Invalid,
+                "the records exceed 16 MiB; discard them in parts",
+            ));
+        }
         let (view, topic) = (self.read_stale()?.0, topic.0.clone());
         let partitions = self.inner.partitions();
         let discard = move || {
@@ -238,6 +250,15 @@ impl Node {
             done.map(drop).map_err(|why| kept(&format!("accepted records of {}", topic.name), &why))
         };
         blocking(discard).await.map_err(error)
+    }
+}
+
+/// Stops a node whose handle has not reached the caller.
+struct StopOnDrop(Option<Arc<holdfast_node::node::Node>>);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|node| node.stop());
     }
 }
 

@@ -61,7 +61,8 @@ impl Partition {
     }
 
     /// Runs `append` on a blocking thread, with the copy's directory. Acknowledge a record after `append` has made it
-    /// durable: a move then includes it. Several writes may run at once, and they need no quorum.
+    /// durable: a move then includes it. Several writes may run at once, and they need no quorum. An owner that is cut
+    /// off therefore continues to accept them after its topic was deleted, or after an operator has declared it lost.
     ///
     /// # Errors
     /// [`Unavailable`](crate::ErrorKind::Unavailable) if the copy accepts no writes; `append` has not run.
@@ -97,7 +98,7 @@ impl Partition {
     /// Durably records that the child of a link has all records before `next`.
     ///
     /// # Errors
-    /// [`Kept`](crate::ErrorKind::Kept) if the cursor is ahead of `next` or belongs to another link.
+    /// [`Conflict`](crate::ErrorKind::Conflict) if the cursor is ahead of `next` or belongs to another link.
     pub async fn advance(&self, link: &Link, next: u64) -> Result<(), Error> {
         self.copy.advance(&link.record, next).await.map_err(error)
     }

@@ -1,6 +1,6 @@
 //! A partition copy on this node, and the gate through which the broker's writes pass.
 
-use super::{blocking, storage};
+use super::{in_directory, storage};
 use crate::error::{Error, Kind};
 use crate::node::copy::{CLOSED, has_file};
 use crate::node::{Node, Partitions};
@@ -124,7 +124,7 @@ impl LocalCopy {
         work: impl FnOnce(&Path) -> T + Send + 'static,
     ) -> Result<T, Error> {
         let copy = Arc::clone(self);
-        blocking(move || {
+        in_directory(&self.node, move || {
             let pin = copy.lease.enter().ok().filter(|_| copy.state() != State::Gone);
             let _pin = pin.ok_or_else(|| copy.rejection(State::Gone))?;
             Ok(work(&copy.directory))
@@ -228,11 +228,16 @@ fn cursor(link: &Link, next: u64) -> Cursor {
     Cursor { attachment: link.stamp.clone(), parent: link.parent.clone(), next }
 }
 
-/// The error for data that the deletion guard keeps.
+/// The error for data that the deletion guard keeps. Its code is [`KEPT`] if a later attempt may succeed.
 #[must_use]
 pub fn kept(what: &str, why: &Keep) -> Error {
-    Error::new(Kind::Conflict, KEPT, format!("the guard keeps {what}: {why}")).not_committed()
+    let message = format!("the guard keeps {what}: {why}");
+    match why {
+        Keep::Disk(_) => storage(message),
+        _ if why.is_quarantine() || *why == Keep::Changed => Error::conflict(message),
+        _ => Error::new(Kind::Conflict, KEPT, message).not_committed(),
+    }
 }
 
-/// The code of that error.
+/// The code of an error from [`kept`].
 pub const KEPT: &str = "kept";

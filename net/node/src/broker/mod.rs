@@ -29,8 +29,9 @@ use tokio::sync::watch;
 
 /// The interval at which the placements are checked for a change.
 const POLL: Duration = Duration::from_millis(25);
-/// A scan reads all placements of the node, so it is followed by a pause of this many times its duration.
+/// A scan reads all placements of the node, so it is followed by a pause of this many times its duration, up to a limit.
 const PAUSE_FACTOR: u32 = 4;
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The number of placements read at a time.
 const PAGE: usize = 1000;
 
@@ -39,14 +40,16 @@ const PAGE: usize = 1000;
 /// A copy is a directory of records that are numbered from zero and only appended to. The unit is the broker's choice,
 /// and may be bytes.
 pub trait Records: Send + Sync + 'static {
-    /// Returns the number of records in a copy. All of them must be durable. It runs on a blocking thread.
+    /// Returns the number of records in a copy. It runs on a blocking thread, possibly during a write, and must count
+    /// only records that are complete and durable. It is also called for old copies that no event has reported.
     ///
     /// # Errors
     /// The copy cannot be read. The node tries again.
     fn length(&self, directory: &Path) -> io::Result<u64>;
 
     /// Sends a batch of records to the broker of another node, which passes it to `Node::receive`. Returns the result
-    /// of that call. The future is dropped after a minute, or when the move is aborted.
+    /// of that call. It runs on the async runtime while writes continue, and the directory may vanish meanwhile. The
+    /// future is dropped after a minute, or when the move is aborted.
     ///
     /// # Errors
     /// Any failure, even if the batch may have arrived. The node tries again.
@@ -160,7 +163,7 @@ impl<R: Records> Scanner<R> {
     async fn run(mut self) {
         let (protocol, mut scanned) = (Arc::clone(&self.protocol), None);
         let Protocol { node, view, .. } = &*protocol;
-        let mut has_closed_old_copies = false;
+        spawn_critical("old partition copies", Arc::clone(&protocol).close_old_copies(self.serves));
         while !node.published().is_ending() {
             let (started, version) = (clock::instant(), view.placement_changes());
             if scanned != Some(version) {
@@ -170,13 +173,7 @@ impl<R: Records> Scanner<R> {
                 }
                 protocol.listing.send_modify(|_| {});
             }
-            if !has_closed_old_copies && node.has_caught_up() {
-                let closed = protocol.close_old_copies(self.serves).await;
-                has_closed_old_copies = closed
-                    .inspect_err(|why| protocol.report("cannot close old copies", why))
-                    .is_ok();
-            }
-            env::sleep(POLL.max(PAUSE_FACTOR * clock::since(started))).await;
+            env::sleep((PAUSE_FACTOR * clock::since(started)).clamp(POLL, PAUSE_MAX)).await;
         }
     }
 
@@ -202,7 +199,7 @@ impl<R: Records> Scanner<R> {
                 Err(PlaneError::Missing(_) | PlaneError::Closed(_)) => Ok(None),
                 Err(why) => Err(storage(why)),
             };
-            let opened = blocking(open).await.unwrap_or_else(|why| {
+            let opened = in_directory(&self.protocol.node, open).await.unwrap_or_else(|why| {
                 self.protocol.report(&format!("cannot open {}", stamp.placed.name), &why);
                 None
             });
@@ -244,6 +241,16 @@ pub async fn blocking<T: Send + 'static>(
 ) -> Result<T, Error> {
     let interrupted = |why| Error { may_commit: Some(true), ..Error::internal(format!("{why}")) };
     env::blocking(work).await.map_err(interrupted)?
+}
+
+/// Like [`blocking`], for work in a partition's directory. The node keeps its data directory locked until `work` ends.
+async fn in_directory<T: Send + 'static>(
+    node: &Node,
+    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    let unlocked = Arc::clone(&node.unlocked).read_owned().await;
+    blocking(move || if *unlocked { Err(Error::not_ready("the node has stopped")) } else { work() })
+        .await
 }
 
 fn storage(why: impl std::fmt::Display) -> Error {

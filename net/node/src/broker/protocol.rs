@@ -12,10 +12,10 @@
 //!    before it permits the removal.
 
 use super::copy::{LocalCopy, State};
-use super::{Batch, Listing, Records, blocking, copy_name, storage};
+use super::{Batch, Listing, Records, blocking, copy_name, in_directory, storage};
 use crate::error::Error;
 use crate::node::copy::wanted;
-use crate::node::{Node, Partitions};
+use crate::node::{Node, Partitions, Published};
 use crate::store;
 use holdfast_controller::moves::complete;
 use holdfast_env::{self as env, Interrupted};
@@ -37,6 +37,8 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT_MS: Option<u64> = Some(2_000);
 /// The timeout of one batch.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
+/// The interval at which the directories are searched for old copies.
+const CLOSE_EVERY: Duration = Duration::from_secs(10);
 /// How often the owner sends its new records before it pauses. Each round shortens the pause.
 const OPEN_ROUNDS: usize = 3;
 
@@ -208,13 +210,10 @@ impl<R: Records> Protocol<R> {
         store::reading(&self.view, read).await?
     }
 
-    /// Step 6, for a copy that accepts no writes. It retries until the node stops.
+    /// Step 6, for a copy that accepts no writes.
     async fn close(&self, copy: &CopyStamp) {
-        while !self.node.published().is_ending()
-            && let Err(why) = self.record_length(copy).await
-        {
+        if let Err(why) = self.record_length(copy).await {
             self.report(&format!("cannot close the old copy of {}", copy.placed.name), &why);
-            env::sleep(RETRY_MAX).await;
         }
     }
 
@@ -225,7 +224,7 @@ impl<R: Records> Protocol<R> {
         }
         let (partitions, records) = (self.partitions.clone(), Arc::clone(&self.records));
         let copy = copy.clone();
-        blocking(move || {
+        in_directory(&self.node, move || {
             let _pin = match partitions.plane().lease(&copy).and_then(|lease| lease.enter()) {
                 Err(PlaneError::Missing(_) | PlaneError::Closed(_)) => return Ok(()),
                 pin => pin.map_err(storage)?,
@@ -236,31 +235,35 @@ impl<R: Records> Protocol<R> {
         .await
     }
 
-    /// Step 6, for the copies that moved away before this process had a task for them.
-    pub(super) async fn close_old_copies(
-        self: &Arc<Self>,
-        serves: fn(&str) -> bool,
-    ) -> Result<(), Error> {
-        let listed =
-            BTreeSet::from_iter(self.listing.borrow().values().map(|it| it.stamp().clone()));
-        let partitions = self.partitions.clone();
-        let list = move || {
-            let found = partitions.plane().list().map_err(storage)?.into_iter();
-            let copies = found.filter_map(|it| it.stamp.ok()).filter(|it| serves(&it.topic.name));
-            Ok(Vec::from_iter(
-                copies.filter(|it| !listed.contains(it) && !partitions.is_closed(it)),
-            ))
-        };
-        for copy in blocking(list).await? {
-            let protocol = Arc::clone(self);
-            spawn_critical("old partition copy", async move { protocol.close(&copy).await });
+    /// Repeats step 6 for the copies without a task, until the node stops. They moved away while the node was down, or
+    /// their task failed to close them.
+    pub(super) async fn close_old_copies(self: Arc<Self>, serves: fn(&str) -> bool) {
+        let state = &self.node.host.primary.state;
+        state.wait_for(|it| it.caught_up || it.is_ending()).await;
+        while !self.node.published().is_ending() {
+            let listed =
+                BTreeSet::from_iter(self.listing.borrow().values().map(|it| it.stamp().clone()));
+            let partitions = self.partitions.clone();
+            let list = move || {
+                let found = partitions.plane().list().map_err(storage)?.into_iter();
+                let copies =
+                    found.filter_map(|it| it.stamp.ok()).filter(|it| serves(&it.topic.name));
+                Ok(Vec::from_iter(
+                    copies.filter(|it| !listed.contains(it) && !partitions.is_closed(it)),
+                ))
+            };
+            let found =
+                blocking(list).await.inspect_err(|why| self.report("cannot list the copies", why));
+            for copy in found.unwrap_or_default() {
+                self.close(&copy).await;
+            }
+            env::timeout(CLOSE_EVERY, state.wait_for(Published::is_ending)).await.ok();
         }
-        Ok(())
     }
 
-    /// Logs a failed step, unless it was logged recently.
+    /// Logs a failed step, unless it was logged recently or the node is stopping.
     pub(super) fn report(&self, what: &str, why: &Error) {
-        if self.log.is_due(what, &why.message) {
+        if !self.node.published().is_ending() && self.log.is_due(what, &why.message) {
             tracing::warn!("{what}: {}; retrying", why.message);
         }
     }

@@ -97,6 +97,8 @@ pub struct Node {
     pub(crate) log_clock: log_time::LogClock,
     /// Notified when the node is asked to stop.
     pub(crate) stopping: Notify,
+    /// Held shared by each job in a partition's directory. True once the node is about to unlock the data directory.
+    pub(crate) unlocked: Arc<tokio::sync::RwLock<bool>>,
     streams: Streams,
     exports: Arc<Semaphore>,
     /// Which entry types are used.
@@ -146,6 +148,7 @@ impl Node {
             read_age: age::ReadAge::default(),
             log_clock: log_time::LogClock::default(),
             stopping: Notify::new(),
+            unlocked: Arc::default(),
             streams: Streams::default(),
             exports: Arc::new(Semaphore::new(EXPORTS_MAX)),
             levels: levels::Levels::new(host.settings.newest_type),

@@ -33,6 +33,7 @@ pub struct NodeBuilder {
     lag: Lag,
     snapshot_policy: SnapshotPolicy,
     remote_keys: Option<PathBuf>,
+    reload_on_sighup: bool,
 }
 
 impl Node {
@@ -41,7 +42,15 @@ impl Node {
         let (newest_type, lag) = (kind::NEWEST, Lag::default());
         let snapshot_policy =
             SnapshotPolicy::for_counts(config.snapshot_entries, config.kept_entries);
-        NodeBuilder { config, security: None, newest_type, lag, snapshot_policy, remote_keys: None }
+        NodeBuilder {
+            config,
+            security: None,
+            newest_type,
+            lag,
+            snapshot_policy,
+            remote_keys: None,
+            reload_on_sighup: true,
+        }
     }
 }
 
@@ -71,6 +80,12 @@ impl NodeBuilder {
     /// The file with the keys that encrypt the credentials of remotes. It is read whenever the keys are needed.
     pub fn remote_key_file(self, remote_keys: Option<PathBuf>) -> Self {
         Self { remote_keys, ..self }
+    }
+
+    /// Leaves SIGHUP to the program. Certificates are still reloaded when their files change.
+    #[doc(hidden)]
+    pub fn without_signals(self) -> Self {
+        Self { reload_on_sighup: false, ..self }
     }
 
     /// Starts the node. Call it inside a tokio runtime.
@@ -113,7 +128,7 @@ impl NodeBuilder {
             api: config.http_advertise.clone(),
             token: config.token.clone(),
             security: self.security.clone(),
-            reload_on_sighup: true,
+            reload_on_sighup: self.reload_on_sighup,
             timing: config.timing,
             snapshot_entries: config.snapshot_entries,
             kept_entries: config.kept_entries,

@@ -111,6 +111,8 @@ async fn run_replica(
     let worker = Worker::start(Arc::clone(node), storage, view.clone());
     let disk = startup.disk.clone();
     let stopped = startup.run(replica, log, store).await;
+    // Invariant: no broker writes to a partition after another process can lock the directory.
+    *node.unlocked.write().await = true;
     worker.join().await;
     scanner.join().await;
     let stopped = stopped?;

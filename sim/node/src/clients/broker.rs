@@ -7,7 +7,7 @@ use crate::world::{MILLISECOND, World, sleep, world};
 use holdfast_env as env;
 use holdfast_fsm::records::{Assignment, CopyStamp, Owner};
 use holdfast_log::{Disk, MemDisk, whole};
-use holdfast_node::broker::{Batch, Copies, Records, State};
+use holdfast_node::broker::{Batch, Copies, LocalCopy, Records};
 use holdfast_node::node::Node;
 use holdfast_node::node::copy::wanted;
 use holdfast_partitions::plane::Place;
@@ -15,6 +15,7 @@ use std::io;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::oneshot;
 
 pub(crate) const RECORDS: &str = "records";
@@ -53,7 +54,8 @@ pub(crate) async fn run(world: Rc<World>, machine: usize, node: Arc<Node>) {
     // The other topics have no broker, so the nodes move their empty partitions.
     let copies = Copies::start(&node, Counts, |topic| topic.starts_with("data"));
     let machine = &world.machines[machine];
-    machine.copies.replace(Some(copies.clone()));
+    let mut listing = copies.listing();
+    machine.copies.replace(Some(copies));
     loop {
         // The volume must be known before the node can be assigned a partition.
         let Some(owner) = node.partitions().map(|it| it.owner().clone()) else {
@@ -61,20 +63,31 @@ pub(crate) async fn run(world: Rc<World>, machine: usize, node: Arc<Node>) {
             continue;
         };
         machine.owner.replace(Some(owner));
-        let all = Vec::from_iter(copies.listing().borrow().values().cloned());
-        let is_moving = all.iter().any(|copy| copy.state() != State::Open);
-        for copy in all.into_iter().filter(|_| world.brokers.get() == Activity::Writing) {
-            let stamp = copy.stamp().clone();
-            env::spawn(async move { copy.write(move |directory| append(directory, &stamp)).await });
+        write(&world, machine, |_| true);
+        // A change of a copy's state is a likely moment for a race.
+        if env::timeout(Duration::from_millis(300), listing.changed())
+            .await
+            .is_ok_and(|it| it.is_err())
+        {
+            return;
         }
-        // Writes must race with each step of a move.
-        sleep(if is_moving { 1 + machine.random() % 40 } else { 300 } * MILLISECOND).await;
+    }
+}
+
+/// Starts a write to each of these copies, whatever its state. Call it in the machine's process.
+fn write(world: &World, machine: &Machine, is_wanted: impl Fn(&LocalCopy) -> bool) {
+    let copies =
+        machine.copies.borrow().clone().filter(|_| world.brokers.get() == Activity::Writing);
+    let listing = copies.map(|it| it.listing().borrow().clone()).unwrap_or_default();
+    for copy in listing.into_values().filter(|it| is_wanted(it)) {
+        let stamp = copy.stamp().clone();
+        env::spawn(async move { copy.write(move |directory| append(directory, &stamp)).await });
     }
 }
 
 /// Adds a record and acknowledges it.
 fn append(directory: &Path, copy: &CopyStamp) -> io::Result<()> {
-    store(directory, Counts.length(directory)? + 1)?;
+    add(directory, 1)?;
     let (world, partition) = (world(), (copy.topic.incarnation, copy.partition));
     // A forced move gives up the records of the old copy, including those that it has yet to accept.
     let rows = world.ledger.borrow().metadata.latest().assignments();
@@ -85,7 +98,8 @@ fn append(directory: &Path, copy: &CopyStamp) -> io::Result<()> {
     Ok(())
 }
 
-fn store(directory: &Path, count: u64) -> io::Result<()> {
+fn add(directory: &Path, count: u64) -> io::Result<()> {
+    let count = Counts.length(directory)? + count;
     whole::replace(&env::open_disk(directory)?, RECORDS, count.to_string().as_bytes())
 }
 
@@ -101,8 +115,11 @@ impl Records for Counts {
     }
 
     fn send(&self, batch: &Batch) -> impl Future<Output = io::Result<u64>> + Send {
-        let (sender, response) = oneshot::channel();
-        world().spawn(deliver(world(), batch.clone(), sender));
+        let (world, (sender, response)) = (world(), oneshot::channel());
+        // A write races with each batch.
+        let source = world.current_machine().expect("a node sends");
+        write(&world, source, |copy| copy.directory() == batch.directory);
+        world.spawn(deliver(Rc::clone(&world), batch.clone(), sender));
         async { response.await.map_err(io::Error::other) }
     }
 }
@@ -113,11 +130,11 @@ async fn deliver(world: Rc<World>, batch: Batch, response: oneshot::Sender<u64>)
     let is_late = world.is_turbulent() && target.random().is_multiple_of(8);
     let response = Some(response).filter(|_| !is_late);
     sleep(target.random() % if is_late { 500 * MILLISECOND } else { 5 * MILLISECOND }).await;
-    let end = batch.records.end.min(batch.records.start + 1 + target.random() % 16);
+    let count = batch.records.end.saturating_sub(batch.records.start).min(1 + target.random() % 16);
     let copies =
         target.copies.borrow().clone().filter(|_| world.brokers.get() != Activity::Stopped);
     let receive =
-        async move |_| copies?.receive(&batch.ticket, move |it| store(it, end)).await.ok();
+        async move |_| copies?.receive(&batch.ticket, move |it| add(it, count)).await.ok();
     if let Some((length, response)) = inside(&world, target, receive).await.flatten().zip(response)
         && response.send(length).is_ok()
         && length > 0
