@@ -1,6 +1,7 @@
 //! Applies log entries to the state. This code reads only the entry and the state, so every replica
 //! computes the same records, responses and digest.
 
+mod checked;
 mod child;
 mod keys;
 mod links;
@@ -21,7 +22,7 @@ use crate::session;
 use crate::tombstones;
 use bytes::Bytes;
 use holdfast_command::assign::AssignToMember;
-use holdfast_command::topics::TopicCommand;
+use holdfast_command::checked::CheckedCommand;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{Body, Entry};
 
@@ -90,10 +91,9 @@ fn execute(
         kind::REAP => tombstones::reap(rows, header, entry, envelope)?.encode(),
         kind::STREAM => streams::apply(rows, entry, envelope)?.encode(),
         kind::ASSIGN_TO_MEMBER => assign_to_member(rows, header, entry, envelope)?.encode(),
-        kind::CREATE_CHILD => child::apply(rows, header, entry, envelope)?.encode(),
         kind::MVCC => mvcc::apply(&mut ApplyContext { rows, header, entry }, envelope)?.encode(),
-        kind if TopicCommand::KINDS.contains(&kind) => {
-            topics::apply(rows, header, entry, envelope)?.encode()
+        kind if CheckedCommand::KINDS.contains(&kind) => {
+            checked::apply(&mut ApplyContext { rows, header, entry }, envelope)?
         }
         _ => match envelope.command() {
             Ok(command) => run(rows, header, entry, command)?.encode(),
@@ -125,7 +125,7 @@ fn run(
             placement::complete(&mut ApplyContext { rows, header, entry }, &c)
         }
         Command::AbortMove(c) => placement::abort(&mut ApplyContext { rows, header, entry }, &c),
-        Command::AttachChild(c) => links::attach(&mut ApplyContext { rows, header, entry }, c),
+        Command::AttachChild(c) => links::attach(&mut ApplyContext { rows, header, entry }, c, &[]),
         Command::DetachChild(c) => links::detach(&mut ApplyContext { rows, header, entry }, &c),
         Command::PutMember(c) => put_member(rows, index, c),
         Command::RegisterSession => session::register(rows, entry),

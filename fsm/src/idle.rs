@@ -21,7 +21,7 @@ pub(crate) const RETAINED_ENTRIES: u64 = 1 << 17;
 
 /// True if the type of this entry changes keys or topics when it has an effect.
 pub(crate) fn may_change(entry: &Entry) -> bool {
-    const KINDS: [u16; 13] = [
+    const KINDS: [u16; 14] = [
         kind::KV_PUT,
         kind::KV_CAS,
         kind::KV_DELETE,
@@ -35,6 +35,7 @@ pub(crate) fn may_change(entry: &Entry) -> bool {
         kind::CREATE_WHOLE_TOPIC,
         kind::CREATE_CHILD,
         kind::MVCC,
+        kind::CHECKED_TOPIC,
     ];
     let Body::Command(bytes) = &entry.body else { return false };
     bytes.first_chunk().is_some_and(|kind| KINDS.contains(&u16::from_le_bytes(*kind)))

@@ -94,10 +94,12 @@ pub use compaction::Compaction;
 pub use corruption_marker::{DISTRUST_FILE, distrust};
 pub use divergence::{Contradicted, altered_store, contradicted};
 pub use effects::Effects;
+#[doc(hidden)]
+pub use holdfast_command::checked;
 pub use holdfast_command::{
     Answer, Command, CreateTopic, Current, DeleteTopic, Once, OnceAnswer, PutMember, Rule,
-    SessionRef, Ticket, answer, assign, child, command, expire, levels, reap, rules, streams,
-    topics, transaction,
+    SessionRef, Ticket, answer, assign, child, command, expire, levels, policy, reap, rules,
+    streams, topics, transaction,
 };
 pub use holdfast_partitions::clearing;
 pub use image::Image;

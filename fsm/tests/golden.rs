@@ -6,10 +6,12 @@ use crate::common::*;
 use bytes::Bytes;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{Body, Index, LogId, MemberId};
+use holdfast_fsm::checked::{CheckedCommand, TopicOperation, TopicState};
 use holdfast_fsm::command::decode;
 use holdfast_fsm::command::kind::NEWEST;
 use holdfast_fsm::expire::{Expire, ExpireAnswer, Expired};
 use holdfast_fsm::header::Header;
+use holdfast_fsm::policy::{Compatibility, PolicyChange, TopicPolicy};
 use holdfast_fsm::reap::{self, Reap};
 use holdfast_fsm::records::*;
 use holdfast_fsm::topics::{
@@ -247,6 +249,25 @@ fn topic_answers() -> [(&'static str, TopicAnswer); 12] {
     ]
 }
 
+fn policies() -> [(&'static str, Vec<u8>); 4] {
+    let [(_, alter), ..] = topic_commands();
+    let policy = PolicyChange {
+        compatibility: Some(Compatibility::Forward),
+        visibility_timeout_ms: Some(Some(30_000)),
+    };
+    let checked =
+        vec![TopicState { name: "orders".to_owned(), incarnation: 258, version: 259, schema: 2 }];
+    let command = CheckedCommand { operation: TopicOperation::Topic(alter), policy, checked };
+    let row = holdfast_consensus::codec::encode("policy", &TopicPolicy::default().changed(policy));
+    let invalid = TopicAnswer::Invalid(TopicRule::VisibilityTimeout);
+    [
+        ("command checked-topic", command.encode(None, 7).expect("encodes").to_vec()),
+        ("record topic-policy", row.expect("encodes")),
+        ("answer topic-unchecked", TopicAnswer::Unchecked.encode().to_vec()),
+        ("answer topic-invalid-visibility-timeout", invalid.encode().to_vec()),
+    ]
+}
+
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
         write!(text, "{byte:02x}").expect("writing to a string");
@@ -334,6 +355,7 @@ fn all_encodings() -> String {
     line("command", "create-child-tails", &child.encode(Some(ticket), 258).expect("encodes"));
     line("answer", "topic-wrong-tails", &TopicAnswer::WrongTails { partitions: 3 }.encode());
     crate::mvcc::samples::samples(line);
+    text.extend(policies().map(|(name, bytes)| format!("{name} {}\n", hex(&bytes))));
     text
 }
 

@@ -5,6 +5,8 @@ use crate::common::*;
 use bytes::Bytes;
 use holdfast_consensus::Body;
 use holdfast_consensus::traits::StateMachine;
+use holdfast_fsm::checked::{CheckedCommand, TopicOperation, TopicState};
+use holdfast_fsm::policy::Compatibility;
 use holdfast_fsm::records::TOPICS_PREFIX;
 use holdfast_fsm::topics::{
     AddSchema, AlterTopic, CreateWhole, SCHEMA_MAX, SCHEMA_VERSIONS_MAX, SCHEMAS_BYTES_MAX,
@@ -17,6 +19,14 @@ use holdfast_log::MemDisk;
 type Machine = Metastore<MemDisk>;
 
 fn once(machine: &mut Machine, ticket: Option<Ticket>, what: &TopicCommand) -> OnceAnswer {
+    checked_once(machine, ticket, &TopicOperation::Topic(what.clone()).into())
+}
+
+fn checked_once(
+    machine: &mut Machine,
+    ticket: Option<Ticket>,
+    what: &CheckedCommand,
+) -> OnceAnswer {
     let index = machine.applied().last.index.0 + 1;
     let bytes = what.encode(ticket, u128::from(index)).expect("it encodes");
     let mut replies = Vec::new();
@@ -54,6 +64,36 @@ fn topic(machine: &Machine) -> WholeTopic {
 /// Rows under keys that belong to topics.
 fn rows(machine: &Machine) -> usize {
     machine.view().kv_scan(TOPICS_PREFIX.as_bytes(), None, 5000).expect("read").value.len()
+}
+
+#[test]
+fn a_schema_is_added_only_in_the_state_that_it_was_checked_against() {
+    let mut machine = fresh();
+    apply_one(&mut machine, None, &create("a"));
+    let add = |version, latest| CheckedCommand {
+        checked: vec![TopicState { name: "a".to_owned(), incarnation: 1, version, schema: latest }],
+        ..TopicOperation::Topic(schema(1, b"{}".to_vec())).into()
+    };
+    let mut require =
+        CheckedCommand::from(TopicOperation::Topic(alter(1, 1, TopicChange::default())));
+    require.policy.compatibility = Some(Compatibility::Backward);
+    for (command, expected) in [
+        (require, TopicAnswer::Altered { incarnation: 1, version: 2 }),
+        // These two were proposed before the topic required anything.
+        (add(1, 0).operation.into(), TopicAnswer::Unchecked),
+        (add(1, 0), TopicAnswer::Unchecked),
+        (add(2, 0), TopicAnswer::SchemaAdded { incarnation: 1, schema: 1 }),
+        (add(2, 0), TopicAnswer::Unchecked),
+        (add(2, 1), TopicAnswer::SchemaAdded { incarnation: 1, schema: 2 }),
+    ] {
+        assert_eq!(
+            checked_once(&mut machine, None, &command),
+            OnceAnswer::Done(expected.encode()),
+            "{command:?}"
+        );
+    }
+    apply_one(&mut machine, None, &delete("a", None));
+    assert_eq!(rows(&machine), 1, "only the total size of all schemas remains");
 }
 
 #[test]

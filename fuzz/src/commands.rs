@@ -15,6 +15,7 @@ use holdfast_consensus::traits::{SnapshotSink, SnapshotSource, StateMachine};
 use holdfast_consensus::{
     Body, ClusterId, Entries, Entry, Index, LogId, MemberId, Membership, Micros,
 };
+use holdfast_fsm::checked::CheckedCommand;
 use holdfast_fsm::command::{Envelope, EnvelopeFault, kind};
 use holdfast_fsm::view::{Cache, Family, LIST_MAX, Position};
 use holdfast_fsm::{Metastore, ReadError, StoreOptions, View};
@@ -82,6 +83,11 @@ fn encode_again(command: &[u8]) -> Option<Bytes> {
         kind::CREATE_CHILD => {
             let (ticket, child) = CreateChild::open(&envelope).ok()?;
             child.encode(ticket, request)
+        }
+        kind::CHECKED_TOPIC => {
+            let (ticket, checked) = CheckedCommand::open(&envelope).ok()?;
+            // A command that uses nothing new is encoded as an older type.
+            Some(checked).filter(|it| *it != it.operation.clone().into())?.encode(ticket, request)
         }
         kind::MVCC => MvccCommand::open(&envelope).ok()?.encode(request),
         _ => return None,

@@ -25,6 +25,8 @@
 
 pub mod answer;
 pub mod assign;
+#[doc(hidden)]
+pub mod checked;
 pub mod child;
 pub mod command;
 pub mod expire;
@@ -32,6 +34,7 @@ pub mod levels;
 #[doc(hidden)]
 pub mod mvcc;
 pub mod once;
+pub mod policy;
 pub mod reap;
 pub mod rules;
 pub mod streams;

@@ -105,7 +105,7 @@ impl CreateWhole {
 }
 
 /// A command that creates or alters a topic, or adds a schema.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TopicCommand {
     /// Type 1016.
     Alter(AlterTopic),
@@ -253,6 +253,9 @@ pub enum TopicAnswer {
         /// Partitions of the parent.
         partitions: u32,
     },
+    /// The schemas were not compared in their current state, although a topic requires
+    /// compatibility or the command names a version. Nothing changed.
+    Unchecked,
 }
 
 impl TopicAnswer {

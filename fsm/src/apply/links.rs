@@ -3,15 +3,18 @@
 //! Cursors carry the attachment's incarnation as their epoch. Epochs increase, so a replica that
 //! finds a cursor with a later epoch knows that its own state is stale.
 
+use super::checked::is_checked;
 use super::{ApplyContext, write_tombstone};
 use crate::answer::Answer;
 use crate::command::{AttachChild, DetachChild};
 use crate::records::{Link, ResourceKind, TableId, link_key};
+use holdfast_command::checked::{TopicState, UNCHECKED_LINK};
 use holdfast_consensus::fault::StoreFault;
 
 pub(super) fn attach(
     context: &mut ApplyContext<'_, '_>,
     c: AttachChild,
+    checked: &[TopicState],
 ) -> Result<Answer, StoreFault> {
     let child = match context.topic(&c.child, c.child_incarnation)? {
         Ok(topic) => topic,
@@ -30,6 +33,9 @@ pub(super) fn attach(
     }
     if feeds(context, &c.child, &c.parent)? {
         return Ok(Answer::WouldFeedItself);
+    }
+    if !is_checked(context, checked, &[vec![c.child.clone(), c.parent]], false)? {
+        return Ok(UNCHECKED_LINK);
     }
     let stamp = context.stamp(ResourceKind::Attachment, c.child);
     let incarnation = stamp.incarnation;

@@ -5,57 +5,39 @@
 
 use super::{ApplyContext, create_topic};
 use crate::answer::Answer;
-use crate::command::{Envelope, kind};
-use crate::header::Header;
-use crate::once;
+use crate::command::kind;
 use crate::records::details::{
-    self, count_key, details_key, grown_key, row, schema_key, topic_prefix, total_key,
+    self, count_key, details_key, grown_key, policy_key, row, schema_key, topic_prefix, total_key,
 };
 use crate::records::{self, KvValue, SchemaCount, Stamp, TableId, Topic, TopicDetails};
-use crate::rows::Rows;
 use crate::versions::Family;
 use bytes::Bytes;
-use holdfast_command::OnceAnswer;
+use holdfast_command::checked::TopicState;
+use holdfast_command::policy::{PolicyChange, TopicPolicy};
 use holdfast_command::topics::{
     AddSchema, AlterTopic, CreateWhole, LABELS_MAX, SCHEMA_VERSIONS_MAX, SCHEMAS_BYTES_MAX,
     SCHEMAS_TOTAL_MAX, TopicAnswer, TopicChange, TopicCommand, TopicRule,
 };
-use holdfast_consensus::Entry;
 use holdfast_consensus::fault::StoreFault;
 
-/// Executes a [`TopicCommand`], at most once per ticket.
-pub(super) fn apply(
-    rows: &mut Rows<'_>,
-    header: &Header,
-    entry: &Entry,
-    envelope: &Envelope<'_>,
-) -> Result<OnceAnswer, StoreFault> {
-    let Ok((ticket, command)) = TopicCommand::open(envelope) else {
-        return Ok(OnceAnswer::Done(rows.undecodable(TopicAnswer::Undecodable).encode()));
-    };
-    once::execute_with_ticket(rows, entry, ticket, |rows| {
-        let answer = match command.validate() {
-            Ok(()) => run(&mut ApplyContext { rows, header, entry }, command)?,
-            Err(rule) => TopicAnswer::Invalid(rule),
-        };
-        // Do not store failures. The proposer reads the topic again and retries with the same
-        // ticket.
-        Ok((answer.encode(), answer.is_done()))
-    })
-}
-
-fn run(
+/// Executes a valid command.
+pub(super) fn run(
     context: &mut ApplyContext<'_, '_>,
     command: TopicCommand,
+    policy: PolicyChange,
 ) -> Result<TopicAnswer, StoreFault> {
     match command {
-        TopicCommand::Alter(c) => alter(context, c),
+        TopicCommand::Alter(c) => alter(context, c, policy),
         TopicCommand::AddSchema(c) => add_schema(context, c),
-        TopicCommand::Create(c) => create(context, c),
+        TopicCommand::Create(c) => create(context, c, policy),
     }
 }
 
-fn alter(context: &mut ApplyContext<'_, '_>, c: AlterTopic) -> Result<TopicAnswer, StoreFault> {
+fn alter(
+    context: &mut ApplyContext<'_, '_>,
+    c: AlterTopic,
+    policy: PolicyChange,
+) -> Result<TopicAnswer, StoreFault> {
     let mut topic = match live_topic(context, &c.name, c.incarnation)? {
         Ok(topic) => topic,
         Err(rejection) => return Ok(rejection),
@@ -82,7 +64,8 @@ fn alter(context: &mut ApplyContext<'_, '_>, c: AlterTopic) -> Result<TopicAnswe
         return Ok(TopicAnswer::Invalid(TopicRule::Labels));
     }
     let incarnation = topic.stamp.incarnation;
-    if before == (topic.clone(), details.clone()) {
+    let has_new_policy = change_policy(context, &topic.stamp, policy)?;
+    if !has_new_policy && before == (topic.clone(), details.clone()) {
         return Ok(TopicAnswer::Altered { incarnation, version });
     }
     let version = context.entry.id.index.0;
@@ -111,9 +94,42 @@ fn apply_change(details: &mut TopicDetails, change: TopicChange) {
     }
 }
 
+/// Returns true if the policy has changed.
+fn change_policy(
+    context: &mut ApplyContext<'_, '_>,
+    topic: &Stamp,
+    change: PolicyChange,
+) -> Result<bool, StoreFault> {
+    let before = policy(context, topic)?;
+    let after = before.changed(change);
+    if after != before {
+        context.rows.put(&policy_key(topic), &row(&after, context.entry.id.index.0))?;
+    }
+    Ok(after != before)
+}
+
+pub(super) fn policy(
+    context: &ApplyContext<'_, '_>,
+    topic: &Stamp,
+) -> Result<TopicPolicy, StoreFault> {
+    let found = context.rows.get::<KvValue>(&policy_key(topic))?;
+    Ok(details::read(found).map(|(policy, _)| policy).unwrap_or_default())
+}
+
+pub(super) fn state(
+    context: &ApplyContext<'_, '_>,
+    topic: Stamp,
+) -> Result<TopicState, StoreFault> {
+    let found = details::read::<TopicDetails>(context.rows.get(&details_key(&topic))?);
+    let version = found.map_or(topic.incarnation, |(_, version)| version);
+    let schema = schema_count(context, &count_key(&topic))?.latest;
+    Ok(TopicState { name: topic.name, incarnation: topic.incarnation, version, schema })
+}
+
 pub(super) fn create(
     context: &mut ApplyContext<'_, '_>,
     c: CreateWhole,
+    policy: PolicyChange,
 ) -> Result<TopicAnswer, StoreFault> {
     let key = records::key(TableId::Topics, c.topic.name.as_bytes());
     if let Some(live) = context.rows.get::<Topic>(&key)? {
@@ -135,6 +151,7 @@ pub(super) fn create(
     if details != TopicDetails::default() {
         context.rows.put(&details_key(&stamp), &row(&details, index))?;
     }
+    change_policy(context, &stamp, policy)?;
     Ok(match create_topic(context.rows, context.header, index, c.topic)? {
         Answer::TopicExists { incarnation } => TopicAnswer::Exists { incarnation },
         _ => TopicAnswer::Created { incarnation: index },
@@ -234,8 +251,9 @@ fn live_topic(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rows::Rows;
     use crate::store::{Store, StoreOptions};
-    use holdfast_consensus::{Body, ClusterId, LogId};
+    use holdfast_consensus::{Body, ClusterId, Entry, LogId};
 
     /// Only the stored total is checked, so the test sets it instead of adding 256 MiB of schemas.
     #[test]

@@ -69,6 +69,11 @@ pub(crate) fn details_key(topic: &Stamp) -> Vec<u8> {
     topic_key(topic, "details")
 }
 
+/// The key of its policy, which has no row until it is first changed.
+pub(crate) fn policy_key(topic: &Stamp) -> Vec<u8> {
+    topic_key(topic, "policy")
+}
+
 /// The key of its [`SchemaCount`].
 pub(crate) fn count_key(topic: &Stamp) -> Vec<u8> {
     topic_key(topic, "schemas")

@@ -3,10 +3,11 @@
 use super::{At, ReadError, View, list};
 use crate::reader::Reader;
 use crate::records::details::{
-    self, count_key, details_key, grown_key, schema_key, schemas_prefix,
+    self, count_key, details_key, grown_key, policy_key, schema_key, schemas_prefix,
 };
 use crate::records::{self, KvValue, SchemaCount, TableId, Topic, TopicDetails};
 use bytes::Bytes;
+use holdfast_command::policy::TopicPolicy;
 use holdfast_consensus::Index;
 use holdfast_consensus::fault::StoreFault;
 
@@ -61,6 +62,32 @@ impl View {
         self.read(|reader, _| {
             let rows = list::<Topic>(reader, &[], after.map(str::as_bytes), limit)?;
             rows.into_iter().map(|(_, topic)| with_details(reader, topic)).collect()
+        })
+    }
+
+    /// Like [`View::whole_topic`], with the topic's policy.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub fn topic_policy(&self, name: &str) -> Result<At<OfTopic<TopicPolicy>>, ReadError> {
+        self.read(|reader, _| {
+            let topic = reader.get(&records::key(TableId::Topics, name.as_bytes()))?;
+            topic.map(|topic| with_policy(reader, topic)).transpose()
+        })
+    }
+
+    /// Like [`View::whole_topics`], with each topic's policy.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub fn topic_policies(
+        &self,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<At<Vec<(WholeTopic, TopicPolicy)>>, ReadError> {
+        self.read(|reader, _| {
+            let rows = list::<Topic>(reader, &[], after.map(str::as_bytes), limit)?;
+            rows.into_iter().map(|(_, topic)| with_policy(reader, topic)).collect()
         })
     }
 
@@ -124,6 +151,11 @@ impl View {
             Ok(Some((topic, schemas.collect())))
         })
     }
+}
+
+fn with_policy(reader: &Reader, topic: Topic) -> Result<(WholeTopic, TopicPolicy), StoreFault> {
+    let found = details::read(reader.get::<KvValue>(&policy_key(&topic.stamp))?);
+    Ok((with_details(reader, topic)?, found.map(|(policy, _)| policy).unwrap_or_default()))
 }
 
 fn with_details(reader: &Reader, topic: Topic) -> Result<WholeTopic, StoreFault> {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use holdfast_consensus::MemberId;
 use holdfast_consensus::codec::CodecError;
 use holdfast_fsm::assign::AssignToMember;
+use holdfast_fsm::checked::{CheckedCommand, TopicOperation, TopicState};
 use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::command::{
     AbortMove, AssignPartition, AttachChild, CompleteMove, DetachChild, PartitionRef, SetTarget,
@@ -15,6 +16,7 @@ use holdfast_fsm::mvcc::{
     Comparison, DEPTH_MAX, Delete, KeyRange, MvccCommand, Op, Operand, Put, Range, Relation,
     Retention, Txn,
 };
+use holdfast_fsm::policy::{Compatibility, PolicyChange};
 use holdfast_fsm::reap::Reap;
 use holdfast_fsm::records::{Owner, ResourceKind, Stamp, TOPICS_PREFIX, VolumeId};
 use holdfast_fsm::streams::{Append, Change, Settings, StreamCommand, StreamOperation};
@@ -169,6 +171,23 @@ fn children() -> Vec<Encoded> {
     ]
 }
 
+fn policies() -> Vec<Encoded> {
+    let (name, document) = (|| "a".to_owned(), Bytes::from_static(b"{}"));
+    let whole = CreateWhole { topic: topic("a"), with: TopicChange::default(), schema: None };
+    let policy = PolicyChange {
+        compatibility: Some(Compatibility::Full),
+        visibility_timeout_ms: Some(Some(9)),
+    };
+    let add = TopicCommand::AddSchema(AddSchema { name: name(), incarnation: 1, document });
+    let checked = vec![TopicState { name: name(), incarnation: 1, version: 1, schema: 0 }];
+    vec![
+        CheckedCommand { policy, ..TopicOperation::Topic(TopicCommand::Create(whole)).into() }
+            .encode(None, 1),
+        add.encode(None, 2),
+        CheckedCommand { checked, ..TopicOperation::Topic(add).into() }.encode(Some(TICKET), 3),
+    ]
+}
+
 fn history() -> Vec<Encoded> {
     let keys = || KeyRange::prefix("a");
     let leased =
@@ -226,6 +245,7 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         "tombstones",
         "streams",
         "children",
+        "policies",
         "history",
         "nested",
     ];
@@ -237,6 +257,7 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         (tombstones(), 3),
         (streams(), 0),
         (children(), CONFIGURE),
+        (policies(), 0),
         (history(), 0),
         (nested(), 0),
     ];

@@ -2,7 +2,9 @@
 
 use super::{Draw, Drawn};
 use bytes::Bytes;
+use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
 use holdfast_fsm::child::CreateChild;
+use holdfast_fsm::policy::{Compatibility, PolicyChange};
 use holdfast_fsm::topics::{
     AddSchema, AlterTopic, CreateWhole, TopicChange, TopicCommand, TopicOwner, Visibility,
 };
@@ -31,10 +33,48 @@ impl Draw<'_> {
                 return self.assign_to_member(name);
             }
             "place" => return self.plain(|draw| draw.place(name)),
+            "link" if self.workload.is_large && self.choices.chance("checked-link", 300) => {
+                let link = TopicOperation::Link(self.attachment(name));
+                return self.checked(link);
+            }
             "link" => return self.plain(|draw| draw.link(name)),
             _ => return self.plain(|draw| draw.delete_topic(Some(name))),
         };
+        self.checked(TopicOperation::Topic(command))
+    }
+
+    /// Encodes an operation, sometimes with a policy and with checked topics. Some of those are stale or missing.
+    fn checked(&mut self, operation: TopicOperation) -> Drawn {
+        let mut command = CheckedCommand::from(operation);
+        if self.workload.is_large && self.choices.chance("checked", 600) {
+            command.policy = self.policy();
+            command.checked = self.model.to_check(&command);
+            let other = self.maybe("expects", 200, Self::name);
+            command.checked.extend(other.and_then(|name| self.model.topic_state(&name)));
+            if !command.checked.is_empty() && self.choices.chance("stale", 400) {
+                let at = self.choices.pick("stale-topic", command.checked.len());
+                match self.choices.pick("stale-part", 4) {
+                    0 => command.checked[at].incarnation -= 1,
+                    1 => command.checked[at].version -= 1,
+                    2 => command.checked[at].schema ^= 1,
+                    _ => drop(command.checked.remove(at)),
+                }
+            }
+        }
         command.encode(self.maybe_ticket(), self.request)
+    }
+
+    pub fn policy(&mut self) -> PolicyChange {
+        use Compatibility::{Backward, Forward, Full};
+        let (modes, timeouts) = (
+            [Compatibility::None, Backward, Forward, Full],
+            [None, Some(1), Some(9), Some(9), Some(0)],
+        );
+        PolicyChange {
+            compatibility: self.maybe("requires", 500, |it| it.one_of("compatibility", &modes)),
+            visibility_timeout_ms: self
+                .maybe("hides", 300, |it| it.one_of("visibility-timeout", &timeouts)),
+        }
     }
 
     pub fn alteration(&mut self, name: String) -> AlterTopic {
@@ -84,7 +124,7 @@ impl Draw<'_> {
         let schema = self.maybe("with-schema", 500, Self::schema);
         let child = CreateWhole { topic, with, schema };
         if !(self.workload.is_large && self.choices.chance("with-link", 400)) {
-            return TopicCommand::Create(child).encode(self.maybe_ticket(), self.request);
+            return self.checked(TopicOperation::Topic(TopicCommand::Create(child)));
         }
         let parent = self.name();
         let partitions =
@@ -93,8 +133,13 @@ impl Draw<'_> {
             .maybe("with-tails", 500, |draw| (1..=draw.near("tails", partitions.into())).collect());
         let parent_incarnation = self.maybe("pinned", 500, |draw| draw.incarnation(&parent));
         let delay_ms = self.choices.between("delay", 0, 3);
-        CreateChild { child, parent, parent_incarnation, delay_ms, tails }
-            .encode(self.maybe_ticket(), self.request)
+        self.checked(TopicOperation::Child(CreateChild {
+            child,
+            parent,
+            parent_incarnation,
+            delay_ms,
+            tails,
+        }))
     }
 
     pub fn partitions(&mut self, about: u32) -> u32 {

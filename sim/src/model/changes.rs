@@ -80,7 +80,6 @@ impl Expected {
             Request::Expire(it) => Some([Vec::new(), it.keys.iter().map(|it| &it.key).collect()]),
             Request::Once(..)
             | Request::Topic(..)
-            | Request::Child(..)
             | Request::Plain(
                 Command::KvPut { .. }
                 | Command::KvCas { .. }

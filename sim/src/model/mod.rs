@@ -33,6 +33,7 @@
 //! ```
 
 mod changes;
+mod checked;
 mod compare;
 mod idempotency;
 mod inspect;
@@ -178,9 +179,7 @@ impl Model {
             Request::Transaction(repeated, transaction) => self.transact(repeated, transaction),
             Request::Expire(expire) => self.expire(&expire).encode(),
             Request::Reap(reap) => self.reap(&reap).encode(),
-            Request::Topic(ticket, command) => {
-                self.store_success(ticket, |model| model.topic_command(command))
-            }
+            Request::Topic(ticket, command) => self.checked_command(ticket, command),
             Request::Stream(ticket, command) => self.stream_command(ticket, command),
             Request::Assign(c)
                 if self.membership.names.get(&c.member) == Some(&c.assign.owner.node) =>
@@ -188,9 +187,6 @@ impl Model {
                 self.execute(Command::AssignPartition(c.assign)).encode()
             }
             Request::Assign(_) => Answer::Invalid(holdfast_fsm::Rule::Owner).encode(),
-            Request::Child(ticket, command) => {
-                self.store_success(ticket, |model| model.create_child(command))
-            }
             Request::Mvcc(command) => {
                 self.mvcc_command(&command).unwrap_or_else(MvccAnswer::Rejected).encode()
             }
@@ -223,7 +219,7 @@ impl Model {
             Command::SetTarget(c) => self.placements.set_target(c, index),
             Command::CompleteMove(c) => self.placements.complete(&c),
             Command::AbortMove(c) => self.placements.abort(&c),
-            Command::AttachChild(c) => self.placements.attach(c, index),
+            Command::AttachChild(c) => self.link(c, &[]),
             Command::DetachChild(c) => self.placements.detach(&c),
             Command::RegisterSession => Ok(self.register_session()),
             Command::CloseSession { client } => {

@@ -9,7 +9,7 @@ use holdfast_fsm::mvcc::{LeaseId, Txn};
 use holdfast_fsm::reap::Reap;
 use holdfast_fsm::records::{self, Assignment, Owner};
 use holdfast_fsm::streams::Settings;
-use holdfast_fsm::view::{At, ExpiringKeys, Position, Reapable, ValueWithTtl};
+use holdfast_fsm::view::{At, ExpiringKeys, Position, Reapable, ValueWithTtl, WholeTopic};
 use holdfast_fsm::{Ticket, View};
 use std::fmt::Debug;
 
@@ -182,6 +182,8 @@ impl Read<'_> {
         let (view, whole) = (self.view, self.expected.topic(name));
         self.is(view.topic(name)?, whole.clone().map(|it| it.topic))?;
         self.is(view.whole_topic(name)?, whole.clone())?;
+        let policy = self.expected.model.policy(name);
+        self.is(view.topic_policy(name)?, whole.clone().map(|it| (it, policy)))?;
         let latest = self.expected.schemas(name).last();
         self.is(view.schema(name, None)?, whole.map(|it| (it, latest)))?;
         self.is(view.link(name)?, self.expected.links().find(|it| it.child.name == name))?;
@@ -195,6 +197,9 @@ impl Read<'_> {
         let page = self.page(topics.filter(|it| Some(it.topic.stamp.name.as_str()) > after));
         let rows = page.iter().map(|it| it.topic.clone()).collect();
         self.is(self.view.topics(after, self.limit)?, rows)?;
+        let policy =
+            |it: &WholeTopic| (it.clone(), self.expected.model.policy(&it.topic.stamp.name));
+        self.is(self.view.topic_policies(after, self.limit)?, page.iter().map(policy).collect())?;
         self.is(self.view.whole_topics(after, self.limit)?, page)?;
         same(
             "the last entry that added partitions",

@@ -5,13 +5,13 @@ use bytes::Bytes;
 use holdfast_consensus::codec::CodecError;
 use holdfast_consensus::{Body, Entry, Index};
 use holdfast_fsm::assign::AssignToMember;
-use holdfast_fsm::child::CreateChild;
+use holdfast_fsm::checked::CheckedCommand;
 use holdfast_fsm::command::{Envelope, EnvelopeFault, kind};
 use holdfast_fsm::expire::{Expire, ExpireAnswer};
 use holdfast_fsm::mvcc::{MvccAnswer, MvccCommand, Rejection};
 use holdfast_fsm::reap::Reap;
 use holdfast_fsm::streams::{StreamAnswer, StreamCommand};
-use holdfast_fsm::topics::{TopicAnswer, TopicCommand};
+use holdfast_fsm::topics::TopicAnswer;
 use holdfast_fsm::transaction::{
     Compare, IdempotencyTicket, Operation, Transaction, TransactionAnswer,
 };
@@ -57,10 +57,9 @@ pub(super) enum Request {
     Transaction(Option<IdempotencyTicket>, Transaction),
     Expire(Expire),
     Reap(Reap),
-    Topic(Option<Ticket>, TopicCommand),
+    Topic(Option<Ticket>, CheckedCommand),
     Stream(Option<Ticket>, StreamCommand),
     Assign(AssignToMember),
-    Child(Option<Ticket>, CreateChild),
     Mvcc(MvccCommand),
     /// The payload does not decode, and this is the response.
     Undecodable(Bytes),
@@ -110,8 +109,8 @@ fn payload(envelope: &Envelope<'_>) -> Option<Request> {
             done(TransactionAnswer::Undecodable.encode()),
         ),
         1015 => (Expire::open(envelope).map(Request::Expire), ExpireAnswer::Undecodable.encode()),
-        1016..=1018 => (
-            TopicCommand::open(envelope).map(|(ticket, command)| Request::Topic(ticket, command)),
+        1016..=1018 | 1022 | 1024 => (
+            CheckedCommand::open(envelope).map(|(ticket, command)| Request::Topic(ticket, command)),
             done(TopicAnswer::Undecodable.encode()),
         ),
         1019 => (Reap::open(envelope).map(Request::Reap), ExpireAnswer::Undecodable.encode()),
@@ -120,10 +119,6 @@ fn payload(envelope: &Envelope<'_>) -> Option<Request> {
             done(StreamAnswer::Undecodable.encode()),
         ),
         1021 => (AssignToMember::open(envelope).map(Request::Assign), Answer::Undecodable.encode()),
-        1022 => (
-            CreateChild::open(envelope).map(|(ticket, command)| Request::Child(ticket, command)),
-            done(TopicAnswer::Undecodable.encode()),
-        ),
         1023 => (
             MvccCommand::open(envelope).map(Request::Mvcc),
             MvccAnswer::Rejected(Rejection::Undecodable).encode(),
@@ -187,9 +182,9 @@ pub fn describe(entry: &Entry, response: &[u8]) -> String {
         Some(kind::ONCE) => wrapped(|it| text(Answer::decode(it))),
         Some(kind::TRANSACTION) => wrapped(|it| text(TransactionAnswer::decode(it))),
         Some(kind::STREAM) => wrapped(|it| text(StreamAnswer::decode(it))),
-        Some(kind::ALTER_TOPIC..=kind::CREATE_WHOLE_TOPIC | kind::CREATE_CHILD) => {
-            wrapped(|it| text(TopicAnswer::decode(it)))
-        }
+        Some(
+            kind::ALTER_TOPIC..=kind::CREATE_WHOLE_TOPIC | kind::CREATE_CHILD | kind::CHECKED_TOPIC,
+        ) => wrapped(|it| text(TopicAnswer::decode(it))),
         Some(kind::MVCC) => text(MvccAnswer::decode(response)),
         Some(kind::EXPIRE | kind::REAP) => text(ExpireAnswer::decode(response)),
         _ => None,

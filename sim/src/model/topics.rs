@@ -1,10 +1,11 @@
 //! Topics, their settings and their schemas.
 
-use super::limits::{self, require};
+use super::limits::require;
 use super::{Change, Model, Resource};
 use bytes::Bytes;
 use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::command::AttachChild;
+use holdfast_fsm::policy::{PolicyChange, TopicPolicy};
 use holdfast_fsm::records::TopicDetails;
 use holdfast_fsm::topics::{
     AddSchema, AlterTopic, CreateWhole, TopicAnswer, TopicChange, TopicCommand, TopicRule,
@@ -22,6 +23,7 @@ pub(crate) struct Settings {
     pub(crate) partitions: u32,
     pub(crate) retention_ms: Option<u64>,
     pub(crate) details: TopicDetails,
+    pub(crate) policy: TopicPolicy,
 }
 
 #[derive(Clone, Debug)]
@@ -38,7 +40,12 @@ pub(crate) struct Topic {
 impl Topic {
     fn new(c: &CreateTopic, index: u64) -> Self {
         let CreateTopic { partitions, retention_ms, created_at_ms, .. } = *c;
-        let settings = Settings { partitions, retention_ms, details: TopicDetails::default() };
+        let settings = Settings {
+            partitions,
+            retention_ms,
+            details: TopicDetails::default(),
+            policy: TopicPolicy::default(),
+        };
         Self { incarnation: index, version: index, created_at_ms, settings, schemas: Vec::new() }
     }
 
@@ -52,7 +59,7 @@ impl Topic {
 }
 
 impl Settings {
-    fn changed(&self, change: TopicChange) -> Result<Self, TopicAnswer> {
+    fn changed(&self, change: TopicChange, new: PolicyChange) -> Result<Self, TopicAnswer> {
         let partitions = change.partitions.unwrap_or(self.partitions);
         let fewer = TopicAnswer::FewerPartitions { partitions: self.partitions };
         require(partitions >= self.partitions, fewer)?;
@@ -67,7 +74,13 @@ impl Settings {
             labels,
         };
         let retention_ms = change.retention_ms.unwrap_or(self.retention_ms);
-        Ok(Self { partitions, retention_ms, details })
+        let policy = TopicPolicy {
+            compatibility: new.compatibility.unwrap_or(self.policy.compatibility),
+            visibility_timeout_ms: new
+                .visibility_timeout_ms
+                .unwrap_or(self.policy.visibility_timeout_ms),
+        };
+        Ok(Self { partitions, retention_ms, details, policy })
     }
 }
 
@@ -111,11 +124,14 @@ impl Model {
         })
     }
 
-    pub(super) fn topic_command(&mut self, command: TopicCommand) -> Response {
-        limits::topic_command(&command).map_err(TopicAnswer::Invalid)?;
+    pub(super) fn topic_command(
+        &mut self,
+        command: TopicCommand,
+        policy: PolicyChange,
+    ) -> Response {
         match command {
-            TopicCommand::Create(c) => self.create_whole(c),
-            TopicCommand::Alter(c) => self.alter(c),
+            TopicCommand::Create(c) => self.create_whole(c, policy),
+            TopicCommand::Alter(c) => self.alter(c, policy),
             TopicCommand::AddSchema(c) => self.add_schema(c),
         }
     }
@@ -128,12 +144,12 @@ impl Model {
         Ok(topic.clone())
     }
 
-    fn create_whole(&mut self, c: CreateWhole) -> Response {
+    fn create_whole(&mut self, c: CreateWhole, policy: PolicyChange) -> Response {
         if let Some(topic) = self.topics.get(&c.topic.name) {
             return Err(TopicAnswer::Exists { incarnation: topic.incarnation });
         }
         let mut topic = Topic::new(&c.topic, self.index);
-        topic.settings = topic.settings.changed(c.with)?;
+        topic.settings = topic.settings.changed(c.with, policy)?;
         if let Some(document) = c.schema {
             self.push_schema(&mut topic, document).map_err(TopicAnswer::Invalid)?;
         }
@@ -142,15 +158,14 @@ impl Model {
     }
 
     /// Creates a topic together with the link from its parent.
-    pub(super) fn create_child(&mut self, c: CreateChild) -> Response {
-        limits::child(&c).map_err(TopicAnswer::Invalid)?;
+    pub(super) fn create_child(&mut self, c: CreateChild, policy: PolicyChange) -> Response {
         let current = self.topics.get(&c.parent).ok_or(TopicAnswer::NotFound)?.incarnation;
         let partitions =
             self.pinned(&c.parent, c.parent_incarnation.unwrap_or(current))?.settings.partitions;
         let tails = c.tails.unwrap_or_else(|| vec![0; partitions as usize]);
         require(tails.len() == partitions as usize, TopicAnswer::WrongTails { partitions })?;
         let (child, index) = (c.child.topic.name.clone(), self.index);
-        let created = self.create_whole(c.child)?;
+        let created = self.create_whole(c.child, policy)?;
         let CreateChild { parent, delay_ms, .. } = c;
         let link = AttachChild {
             child,
@@ -164,11 +179,11 @@ impl Model {
         Ok(created)
     }
 
-    fn alter(&mut self, c: AlterTopic) -> Response {
+    fn alter(&mut self, c: AlterTopic, policy: PolicyChange) -> Response {
         let topic = self.pinned(&c.name, c.incarnation)?;
         let mut version = topic.version;
         require(c.version == version, TopicAnswer::WrongVersion { current: version })?;
-        let settings = topic.settings.changed(c.change)?;
+        let settings = topic.settings.changed(c.change, policy)?;
         if settings.partitions != topic.settings.partitions {
             self.grown = self.index;
             self.placements.resized(&c.name, settings.partitions);

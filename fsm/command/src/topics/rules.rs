@@ -68,6 +68,9 @@ pub enum TopicRule {
          free the space of its schemas"
     )]
     SchemasTotal,
+    /// The visibility timeout.
+    #[error("a visibility timeout is at least 1 ms; omit it or use null for the broker's default")]
+    VisibilityTimeout,
 }
 
 impl TopicChange {

@@ -19,7 +19,7 @@ const REACHED: &str = "\
     KvKey KvValue Member Sequence Owner Tails Before OtherRequest Stored Deleted Renewed Missing \
     Common Parts Bytes Reads Ttl Reserved Created Exists Altered SchemaAdded WrongVersion \
     FewerPartitions RecordBytes Label Labels SaidTwice Schema Placed Trimmed NoConsumer Name \
-    Retention Events Empty Ack";
+    Retention Events Empty Ack Unchecked VisibilityTimeout";
 
 /// The same for revision history, without the limits that the model lacks.
 const REACHED_BY_HISTORY: &str = "\
