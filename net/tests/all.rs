@@ -15,6 +15,7 @@ mod client_tools;
 mod client_transactions;
 mod cluster;
 mod common;
+mod compatibility;
 mod conditions;
 mod configuration;
 mod confirm;

@@ -14,6 +14,7 @@
 
 pub mod batch;
 pub mod brokers;
+mod compatibility;
 pub mod confirm;
 mod contact;
 mod context;

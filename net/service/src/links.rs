@@ -1,19 +1,21 @@
 //! Links: which topic is fed from which. A child has one parent, and the brokers forward the records.
 
+use super::idempotency::{Committed, undecodable};
 use super::read::{PAGE, filtered_page};
-use super::topics::{existing, not_found, other_incarnation, wrong_tails};
+use super::topics::{checks, existing, not_found, other_incarnation, wrong_tails};
 use super::{Consistency, Context, Need, Read, Service, page_size};
+use holdfast_fsm::checked::{CheckedCommand, TopicOperation, UNCHECKED_LINK};
 use holdfast_fsm::command::{AttachChild, DetachChild};
 use holdfast_fsm::{Answer, Command, View, records, rules};
 use holdfast_node::auth::caller::Caller;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::{Error, Kind};
-use holdfast_node::store::{newest_view, reading, require_applied};
+use holdfast_node::store::{newest_view, reading, require_applied, scanning, submit};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewLink {
     /// The topic that feeds the child.
@@ -133,9 +135,25 @@ impl Service {
         new: NewLink,
     ) -> Result<(bool, Attached), Error> {
         cx.client(Need::Current)?.must(Access::Admin, Subject::Cluster)?;
-        let view = newest_view(&self.node, cx.timeout_ms()).await?;
-        let asked = reading(&view, move |view| attaching(view, child, new)).await??;
-        let (at, answer) = self.execute(cx, &Command::AttachChild(asked.clone())).await?;
+        let deadline = cx.deadline(&self.node);
+        let (view, asked, at, answer) = loop {
+            let view = newest_view(&self.node, deadline.left_ms()).await?;
+            let (child, new, caller) = (child.clone(), new.clone(), cx.caller().clone());
+            let prepare = move |view: &View| {
+                let asked = attaching(view, child, new)?;
+                let command =
+                    checks::check(view, &caller, TopicOperation::Link(asked.clone()).into())?;
+                Ok::<_, Error>((asked, command))
+            };
+            let (asked, command) = scanning(&view, prepare).await??;
+            let audit = self.admit(cx, &Command::AttachChild(asked.clone()))?;
+            let result = self.propose_link(&command, deadline.left_ms()).await;
+            audit.finish_command(&result);
+            match result? {
+                (_, answer) if answer == UNCHECKED_LINK => {}
+                (at, answer) => break (view, asked, at, answer),
+            }
+        };
         let (child, parent) = (asked.child.clone(), asked.parent.clone());
         let (is_new, attachment) = match answer {
             Answer::Attached { incarnation } => (true, incarnation),
@@ -152,6 +170,17 @@ impl Service {
             _ => return Err(not_attached(&child, &parent, &answer)),
         };
         Ok((is_new, Attached { attachment, child, parent }))
+    }
+
+    async fn propose_link(
+        &self,
+        command: &CheckedCommand,
+        timeout_ms: Option<u64>,
+    ) -> Result<Committed, Error> {
+        let bytes = command.encode(None, self.node.request_id());
+        let bytes = bytes.map_err(|e| Error::invalid(e.to_string()))?;
+        let (at, result) = submit(&self.node, bytes, timeout_ms).await?;
+        Ok((at, Answer::decode(&result).map_err(|e| undecodable(at, &e))?))
     }
 
     /// Removes the link of `child`. With `attachment`, removes only that link.

@@ -1,16 +1,16 @@
 //! The JSON Schemas of a topic's records. Schemas are added and never replaced.
 
 use super::preconditions::Preconditions;
-use super::topics::{TopicWrite, invisible, rejected};
+use super::topics::{Tagged, TopicWrite, checks, rejected, visible};
 use super::{Consistency, Context, Read, Service, page_size};
 use crate::schema::{self, require_usable, valid_json};
 use bytes::Bytes;
+use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
 use holdfast_fsm::topics::{AddSchema, TopicAnswer, TopicCommand};
-use holdfast_fsm::view::{At, Schema, WholeTopic};
+use holdfast_fsm::view::{Schema, WholeTopic};
 use holdfast_fsm::{View, rules};
 use holdfast_node::auth::caller::Caller;
 use holdfast_node::auth::grants::Access;
-use holdfast_node::auth::topics::may;
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::store::reading;
 use schemars::JsonSchema;
@@ -72,6 +72,7 @@ impl Readable {
 }
 
 impl Service {
+    /// Adds a version. The entity tag in `preconditions` is the latest version, or zero if there is none.
     pub async fn add_schema(
         &self,
         cx: &Context,
@@ -80,16 +81,27 @@ impl Service {
         document: Bytes,
     ) -> Result<SchemaAdded, Error> {
         rules::topic_name(&name).map_err(Error::broken)?;
+        let (is_conditional, conditions) =
+            (!preconditions.only_demand_existence(), preconditions.bytes());
+        let mut request = vec![name.as_bytes(), &document];
+        request.extend(is_conditional.then_some(&conditions[..]));
         let write = TopicWrite {
             action: "add a schema to topic",
             name: &name,
             access: Access::Write,
             preconditions,
-            ticket: cx.key.ticket_of("add schema", &[name.as_bytes(), &document]),
+            tagged: Tagged::Schema,
+            ticket: cx.key.ticket_of("add schema", &request),
         };
         let command = |topic: &WholeTopic, (): &()| {
             let (name, incarnation) = (name.clone(), topic.topic.stamp.incarnation);
-            TopicCommand::AddSchema(AddSchema { name, incarnation, document: document.clone() })
+            let add = TopicCommand::AddSchema(AddSchema {
+                name,
+                incarnation,
+                document: document.clone(),
+            });
+            let checked = Vec::from_iter(is_conditional.then(|| checks::state(topic)));
+            CheckedCommand { checked, ..TopicOperation::Topic(add).into() }
         };
         match self.write_topic(cx, &write, require_usable(&document), command).await? {
             (at, TopicAnswer::SchemaAdded { incarnation, schema }) => {
@@ -153,16 +165,4 @@ impl Service {
         };
         self.read(cx, consistency, |_| Ok(()), read).await
     }
-}
-
-/// The applied index, the topic and what was found under it, if the caller may read the topic.
-fn visible<T>(
-    caller: &Caller,
-    name: &str,
-    found: At<Option<(WholeTopic, T)>>,
-) -> Result<(u64, WholeTopic, T), Error> {
-    let applied = found.applied.0;
-    let found = found.value.filter(|(topic, _)| may(topic, caller, Access::Read));
-    let (topic, found) = found.ok_or_else(|| invisible(caller, Access::Read, name, applied))?;
-    Ok((applied, topic, found))
 }

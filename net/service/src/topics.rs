@@ -4,6 +4,7 @@
 //! on a precondition, first reads the topic after a barrier. Its entry names the version that was read and has no
 //! effect on any other, in which case the write starts again.
 
+pub(crate) mod checks;
 mod child;
 mod types;
 mod writes;
@@ -11,10 +12,13 @@ mod writes;
 pub use types::{
     AlterBody, NewTopic, Topic, TopicAltered, TopicCreated, TopicDeleted, Topics, given, retention,
 };
-pub(super) use writes::{TopicWrite, created, delete_owned, deleted, rejected, requires_ownership};
+pub(super) use writes::{
+    Tagged, TopicWrite, created, delete_owned, deleted, rejected, requires_ownership,
+};
 
 use super::read::PAGE;
 use super::{Consistency, Context, Read, Service, page_size};
+use holdfast_fsm::policy::TopicPolicy;
 use holdfast_fsm::records::{self, Assignment};
 use holdfast_fsm::view::{At, WholeTopic};
 use holdfast_fsm::{ReadError, View, rules};
@@ -40,8 +44,10 @@ impl Service {
                 let is_visible = |topic: &WholeTopic| may(topic, &caller, Access::Read);
                 let At { value, applied } = page(view, after.as_deref(), limit, is_visible)?;
                 let last = value.last().filter(|_| value.len() == limit);
-                let next = last.map(|last| last.topic.stamp.name.clone());
-                let describe = |topic| Ok(Topic::new(owner_name(view, &topic)?, topic, None));
+                let next = last.map(|(last, _)| last.topic.stamp.name.clone());
+                let describe = |(topic, policy)| {
+                    Ok(Topic::new(owner_name(view, &topic)?, topic, policy, None))
+                };
                 let topics = value.into_iter().map(describe).collect::<Result<_, Error>>()?;
                 Ok((applied.0, Topics { applied: applied.0, next, topics }))
             };
@@ -59,12 +65,10 @@ impl Service {
         rules::topic_name(&name).map_err(Error::broken)?;
         let read = |view: View, caller: Arc<Caller>| async move {
             let describe = move |view: &View| {
-                let found = view.whole_topic(&name)?;
-                let applied = found.applied;
-                let topic = permitted(&caller, Access::Read, &name, found)?;
+                let (applied, topic, policy) = visible(&caller, &name, view.topic_policy(&name)?)?;
                 let owners = assignments(view, &name, topic.topic.stamp.incarnation)?;
                 let owners = owners.map(Into::into).collect();
-                Ok((applied.0, Topic::new(owner_name(view, &topic)?, topic, Some(owners))))
+                Ok((applied, Topic::new(owner_name(view, &topic)?, topic, policy, Some(owners))))
             };
             reading(&view, describe).await?
         };
@@ -82,23 +86,24 @@ pub fn tag(incarnation: u64, version: u64) -> String {
     }
 }
 
-/// Like [`View::whole_topics`], with only the visible topics.
+/// Like [`View::topic_policies`], with only the visible topics.
 pub(super) fn page(
     view: &View,
     after: Option<&str>,
     limit: usize,
     is_visible: impl Fn(&WholeTopic) -> bool,
-) -> Result<At<Vec<WholeTopic>>, ReadError> {
-    let name = |last: &WholeTopic| last.topic.stamp.name.clone();
-    let mut found = view.whole_topics(after, limit)?;
+) -> Result<At<Vec<(WholeTopic, TopicPolicy)>>, ReadError> {
+    let name = |(last, _): &(WholeTopic, _)| last.topic.stamp.name.clone();
+    let is_visible = |(topic, _): &(WholeTopic, _)| is_visible(topic);
+    let mut found = view.topic_policies(after, limit)?;
     let mut last = found.value.last().map(name);
     let mut full = found.value.len() == limit;
-    found.value.retain(&is_visible);
+    found.value.retain(is_visible);
     while let Some(after) = last.filter(|_| full && found.value.len() < limit) {
-        let more = view.whole_topics(Some(&after), limit)?.value;
+        let more = view.topic_policies(Some(&after), limit)?.value;
         (full, last) = (more.len() == limit, more.last().map(name));
         let room = limit - found.value.len();
-        found.value.extend(more.into_iter().filter(&is_visible).take(room));
+        found.value.extend(more.into_iter().filter(is_visible).take(room));
     }
     Ok(found)
 }
@@ -135,9 +140,21 @@ pub(super) fn permitted(
     topic.ok_or_else(|| invisible(caller, access, name, found.applied.0))
 }
 
+/// The applied index, the topic and what was found under it, if the caller may read the topic.
+pub(super) fn visible<T>(
+    caller: &Caller,
+    name: &str,
+    found: At<Option<(WholeTopic, T)>>,
+) -> Result<(u64, WholeTopic, T), Error> {
+    let applied = found.applied.0;
+    let found = found.value.filter(|(topic, _)| may(topic, caller, Access::Read));
+    let (topic, found) = found.ok_or_else(|| invisible(caller, Access::Read, name, applied))?;
+    Ok((applied, topic, found))
+}
+
 /// The error for a topic that is missing or hidden from the caller. A caller without the right to the name does not
 /// learn which of the two it is.
-pub(super) fn invisible(caller: &Caller, access: Access, name: &str, applied: u64) -> Error {
+fn invisible(caller: &Caller, access: Access, name: &str, applied: u64) -> Error {
     let forbidden = caller.must(access, Subject::Topic(name)).err();
     forbidden.unwrap_or_else(|| not_found(name).with("applied", applied))
 }

@@ -1,6 +1,6 @@
 //! `holdfast schema`.
 
-use super::ask::{Ask, ask, expect_success};
+use super::ask::{Ask, ask, ask_if, expect_success};
 use super::data::{ReadArgs, all_pages, done, level, shown};
 use super::show::table;
 use super::{ClientArgs, Failure, print_line};
@@ -9,6 +9,7 @@ use clap::Subcommand;
 use holdfast_node::client::escape;
 use holdfast_node::text::decode;
 use hyper::Method;
+use hyper::header::HeaderValue;
 use serde_json::json;
 use std::fs::File;
 use std::io::Read;
@@ -25,6 +26,9 @@ pub(super) enum SchemaCommand {
         topic: String,
         /// File with the JSON Schema; standard input if - or omitted
         file: Option<PathBuf>,
+        /// Add it only if this is the latest version; 0 if there is none yet
+        #[arg(long, value_name = "N")]
+        if_latest: Option<u32>,
         #[command(flatten)]
         client: ClientArgs,
     },
@@ -95,11 +99,13 @@ fn document(file: Option<&Path>) -> Result<Bytes, Failure> {
 
 pub(super) async fn schema(command: SchemaCommand) -> Result<(), Failure> {
     match command {
-        SchemaCommand::Add { topic, file, client } => {
+        SchemaCommand::Add { topic, file, if_latest, client } => {
             let path = format!("/v1/topics/{}/schemas", escape(&topic));
             let body = document(file.as_deref())?;
             let request = Ask { method: Method::POST, path: &path, body };
-            let answer = expect_success(ask(&client, request).await?)?;
+            let tag = if_latest.map(|number| HeaderValue::try_from(format!("\"{number}\"")));
+            let tag = tag.transpose().map_err(|e| Failure::usage(e.to_string()))?;
+            let answer = expect_success(ask_if(&client, request, tag).await?)?;
             let text = format!("added version {} to topic {topic}", answer.json()["schema"]);
             done(&client, &answer, &text);
         }

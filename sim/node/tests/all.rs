@@ -71,6 +71,20 @@ fn ttls_and_leases_keep_their_meaning_on_full_disks_and_through_an_outage() {
     }
 }
 
+/// Random seeds rarely link two topics that have schemas, so this tape fills every slot with such calls.
+#[test]
+fn links_between_topics_with_schemas_hold_every_property() {
+    let writes = ["attach", "alter_topic", "attach", "detach", "create_topic"].iter().cycle();
+    let slots = writes.zip(20..360).map(|(kind, n)| {
+        let numbers = format!("node={} target={} variant={}", n % 59, n % 53, n * 7 % 840);
+        format!("op c36 {n}: kind={kind} {numbers}\nop c37 {n}: kind=schema {numbers}\n")
+    });
+    let text = format!("holdfast-tape 1\nsetup: seconds=20 no-users\n{}", String::from_iter(slots));
+    let run = run(&Source::Tape(Tape::parse(&text).expect("a tape")));
+    assert_eq!(run.violation, None);
+    assert!(run.marks.contains_key("link-attached"), "{:?}", run.marks);
+}
+
 /// The public methods of the service that are not requests, and what they do instead.
 const PLUMBING: &[(&str, &str)] = &[
     ("new", "constructs the service"),

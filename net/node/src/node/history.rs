@@ -13,10 +13,11 @@ use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::traits::{LogReader, LogStore};
 use holdfast_consensus::{Body, Entry, Index};
 use holdfast_env as env;
-use holdfast_fsm::child::CreateChild;
+use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
 use holdfast_fsm::command::{self, Envelope, kind};
 use holdfast_fsm::expire::Expire;
 use holdfast_fsm::mvcc::{Event, EventPage, Head, Rejection};
+use holdfast_fsm::policy::PolicyChange;
 use holdfast_fsm::topics::{TopicChange, TopicCommand};
 use holdfast_fsm::transaction::{Operation, Transaction};
 use holdfast_fsm::{Command, CreateTopic, Effects, Once, ReadError, View};
@@ -43,7 +44,7 @@ pub enum Change {
     Put { key: Bytes, value: Bytes },
     Delete { key: Bytes },
     CreateTopic { name: String, partitions: u32, retention_ms: Option<u64> },
-    AlterTopic { name: String, change: Box<TopicChange> },
+    AlterTopic { name: String, change: Box<TopicChange>, policy: PolicyChange },
     AddSchema { name: String },
     DeleteTopic { name: String },
 }
@@ -291,15 +292,10 @@ fn is_history_command(entry: &Entry) -> bool {
 fn changes_of(entry: &Entry, effects: Option<&Effects>) -> Option<Vec<Change>> {
     let Body::Command(bytes) = &entry.body else { return Some(Vec::new()) };
     let command = match Envelope::open(bytes) {
-        Ok(envelope) if TopicCommand::KINDS.contains(&envelope.kind) => {
-            let command = TopicCommand::open(&envelope);
+        Ok(envelope) if CheckedCommand::KINDS.contains(&envelope.kind) => {
+            let command = CheckedCommand::open(&envelope);
             let changes = command.map(|(_, command)| changes_of_topic(command));
             return Some(changes.unwrap_or_default());
-        }
-        // Links are not reported to watchers.
-        Ok(envelope) if envelope.kind == kind::CREATE_CHILD => {
-            let command = CreateChild::open(&envelope).map(|(_, c)| TopicCommand::Create(c.child));
-            return Some(command.map(changes_of_topic).unwrap_or_default());
         }
         Ok(envelope) if envelope.kind == kind::ONCE => {
             Once::open(&envelope).map(|(_, command)| command)
@@ -349,17 +345,27 @@ fn created(c: CreateTopic) -> Change {
 }
 
 /// A new topic's settings and schema are reported as separate changes after its creation.
-fn changes_of_topic(command: TopicCommand) -> Vec<Change> {
+fn changes_of_topic(CheckedCommand { operation, policy, .. }: CheckedCommand) -> Vec<Change> {
+    let command = match operation {
+        TopicOperation::Topic(command) => command,
+        // Links are not reported to watchers.
+        TopicOperation::Child(c) => TopicCommand::Create(c.child),
+        TopicOperation::Link(_) => return Vec::new(),
+    };
     match command {
         TopicCommand::Alter(c) => {
-            vec![Change::AlterTopic { name: c.name, change: Box::new(c.change) }]
+            vec![Change::AlterTopic { name: c.name, change: Box::new(c.change), policy }]
         }
         TopicCommand::AddSchema(c) => vec![Change::AddSchema { name: c.name }],
         TopicCommand::Create(c) => {
             let name = c.topic.name.clone();
             let mut changes = vec![created(c.topic)];
-            if c.with != TopicChange::default() {
-                changes.push(Change::AlterTopic { name: name.clone(), change: Box::new(c.with) });
+            if c.with != TopicChange::default() || policy != PolicyChange::default() {
+                changes.push(Change::AlterTopic {
+                    name: name.clone(),
+                    change: Box::new(c.with),
+                    policy,
+                });
             }
             changes.extend(c.schema.map(|_| Change::AddSchema { name }));
             changes

@@ -89,7 +89,7 @@ pub(super) fn run(view: &View, caller: &Caller, query: &Query) -> Result<(u64, F
         Query::Topics { after, limit } => {
             let is_visible = |whole: &WholeTopic| may(whole, caller, Access::Read);
             let found = topics::page(view, after.as_deref(), page(*limit), is_visible)?;
-            let shown = found.value.into_iter().map(|whole| topic(whole.topic));
+            let shown = found.value.into_iter().map(|(whole, _)| topic(whole.topic));
             (found.applied.0, Found::Topics(shown.collect()))
         }
         // The pipeline answers this without a view.

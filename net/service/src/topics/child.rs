@@ -1,15 +1,17 @@
 //! Creating a topic together with its link.
 
 use super::types::ParentLink;
-use super::writes::{access_to_create, broken, creation};
+use super::writes::{access_to_create, broken, creation, decode};
 use super::{not_found, other_incarnation, wrong_tails};
 use crate::idempotency::Committed;
 use crate::{Context, Need, Service};
+use holdfast_consensus::LogId;
+use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
 use holdfast_fsm::child::CreateChild;
+use holdfast_fsm::policy::PolicyChange;
 use holdfast_fsm::topics::{CreateWhole, TopicAnswer};
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::Error;
-use holdfast_node::store::newest_view;
 
 impl Service {
     /// Creates both or neither, and audits the result even if the client disconnects.
@@ -17,6 +19,7 @@ impl Service {
         &self,
         cx: &Context,
         child: CreateWhole,
+        policy: PolicyChange,
         link: ParentLink,
         request: &[u8],
     ) -> Result<Committed, Error> {
@@ -25,7 +28,7 @@ impl Service {
         let action =
             format!("create topic {} as a child of {}", command.child.topic.name, command.parent);
         let audit = self.audit(cx, [action.into()]);
-        let result = self.propose_child(cx, &command, request).await;
+        let result = self.propose_child(cx, &command, policy, request).await;
         audit.finish_command(&result);
         result
     }
@@ -34,18 +37,29 @@ impl Service {
         &self,
         cx: &Context,
         command: &CreateChild,
+        policy: PolicyChange,
         request: &[u8],
     ) -> Result<Committed, Error> {
         let (name, parent) = (&command.child.topic.name, &command.parent);
         let (caller, deadline) = (cx.client(Need::Recent)?, cx.deadline(&self.node));
         caller.must(Access::Admin, Subject::Cluster)?;
         caller.must(access_to_create(&command.child), Subject::Topic(name))?;
+        let command = CheckedCommand { policy, ..TopicOperation::Child(command.clone()).into() };
         command.validate().map_err(broken)?;
-        // A link needs rights that are current, but the caller was authenticated as for any other new topic.
-        newest_view(&self.node, deadline.left_ms()).await?;
-        cx.recheck(&self.node).await?;
-        let bytes = command.encode(cx.key.ticket_of("create", &[request]), self.node.request_id());
-        match self.submit_topic(bytes, deadline.left_ms()).await? {
+        let ticket = cx.key.ticket_of("create", &[request]);
+        let committed = loop {
+            // A link needs rights that are current, but the caller was authenticated as for any other new topic.
+            let (earlier, ()) = self.read_for_write(ticket, deadline, |_| Ok(())).await?;
+            cx.recheck(&self.node).await?;
+            if let Some(earlier) = earlier {
+                break decode(LogId::default(), earlier)?;
+            }
+            match self.propose_topic(cx, ticket, command.clone(), deadline.left_ms()).await? {
+                (_, TopicAnswer::Unchecked) => {}
+                committed => break committed,
+            }
+        };
+        match committed {
             (_, TopicAnswer::NotFound) => Err(not_found(parent)),
             (_, TopicAnswer::WrongIncarnation { current }) => {
                 let why =

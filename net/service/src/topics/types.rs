@@ -1,6 +1,7 @@
 //! Requests and responses of the topic operations.
 
 use holdfast_fsm::Rule;
+use holdfast_fsm::policy::{Compatibility, TopicPolicy};
 use holdfast_fsm::records::Assignment;
 use holdfast_fsm::topics::Visibility;
 use holdfast_fsm::view::WholeTopic;
@@ -22,6 +23,11 @@ pub struct NewTopic {
     /// `public` or `private`.
     #[schemars(with = "Option<String>")]
     pub(super) visibility: Option<Visibility>,
+    /// How long a broker hides a delivered record from other consumers.
+    pub(super) visibility_timeout_ms: Option<u64>,
+    /// What each new schema version must satisfy: `none`, `backward`, `forward` or `full`.
+    #[schemars(with = "Option<String>")]
+    pub(super) compatibility: Option<Compatibility>,
     /// The name of a user.
     pub(super) owner: Option<String>,
     #[serde(default)]
@@ -62,6 +68,13 @@ pub struct AlterBody {
     #[serde(deserialize_with = "given")]
     #[schemars(with = "Option<String>")]
     pub(super) visibility: Option<Visibility>,
+    /// How long a broker hides a delivered record from other consumers.
+    #[serde(deserialize_with = "given")]
+    pub(super) visibility_timeout_ms: Option<Option<u64>>,
+    /// What each new schema version must satisfy: `none`, `backward`, `forward` or `full`.
+    #[serde(deserialize_with = "given")]
+    #[schemars(with = "Option<String>")]
+    pub(super) compatibility: Option<Option<Compatibility>>,
     /// The name of a user.
     #[serde(deserialize_with = "given")]
     pub(super) owner: Option<Option<String>>,
@@ -99,6 +112,9 @@ pub struct Topics {
 
 #[derive(Serialize, JsonSchema)]
 pub struct Topic {
+    /// What each new schema version must satisfy: `none`, `backward`, `forward` or `full`.
+    #[schemars(with = "String")]
+    compatibility: Compatibility,
     /// Unix time in milliseconds, from the clock of the node that received the request.
     created_at_ms: u64,
     /// The index of the entry that created it.
@@ -122,16 +138,20 @@ pub struct Topic {
     /// `public` or `private`.
     #[schemars(with = "String")]
     visibility: Visibility,
+    /// How long a broker hides a delivered record from other consumers; null uses the broker's default.
+    visibility_timeout_ms: Option<u64>,
 }
 
 impl Topic {
     pub(super) fn new(
         owner: Option<String>,
         whole: WholeTopic,
+        policy: TopicPolicy,
         owners: Option<Vec<Owner>>,
     ) -> Self {
         let WholeTopic { topic, version, details, schemas } = whole;
         Self {
+            compatibility: policy.compatibility,
             created_at_ms: topic.created_at_ms,
             incarnation: topic.stamp.incarnation,
             labels: details.labels,
@@ -144,6 +164,7 @@ impl Topic {
             schemas: schemas.latest,
             version,
             visibility: details.visibility,
+            visibility_timeout_ms: policy.visibility_timeout_ms,
         }
     }
 }

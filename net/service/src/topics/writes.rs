@@ -2,7 +2,7 @@
 
 use super::types::Owner;
 use super::{
-    AlterBody, NewTopic, TopicAltered, TopicCreated, TopicDeleted, assignments, not_found,
+    AlterBody, NewTopic, TopicAltered, TopicCreated, TopicDeleted, assignments, checks, not_found,
     permitted, tag,
 };
 use crate::context::Deadline;
@@ -15,8 +15,9 @@ use crate::write::Proposal;
 use crate::{Context, Need, Service, settled};
 use bytes::Bytes;
 use holdfast_consensus::LogId;
-use holdfast_consensus::codec::CodecError;
 use holdfast_env as env;
+use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
+use holdfast_fsm::policy::{Compatibility, PolicyChange};
 use holdfast_fsm::topics::{
     AlterTopic, CreateWhole, TopicAnswer, TopicChange, TopicCommand, TopicOwner, TopicRule,
 };
@@ -26,7 +27,7 @@ use holdfast_host::clock;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::auth::topics::owner;
 use holdfast_node::error::{Error, Kind};
-use holdfast_node::store::{newest_view, reading, submit};
+use holdfast_node::store::{newest_view, reading, scanning, submit};
 use std::time::Duration;
 
 /// The longest wait for partition owners, and the interval at which they are polled.
@@ -41,7 +42,16 @@ pub(crate) struct TopicWrite<'a> {
     /// The right that the caller needs.
     pub access: Access,
     pub preconditions: &'a Preconditions,
+    pub tagged: Tagged,
     pub ticket: Option<Ticket>,
+}
+
+/// What the entity tags of a write's preconditions refer to.
+#[derive(Copy, Clone)]
+pub(crate) enum Tagged {
+    Settings,
+    /// The latest schema version.
+    Schema,
 }
 
 /// What a write finds after its barrier.
@@ -80,14 +90,21 @@ impl Service {
             labels: new.labels.into_iter().map(|(key, value)| (key, Some(value))).collect(),
             ..TopicChange::default()
         };
+        let policy = PolicyChange {
+            compatibility: new.compatibility.filter(|it| *it != Compatibility::None),
+            visibility_timeout_ms: new.visibility_timeout_ms.map(Some),
+        };
         let created_at_ms = clock::wall_millis();
         let topic = CreateTopic { name, partitions, retention_ms, created_at_ms };
         let committed = if let Err(why) = owner {
             self.earlier_creation(cx, &topic.name, request, why).await
         } else if let Some(link) = new.link {
             let child = CreateWhole { topic: topic.clone(), with, schema };
-            self.create_child(cx, child, link, request).await
-        } else if with == TopicChange::default() && schema.is_none() {
+            self.create_child(cx, child, policy, link, request).await
+        } else if with == TopicChange::default()
+            && policy == PolicyChange::default()
+            && schema.is_none()
+        {
             // Members of the first release can apply this command.
             let command = Command::CreateTopic(topic.clone());
             let repeated = cx.key.ticket(0, &command, b"")?.map(final_attempt);
@@ -95,7 +112,7 @@ impl Service {
         } else {
             let create = CreateWhole { topic: topic.clone(), with, schema };
             let audit = self.audit(cx, [format!("create topic {}", topic.name).into()]);
-            let result = self.create_with_details(cx, create, request).await;
+            let result = self.create_with_details(cx, create, policy, request).await;
             audit.finish_command(&result);
             result
         };
@@ -138,13 +155,15 @@ impl Service {
         &self,
         cx: &Context,
         create: CreateWhole,
+        policy: PolicyChange,
         request: &[u8],
     ) -> Result<Committed, Error> {
         let name = create.topic.name.clone();
         cx.client(Need::Recent)?.must(access_to_create(&create), Subject::Topic(&name))?;
-        let (ticket, command) =
-            (cx.key.ticket_of("create", &[request]), TopicCommand::Create(create));
-        creation(&name, self.propose_topic(ticket, &command, cx.timeout_ms()).await?)
+        let ticket = cx.key.ticket_of("create", &[request]);
+        let command =
+            CheckedCommand { policy, ..TopicOperation::Topic(TopicCommand::Create(create)).into() };
+        creation(&name, self.propose_topic(cx, ticket, command, cx.timeout_ms()).await?)
     }
 
     async fn wait_for_owners(
@@ -196,13 +215,15 @@ impl Service {
             name: &name,
             access: Access::Admin,
             preconditions,
+            tagged: Tagged::Settings,
             ticket,
         };
         let change = async { self.change_of(cx, body?).await };
-        let command = |topic: &WholeTopic, change: &TopicChange| {
+        let command = |topic: &WholeTopic, (change, policy): &(TopicChange, PolicyChange)| {
             let (incarnation, version) = (topic.topic.stamp.incarnation, topic.version);
             let (name, change) = (name.clone(), change.clone());
-            TopicCommand::Alter(AlterTopic { name, incarnation, version, change })
+            let alter = TopicCommand::Alter(AlterTopic { name, incarnation, version, change });
+            CheckedCommand { policy: *policy, ..TopicOperation::Topic(alter).into() }
         };
         match self.write_topic(cx, &write, change, command).await? {
             (at, TopicAnswer::Altered { incarnation, version }) => {
@@ -212,22 +233,31 @@ impl Service {
         }
     }
 
-    async fn change_of(&self, cx: &Context, body: AlterBody) -> Result<TopicChange, Error> {
-        let AlterBody { partitions, retention_ms, max_record_bytes, visibility, owner, labels } =
-            body;
+    async fn change_of(
+        &self,
+        cx: &Context,
+        body: AlterBody,
+    ) -> Result<(TopicChange, PolicyChange), Error> {
+        let policy = PolicyChange {
+            compatibility: body.compatibility.map(Option::unwrap_or_default),
+            visibility_timeout_ms: body.visibility_timeout_ms,
+        };
+        let AlterBody {
+            partitions, retention_ms, max_record_bytes, visibility, owner, labels, ..
+        } = body;
         let owner = match owner {
             Some(name) => Some(self.find_owner(cx, name).await?),
             None => None,
         };
         let change =
             TopicChange { partitions, retention_ms, max_record_bytes, visibility, owner, labels };
-        if change == TopicChange::default() {
+        if change == TopicChange::default() && policy == PolicyChange::default() {
             return Err(Error::invalid(
-                "give at least one field to change: partitions, retention_ms, max_record_bytes, visibility, owner \
-                 or labels",
+                "give at least one field to change: partitions, retention_ms, max_record_bytes, visibility, \
+                 visibility_timeout_ms, compatibility, owner or labels",
             ));
         }
-        Ok(change)
+        Ok((change, policy))
     }
 
     /// Proposes the command that `command` builds from the topic and from the result of `prepare`, and audits the
@@ -237,9 +267,9 @@ impl Service {
         cx: &Context,
         write: &TopicWrite<'_>,
         prepare: impl Future<Output = Result<T, Error>>,
-        command: impl Fn(&WholeTopic, &T) -> TopicCommand,
+        command: impl Fn(&WholeTopic, &T) -> CheckedCommand,
     ) -> Result<(LogId, TopicAnswer), Error> {
-        let TopicWrite { action, name, access, preconditions, ticket } = *write;
+        let TopicWrite { action, name, access, preconditions, tagged, ticket } = *write;
         let attempts = async {
             let deadline = cx.deadline(&self.node);
             let mut found = self.look_up(cx, name, access, ticket, deadline).await?;
@@ -252,21 +282,18 @@ impl Service {
                     Lookup::Answered(earlier) => return decode(LogId::default(), earlier),
                     Lookup::Topic(topic) => topic,
                 };
-                if preconditions
-                    .hold(Some(&tag(topic.topic.stamp.incarnation, topic.version)))
-                    .is_err()
-                {
-                    return Err(precondition_failed(&topic));
-                }
+                require_conditions(preconditions, tagged, &topic)?;
                 match self
-                    .propose_topic(ticket, &command(&topic, &prepared), deadline.left_ms())
+                    .propose_topic(cx, ticket, command(&topic, &prepared), deadline.left_ms())
                     .await?
                 {
                     (
                         _,
-                        TopicAnswer::WrongVersion { .. } | TopicAnswer::WrongIncarnation { .. },
+                        TopicAnswer::WrongVersion { .. }
+                        | TopicAnswer::WrongIncarnation { .. }
+                        | TopicAnswer::NotFound
+                        | TopicAnswer::Unchecked,
                     ) => {}
-                    (_, TopicAnswer::NotFound) => {}
                     (at, answer) if answer.is_done() => return Ok((at, answer)),
                     (_, answer) => return Err(rejected(name, answer)),
                 }
@@ -335,30 +362,31 @@ impl Service {
         result
     }
 
-    /// Validates and proposes a command. This checks no rights.
-    async fn propose_topic(
+    /// Validates a command, compares its schemas and proposes it. This checks no rights. A command that adds a schema or
+    /// a link must follow a barrier.
+    pub(super) async fn propose_topic(
         &self,
+        cx: &Context,
         ticket: Option<Ticket>,
-        command: &TopicCommand,
+        mut command: CheckedCommand,
         timeout_ms: Option<u64>,
     ) -> Result<(LogId, TopicAnswer), Error> {
         command.validate().map_err(broken)?;
-        self.submit_topic(command.encode(ticket, self.node.request_id()), timeout_ms).await
-    }
-
-    /// Proposes an encoded command whose response is a [`TopicAnswer`].
-    pub(super) async fn submit_topic(
-        &self,
-        bytes: Result<Bytes, CodecError>,
-        timeout_ms: Option<u64>,
-    ) -> Result<(LogId, TopicAnswer), Error> {
+        if let TopicOperation::Topic(TopicCommand::AddSchema(_)) | TopicOperation::Child(_) =
+            command.operation
+        {
+            let view = self.node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
+            let caller = cx.caller().clone();
+            command = scanning(view, move |view| checks::check(view, &caller, command)).await??;
+        }
+        let bytes = command.encode(ticket, self.node.request_id());
         let bytes = bytes.map_err(|e| Error::invalid(e.to_string()))?;
         let (at, result) = submit(&self.node, bytes, timeout_ms).await?;
         decode(at, OnceAnswer::decode(&result).map_err(|e| undecodable(at, &e))?)
     }
 }
 
-fn decode(at: LogId, answer: OnceAnswer) -> Result<(LogId, TopicAnswer), Error> {
+pub(super) fn decode(at: LogId, answer: OnceAnswer) -> Result<(LogId, TopicAnswer), Error> {
     let (at, answer) = settled(at, answer)?;
     Ok((at, TopicAnswer::decode(&answer).map_err(|e| undecodable(at, &e))?))
 }
@@ -422,14 +450,30 @@ pub(crate) fn deleted(name: String, (at, answer): Committed) -> Result<TopicDele
     }
 }
 
-fn precondition_failed(topic: &WholeTopic) -> Error {
-    let name = &topic.topic.stamp.name;
-    let why = format!(
-        "nothing was changed: topic {name} does not match the condition in the request's headers; read it again"
-    );
-    Error::new(Kind::PreconditionFailed, "precondition_failed", why)
-        .with("incarnation", topic.topic.stamp.incarnation)
-        .with("version", topic.version)
+fn require_conditions(
+    conditions: &Preconditions,
+    tagged: Tagged,
+    topic: &WholeTopic,
+) -> Result<(), Error> {
+    let (name, incarnation) = (&topic.topic.stamp.name, topic.topic.stamp.incarnation);
+    let latest = topic.schemas.latest;
+    match tagged {
+        Tagged::Settings => conditions.hold(Some(&tag(incarnation, topic.version))).map_err(|_| {
+            let why = format!(
+                "nothing was changed: topic {name} does not match the condition in the request's headers; read it again"
+            );
+            Error::new(Kind::PreconditionFailed, "precondition_failed", why)
+                .with("incarnation", incarnation)
+                .with("version", topic.version)
+        }),
+        Tagged::Schema => conditions.hold(Some(&format!("\"{latest}\""))).map_err(|_| {
+            let why = format!(
+                "nothing was added: the latest schema version of topic {name} is {latest}, which does not match the \
+                 request's condition; read that version and try again"
+            );
+            Error::new(Kind::PreconditionFailed, "wrong_version", why).with("schema", latest)
+        }),
+    }
 }
 
 pub(super) fn broken(rule: TopicRule) -> Error {

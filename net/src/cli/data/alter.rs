@@ -21,6 +21,12 @@ pub(in super::super) struct MoreArgs {
     /// Whether every user may read the topic, or only users with a grant
     #[arg(long, value_parser = ["public", "private"])]
     visibility: Option<String>,
+    /// How long a broker hides a delivered record from other consumers, as in 30s or 5m
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_millis)]
+    visibility_timeout: Option<u64>,
+    /// What each new schema version must satisfy, relative to the latest
+    #[arg(long, value_parser = ["none", "backward", "forward", "full"])]
+    compatibility: Option<String>,
     /// Set a label; may be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = label)]
     labels: Vec<(String, String)>,
@@ -36,6 +42,8 @@ impl MoreArgs {
         put("owner", self.owner.map(Value::from));
         put("max_record_bytes", self.max_record_bytes.map(Value::from));
         put("visibility", self.visibility.map(Value::from));
+        put("visibility_timeout_ms", self.visibility_timeout.map(Value::from));
+        put("compatibility", self.compatibility.map(Value::from));
         let labels: Map<_, _> = self.labels.into_iter().map(|(k, v)| (k, v.into())).collect();
         put("labels", (!labels.is_empty()).then(|| labels.into()));
         fields
@@ -60,6 +68,9 @@ pub(in super::super) struct AlterArgs {
     /// Use the broker's default maximum record size
     #[arg(long, conflicts_with = "max_record_bytes")]
     no_max_record_bytes: bool,
+    /// Use the broker's default visibility timeout
+    #[arg(long, conflicts_with = "visibility_timeout")]
+    no_visibility_timeout: bool,
     /// Remove a label; may be repeated
     #[arg(long, value_name = "KEY")]
     remove_label: Vec<String>,
@@ -102,8 +113,11 @@ pub(super) async fn alter(args: AlterArgs) -> Result<(), Failure> {
     if let Some(Kept(retention)) = args.retention {
         fields.insert("retention_ms".to_owned(), json!(retention));
     }
-    for (given, name) in [(args.no_owner, "owner"), (args.no_max_record_bytes, "max_record_bytes")]
-    {
+    for (given, name) in [
+        (args.no_owner, "owner"),
+        (args.no_max_record_bytes, "max_record_bytes"),
+        (args.no_visibility_timeout, "visibility_timeout_ms"),
+    ] {
         if given {
             fields.insert(name.to_owned(), Value::Null);
         }
@@ -132,11 +146,17 @@ pub(super) fn said(topic: &Value) -> String {
     if let Some(most) = topic["max_record_bytes"].as_u64() {
         line("largest record", format!("{most} bytes"));
     }
+    if topic["visibility_timeout_ms"].is_u64() {
+        line("visibility timeout", kept(&topic["visibility_timeout_ms"]));
+    }
     for (key, value) in topic["labels"].as_object().into_iter().flatten() {
         line("label", format!("{key}={}", value.as_str().unwrap_or_default()));
     }
     if let Some(latest) = topic["schemas"].as_u64().filter(|latest| *latest > 0) {
         line("schema", format!("version {latest}"));
+    }
+    if let Some(required) = topic["compatibility"].as_str().filter(|it| *it != "none") {
+        line("compatibility", required.to_owned());
     }
     if lines.is_empty() { lines } else { format!("\n{lines}") }
 }

@@ -1,11 +1,13 @@
-//! Entries that check an owner's membership, or create a topic together with its link.
+//! Entries that extend another command: with an owner's membership, a link, a policy or checked topics.
 
-use super::{command_text, fields, topics};
+use super::{command_text, fields, opened, topics};
 use holdfast_fsm::Command;
 use holdfast_fsm::assign::AssignToMember;
+use holdfast_fsm::checked::CheckedCommand;
 use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::command::{Envelope, kind};
-use holdfast_fsm::topics::TopicCommand;
+use holdfast_fsm::topics::{TopicChange, TopicCommand};
+use holdfast_server::http::changed;
 use serde_json::{Value, json};
 
 /// The entry in words and in fields, if it is one of these and can be decoded.
@@ -36,6 +38,19 @@ pub(super) fn decoded(bytes: &[u8]) -> Option<(String, Value)> {
             fields["link"] = link;
             (text, "create_child", fields)
         }
+        kind::CHECKED_TOPIC => {
+            let (ticket, command) = CheckedCommand::open(&envelope).ok()?;
+            let CheckedCommand { operation, policy, checked } = command;
+            let inner = CheckedCommand::from(operation).encode(ticket, 0).ok()?;
+            let link = || opened(&inner).ok().map(|(_, it)| (command_text(&it), fields(&it)));
+            let of_topic = topics::text(&inner).zip(topics::fields(&inner));
+            let (text, mut fields) = of_topic.or_else(|| decoded(&inner)).or_else(link)?;
+            fields["policy"] = changed(&TopicChange::default(), policy).into();
+            fields["checked"] = json!(checked);
+            let text =
+                format!("{text}, policy {}, checked {}", fields["policy"], fields["checked"]);
+            (text, "checked_topic", fields)
+        }
         _ => return None,
     };
     fields["command"] = word.into();
@@ -49,9 +64,10 @@ mod tests {
     use super::*;
     use holdfast_consensus::MemberId;
     use holdfast_fsm::CreateTopic;
+    use holdfast_fsm::checked::TopicOperation;
     use holdfast_fsm::command::{AssignPartition, PartitionRef};
     use holdfast_fsm::records::{Owner, VolumeId};
-    use holdfast_fsm::topics::{CreateWhole, TopicChange};
+    use holdfast_fsm::topics::CreateWhole;
 
     #[test]
     fn an_assignment_shows_its_member() {
@@ -82,5 +98,11 @@ mod tests {
             "{text}"
         );
         assert!(fields["command"] == "create_child" && fields["link"]["delay_ms"] == 5, "{fields}");
+
+        let mut checked = CheckedCommand::from(TopicOperation::Child(command));
+        checked.policy.visibility_timeout_ms = Some(Some(9));
+        let (more, fields) = decoded(&checked.encode(None, 1).unwrap()).unwrap();
+        assert_eq!(more, format!(r#"{text}, policy {{"visibility_timeout_ms":9}}, checked []"#));
+        assert!(fields["type"] == 1024 && fields["link"]["delay_ms"] == 5, "{fields}");
     }
 }

@@ -3,6 +3,7 @@
 use super::quoted;
 use holdfast_fsm::Ticket;
 use holdfast_fsm::command::Envelope;
+use holdfast_fsm::policy::PolicyChange;
 use holdfast_fsm::topics::{TopicChange, TopicCommand};
 use holdfast_server::http::changed;
 use serde_json::{Value, json};
@@ -14,7 +15,9 @@ fn opened(bytes: &[u8]) -> Option<(Option<Ticket>, TopicCommand)> {
 }
 
 fn list(change: &TopicChange) -> String {
-    let fields = changed(change).into_iter().map(|(name, value)| format!(", {name} {value}"));
+    let fields = changed(change, PolicyChange::default())
+        .into_iter()
+        .map(|(name, value)| format!(", {name} {value}"));
     fields.collect()
 }
 
@@ -67,7 +70,7 @@ pub(super) fn fields_of(ticket: Option<Ticket>, command: &TopicCommand) -> Value
             "alter_topic",
             json!({
                 "name": c.name, "incarnation": c.incarnation, "version": c.version,
-                "change": changed(&c.change),
+                "change": changed(&c.change, PolicyChange::default()),
             }),
         ),
         TopicCommand::AddSchema(c) => (
@@ -81,7 +84,7 @@ pub(super) fn fields_of(ticket: Option<Ticket>, command: &TopicCommand) -> Value
             json!({
                 "name": c.topic.name, "partitions": c.topic.partitions,
                 "retention_ms": c.topic.retention_ms, "created_at_ms": c.topic.created_at_ms,
-                "with": changed(&c.with), "schema": c.schema.as_deref().map(super::bytes),
+                "with": changed(&c.with, PolicyChange::default()), "schema": c.schema.as_deref().map(super::bytes),
             }),
         ),
     };

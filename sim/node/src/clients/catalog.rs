@@ -5,11 +5,12 @@ use super::calls::Call;
 use super::oracle::{self, INVALID, Outcome, Row, page, rejection, require};
 use super::reads::is_fresh;
 use super::request::{Request, inside, json};
-use super::topics::NAMES;
+use super::topics::{NAMES, SCHEMAS};
 use crate::check::ledger::Log;
 use crate::check::rights::{Level, Right};
 use crate::slots::Slot;
 use crate::world::world;
+use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
 use holdfast_fsm::records::{Assignment, Link, Owner};
 use holdfast_fsm::topics::{AddSchema, TopicCommand};
 use holdfast_fsm::view::{Schema, WholeTopic};
@@ -74,10 +75,14 @@ impl Call for Query {
             let name = draw.name();
             if slot.kind.contains("schema") && draw.model.topic(&name).is_some() {
                 let (name, incarnation) = (name.clone(), draw.incarnation(&name));
-                world.spawn(store(
-                    request.clone(),
-                    AddSchema { name, incarnation, document: draw.schema() },
-                ));
+                let document = match slot.one_in("no JSON", 6) {
+                    true => [b"?", &draw.schema()[..]].concat().into(),
+                    false => slot.pick("schema", &SCHEMAS).into(),
+                };
+                let add = TopicCommand::AddSchema(AddSchema { name, incarnation, document });
+                let mut add = CheckedCommand::from(TopicOperation::Topic(add));
+                add.checked = draw.model.to_check(&add);
+                world.spawn(store(request.clone(), add));
             }
             let number = slot.pick("after", &[0, 0, 1, 1, 2, u32::MAX]);
             Self {
@@ -166,9 +171,9 @@ impl Call for Query {
 }
 
 /// Adds a schema for later reads. It bypasses the service, which would compile it on a real thread.
-async fn store(Request { world, machine, .. }: Request, schema: AddSchema) {
-    let stored = inside(&world, &world.machines[machine], async |node| {
-        let command = TopicCommand::AddSchema(schema).encode(None, node.request_id());
+async fn store(Request { world, machine, .. }: Request, schema: CheckedCommand) {
+    let stored = inside(&world, &world.machines[machine], async move |node| {
+        let command = schema.encode(None, node.request_id());
         submit(&node, command.expect("the codec allows its size"), Some(1_000)).await
     });
     if let Some(Err(error)) = stored.await {
@@ -309,11 +314,13 @@ fn topic(
 ) -> Row {
     let id = |name| &log.record(&format!("access/users/{name}"), index)["id"];
     let owner = details.owner.as_ref().filter(|it| *id(&it.name) == it.id).map(|it| &it.name);
+    let policy = log.model(index).policy(&topic.stamp.name);
     let row = json!({
         "name": topic.stamp.name, "incarnation": topic.stamp.incarnation, "partitions": topic.partitions,
         "created_at_ms": topic.created_at_ms, "retention_ms": topic.retention_ms, "version": version,
         "labels": details.labels, "max_record_bytes": details.max_record_bytes, "visibility": details.visibility,
-        "owner": owner, "schemas": schemas.latest,
+        "owner": owner, "schemas": schemas.latest, "compatibility": policy.compatibility,
+        "visibility_timeout_ms": policy.visibility_timeout_ms,
     });
     (Right::whole_topic(Level::Read, &topic.stamp.name, index..=index), topic.stamp.name, row)
 }

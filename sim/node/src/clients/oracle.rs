@@ -94,7 +94,10 @@ pub(super) fn apply(log: &Log, at: u64, resource: &str, command: Drawn) -> Outco
         let detail = first(&fields).filter(|_| !detail.is_empty()).map(|it| (*detail, it));
         return Err((code.replace('*', resource), Value::from_iter(detail)));
     }
-    let [expected, found] = [&model, next].map(|it| (it.topics(), it.links(), it.streams()));
+    let [expected, found] = [&model, next].map(|it| {
+        let policies = Vec::from_iter(it.topics().iter().map(|of| it.policy(&of.topic.stamp.name)));
+        (it.topics(), policies, it.links(), it.streams())
+    });
     require(at < log.end() && expected == found, "uncommitted")?;
     fields["index"] = json!(at + 1);
     Ok(fields)

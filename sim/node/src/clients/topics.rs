@@ -13,8 +13,10 @@ use crate::check::rights::{Caller, Level, Right};
 use crate::slots::Slot;
 use crate::world::{MILLISECOND, World, sleep, world};
 use holdfast_env::clock;
+use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
 use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::command::{AttachChild, DetachChild};
+use holdfast_fsm::policy::PolicyChange;
 use holdfast_fsm::topics::{AlterTopic, CreateWhole, TopicChange, TopicCommand, TopicOwner};
 use holdfast_fsm::view::WholeTopic;
 use holdfast_fsm::{Command, CreateTopic, DeleteTopic};
@@ -29,6 +31,8 @@ use std::rc::Rc;
 
 /// Brokers write records only to the topics that start with `data`.
 pub(crate) const NAMES: &[&str] = &["data-1", "data-2", "empty"];
+/// Each of these schemas accepts more documents than the previous one.
+pub(super) const SCHEMAS: [&str; 3] = [r#"{"type":"integer"}"#, r#"{"type":"number"}"#, "true"];
 const USERS: &str = "access/users/";
 const DAY_MS: u64 = 86_400_000;
 
@@ -80,6 +84,7 @@ pub(super) struct Write {
     /// The body does not decode. A schema never does, because a real thread would compile it.
     is_garbled: bool,
     change: TopicChange,
+    policy: PolicyChange,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -181,8 +186,11 @@ impl Call for Write {
     fn check(&self, request: &Request, result: &Result<Value, Error>) -> Result<(), String> {
         let (world, log) = (&request.world, &request.world.ledger.borrow().metadata);
         let states = &oracle::states(log, request.floor, result);
+        // An existing link decides whether schemas are compared, but is not reported as a change.
+        let relinks =
+            |at| self.method == "attach" && log.model(at).links() != log.model(at - 1).links();
         let reads = (request.floor..=log.end())
-            .filter(|at| *at == request.floor || !log.changes(*at).is_empty());
+            .filter(|at| *at == request.floor || !log.changes(*at).is_empty() || relinks(*at));
         let pairs = reads.flat_map(|read| states.iter().map(move |at| (read, *at)));
         let outcome = |(read, at)| match self.method {
             "create_topic" => self.create(request, log, read, at),
@@ -214,6 +222,23 @@ fn tag(incarnation: u64, version: u64) -> String {
 pub(super) fn existing(model: &Model, name: &str) -> Result<WholeTopic, Rejection> {
     require(is_name(name), INVALID)?;
     model.topic(name).ok_or_else(|| rejection("topic_not_found"))
+}
+
+/// If either topic of a new link requires compatibility, the child's schema must include the parent's.
+fn require_compatible(model: &Model, link: &AttachChild) -> Result<(), Rejection> {
+    let is_new = model.links().iter().all(|it| it.child.name != link.child);
+    let both = [&link.parent, &link.child];
+    let [Some(parent), Some(child)] = both.map(|it| model.schemas(it).pop()) else { return Ok(()) };
+    if !is_new || !both.iter().any(|it| model.policy(it).checks_schemas()) {
+        return Ok(());
+    }
+    let (keyword, path) =
+        match [parent, child].map(|of| SCHEMAS.iter().position(|it| of.document == it)) {
+            [Some(parent), Some(child)] if parent <= child => return Ok(()),
+            [Some(_), Some(_)] => ("type", "/type"),
+            _ => ("$schema", ""),
+        };
+    Err(("incompatible_schema".to_owned(), json!({ "keyword": keyword, "path": path })))
 }
 
 impl Write {
@@ -270,6 +295,7 @@ impl Write {
             owners_within_ms: slot.pick("owners", &[None, None, Some(0), Some(30), Some(400)]),
             is_garbled: method == "add_schema" || slot.one_in("garbled", 16),
             change,
+            policy: draw.maybe("policy", 400, Draw::policy).unwrap_or_default(),
         }
     }
 
@@ -284,6 +310,8 @@ impl Write {
             ("retention_ms", change.retention_ms.map(Value::from)),
             ("max_record_bytes", change.max_record_bytes.map(Value::from)),
             ("visibility", change.visibility.as_ref().map(json)),
+            ("visibility_timeout_ms", self.policy.visibility_timeout_ms.map(Value::from)),
+            ("compatibility", self.policy.compatibility.as_ref().map(json)),
             ("owner", change.owner.as_ref().map(|_| self.owner().into())),
             ("labels", Some(json(&change.labels))),
         ];
@@ -316,16 +344,29 @@ impl Write {
         let created_at_ms = oracle::wall_ms(request, stored);
         let topic = CreateTopic { name, partitions, retention_ms, created_at_ms };
         let child = CreateWhole { topic, with, schema: None };
-        let command = match self.link.clone() {
-            None => TopicCommand::Create(child).encode(None, 0),
+        let operation = match self.link.clone() {
+            None => TopicOperation::Topic(TopicCommand::Create(child)),
             Some(Link { parent, parent_incarnation, delay_ms, tails }) => {
-                CreateChild { child, parent, parent_incarnation, delay_ms, tails }.encode(None, 0)
+                TopicOperation::Child(CreateChild {
+                    child,
+                    parent,
+                    parent_incarnation,
+                    delay_ms,
+                    tails,
+                })
             }
         };
-        let index = &apply(log, at, "topic", command)?["index"];
+        let index = &self.apply(log, at, operation)?["index"];
         Ok(json!({
             "name": self.name, "incarnation": index, "index": index, "partitions": partitions, "retention_ms": retention_ms,
         }))
+    }
+
+    /// Applies an operation with the policy, and with the topics that must be checked at that index.
+    fn apply(&self, log: &Log, at: u64, operation: TopicOperation) -> Outcome {
+        let mut command = CheckedCommand { policy: self.policy, ..operation.into() };
+        command.checked = log.model(at).to_check(&command);
+        apply(log, at, "topic", command.encode(None, 0))
     }
 
     fn has_owners(&self, created: &Value, has_waited: bool) -> Result<(), String> {
@@ -348,7 +389,10 @@ impl Write {
         let WholeTopic { topic, version, .. } = existing(log.model(at), &self.name)?;
         require(!self.is_garbled, INVALID)?;
         let (change, incarnation) = (self.change_at(log, read)?, topic.stamp.incarnation);
-        require(change != TopicChange::default(), INVALID)?;
+        require(
+            change != TopicChange::default() || self.policy != PolicyChange::default(),
+            INVALID,
+        )?;
         let lists = |tags: &Tags, is_strong| match tags {
             Tags::Any => true,
             Tags::These(tags) => tags.contains(&(is_strong, tag(incarnation, version))),
@@ -364,7 +408,7 @@ impl Write {
             return Err(("precondition_failed".to_owned(), current));
         }
         let alter = AlterTopic { name: self.name.clone(), incarnation, version, change };
-        let mut altered = apply(log, at, "topic", TopicCommand::Alter(alter).encode(None, 0))?;
+        let mut altered = self.apply(log, at, TopicOperation::Topic(TopicCommand::Alter(alter)))?;
         altered["name"] = json(&self.name);
         Ok(altered)
     }
@@ -401,6 +445,8 @@ impl Write {
             delay_ms: link.delay_ms,
             tails: link.tails.unwrap_or_else(|| vec![0; parent.partitions as usize]),
         };
+        // A link that is created must be compatible in the state that its entry meets.
+        require_compatible(log.model(if has_succeeded { at } else { read }), &new)?;
         // A repeated request succeeds, unless its link has ended before the node could compare it.
         let same = log.model(at).links().into_iter().find(|old| {
             let added = new.tails.strip_prefix(&old.tails[..]);
@@ -409,7 +455,7 @@ impl Write {
                 && added.is_some_and(|added| added.iter().all(|tail| *tail == 0))
                 && (has_succeeded || log.latest().links().contains(old))
         });
-        let index = match (apply(log, at, "topic", Command::AttachChild(new).encode(None)), same) {
+        let index = match (self.apply(log, at, TopicOperation::Link(new)), same) {
             (Err((code, _)), Some(old)) if code == "already_attached" => old.stamp.incarnation,
             (outcome, _) => number(&outcome?, "index"),
         };

@@ -24,6 +24,7 @@ enum Support {
 fn support(route: &Route) -> Support {
     match (route.method.as_str(), route.path) {
         ("PUT", "/v1/kv/{*key}" | "/v1/roles/{name}")
+        | ("POST", "/v1/topics/{name}/schemas")
         | ("PATCH" | "DELETE", "/v1/topics/{name}") => Support::Handler,
         (
             "PUT",
@@ -33,7 +34,7 @@ fn support(route: &Route) -> Support {
             | "/v1/remotes/{name}/feeds/{topic}",
         ) => Support::Creating,
         ("PUT", "/v1/users/{name}/password" | "/v1/users/{name}/roles")
-        | ("POST", "/v1/streams/{name}/events" | "/v1/topics/{name}/schemas") => Support::Existing,
+        | ("POST", "/v1/streams/{name}/events") => Support::Existing,
         ("PATCH" | "DELETE", path) if path.ends_with('}') => Support::Existing,
         _ => Support::None,
     }

@@ -36,7 +36,7 @@ fn of_field(body: &str, field: &str) -> Value {
         (_, "name") if is_topic => json!({ "minLength": 1, "maxLength": TOPIC_NAME_MAX }),
         (_, "partitions") if is_topic => json!({ "minimum": 1, "maximum": PARTITIONS_MAX }),
         (_, "max_record_bytes") if is_topic => json!({ "minimum": 1, "maximum": RECORD_BYTES_MAX }),
-        (_, "retention_ms") if is_topic => json!({ "minimum": 1 }),
+        (_, "retention_ms" | "visibility_timeout_ms") if is_topic => json!({ "minimum": 1 }),
         ("StreamSettings", "retention_ms" | "retention_bytes") => json!({ "minimum": 1 }),
         ("NewEvents", "events") => json!({ "minItems": 1, "maxItems": APPENDED_MAX }),
         ("Put" | "Renew", "ttl_ms") => json!({ "minimum": 1, "maximum": TTL_MAX_MS }),

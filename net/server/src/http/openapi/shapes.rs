@@ -96,6 +96,8 @@ const ROLE: &[(&str, &str)] = &[("name", "reader")];
 const ONCE: Header = ("Idempotency-Key", "Retries with the same key are applied only once");
 const IF_MATCH: Header = ("If-Match", "Apply only if the resource still has this `ETag`");
 const IF_NONE_MATCH: Header = ("If-None-Match", "`*`: apply only if the resource does not exist");
+const IF_LATEST: Header =
+    ("If-Match", "Add only if this is the latest version, as in `\"2\"`; `\"0\"` if there is none");
 const IF_EXISTS: Header = ("If-Match", "`*`: apply only if the resource exists");
 
 /// The shape of a route.
@@ -330,7 +332,7 @@ fn of_schemas(route: &Route) -> Option<Shape> {
         ("POST", "/v1/topics/{name}/schemas") => json::<service::schemas::SchemaAdded>()
             .created()
             .at(TOPIC)
-            .headers(&[ONCE])
+            .headers(&[ONCE, IF_LATEST])
             .query::<kv::DeleteQuery>()
             .takes::<answers::Anything>(r#"{"type": "object", "required": ["id"]}"#),
         ("GET", "/v1/topics/{name}/schemas/{version}") => {

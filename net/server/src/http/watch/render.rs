@@ -129,8 +129,8 @@ fn json_of(change: &Change) -> Value {
         Change::CreateTopic { name, partitions, retention_ms } => json!({
             "create_topic": { "name": name, "partitions": partitions, "retention_ms": retention_ms }
         }),
-        Change::AlterTopic { name, change } => {
-            let mut fields = changed(change);
+        Change::AlterTopic { name, change, policy } => {
+            let mut fields = changed(change, *policy);
             fields.insert("name".to_owned(), name.as_str().into());
             json!({ "alter_topic": fields })
         }

@@ -1,0 +1,223 @@
+//! Everyday changes, limits, and generated schemas against the real validator.
+
+use super::{Obstacle, require_subset};
+use holdfast_explain::schema::Schema;
+use serde_json::{Value, json};
+
+fn subset(narrow: &Value, wide: &Value) -> Result<(), Obstacle> {
+    require_subset(narrow.to_string().as_bytes(), wide.to_string().as_bytes())
+}
+
+/// Each line has a schema, a wider one, and the path that is reported in the other direction. A dash means that the two
+/// are equivalent.
+const CHANGES: &str = r##"
+{"type":"integer"} | {"type":"number"} | /type
+{"type":"string"} | {"type":["null","string"]} | /type
+{"type":"string"} | {"oneOf":[{"type":"null"},{"type":"string"}]} | /type
+{"type":["null","string"]} | {"anyOf":[{"type":"null"},{"type":"string"}]} | -
+{"maximum":5,"minimum":1} | { "minimum": 1.0, "maximum": 5e0 } | -
+{"exclusiveMaximum":5} | {"maximum":5} | /exclusiveMaximum
+{"maximum":9007199254740992} | {"maximum":9007199254740993} | /maximum
+{"multipleOf":4} | {"multipleOf":2} | /multipleOf
+{"maxLength":5,"pattern":"^a"} | {"maxLength":9,"pattern":"^a"} | /maxLength
+{"pattern":"^a"} | {} | /pattern
+{"enum":["a",1]} | {"enum":[1.0,"b","a"]} | /enum
+{"const":"a"} | {"type":"string"} | /const
+{"required":["a","b"]} | {"required":["b"]} | /required
+{"additionalProperties":false} | {"additionalProperties":false,"properties":{"a":{"type":"string"}}} | /additionalProperties
+{"properties":{"a/b":{"type":"string"}}} | {} | /properties/a~1b/type
+{"properties":{"a":{"title":"x"}}} | {"description":"y","format":"date","x-owner":1} | -
+{"items":{"maxItems":1},"uniqueItems":true} | {"items":{"maxItems":2},"uniqueItems":true} | /items/maxItems
+{"not":{"type":"number"}} | {"not":{"type":"integer"}} | /not
+{"if":{"const":1},"else":{"minimum":5}} | {"if":{"const":1},"else":{"minimum":4}} | /else/minimum
+{"oneOf":[{"minimum":1},{"maximum":5}]} | {"oneOf":[{"minimum":1,"title":"x"},{"maximum":5}]} | -
+{"type":"object","required":["k"],"properties":{"k":{"const":"a"}}} | {"type":"object","oneOf":[{"required":["k"],"properties":{"k":{"const":"a"}}},{"required":["k"],"properties":{"k":{"const":"b"}}}]} | /properties/k/const
+{"items":{"unevaluatedProperties":false},"maxItems":1} | {"items":{"unevaluatedProperties":false}} | /maxItems
+{"items":{"$ref":"#/$defs/a"},"$defs":{"a":{"maximum":1}}} | {"items":{"$ref":"#/$defs/a"},"$defs":{"a":{"maximum":2}}} | /$defs/a/maximum
+{"items":{"$ref":"#/$defs/a"},"$defs":{"a":{"maximum":1}}} | {"items":{"maximum":1}} | -
+{"items":{"$ref":"#"},"maxItems":1} | {"items":{"$ref":"#"},"maxItems":2} | /maxItems
+{"$schema":"http://json-schema.org/draft-07/schema#","items":[{}],"additionalItems":false} | {"$schema":"http://json-schema.org/draft-07/schema#","items":[{},{}],"additionalItems":false} | /additionalItems
+"##;
+
+#[test]
+fn everyday_changes_are_accepted_in_one_direction() {
+    for line in CHANGES.trim().lines() {
+        let [narrow, wide, path] = Vec::from_iter(line.split(" | "))[..] else { panic!("{line}") };
+        assert_eq!(require_subset(narrow.as_bytes(), wide.as_bytes()), Ok(()), "{line}");
+        let obstacle = require_subset(wide.as_bytes(), narrow.as_bytes()).err();
+        assert_eq!(obstacle.as_ref().map_or("-", |it| &it.path), path, "{line}: {obstacle:?}");
+    }
+}
+
+#[test]
+fn schemas_that_cannot_be_analysed_are_compatible_only_with_themselves() {
+    for (schema, keyword) in [
+        (json!({ "anyOf": [{ "$ref": "#" }] }), "$ref"),
+        (json!({ "$ref": "#a", "$defs": { "a": { "$anchor": "a" } } }), "$ref"),
+        (json!({ "items": { "$dynamicRef": "#a" } }), "$dynamicRef"),
+        (json!({ "items": { "$id": "other", "items": { "$ref": "#" } } }), "$id"),
+        (json!({ "$schema": "http://json-schema.org/draft-04/schema#" }), "$schema"),
+        (json!({ "$schema": "http://json-schema.org/draft-07/schema#" }), "$schema"),
+    ] {
+        assert_eq!(subset(&schema, &schema), Ok(()));
+        let obstacle = subset(&schema, &json!(true)).expect_err("it is not analysed");
+        assert_eq!((obstacle.in_narrow, obstacle.keyword.as_str()), (true, keyword), "{schema}");
+    }
+}
+
+#[test]
+fn steps_and_depth_are_bounded() {
+    let chain = |length: usize, link: &dyn Fn(Value) -> Value, last: Value| {
+        let next = |n: usize| json!({ "$ref": format!("#/$defs/{}", n + 1) });
+        let mut defs = Value::from_iter((0..length).map(|n| (n.to_string(), link(next(n)))));
+        defs[length.to_string()] = last;
+        json!({ "$ref": "#/$defs/0", "$defs": defs })
+    };
+    let deep = |max| chain(2000, &|next| json!({ "items": next }), json!({ "maximum": max }));
+    let doubling = chain(28, &|next| json!({ "anyOf": [next, next] }), json!({ "maximum": 1 }));
+    for (narrow, wide) in [(deep(1), deep(2)), (doubling, json!({ "maximum": 2 }))] {
+        assert!(subset(&narrow, &wide).is_err_and(|it| it.why.contains("too complex")));
+    }
+    // A shared definition is compared only once.
+    let twice = |next| json!({ "properties": { "a": next, "b": next } });
+    let shared = |max| chain(30, &twice, json!({ "maximum": max }));
+    assert_eq!(subset(&shared(1), &shared(2)), Ok(()));
+}
+
+/// A seeded generator over a small vocabulary, so that schemas and documents often match.
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, limit: usize) -> usize {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        usize::try_from(self.0 >> 33).expect("31 bits") % limit
+    }
+
+    fn pick(&mut self, words: &'static str) -> &'static str {
+        words.split_whitespace().nth(self.below(words.split_whitespace().count())).expect("a word")
+    }
+
+    fn json(&mut self, values: &'static str) -> Value {
+        serde_json::from_str(self.pick(values)).expect("JSON")
+    }
+
+    fn some<T, C: FromIterator<T>>(&mut self, least: usize, draw: impl Fn(&mut Self) -> T) -> C {
+        (0..least + self.below(3)).map(|_| draw(self)).collect()
+    }
+
+    fn document(&mut self, depth: usize) -> Value {
+        match self.below(if depth == 0 { 1 } else { 4 }) {
+            0 | 1 => self.json(r#"null true 0 1 1.0 1.5 2 3 4 "" "a" "b" "ab" "aab" [] {}"#),
+            2 => self.some(1, |it| it.document(depth - 1)),
+            _ => self.some(1, |it| (it.pick("a b ab"), it.document(depth - 1))),
+        }
+    }
+
+    fn schema(&mut self, depth: usize) -> Value {
+        match self.below(12) {
+            0 => self.json("true false"),
+            _ => self.some(1, |it| it.keyword(depth)),
+        }
+    }
+
+    fn keyword(&mut self, depth: usize) -> (&'static str, Value) {
+        const FLAT: &str = "type type type enum const required required minimum maximum exclusiveMinimum \
+            exclusiveMaximum multipleOf minLength maxLength pattern minItems maxItems uniqueItems minContains \
+            maxContains minProperties maxProperties dependentRequired title $ref $ref";
+        const NESTED: &str = "properties properties patternProperties additionalProperties additionalProperties \
+            propertyNames items items prefixItems additionalItems contains allOf anyOf anyOf oneOf oneOf not if then \
+            else dependencies dependentSchemas unevaluatedProperties unevaluatedItems";
+        let is_flat = depth == 0 || self.below(2) == 0;
+        let keyword = self.pick(if is_flat { FLAT } else { NESTED });
+        (keyword, self.value(keyword, depth))
+    }
+
+    fn value(&mut self, keyword: &str, depth: usize) -> Value {
+        let schema = |it: &mut Self| it.schema(depth.saturating_sub(1));
+        match keyword {
+            "type" => self.json(
+                r#""null" "integer" "number" "string" "array" "object" ["integer","string"] ["object","array"]"#,
+            ),
+            "enum" => self.some(1, |it| it.document(0)),
+            "const" => self.document(1),
+            "required" => self.json(r#"[] ["a"] ["b"] ["a","b"]"#),
+            "dependentRequired" => self.json(r#"{"a":["b"]} {"b":["a"]}"#),
+            "pattern" | "title" => self.pick("^a b$").into(),
+            "uniqueItems" => self.json("true false"),
+            "multipleOf" => self.json("0.5 1 2 4"),
+            "$ref" => self.pick("# #/$defs/x #/$defs/x #/$defs/y").into(),
+            _ if ["min", "max", "exclusive"].iter().any(|it| keyword.starts_with(it)) => self.json("0 1 2 2.0 3"),
+            "properties" | "dependencies" | "dependentSchemas" => self.some(1, |it| (it.pick("a b ab"), schema(it))),
+            "patternProperties" => self.some(0, |it| (it.pick("^a b$"), schema(it))),
+            "allOf" | "anyOf" | "oneOf" | "prefixItems" => self.some(1, schema),
+            "items" if self.below(6) == 0 => self.some(1, schema),
+            _ => schema(self),
+        }
+    }
+
+    /// Adds, removes or redraws one keyword somewhere in a schema.
+    fn mutate(&mut self, schema: &mut Value) {
+        let Some(keywords) = schema.as_object_mut().filter(|it| !it.is_empty()) else {
+            return *schema = self.schema(1);
+        };
+        let at = self.below(keywords.len());
+        let (keyword, value) = keywords.iter_mut().nth(at).expect("it is in range");
+        let keyword = keyword.clone();
+        let mut parts: Vec<&mut Value> = match (keyword.as_str(), value) {
+            ("$schema", _) => return,
+            ("const" | "enum" | "type" | "required" | "dependentRequired", _) => Vec::new(),
+            (_, Value::Array(all)) => all.iter_mut().collect(),
+            (
+                "$defs" | "properties" | "patternProperties" | "dependencies" | "dependentSchemas",
+                Value::Object(all),
+            ) => all.values_mut().collect(),
+            (_, value) => Vec::from_iter(value.is_object().then_some(value)),
+        };
+        if !parts.is_empty() && (keyword == "$defs" || self.below(4) > 0) {
+            let at = self.below(parts.len());
+            return self.mutate(parts[at]);
+        }
+        let (keyword, value) = match self.below(3) {
+            0 => return drop(keywords.remove(&keyword)),
+            1 => (keyword.as_str(), self.value(&keyword, 1)),
+            _ => self.keyword(1),
+        };
+        keywords.insert(keyword.to_owned(), value);
+    }
+}
+
+#[test]
+fn a_document_stays_valid_under_every_schema_that_is_accepted_as_wider() {
+    const SEEDS: u64 = 3000;
+    let (mut accepted, mut rejected, mut valid, mut widened) = (0, 0, 0, 0);
+    for seed in 0..SEEDS {
+        let random = &mut Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let mut old: Value = random.some(1, |it| it.keyword(2));
+        old["$defs"] = json!({ "x": random.schema(1), "y": random.schema(0) });
+        let draft = random.pick("draft/2020-12 draft/2020-12 draft/2019-09 draft-07 draft-06");
+        let scheme = if draft.contains('/') { "https" } else { "http" };
+        old["$schema"] = format!("{scheme}://json-schema.org/{draft}/schema").into();
+        let mut new = old.clone();
+        (0..=random.below(3)).for_each(|_| random.mutate(&mut new));
+        let compile = |schema| Schema::compile(schema, 1 << 16).map(|compiled| (schema, compiled));
+        let (Ok(old), Ok(new), true) = (compile(&old), compile(&new), old != new) else { continue };
+        let documents = Vec::from_iter((0..60).map(|_| random.document(2)));
+        for (narrow, wide) in [(&old, &new), (&new, &old)] {
+            if subset(narrow.0, wide.0).is_err() {
+                rejected += 1;
+                continue;
+            }
+            accepted += 1;
+            for document in &documents {
+                let (was, is) = (narrow.1.is_valid(document), wide.1.is_valid(document));
+                assert!(is || !was, "seed {seed}: {document} fits {} but not {}", narrow.0, wide.0);
+                (valid, widened) = (valid + u64::from(was), widened + u64::from(is && !was));
+            }
+        }
+    }
+    let counts =
+        format!("{accepted} accepted, {rejected} rejected, {valid} valid, {widened} widened");
+    println!("{counts}");
+    assert!(accepted > SEEDS / 2 && rejected > SEEDS / 4, "{counts}");
+    assert!(valid > 10 * SEEDS && widened > SEEDS, "{counts}");
+}
