@@ -25,6 +25,7 @@ mod placement;
 mod preflight;
 mod rot;
 mod snapshot;
+mod snapshot_memory;
 mod start;
 mod streams;
 mod tombstones;
