@@ -55,7 +55,27 @@ fn a_lease_survives_an_election_and_fencing_tokens_increase() {
         );
     }
     eventually("it is dead without heartbeats", || (state(&trio, one) == "dead").then_some(()));
+    assert_eq!(register(&trio, one, "third", 2000).0, 201);
     assert_eq!(with_fence(&trio, one, "heartbeat", ("second", &second)).1["code"], "lease_lost");
+}
+
+#[test]
+fn a_heartbeat_restores_an_expired_lease_unless_it_was_released_or_taken() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let trio = Cluster::of_three(dir.path(), &[]);
+    let expire = || eventually("it expires", || (state(&trio, 0) == "dead").then_some(()));
+    let call = |verb, broker| with_fence(&trio, 1, verb, broker);
+    let (_, first) = register(&trio, 0, "first", 2000);
+    for _ in 0..2 {
+        expire();
+        assert_eq!(call("heartbeat", ("first", &first)), (200, first.clone()));
+    }
+    expire();
+    let (_, second) = register(&trio, 0, "second", 2000);
+    expire();
+    assert_eq!(call("heartbeat", ("first", &first)).1["code"], "lease_lost", "it was taken");
+    assert_eq!(call("release", ("second", &second)).0, 200);
+    assert_eq!(call("heartbeat", ("second", &second)).1["code"], "lease_lost", "it was released");
 }
 
 #[test]

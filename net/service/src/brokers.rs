@@ -3,10 +3,11 @@
 use super::transactions::{Executed, propose};
 use super::{Consistency, Read};
 use super::{Context, Need, Service};
+use bytes::Bytes;
 use holdfast_consensus::MemberId;
 use holdfast_controller::records::PartitionGoals;
 use holdfast_controller::records::brokers::{
-    self, Broker, Registration as Record, lease_key, record_key,
+    self, Broker, Registration as Record, lease_key, record_key, renewable_key,
 };
 use holdfast_fsm::transaction::{Compare, Operation, Outcome, Transaction};
 use holdfast_fsm::{ReadError, View};
@@ -124,17 +125,33 @@ fn lease_lost(name: &str, fence: u64) -> Error {
     Error::new(Kind::Conflict, "lease_lost", why)
 }
 
-/// Applies an operation if the lease still has this fencing token. Returns the index of the entry.
+/// Applies `if_alive` if the lease with this fencing token exists, or `if_expired` if it has expired
+/// and was neither released nor acquired again. Returns the index of the entry.
 async fn while_held(
     node: &Node,
     (name, fence): (&str, u64),
-    operation: Operation,
+    [if_alive, if_expired]: [Vec<Operation>; 2],
     timeout_ms: Option<u64>,
 ) -> Result<u64, Error> {
-    let compare = vec![Compare::Modified { key: lease_key(name), index: fence }];
-    let request = Transaction { compare, then: vec![operation], otherwise: Vec::new() };
-    let Executed { at, succeeded: is_held, .. } = propose(node, &request, None, timeout_ms).await?;
-    is_held.then_some(at.index.0).ok_or_else(|| lease_lost(name, fence))
+    let is_alive = Compare::Exists { key: lease_key(name) };
+    let is_renewable = Compare::Modified { key: renewable_key(name), index: fence };
+    for (condition, then) in [(is_alive, if_alive), (is_renewable, if_expired)] {
+        let compare = vec![Compare::Modified { key: record_key(name), index: fence }, condition];
+        let request = Transaction { compare, then, otherwise: Vec::new() };
+        let Executed { at, succeeded, .. } = propose(node, &request, None, timeout_ms).await?;
+        if succeeded {
+            return Ok(at.index.0);
+        }
+    }
+    Err(lease_lost(name, fence))
+}
+
+fn put_lease(name: &str, record: &Record) -> Operation {
+    Operation::Put { key: lease_key(name), value: Bytes::new(), ttl_ms: Some(record.lease_ms) }
+}
+
+fn deletions(keys: [Bytes; 2]) -> Vec<Operation> {
+    keys.map(|key| Operation::Delete { key }).into()
 }
 
 /// Succeeds only if this replica has applied the renewal, because the response depends on its state.
@@ -145,8 +162,10 @@ async fn renew(
     fence: u64,
     timeout_ms: Option<u64>,
 ) -> Result<u64, Error> {
+    // A renewal keeps the index of the key, which older builds compare with the fencing token.
     let renewal = Operation::Renew { key: lease_key(name), ttl_ms: record.lease_ms };
-    let index = while_held(node, (name, fence), renewal, timeout_ms).await?;
+    let operations = [vec![renewal], vec![put_lease(name, record)]];
+    let index = while_held(node, (name, fence), operations, timeout_ms).await?;
     require_applied(node, index)?;
     Ok(index)
 }
@@ -241,12 +260,12 @@ impl Service {
         };
         let record = request.checked(member)?;
         let value = serde_json::to_vec(&record).map_err(|e| Error::internal(e.to_string()))?;
-        let (lease, ttl_ms) = (lease_key(&name), Some(record.lease_ms));
         let acquire = Transaction {
-            compare: vec![Compare::Absent { key: lease.clone() }],
+            compare: vec![Compare::Absent { key: lease_key(&name) }],
             then: vec![
                 Operation::Put { key: record_key(&name), value: value.into(), ttl_ms: None },
-                Operation::Put { key: lease, value: bytes::Bytes::new(), ttl_ms },
+                Operation::Put { key: renewable_key(&name), value: Bytes::new(), ttl_ms: None },
+                put_lease(&name, &record),
             ],
             otherwise: vec![Operation::Get { key: record_key(&name) }],
         };
@@ -272,7 +291,7 @@ impl Service {
         Ok((false, granted(&view, &name, &record, fence).await?))
     }
 
-    /// Renews a lease.
+    /// Renews a lease, even after it has expired, unless it was released or acquired again.
     pub async fn broker_heartbeat(
         &self,
         cx: &Context,
@@ -300,8 +319,9 @@ impl Service {
         self.may_act_as_broker(cx)?;
         let (node, timeout_ms) = (&*self.node, cx.timeout_ms());
         own_record(node, &name, &request, timeout_ms).await?;
-        let end = Operation::Delete { key: lease_key(&name) };
-        let index = while_held(node, (&name, request.fence), end, timeout_ms).await?;
+        let end = deletions([lease_key(&name), renewable_key(&name)]);
+        let index =
+            while_held(node, (&name, request.fence), [end.clone(), end], timeout_ms).await?;
         Ok(Ended { node: name, index })
     }
 
@@ -312,7 +332,7 @@ impl Service {
         let (node, timeout_ms) = (&*self.node, cx.timeout_ms());
         let request = Transaction {
             compare: vec![Compare::Absent { key: lease_key(&name) }],
-            then: vec![Operation::Delete { key: record_key(&name) }],
+            then: deletions([record_key(&name), renewable_key(&name)]),
             otherwise: Vec::new(),
         };
         match propose(node, &request, None, timeout_ms).await? {
@@ -320,7 +340,7 @@ impl Service {
                 let why = format!("the broker of {name} still holds its lease; stop it first");
                 Err(Error::new(Kind::Conflict, "lease_held", why))
             }
-            Executed { outcomes, .. } if outcomes == [Outcome::Missing] => {
+            Executed { outcomes, .. } if outcomes.first() == Some(&Outcome::Missing) => {
                 let why = format!("no broker has registered as {name:?}");
                 Err(Error::new(Kind::NotFound, "broker_not_found", why))
             }

@@ -1,9 +1,14 @@
 //! Broker registrations and leases. A broker's heartbeat renews its lease, so a broker counts as
 //! alive exactly as long as it may serve.
 //!
-//! One entry writes two keys: the registration, which is permanent, and the lease, which has a TTL.
-//! The index of that entry is the broker's fencing token. The lease expires like any other key, in
-//! log time and only if no heartbeat was committed first.
+//! One entry writes three keys: the registration, which is permanent, the lease, which has a TTL, and
+//! a marker that stays until the lease is released. The index of that entry is the broker's fencing
+//! token. The lease expires like any other key, in log time and only if no heartbeat was committed
+//! first.
+//!
+//! Invariant: a lease belongs to the instance in the registration. While the registration and the
+//! marker are unchanged, no other instance has held the lease and this one has not released it. A
+//! heartbeat may then restore an expired lease with the same token.
 
 use super::Codec;
 use bytes::Bytes;
@@ -93,6 +98,12 @@ pub fn record_key(node: &str) -> Bytes {
 #[must_use]
 pub fn lease_key(node: &str) -> Bytes {
     format!("{LEASES}{node}").into()
+}
+
+/// Returns the key that marks a node's lease as not released. Its value is empty.
+#[must_use]
+pub fn renewable_key(node: &str) -> Bytes {
+    format!("{PREFIX}renewable/{node}").into()
 }
 
 /// Returns the registered brokers of the current members, sorted by node.

@@ -21,6 +21,7 @@ pub(super) const FAMILY: Family = Family::of::<Lease>(60 * MILLISECOND);
 const NODES: &[&str] = &["n1", "n2", "n4"];
 const RECORD: &str = "brokers/record/";
 const LEASE: &str = "brokers/lease/";
+const RENEWABLE: &str = "brokers/renewable/";
 
 /// A lease on which a broker relies: its node, its instance, its fence and its end.
 pub(crate) struct Grant(&'static str, String, u64, Micros);
@@ -32,7 +33,7 @@ pub(crate) fn are_honoured(world: &World, log: &Log) -> Result<(), String> {
         let written = |key| log.value(format!("_holdfast/{key}{node}").as_bytes(), log.end());
         ensure!(
             *until <= world.now()
-                || [LEASE, RECORD].iter().all(|key| written(key).is_some_and(|it| it.0 == *fence))
+                || written(LEASE).is_some() && written(RECORD).is_some_and(|it| it.0 == *fence)
                 || revocations.contains(&format!("leases/{fence}/{instance}")),
             "{instance} may serve for {node} with the fence {fence}, but does not hold that lease"
         );
@@ -177,7 +178,12 @@ impl Call for Lease {
         let world = &request.world;
         match result.as_ref().map(|response| response.get(1)) {
             Ok(Some(lease)) => {
-                world.mark("lease-granted");
+                let log = &world.ledger.borrow().metadata;
+                let written = At::start(request, log).at(log.end()).version(LEASE, self.node);
+                let is_resumed = self.method == "broker_heartbeat"
+                    && written > Some(request.floor)
+                    && written > Some(self.fence);
+                world.mark(if is_resumed { "lease-resumed" } else { "lease-granted" });
                 let until = request.begun + number(lease, "serve_for_ms") * MILLISECOND;
                 let grant = Grant(self.node, self.instance().into(), number(lease, "fence"), until);
                 world.leases.borrow_mut().push(grant);
@@ -202,15 +208,18 @@ impl Lease {
         text(&self.registration["instance"])
     }
 
-    /// True if the caller holds the lease.
+    /// True if the caller holds the lease. For a heartbeat or a release it may have expired.
     fn holds(&self, at: At<'_>) -> bool {
-        let (record, fence) = (at.record(RECORD, self.node), at.version(LEASE, self.node));
+        let (record, fence) = (at.record(RECORD, self.node), at.version(RECORD, self.node));
+        let exists = |key| at.version(key, self.node).is_some();
         let defaults = json!({ "member": record["member"], "lease_ms": 30_000 });
         match self.method {
-            "register_broker" => {
-                fence.is_some() && *record == patched(&defaults, &self.registration)
+            "register_broker" => exists(LEASE) && *record == patched(&defaults, &self.registration),
+            _ => {
+                fence == Some(self.fence)
+                    && record["instance"] == self.instance()
+                    && (exists(LEASE) || exists(RENEWABLE))
             }
-            _ => fence == Some(self.fence) && record["instance"] == self.instance(),
         }
     }
 
@@ -246,20 +255,23 @@ impl Lease {
 
     fn facts(&self, at: At<'_>, response: &Value) -> Conditions {
         let (node, before, lease) = (self.node, at.at(at.index.saturating_sub(1)), &response[1]);
-        let (record, fence) = (at.record(RECORD, node), at.version(LEASE, node));
+        let (record, fence) = (at.record(RECORD, node), at.version(RECORD, node));
         let (ms, model) = (number(record, "lease_ms"), at.log.model(at.index));
         let terms =
             json!({ "fence": fence, "serve_for_ms": ms / 5 * 4, "heartbeat_every_ms": ms / 6 });
         let was_free = before.version(LEASE, node).is_none();
+        let is_new = at.writes(RECORD, node);
         // A heartbeat checks the member after its entry.
         let checked = if self.method == "register_broker" { at.request.floor } else { at.index };
         let is_granted = self.holds(at)
             && at.index > at.request.floor
             && model.expires(format!("_holdfast/{LEASE}{node}").as_bytes())
                 == Some(model.time() + ms * MILLISECOND)
-            && *response == json!([was_free, patched(lease, &terms)])
+            && *response == json!([is_new, patched(lease, &terms)])
+            && (was_free || !is_new)
             && (checked..=at.log.end()).any(|it| is_of_member(at.at(it), node, record));
-        let ends = fence.is_none() && *response == json!({ "node": node, "index": at.index });
+        let ends = [LEASE, RENEWABLE].iter().all(|key| at.version(key, node).is_none())
+            && *response == json!({ "node": node, "index": at.index });
         let table = [
             ("brokers", "listing", *response == listing(at) && at.allows(Right::Cluster)),
             ("register_broker broker_heartbeat", "granted", is_granted),
