@@ -122,6 +122,30 @@ fn at_a_terminal_leave_asks_before_it_strands_partitions() {
 }
 
 #[test]
+fn fewer_than_three_voters_need_a_confirmation_at_a_terminal_and_warn_a_script() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let trio = founded(dir.path(), &[]);
+    for words in ["cluster leave n3", "cluster forget n3"] {
+        let declined = typed(trio.port, words, "n\n");
+        let text = stdout(&declined);
+        assert!(
+            text.contains("leaves two voters") && text.contains("nothing was changed"),
+            "{text}"
+        );
+        assert_eq!(declined.status.code(), Some(1), "{text}");
+    }
+    let text = done(&typed(trio.port, "cluster leave n3 --yes", "n\n"));
+    assert!(text.contains("warning: removing n3") && text.contains("has left"), "{text}");
+    let script = at(&trio, 0, "cluster leave n2 --timeout 60");
+    assert_eq!(done(&script), "n2 has left the cluster");
+    assert!(
+        stderr(&script).contains("warning: removing n2 leaves one voter"),
+        "{}",
+        stderr(&script)
+    );
+}
+
+#[test]
 fn irreversible_commands_ask_at_a_terminal() {
     let dir = tempfile::tempdir().expect("a directory");
     let (_node, port) = single(dir.path(), &[]);

@@ -57,7 +57,7 @@ pub(super) enum ClusterCommand {
     Leave {
         /// Name or id of the member
         name: String,
-        /// Do not ask for confirmation if the member still owns partitions
+        /// Do not ask for confirmation if the member still owns partitions, or fewer than three voters remain
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -67,6 +67,9 @@ pub(super) enum ClusterCommand {
     Forget {
         /// Name or id of the member
         name: String,
+        /// Do not ask for confirmation if fewer than three voters remain
+        #[arg(long)]
+        yes: bool,
         #[command(flatten)]
         client: ClientArgs,
     },
@@ -130,6 +133,12 @@ impl ClusterCommand {
             | Self::Transfer { client, .. } => client,
         }
     }
+
+    /// True if it removes a member, and a person can be asked about the consequences.
+    fn may_ask(&self) -> bool {
+        matches!(self, Self::Leave { yes: false, .. } | Self::Forget { yes: false, .. })
+            && is_interactive(self.client())
+    }
 }
 
 pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
@@ -165,20 +174,14 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
     );
     let before = match verb {
         "lead" => None,
+        // A slow response must not skip the question.
+        _ if command.may_ask() => {
+            let listed = expect_success(ask(&client, Ask::get("/v1/members")).await?)?;
+            listed.json()["members"].as_array().cloned()
+        }
         _ => fetch_list(&client, "/v1/members", "members").await,
     };
-    let listed = before.as_deref().unwrap_or_default();
-    let mut advice = warning(&command, name, listed).await;
-    // A connected member may be healthy, so advice on its lost disk waits until it has been replaced.
-    let is_connected = listed.iter().any(|m| is_called(m, name) && m["connected"] == true);
-    if let Some(warning) = advice.take_if(|_| verb != "replace" || !is_connected) {
-        // After it has left, a member can no longer be drained.
-        if matches!(command, ClusterCommand::Leave { yes: false, .. }) && is_interactive(&client) {
-            confirm(&warning)?;
-        } else {
-            note(format_args!("warning: {warning}"));
-        }
-    }
+    let advice = warn_or_confirm(&command, name, before.as_deref().unwrap_or_default()).await?;
     let (answer, waited) = repeat(&client, &path, timeout_message).await?;
     let said = answer.json();
     let members = said["members"].as_array().cloned().unwrap_or_default();
@@ -197,6 +200,50 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
             .unwrap_or_else(|| format!("{name} {done}")),
     });
     Ok(())
+}
+
+/// Reports the consequences of a change before it starts, and asks at most one question. Returns the warning that
+/// applies only if the change takes place.
+async fn warn_or_confirm(
+    command: &ClusterCommand,
+    name: &str,
+    members: &[Value],
+) -> Result<Option<String>, Failure> {
+    use ClusterCommand::{Forget, Leave, Replace};
+    let advice = warning(command, name, members).await;
+    // A connected member may be healthy, so advice on its lost disk waits until it has been replaced.
+    let is_connected = members.iter().any(|m| is_called(m, name) && m["connected"] == true);
+    if matches!(command, Replace { .. }) && is_connected {
+        return Ok(advice);
+    }
+    let is_removal = matches!(command, Leave { .. } | Forget { .. });
+    let too_few = too_few_voters(name, members).filter(|_| is_removal);
+    // After it has left, a member can no longer be drained.
+    let is_risky = too_few.is_some() || advice.is_some() && matches!(command, Leave { .. });
+    let warnings: Vec<_> = advice.into_iter().chain(too_few).collect();
+    if is_risky && command.may_ask() {
+        confirm(&warnings.join("\n"))?;
+    } else {
+        warnings.iter().for_each(|warning| note(format_args!("warning: {warning}")));
+    }
+    Ok(None)
+}
+
+/// The warning for removing this member, if it votes and fewer than three voters remain. The leader rejects the
+/// removal of the last one.
+fn too_few_voters(word: &str, members: &[Value]) -> Option<String> {
+    let voters: Vec<_> = members.iter().filter(|member| member["role"] == "voter").collect();
+    let remaining = match voters.len() {
+        2 => "one voter",
+        3 => "two voters",
+        _ => return None,
+    };
+    voters.iter().any(|voter| is_called(voter, word)).then(|| {
+        format!(
+            "removing {word} leaves {remaining}, so the cluster cannot tolerate a failure until it has three; \
+             `holdfast cluster join` adds a voter"
+        )
+    })
 }
 
 async fn enable_etcd(client: &ClientArgs, yes: bool) -> Result<(), Failure> {
@@ -468,6 +515,19 @@ mod tests {
             "{text}"
         );
         assert!(!text.contains("n1 is fenced") && text.contains("no leader"), "{text}");
+    }
+
+    #[test]
+    fn only_a_removal_that_leaves_one_or_two_voters_is_a_risk() {
+        let risks = |word| {
+            [1, 2, 3, 4].map(|voters| {
+                let role = |n| if n <= voters { "voter" } else { "learner" };
+                let member = |n| json!({ "name": format!("n{n}"), "member": format!("{n}"), "role": role(n) });
+                too_few_voters(word, &[1, 2, 3, 4, 5].map(member)).is_some()
+            })
+        };
+        assert_eq!([risks("n1"), risks("1")], [[false, true, true, false]; 2]);
+        assert_eq!([risks("n5"), risks("n9")], [[false; 4]; 2]);
     }
 
     #[test]
