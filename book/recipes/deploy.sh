@@ -40,6 +40,7 @@ echo 'correct horse' | holdfast login alice --endpoint http://10.0.0.1:7600 --en
 
 section '6. Verify the cluster'
 run_block
+run_block
 
 section '7. Disable bootstrap'
 section 'On Kubernetes'

@@ -205,6 +205,23 @@ fn every_acknowledged_write_of_a_single_node_was_synced() {
 }
 
 #[test]
+fn a_new_dev_cluster_has_three_rules_on_and_a_restart_keeps_changes() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let rules = |dev: &Dev, change: &[&str]| {
+        let rules = dev.json(&[&["cluster", "rules", "--json"], change].concat());
+        ["check_owners", "ready_after_sweep", "rebalance_on_join"].map(|it| rules[it] == true)
+    };
+    let dev = Dev::start(dir.path(), 1, &[]);
+    assert_eq!(rules(&dev, &[]), [true; 3]);
+    assert_eq!(rules(&dev, &["--rebalance-on-join", "off"]), [true, true, false]);
+    let port = dev.http;
+    dev.stop();
+    let dev = Dev::start_at(dir.path(), 1, port, &[]);
+    assert_eq!(rules(&dev, &[]), [true, true, false]);
+    dev.stop();
+}
+
+#[test]
 fn an_empty_node_started_with_existing_waits_and_says_so() {
     let dir = tempfile::tempdir().expect("a directory");
     let base = common::free_ports(2);

@@ -107,14 +107,14 @@ fn a_node_reports_corruption_until_peers_repair_it() {
     assert!(!stdout(&verify).contains("to be repaired"), "{}", stdout(&verify));
 }
 
-/// Every second of the first entries that hold a key, in the first segment of a node's log.
+/// Every second of the first entries that hold a key. Later writes have sealed their segments.
 fn hit(data: &Path, count: usize) -> Vec<Value> {
     let dump = holdfast(&["log", "dump", data.to_str().expect("UTF-8"), "--json"]);
     let lines = stdout(&dump);
     let records = lines.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
-    let commands = records.filter(|r| r["entry"]["command"] == "kv_put" && r["segment"] == 1);
+    let commands = records.filter(|r| r["entry"]["command"] == "kv_put");
     let hit: Vec<Value> = commands.step_by(2).take(count).collect();
-    assert_eq!(hit.len(), count, "the first segment holds some");
+    assert_eq!(hit.len(), count, "the log holds some");
     hit
 }
 

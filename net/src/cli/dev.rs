@@ -5,8 +5,9 @@ use crate::tls::authority::Authority;
 use bytes::Bytes;
 use clap::Args;
 use holdfast_client::tls::{Files, Tls};
-use holdfast_node::client;
+use holdfast_node::client::{self, Answer};
 use holdfast_node::config::{File, MemberEntry, Settings, Tables};
+use holdfast_node::node::rules::MEMBERS_KEY;
 use holdfast_node::stderr::say;
 use hyper::{Method, StatusCode};
 use std::net::TcpListener;
@@ -20,12 +21,15 @@ use tokio::sync::mpsc;
 
 /// How long the nodes may take to become ready.
 const READY_WITHIN: Duration = Duration::from_secs(60);
-/// How long ready nodes may take to enable etcd's API.
+/// How long ready nodes may take to enable etcd's API, or to store the rules.
 const ENABLE_WITHIN: Duration = Duration::from_secs(20);
 /// How long the nodes may take to stop.
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// Pause between two polls of a node that is not ready.
 const POLL_EVERY: Duration = Duration::from_millis(20);
+/// The cluster rules of a new cluster.
+const DEV_POLICY: &str =
+    r#"{"check_owners":true,"ready_after_sweep":true,"rebalance_on_join":true}"#;
 
 #[derive(Args, Clone)]
 pub(super) struct DevArgs {
@@ -89,15 +93,16 @@ pub(super) async fn run(args: DevArgs) -> Result<(), Failure> {
     let changes = claimed.configure(&all)?;
     let (ended, mut ends) = mpsc::unbounded_channel();
     let (stop, _) = tokio::sync::watch::channel(false);
-    let mut nodes = Vec::new();
+    let (mut nodes, mut is_new) = (Vec::new(), true);
     for i in 0..args.nodes {
         let formed = claimed.is_formed(&format!("n{}", i + 1));
+        is_new &= !formed;
         nodes.push(start_node(&args, &exe, &dir, (i, formed), &ended, &stop)?);
     }
     announce(&nodes, &dir, &program(&exe), authority.as_ref());
     changes.iter().for_each(|line| print_line(line));
     let end = tokio::select! {
-        end = until_ready(&nodes, &mut ends) => end,
+        end = until_ready(&nodes, is_new, &mut ends) => end,
         () = asked_to_stop() => Ok(false),
     };
     let end = match end {
@@ -363,6 +368,7 @@ fn announce(nodes: &[Spawned], dir: &Path, holdfast: &str, authority: Option<&Au
 /// True when every node is ready; a failure if one ends before.
 async fn until_ready(
     nodes: &[Spawned],
+    is_new: bool,
     ends: &mut mpsc::UnboundedReceiver<Ended>,
 ) -> Result<bool, Failure> {
     let until = Instant::now() + READY_WITHIN;
@@ -389,10 +395,44 @@ async fn until_ready(
             tokio::time::sleep(POLL_EVERY).await;
         }
     }
+    if is_new && let Err(why) = store_rules(nodes).await {
+        say(format_args!(
+            "cannot apply the cluster rules ({why}); check them with `holdfast cluster rules`"
+        ));
+    }
     if let Err(why) = enable_etcd(nodes).await {
         say(format_args!("cannot enable etcd's API ({why}); run `holdfast cluster etcd`"));
     }
     Ok(true)
+}
+
+/// Stores [`DEV_POLICY`] in a new cluster. Then waits for the rebalance that they start, which would otherwise undo the
+/// user's first moves.
+async fn store_rules(nodes: &[Spawned]) -> Result<(), String> {
+    let until = Instant::now() + ENABLE_WITHIN;
+    let repeat = async |method: Method,
+                        key,
+                        query,
+                        body: &'static str,
+                        is_done: &dyn Fn(&Answer) -> bool| loop {
+        let path = format!("/v1/kv/{}?{query}", client::escape(key));
+        let sent = client::once(&nodes[0].http, method.clone(), &path, body.into(), ENABLE_WITHIN);
+        let answer = sent.await.map_err(|e| e.to_string())?;
+        if is_done(&answer) {
+            return Ok(());
+        }
+        if Instant::now() >= until {
+            return Err(ask::describe(&answer));
+        }
+        tokio::time::sleep(POLL_EVERY).await;
+    };
+    let is_stored =
+        |it: &Answer| it.status.is_success() || it.status == StatusCode::PRECONDITION_FAILED;
+    repeat(Method::PUT, MEMBERS_KEY, "absent=true", DEV_POLICY, &is_stored).await?;
+    let is_balanced = |it: &Answer| {
+        it.json()["rebalanced"].as_array().is_some_and(|voters| voters.len() == nodes.len())
+    };
+    repeat(Method::GET, "_holdfast/partitions", "level=local", "", &is_balanced).await
 }
 
 /// Enables etcd's API unless it is on, and waits until every node serves it. A cluster from an older release may
