@@ -89,7 +89,7 @@ fn execute(
         kind::TRANSACTION => keys::transact(rows, header, entry, envelope)?.encode(),
         kind::EXPIRE => keys::expire(rows, header, entry, envelope)?.encode(),
         kind::REAP => tombstones::reap(rows, header, entry, envelope)?.encode(),
-        kind::STREAM => streams::apply(rows, entry, envelope)?.encode(),
+        kind::STREAM | kind::STREAM_SETTING => streams::apply(rows, entry, envelope)?.encode(),
         kind::ASSIGN_TO_MEMBER => assign_to_member(rows, header, entry, envelope)?.encode(),
         kind::MVCC => mvcc::apply(&mut ApplyContext { rows, header, entry }, envelope)?.encode(),
         kind if CheckedCommand::KINDS.contains(&kind) => {

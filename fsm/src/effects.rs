@@ -83,7 +83,7 @@ pub(crate) fn rows_written(entry: &Entry) -> usize {
         }
         // Events are adjacent, and their bytes are counted separately. The other rows are the
         // stream, its queue entry and the ticket.
-        Ok(envelope) if envelope.kind == kind::STREAM => 4,
+        Ok(envelope) if matches!(envelope.kind, kind::STREAM | kind::STREAM_SETTING) => 4,
         _ => 1,
     }
 }

@@ -11,7 +11,7 @@ use holdfast_fsm::records::{STREAMS_PREFIX, TableId};
 use holdfast_fsm::streams::StreamAnswer::{self, *};
 use holdfast_fsm::streams::{
     APPENDED_MAX, Ack, Append, CONSUMERS_MAX, Change, EVENT_MAX, Settings, StreamCommand,
-    StreamOperation, StreamRule,
+    StreamOperation, StreamRequest, StreamRule,
 };
 use holdfast_fsm::view::{Events, LIST_MAX, Position};
 use holdfast_fsm::{Metastore, OnceAnswer, Ticket};
@@ -49,7 +49,17 @@ impl Fixture {
     }
 
     fn once(&mut self, ticket: Option<Ticket>, command: &StreamCommand) -> StreamAnswer {
-        let reply = apply_at(&mut self.0, self.1, command.encode(ticket, 1).expect("it encodes"));
+        self.request(ticket, &command.clone().into())
+    }
+
+    fn delete_acknowledged(&mut self, is_on: bool) {
+        let command = on_stream(StreamOperation::Alter(Change::default()));
+        let request = StreamRequest { command, delete_acknowledged: Some(is_on) };
+        assert!(matches!(self.request(None, &request), Done { .. }));
+    }
+
+    fn request(&mut self, ticket: Option<Ticket>, request: &StreamRequest) -> StreamAnswer {
+        let reply = apply_at(&mut self.0, self.1, request.encode(ticket, 1).expect("it encodes"));
         match OnceAnswer::decode(&reply).expect("a response") {
             OnceAnswer::Done(answer) | OnceAnswer::Before { answer, .. } => {
                 StreamAnswer::decode(&answer).expect("a response")
@@ -115,6 +125,52 @@ fn cursor_rewinds_only_on_request_and_stays_within_stream() {
     let forget = on_stream(StreamOperation::Forget { consumer: "billing".to_owned() });
     assert_eq!([fixture.apply(&forget), fixture.apply(&forget)], [at(3), NoConsumer]);
     assert_eq!(fixture.apply(&ack("more", 0, false)), at(0));
+}
+
+#[test]
+fn an_event_is_deleted_once_every_consumer_has_acknowledged_it() {
+    let mut fixture = Fixture::new(Settings::default());
+    let forget = |name: &str| on_stream(StreamOperation::Forget { consumer: name.to_owned() });
+    fixture.delete_acknowledged(true);
+    for (command, oldest) in [
+        (append(None, &["e"; 6]), 1),
+        (ack("slow", 0, false), 1),
+        (ack("fast", 5, false), 1),
+        (ack("slow", 2, false), 3),
+        (ack("fast", 3, true), 3),
+        (ack("slow", 6, false), 4),
+        (forget("fast"), 7),
+        (forget("slow"), 7),
+    ] {
+        fixture.apply(&command);
+        assert_eq!(fixture.trim(), 0);
+        assert_eq!(
+            fixture.versions(&Position::After(0)),
+            Vec::from_iter(oldest..=6),
+            "{command:?}"
+        );
+    }
+    fixture.apply(&append(None, &["without consumers"]));
+    fixture.delete_acknowledged(false);
+    fixture.apply(&ack("late", 7, false));
+    assert_eq!(fixture.versions(&Position::After(0)), [7]);
+}
+
+#[test]
+fn a_consumer_that_registers_or_rewinds_between_two_trims_keeps_its_events() {
+    for command in [ack("new", 300, false), ack("old", 300, true)] {
+        let mut fixture = Fixture::new(Settings::default());
+        for _ in 0..5 {
+            fixture.apply(&append(None, &["e"; APPENDED_MAX]));
+        }
+        fixture.apply(&ack("old", 640, false));
+        assert_eq!(fixture.versions(&Position::After(0)).len(), 640, "it is off by default");
+        fixture.delete_acknowledged(true);
+        assert_eq!(fixture.0.view().trim_due().expect("read").value.1, Some(0));
+        fixture.apply(&command);
+        fixture.apply(&StreamCommand::Trim);
+        assert_eq!(fixture.versions(&Position::After(0)), Vec::from_iter(301..=640));
+    }
 }
 
 #[test]

@@ -19,7 +19,9 @@ use holdfast_fsm::checked::CheckedCommand;
 use holdfast_fsm::command::{Envelope, EnvelopeFault, kind};
 use holdfast_fsm::view::{Cache, Family, LIST_MAX, Position};
 use holdfast_fsm::{Metastore, ReadError, StoreOptions, View};
-use holdfast_fsm::{assign::AssignToMember, child::CreateChild, mvcc::MvccCommand};
+use holdfast_fsm::{
+    assign::AssignToMember, child::CreateChild, mvcc::MvccCommand, streams::StreamRequest,
+};
 use holdfast_log::MemDisk;
 
 type Machine = Metastore<MemDisk>;
@@ -90,6 +92,10 @@ fn encode_again(command: &[u8]) -> Option<Bytes> {
             Some(checked).filter(|it| *it != it.operation.clone().into())?.encode(ticket, request)
         }
         kind::MVCC => MvccCommand::open(&envelope).ok()?.encode(request),
+        kind::STREAM_SETTING => {
+            let (ticket, stream) = StreamRequest::open(&envelope).ok()?;
+            stream.encode(ticket, request)
+        }
         _ => return None,
     };
     Some(again.expect("a decoded value fits the limits"))

@@ -135,6 +135,36 @@ fn streams_wait_for_the_last_older_member() {
 }
 
 #[test]
+fn acknowledged_events_are_deleted_once_every_member_supports_that() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut trio, older) = (Cluster::over(dir.path()), ["--upgrade-entry-types", "1023"]);
+    for node in 0..3 {
+        let older = if node == 2 { &older[..] } else { &[] };
+        trio.start(node, binary(), &[&["--cluster-state", "new"][..], older].concat());
+    }
+    trio.all_ready();
+    said(&trio, "create jobs");
+    let rejected = call(trio.port, "PATCH", "/jobs", &json!({ "delete_acknowledged": true })).1;
+    assert_eq!(rejected["older_member"], "n3", "{rejected}");
+    trio.stop(2);
+    trio.start(2, binary(), &[]);
+    said(&trio, "alter jobs --delete-acknowledged on");
+    assert!(said(&trio, "list").contains("deleted"));
+    for _ in 0..3 {
+        assert_eq!(call(trio.port, "POST", "/jobs/events", &events(&["old"; 128])).0, 200);
+    }
+    said(&trio, "append jobs new");
+    said(&trio, "ack jobs slow 0");
+    said(&trio, "ack jobs fast 385");
+    assert_eq!(call(trio.port, "GET", "/jobs", &Value::Null).1["events"], 385);
+    said(&trio, "ack jobs slow 384");
+    eventually("the leader deletes the rest", || {
+        (said(&trio, "read jobs") == "new\n").then_some(())
+    });
+    trio.stop_all();
+}
+
+#[test]
 fn invalid_requests_are_rejected_and_min_ack_is_enforced() {
     let dir = tempfile::tempdir().expect("a directory");
     let dev = Dev::start(dir.path(), 1, &[]);

@@ -77,6 +77,9 @@ pub mod kind {
     /// A topic command that sets a [policy](crate::policy), or that names the schema versions it was
     /// checked against.
     pub const CHECKED_TOPIC: u16 = 1024;
+    /// A stream command with a setting that [`STREAM`] cannot express
+    /// ([`StreamRequest`](crate::streams::StreamRequest)).
+    pub const STREAM_SETTING: u16 = 1025;
 
     /// Every type that a [`Command`](super::Command) has, in order.
     pub const KNOWN: [u16; 14] = [
@@ -101,10 +104,10 @@ pub mod kind {
         [ONCE, TRANSACTION, EXPIRE, ALTER_TOPIC, ADD_SCHEMA, CREATE_WHOLE_TOPIC, REAP, STREAM];
     /// The types after [`STREAM`], which also have their own payload. The length of [`LATER`] is
     /// part of its released type, so new types go here.
-    pub const ADDED: &[u16] = &[ASSIGN_TO_MEMBER, CREATE_CHILD, MVCC, CHECKED_TOPIC];
+    pub const ADDED: &[u16] = &[ASSIGN_TO_MEMBER, CREATE_CHILD, MVCC, CHECKED_TOPIC, STREAM_SETTING];
     /// The newest type that this build applies. A store or snapshot that has applied a newer type
     /// is rejected.
-    pub const NEWEST: u16 = CHECKED_TOPIC;
+    pub const NEWEST: u16 = STREAM_SETTING;
 }
 
 const FLAG_SESSION: u8 = 1;

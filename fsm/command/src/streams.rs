@@ -1,4 +1,5 @@
-//! Event streams, with conditional appends, consumer cursors, and retention by age and size.
+//! Event streams, with conditional appends, consumer cursors, and retention by age, size and
+//! acknowledgement.
 //!
 //! The first event has version 1, and a stream's version is that of its last event. Any command may
 //! carry a [`Ticket`], which makes it execute once across retries.
@@ -256,6 +257,49 @@ impl StreamCommand {
     /// [`CodecError`]; it is the same on every replica, so it is returned as a response.
     pub fn open(envelope: &Envelope<'_>) -> Result<(Option<Ticket>, Self), CodecError> {
         codec::decode(WHAT, envelope.payload())
+    }
+}
+
+/// A [`StreamCommand`] with the setting that the frozen [`Settings`] and [`Change`] cannot store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StreamRequest {
+    /// The command.
+    pub command: StreamCommand,
+    /// Whether the stream deletes the events that all of its consumers have acknowledged. Only a
+    /// creation and an alteration use it. With a value, the entry has the type
+    /// [`kind::STREAM_SETTING`], so no older build ever applies an entry to such a stream.
+    pub delete_acknowledged: Option<bool>,
+}
+
+impl From<StreamCommand> for StreamRequest {
+    fn from(command: StreamCommand) -> Self {
+        Self { command, delete_acknowledged: None }
+    }
+}
+
+impl StreamRequest {
+    /// Like [`StreamCommand::encode`].
+    ///
+    /// # Errors
+    /// [`CodecError::Unencodable`] if a field exceeds every limit.
+    pub fn encode(&self, ticket: Option<Ticket>, request: u128) -> Result<Bytes, CodecError> {
+        let Some(setting) = self.delete_acknowledged else {
+            return self.command.encode(ticket, request);
+        };
+        let payload = codec::encode(WHAT, &(ticket, &self.command, setting))?;
+        Ok(encode_envelope(kind::STREAM_SETTING, None, Some(request), &payload))
+    }
+
+    /// Decodes the payload of an envelope of type [`kind::STREAM`] or [`kind::STREAM_SETTING`].
+    ///
+    /// # Errors
+    /// As [`StreamCommand::open`].
+    pub fn open(envelope: &Envelope<'_>) -> Result<(Option<Ticket>, Self), CodecError> {
+        if envelope.kind == kind::STREAM {
+            return StreamCommand::open(envelope).map(|(ticket, it)| (ticket, it.into()));
+        }
+        let (ticket, command, setting) = codec::decode(WHAT, envelope.payload())?;
+        Ok((ticket, Self { command, delete_acknowledged: Some(setting) }))
     }
 }
 

@@ -4,6 +4,9 @@
 //! version is assigned twice. Each entry removes a bounded number of rows. A stream with more to
 //! remove waits in the trim queue, which is ordered by due time.
 //!
+//! Acknowledged events are removed only by comparing them with the cursors as of the removing entry.
+//! A consumer therefore keeps every event after its cursor from the entry that registers or rewinds it.
+//!
 //! Arithmetic saturates. Clients of an old release could write these keys, so the rows may contain
 //! any value, and no entry may crash a replica.
 
@@ -12,32 +15,36 @@ use crate::once;
 use crate::records::KvValue;
 use crate::records::details::{read, row};
 use crate::records::streams::{
-    Due, Event, Stream, counter_key, cursor_key, due_key, event_key, group_key, queue_prefix,
-    stream_key, stream_prefix,
+    Due, Event, Stream, acknowledged_key, counter_key, cursor_key, due_key, event_key, group_key,
+    queue_prefix, stream_key, stream_prefix,
 };
 use crate::rows::Rows;
 use holdfast_command::OnceAnswer;
 use holdfast_command::streams::{
     Append, CONSUMERS_MAX, REMOVED_MAX, Settings, StreamAnswer, StreamCommand, StreamOperation,
-    StreamRule,
+    StreamRequest, StreamRule,
 };
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{Entry, Micros};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Executes a [`StreamCommand`], at most once per ticket.
+/// Executes a [`StreamRequest`], at most once per ticket.
 pub(super) fn apply(
     rows: &mut Rows<'_>,
     entry: &Entry,
     envelope: &Envelope<'_>,
 ) -> Result<OnceAnswer, StoreFault> {
-    let Ok((ticket, command)) = StreamCommand::open(envelope) else {
+    let Ok((ticket, StreamRequest { command, delete_acknowledged })) =
+        StreamRequest::open(envelope)
+    else {
         return Ok(OnceAnswer::Done(rows.undecodable(StreamAnswer::Undecodable).encode()));
     };
     once::execute_with_ticket(rows, entry, ticket, |rows| {
         let answer = match command.validate() {
-            Ok(()) => Streams { rows, entry, budget: REMOVED_MAX }.run(command)?,
+            Ok(()) => {
+                Streams { rows, entry, delete_acknowledged, budget: REMOVED_MAX }.run(command)?
+            }
             Err(rule) => StreamAnswer::Invalid(rule),
         };
         // Store rejections too. A delayed duplicate must not succeed after the client has received
@@ -49,6 +56,8 @@ pub(super) fn apply(
 struct Streams<'a, 'txn> {
     rows: &'a mut Rows<'txn>,
     entry: &'a Entry,
+    /// The setting that a creation or an alteration stores.
+    delete_acknowledged: Option<bool>,
     /// Rows that this entry may still remove.
     budget: usize,
 }
@@ -68,6 +77,12 @@ impl Streams<'_, '_> {
         self.rows.remove::<KvValue>(key)
     }
 
+    fn stream(&self, name: &str) -> Result<Option<Stream>, StoreFault> {
+        let Some(stream) = self.get::<Stream>(&stream_key(name))? else { return Ok(None) };
+        let acknowledged = self.get(&acknowledged_key(stream.incarnation))?;
+        Ok(Some(Stream { acknowledged, ..stream }))
+    }
+
     fn run(mut self, command: StreamCommand) -> StreamResult {
         match command {
             StreamCommand::Place { group, instead_of } => {
@@ -77,15 +92,13 @@ impl Streams<'_, '_> {
                 Ok(StreamAnswer::Placed { group: self.get(&group_key())? })
             }
             StreamCommand::Create { name, settings, at_ms } => self.create(&name, settings, at_ms),
-            StreamCommand::With { name, incarnation, deed } => {
-                match self.get::<Stream>(&stream_key(&name))? {
-                    None => Ok(StreamAnswer::NotFound),
-                    Some(live) if incarnation.is_some_and(|it| it != live.incarnation) => {
-                        Ok(StreamAnswer::WrongIncarnation { current: live.incarnation })
-                    }
-                    Some(live) => self.run_operation(&name, live, deed),
+            StreamCommand::With { name, incarnation, deed } => match self.stream(&name)? {
+                None => Ok(StreamAnswer::NotFound),
+                Some(live) if incarnation.is_some_and(|it| it != live.incarnation) => {
+                    Ok(StreamAnswer::WrongIncarnation { current: live.incarnation })
                 }
-            }
+                Some(live) => self.run_operation(&name, live, deed),
+            },
             StreamCommand::Trim => self.trim_due(),
         }
     }
@@ -97,7 +110,9 @@ impl Streams<'_, '_> {
         let incarnation =
             self.get::<u64>(&counter_key())?.unwrap_or(0).saturating_add(1).max(at_ms);
         self.put(&counter_key(), &incarnation)?;
-        self.put(&stream_key(name), &Stream { incarnation, settings, ..Stream::default() })?;
+        let mut stream = Stream { incarnation, settings, ..Stream::default() };
+        self.store_setting(&mut stream)?;
+        self.put(&stream_key(name), &stream)?;
         Ok(StreamAnswer::Done { incarnation, version: 0 })
     }
 
@@ -109,7 +124,10 @@ impl Streams<'_, '_> {
     ) -> StreamResult {
         let incarnation = stream.incarnation;
         match operation {
-            StreamOperation::Alter(change) => stream.settings = change.of(stream.settings),
+            StreamOperation::Alter(change) => {
+                stream.settings = change.of(stream.settings);
+                self.store_setting(&mut stream)?;
+            }
             StreamOperation::Append(append) => {
                 if let Some(rejection) = self.append(&mut stream, append)? {
                     return Ok(rejection);
@@ -128,6 +146,9 @@ impl Streams<'_, '_> {
                     return Ok(StreamAnswer::NoConsumer);
                 }
                 stream.consumers = stream.consumers.saturating_sub(1);
+                if stream.acknowledged.is_some() {
+                    self.store_lowest_cursor(&mut stream)?;
+                }
             }
         }
         let version = stream.version;
@@ -179,7 +200,36 @@ impl Streams<'_, '_> {
         }
         let version = before.filter(|_| !rewind).map_or(through, |before| before.max(through));
         self.put(&key, &version)?;
-        Ok(StreamAnswer::Done { incarnation: stream.incarnation, version })
+        let incarnation = stream.incarnation;
+        if stream.acknowledged.is_some() {
+            self.store_lowest_cursor(&mut stream)?;
+            self.trim(name, stream)?;
+        }
+        Ok(StreamAnswer::Done { incarnation, version })
+    }
+
+    /// Turns the deletion of acknowledged events on or off, if the entry says so.
+    fn store_setting(&mut self, stream: &mut Stream) -> Result<(), StoreFault> {
+        match self.delete_acknowledged {
+            None => Ok(()),
+            Some(true) => self.store_lowest_cursor(stream),
+            Some(false) => {
+                stream.acknowledged = None;
+                self.remove(&acknowledged_key(stream.incarnation)).map(drop)
+            }
+        }
+    }
+
+    /// Updates [`Stream::acknowledged`], so that an append need not read the cursors.
+    fn store_lowest_cursor(&mut self, stream: &mut Stream) -> Result<(), StoreFault> {
+        let prefix = cursor_key(stream.incarnation, "");
+        let keys = self.rows.first_keys(&prefix, CONSUMERS_MAX as usize)?;
+        let cursors = keys.iter().map(|key| Ok(self.get::<u64>(key)?.unwrap_or(0)));
+        let lowest = cursors.collect::<Result<Vec<_>, StoreFault>>()?.into_iter().min();
+        self.put(
+            &acknowledged_key(stream.incarnation),
+            stream.acknowledged.insert(lowest.unwrap_or(0)),
+        )
     }
 
     /// Removes expired events until the budget is used up, and stores the stream.
@@ -188,7 +238,10 @@ impl Streams<'_, '_> {
             let key = event_key(stream.incarnation, stream.trimmed.saturating_add(1));
             let Some(oldest) = self.get::<Event>(&key)? else { break None };
             let newer_bytes = stream.bytes.saturating_sub(oldest.value.len() as u64);
-            let due = expiry_time(stream.settings, oldest.time, newer_bytes);
+            let due = match stream.acknowledged {
+                Some(through) if oldest.version <= through => Some(0),
+                _ => expiry_time(stream.settings, oldest.time, newer_bytes),
+            };
             if self.budget == 0 || due.is_none_or(|due| due > self.entry.time) {
                 break due;
             }
@@ -226,7 +279,7 @@ impl Streams<'_, '_> {
             if due.at > self.entry.time {
                 break;
             }
-            let live = self.get::<Stream>(&stream_key(&due.name))?;
+            let live = self.stream(&due.name)?;
             match live.filter(|live| live.incarnation == due.incarnation) {
                 Some(live) => {
                     self.remove(&key)?;

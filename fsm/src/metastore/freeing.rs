@@ -4,7 +4,7 @@ use crate::View;
 use crate::command::{Envelope, kind};
 use crate::mvcc::{MvccCommand, Op, RangeEnd, Txn};
 use bytes::Bytes;
-use holdfast_command::streams::StreamCommand;
+use holdfast_command::streams::StreamRequest;
 use holdfast_command::{Once, Operation, Transaction};
 
 pub(super) fn frees(command: &Bytes) -> bool {
@@ -18,8 +18,8 @@ pub(super) fn frees(command: &Bytes) -> bool {
             Ok((_, transaction)) if transaction.adds_no_data() => KV_DELETE,
             _ => kind::TRANSACTION,
         },
-        kind::STREAM => match StreamCommand::open(&envelope) {
-            Ok((_, command)) if command.frees() => KV_DELETE,
+        kind::STREAM | kind::STREAM_SETTING => match StreamRequest::open(&envelope) {
+            Ok((_, request)) if request.command.frees() => KV_DELETE,
             _ => kind::STREAM,
         },
         kind::MVCC => match MvccCommand::open(&envelope) {

@@ -30,6 +30,11 @@ pub struct Stream {
     pub bytes: u64,
     /// How many consumers it has.
     pub consumers: u32,
+    /// If the stream deletes acknowledged events, the version up to which all consumers have
+    /// acknowledged them, or zero without consumers. It has its own row, because the encoding of
+    /// this record is frozen.
+    #[serde(skip)]
+    pub acknowledged: Option<u64>,
     /// The log time at which its oldest event expires, if ever. The stream is in the trim queue
     /// under this time.
     pub(crate) due: Option<Micros>,
@@ -98,6 +103,11 @@ pub(crate) fn events_prefix(incarnation: u64) -> Vec<u8> {
 /// The key of an [`Event`].
 pub(crate) fn event_key(incarnation: u64, version: u64) -> Vec<u8> {
     reserved_key(format_args!("{incarnation:016x}/e/{version:016x}"))
+}
+
+/// The key that stores [`Stream::acknowledged`].
+pub(crate) fn acknowledged_key(incarnation: u64) -> Vec<u8> {
+    reserved_key(format_args!("{incarnation:016x}/acknowledged"))
 }
 
 /// The key that stores a consumer's last acknowledged version.

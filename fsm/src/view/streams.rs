@@ -5,7 +5,8 @@ use crate::reader::Reader;
 use crate::records::KvValue;
 use crate::records::details::read;
 use crate::records::streams::{
-    Due, Event, Stream, cursor_key, event_key, events_prefix, group_key, queue_prefix, stream_key,
+    Due, Event, Stream, acknowledged_key, cursor_key, event_key, events_prefix, group_key,
+    queue_prefix, stream_key,
 };
 use holdfast_consensus::Micros;
 use holdfast_consensus::fault::StoreFault;
@@ -45,6 +46,15 @@ fn get<T: DeserializeOwned>(reader: &Reader, key: &[u8]) -> Result<Option<T>, St
     Ok(read(reader.get(key)?).map(|(value, _)| value))
 }
 
+/// Adds the field that is stored outside the stream's row.
+fn completed(reader: &Reader, stream: Stream) -> Result<Stream, StoreFault> {
+    Ok(Stream { acknowledged: get(reader, &acknowledged_key(stream.incarnation))?, ..stream })
+}
+
+fn named(reader: &Reader, name: &str) -> Result<Option<Stream>, StoreFault> {
+    get(reader, &stream_key(name))?.map(|stream| completed(reader, stream)).transpose()
+}
+
 /// Lists the values under a full key prefix, each with the rest of its key.
 fn with_prefix<T: DeserializeOwned>(
     reader: &Reader,
@@ -79,7 +89,10 @@ impl View {
         limit: usize,
     ) -> Result<At<Vec<(String, Stream)>>, ReadError> {
         let after = after.map(stream_key);
-        self.read(|reader, _| with_prefix(reader, &stream_key(""), after.as_deref(), limit))
+        self.read(|reader, _| {
+            let rows = with_prefix(reader, &stream_key(""), after.as_deref(), limit)?;
+            rows.into_iter().map(|(name, stream)| Ok((name, completed(reader, stream)?))).collect()
+        })
     }
 
     /// A stream with its consumers.
@@ -88,7 +101,7 @@ impl View {
     /// [`ReadError`].
     pub fn stream(&self, name: &str) -> Result<At<Option<Consumed>>, ReadError> {
         self.read(|reader, _| {
-            let Some(stream) = get::<Stream>(reader, &stream_key(name))? else { return Ok(None) };
+            let Some(stream) = named(reader, name)? else { return Ok(None) };
             let cursors = with_prefix(reader, &cursor_key(stream.incarnation, ""), None, LIST_MAX)?;
             Ok(Some(Consumed { stream, cursors }))
         })
@@ -105,7 +118,7 @@ impl View {
         limit: usize,
     ) -> Result<At<Option<Events>>, ReadError> {
         self.read(|reader, _| {
-            let Some(stream) = get::<Stream>(reader, &stream_key(name))? else { return Ok(None) };
+            let Some(stream) = named(reader, name)? else { return Ok(None) };
             let incarnation = stream.incarnation;
             let after = match from {
                 Position::After(version) => *version,

@@ -19,7 +19,9 @@ use holdfast_fsm::mvcc::{
 use holdfast_fsm::policy::{Compatibility, PolicyChange};
 use holdfast_fsm::reap::Reap;
 use holdfast_fsm::records::{Owner, ResourceKind, Stamp, TOPICS_PREFIX, VolumeId};
-use holdfast_fsm::streams::{Append, Change, Settings, StreamCommand, StreamOperation};
+use holdfast_fsm::streams::{
+    Append, Change, Settings, StreamCommand, StreamOperation, StreamRequest,
+};
 use holdfast_fsm::topics::{AddSchema, AlterTopic, CreateWhole, TopicChange, TopicCommand};
 use holdfast_fsm::transaction::{Compare, IdempotencyTicket, Operation, Transaction};
 use holdfast_fsm::{Command, CreateTopic, DeleteTopic, Once, PutMember, SessionRef, Ticket};
@@ -116,7 +118,11 @@ fn streams() -> Vec<Encoded> {
         StreamCommand::Place { group: 1, instead_of: None },
     ];
     let ticket = |place| (place == 1).then_some(TICKET);
-    all.iter().enumerate().map(|(place, command)| command.encode(ticket(place), 1)).collect()
+    let encode = |(place, command)| {
+        let delete_acknowledged = (place == 4).then_some(true);
+        StreamRequest { command, delete_acknowledged }.encode(ticket(place), 1)
+    };
+    all.into_iter().enumerate().map(encode).collect()
 }
 
 fn keys() -> Vec<Encoded> {

@@ -9,7 +9,9 @@ use super::{Consistency, page_size};
 use super::{Context, Need, Service};
 use calls::{GroupRequest, broken, done, not_found};
 use holdfast_fsm::records::Stream;
-use holdfast_fsm::streams::{self, Ack, Append, Change, Settings, StreamCommand, StreamOperation};
+use holdfast_fsm::streams::{
+    self, Ack, Append, Change, Settings, StreamCommand, StreamOperation, StreamRequest,
+};
 use holdfast_fsm::{Image, Ticket, View};
 use holdfast_host::clock;
 use holdfast_node::auth::grants::{Access, Subject};
@@ -56,6 +58,7 @@ pub(crate) struct Listed {
     bytes: u64,
     retention_ms: Option<u64>,
     retention_bytes: Option<u64>,
+    delete_acknowledged: bool,
     #[schemars(with = "String")]
     min_ack: Ack,
 }
@@ -90,7 +93,18 @@ impl Listed {
         let Stream { incarnation, version, trimmed, bytes, settings, .. } = *stream;
         let Settings { retention_ms, retention_bytes, min_ack } = settings;
         let events = version.saturating_sub(trimmed);
-        Self { name, incarnation, version, events, bytes, retention_ms, retention_bytes, min_ack }
+        let delete_acknowledged = stream.acknowledged.is_some();
+        Self {
+            name,
+            incarnation,
+            version,
+            events,
+            bytes,
+            retention_ms,
+            retention_bytes,
+            delete_acknowledged,
+            min_ack,
+        }
     }
 }
 
@@ -100,6 +114,8 @@ struct Target<'a> {
     group_request: GroupRequest<'a>,
     name: String,
     incarnation: Option<u64>,
+    /// The new value of this setting, in an alteration.
+    delete_acknowledged: Option<bool>,
     cx: &'a Context,
 }
 
@@ -108,9 +124,10 @@ impl Target<'_> {
         self.group_request.group().await?.ok_or_else(|| not_found(&self.name))
     }
 
-    fn command(&self, deed: StreamOperation) -> Result<(Option<Ticket>, StreamCommand), Error> {
+    fn command(&self, deed: StreamOperation) -> Result<(Option<Ticket>, StreamRequest), Error> {
         let (name, incarnation) = (self.name.clone(), self.incarnation);
         let command = StreamCommand::With { name, incarnation, deed };
+        let command = StreamRequest { command, delete_acknowledged: self.delete_acknowledged };
         Ok((ticket(self.cx, &command)?, command))
     }
 
@@ -130,16 +147,16 @@ impl Target<'_> {
 
 /// Returns the idempotency ticket of a command, which is the same on every node and in every
 /// attempt.
-fn ticket(cx: &Context, command: &StreamCommand) -> Result<Option<Ticket>, Error> {
-    command.validate().map_err(broken)?;
+fn ticket(cx: &Context, request: &StreamRequest) -> Result<Option<Ticket>, Error> {
+    request.command.validate().map_err(broken)?;
     let timeless = || {
-        let mut command = command.clone();
+        let mut request = request.clone();
         if let StreamCommand::With { deed: StreamOperation::Append(Append { at_ms, .. }), .. }
-        | StreamCommand::Create { at_ms, .. } = &mut command
+        | StreamCommand::Create { at_ms, .. } = &mut request.command
         {
             *at_ms = 0;
         }
-        command.encode(None, 0)
+        request.encode(None, 0)
     };
     cx.key.ticket_for(0, timeless, b"")
 }
@@ -149,7 +166,7 @@ async fn written(
     group: &Group<RealStore>,
     name: &str,
     ticket: Option<Ticket>,
-    command: &StreamCommand,
+    command: &StreamRequest,
 ) -> Result<Written, Error> {
     let (at, answer) = group_request.write(group, ticket, command).await?;
     let (incarnation, version) = done(name, answer)?;
@@ -203,6 +220,7 @@ impl Service {
             group_request: GroupRequest::new(&self.node, cx.timeout_ms()),
             name,
             incarnation,
+            delete_acknowledged: None,
             cx,
         })
     }
@@ -213,11 +231,15 @@ impl Service {
         cx: &Context,
         name: String,
         settings: Change,
+        delete_acknowledged: Option<bool>,
     ) -> Result<Written, Error> {
         self.may_use_stream(cx, Access::Write, &name, None)?;
         let settings = settings.of(Settings::default());
         let command =
             StreamCommand::Create { name: name.clone(), settings, at_ms: clock::wall_millis() };
+        // The default does not need the newer entry type.
+        let delete_acknowledged = delete_acknowledged.filter(|is_on| *is_on);
+        let command = StreamRequest { command, delete_acknowledged };
         let (ticket, group_request) =
             (ticket(cx, &command)?, GroupRequest::new(&self.node, cx.timeout_ms()));
         let group = group_request.get_or_bootstrap().await?;
@@ -232,8 +254,9 @@ impl Service {
         cx: &Context,
         stream: StreamRef,
         change: Change,
+        delete_acknowledged: Option<bool>,
     ) -> Result<Written, Error> {
-        self.target(cx, Access::Admin, stream, None)?
+        Target { delete_acknowledged, ..self.target(cx, Access::Admin, stream, None)? }
             .audited("alter", StreamOperation::Alter(change))
             .await
     }

@@ -5,6 +5,7 @@ mod events;
 use super::ask::{Ask, ask, expect_success};
 use super::data::{Kept, PrefixArgs, ReadArgs, all_pages, done, kept, time};
 use super::node::{confirm, is_interactive};
+use super::rules::Switch;
 use super::show::{table, table_of};
 use super::{ClientArgs, Failure, print_line};
 use bytes::Bytes;
@@ -34,6 +35,9 @@ pub(super) struct SettingsArgs {
     /// Remove the oldest events beyond this size, as in 500MiB or 2GB, or unlimited
     #[arg(long, value_name = "SIZE", value_parser = size)]
     retention_size: Option<Kept>,
+    /// Remove events once the stream has consumers and all have acknowledged them [default for a new stream: off]
+    #[arg(long, value_enum)]
+    delete_acknowledged: Option<Switch>,
     /// The weakest acknowledgement level that an append may use [default for a new stream: quorum]
     #[arg(long, value_name = "LEVEL", value_parser = ["quorum", "none"])]
     min_ack: Option<String>,
@@ -157,6 +161,7 @@ impl SettingsArgs {
         let fields = [
             ("retention_ms", limit(self.retention)),
             ("retention_bytes", limit(self.retention_size)),
+            ("delete_acknowledged", self.delete_acknowledged.map(|it| json!(it == Switch::On))),
             ("min_ack", self.min_ack.map(Value::from)),
         ];
         let given = fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
@@ -199,7 +204,9 @@ pub(super) async fn stream(command: StreamCommand) -> Result<(), Failure> {
         StreamCommand::Alter { of, settings } => {
             let body = settings.body();
             if body == json!({}) {
-                return Err(Failure::usage("name --retention, --retention-size or --min-ack"));
+                return Err(Failure::usage(
+                    "name --retention, --retention-size, --delete-acknowledged or --min-ack",
+                ));
             }
             let answer = of.ask(Method::PATCH, "", "", &body).await?;
             (of.client, answer, format!("altered stream {}", of.name))
@@ -263,11 +270,12 @@ fn stream_table(streams: &[Value]) -> String {
         };
         let mut row = ["name", "incarnation", "version", "events", "bytes"].map(text).to_vec();
         row.extend([kept(&stream["retention_ms"]), text("retention_bytes"), text("min_ack")]);
+        row.push(if stream["delete_acknowledged"] == true { "deleted" } else { "kept" }.to_owned());
         row
     };
     let head =
         ["NAME", "INCARNATION", "VERSION", "EVENTS", "BYTES", "MAX AGE", "MAX BYTES", "MIN ACK"];
-    let head = head.map(str::to_owned).to_vec();
+    let head = head.into_iter().chain(["ACKNOWLEDGED"]).map(str::to_owned).collect();
     table(&[head].into_iter().chain(streams.iter().map(row)).collect::<Vec<_>>())
 }
 

@@ -85,6 +85,34 @@ fn links_between_topics_with_schemas_hold_every_property() {
     assert!(run.marks.contains_key("link-attached"), "{:?}", run.marks);
 }
 
+/// The arguments of the calls are drawn, so it tries variants until both have happened.
+#[test]
+fn expired_leases_resume_and_acknowledged_events_are_deleted() {
+    let mut missing = vec!["lease-resumed", "event-consumed"];
+    for variant in 0..12 {
+        let mut text = "holdfast-tape 1\nsetup: leases no-users seconds=5\n".to_owned();
+        for slot in 10..80 {
+            let lease = match slot {
+                ..20 => "register_broker",
+                20..60 => "may_act_as_broker",
+                60..75 => "broker_heartbeat",
+                _ => "release_broker",
+            };
+            let stream = ["alter_stream", "append", "acknowledge"][slot % 3];
+            let variant = 70 * variant + slot - 10;
+            text += &format!("op c39 {slot}: kind={stream} variant={variant}\n");
+            text += &format!("op c43 {slot}: kind={lease} variant={variant}\n");
+        }
+        let run = run(&Source::Tape(Tape::parse(&text).expect("a tape")));
+        assert_eq!(run.violation, None, "{text}");
+        missing.retain(|mark| !run.marks.contains_key(mark));
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no variant reached {missing:?}");
+}
+
 /// The public methods of the service that are not requests, and what they do instead.
 const PLUMBING: &[(&str, &str)] = &[
     ("new", "constructs the service"),

@@ -2,7 +2,9 @@
 
 use super::{Draw, Drawn};
 use bytes::Bytes;
-use holdfast_fsm::streams::{Ack, Append, Change, Settings, StreamCommand, StreamOperation};
+use holdfast_fsm::streams::{
+    Ack, Append, Change, Settings, StreamCommand, StreamOperation, StreamRequest,
+};
 
 impl Draw<'_> {
     pub fn stream_command(&mut self) -> Drawn {
@@ -22,7 +24,13 @@ impl Draw<'_> {
             let incarnation = self.maybe("pinned", 400, |draw| draw.near("incarnation", current));
             StreamCommand::With { deed: self.stream_operation(&name, None), name, incarnation }
         };
-        command.encode(self.maybe_ticket(), self.request)
+        let delete_acknowledged = self.delete_acknowledged();
+        StreamRequest { command, delete_acknowledged }.encode(self.maybe_ticket(), self.request)
+    }
+
+    /// Only a creation and an alteration may take notice of this setting.
+    pub fn delete_acknowledged(&mut self) -> Option<bool> {
+        self.maybe("sets-deletion", 300, |draw| !draw.choices.chance("keeps-acknowledged", 200))
     }
 
     /// A size limit is often about the size of the stream without its oldest event.

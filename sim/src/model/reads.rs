@@ -286,12 +286,21 @@ struct Summary {
     trimmed: u64,
     bytes: u64,
     consumers: u64,
+    acknowledged: Option<u64>,
 }
 
 impl From<&records::Stream> for Summary {
     fn from(it: &records::Stream) -> Self {
         let records::Stream { incarnation, settings, version, trimmed, bytes, consumers, .. } = *it;
-        Self { incarnation, settings, version, trimmed, bytes, consumers: consumers.into() }
+        Self {
+            incarnation,
+            settings,
+            version,
+            trimmed,
+            bytes,
+            consumers: consumers.into(),
+            acknowledged: it.acknowledged,
+        }
     }
 }
 
@@ -299,6 +308,8 @@ impl From<&streams::Stream> for Summary {
     fn from(it: &streams::Stream) -> Self {
         let streams::Stream { incarnation, settings, version, .. } = *it;
         let consumers = it.cursors.len() as u64;
-        Self { incarnation, settings, version, trimmed: it.trimmed(), bytes: it.bytes(), consumers }
+        let lowest = it.cursors.values().copied().min().unwrap_or(0);
+        let (trimmed, acknowledged) = (it.trimmed(), it.delete_acknowledged.then_some(lowest));
+        Self { incarnation, settings, version, trimmed, bytes: it.bytes(), consumers, acknowledged }
     }
 }

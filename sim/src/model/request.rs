@@ -10,7 +10,7 @@ use holdfast_fsm::command::{Envelope, EnvelopeFault, kind};
 use holdfast_fsm::expire::{Expire, ExpireAnswer};
 use holdfast_fsm::mvcc::{MvccAnswer, MvccCommand, Rejection};
 use holdfast_fsm::reap::Reap;
-use holdfast_fsm::streams::{StreamAnswer, StreamCommand};
+use holdfast_fsm::streams::{StreamAnswer, StreamRequest};
 use holdfast_fsm::topics::TopicAnswer;
 use holdfast_fsm::transaction::{
     Compare, IdempotencyTicket, Operation, Transaction, TransactionAnswer,
@@ -58,7 +58,7 @@ pub(super) enum Request {
     Expire(Expire),
     Reap(Reap),
     Topic(Option<Ticket>, CheckedCommand),
-    Stream(Option<Ticket>, StreamCommand),
+    Stream(Option<Ticket>, StreamRequest),
     Assign(AssignToMember),
     Mvcc(MvccCommand),
     /// The payload does not decode, and this is the response.
@@ -114,8 +114,8 @@ fn payload(envelope: &Envelope<'_>) -> Option<Request> {
             done(TopicAnswer::Undecodable.encode()),
         ),
         1019 => (Reap::open(envelope).map(Request::Reap), ExpireAnswer::Undecodable.encode()),
-        1020 => (
-            StreamCommand::open(envelope).map(|(ticket, command)| Request::Stream(ticket, command)),
+        1020 | kind::STREAM_SETTING => (
+            StreamRequest::open(envelope).map(|(ticket, command)| Request::Stream(ticket, command)),
             done(StreamAnswer::Undecodable.encode()),
         ),
         1021 => (AssignToMember::open(envelope).map(Request::Assign), Answer::Undecodable.encode()),
@@ -181,7 +181,7 @@ pub fn describe(entry: &Entry, response: &[u8]) -> String {
     let typed = match decode(entry).ok().flatten().map(|command| command.kind) {
         Some(kind::ONCE) => wrapped(|it| text(Answer::decode(it))),
         Some(kind::TRANSACTION) => wrapped(|it| text(TransactionAnswer::decode(it))),
-        Some(kind::STREAM) => wrapped(|it| text(StreamAnswer::decode(it))),
+        Some(kind::STREAM | kind::STREAM_SETTING) => wrapped(|it| text(StreamAnswer::decode(it))),
         Some(
             kind::ALTER_TOPIC..=kind::CREATE_WHOLE_TOPIC | kind::CREATE_CHILD | kind::CHECKED_TOPIC,
         ) => wrapped(|it| text(TopicAnswer::decode(it))),

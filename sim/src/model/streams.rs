@@ -7,7 +7,7 @@ use holdfast_consensus::Micros;
 use holdfast_fsm::Ticket;
 use holdfast_fsm::records::Event;
 use holdfast_fsm::streams::{
-    Ack, Append, Settings, StreamAnswer, StreamCommand, StreamOperation, StreamRule,
+    Ack, Append, Settings, StreamAnswer, StreamCommand, StreamOperation, StreamRequest, StreamRule,
 };
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,6 +19,7 @@ const BATCH: usize = 256;
 pub struct Stream {
     pub incarnation: u64,
     pub settings: Settings,
+    pub delete_acknowledged: bool,
     pub version: u64,
     /// The retained events, oldest first.
     pub events: VecDeque<Event>,
@@ -48,14 +49,22 @@ impl Stream {
     }
 
     pub(super) fn rows(&self) -> usize {
-        self.events.len() + self.cursors.len()
+        self.events.len() + self.cursors.len() + usize::from(self.delete_acknowledged)
+    }
+
+    /// True if the stream deletes acknowledged events, has consumers, and none of them needs this one.
+    pub fn is_consumed(&self, event: &Event) -> bool {
+        self.delete_acknowledged
+            && !self.cursors.is_empty()
+            && self.cursors.values().all(|through| *through >= event.version)
     }
 
     /// The log time from which the oldest event is to be deleted. It is zero if the newer events
-    /// alone reach the size limit.
+    /// alone reach the size limit, or if it is consumed.
     pub(crate) fn due(&self) -> Option<Micros> {
         let oldest = self.events.front()?;
         match self.settings.retention_bytes {
+            _ if self.is_consumed(oldest) => Some(0),
             Some(limit) if self.bytes() - oldest.value.len() as u64 >= limit => Some(0),
             _ => Some(keys::after(oldest.time, self.settings.retention_ms?)),
         }
@@ -97,7 +106,8 @@ impl Stream {
 }
 
 impl Streams {
-    fn run(&mut self, command: StreamCommand, now: Micros) -> Response {
+    fn run(&mut self, request: StreamRequest, now: Micros) -> Response {
+        let StreamRequest { command, delete_acknowledged } = request;
         limits::stream_command(&command).map_err(StreamAnswer::Invalid)?;
         match command {
             StreamCommand::Place { group, instead_of } => {
@@ -112,22 +122,26 @@ impl Streams {
                 }
                 let incarnation = at_ms.max(self.last_incarnation.saturating_add(1));
                 self.last_incarnation = incarnation;
-                self.live.insert(name, Stream { incarnation, settings, ..Stream::default() });
+                let delete_acknowledged = delete_acknowledged == Some(true);
+                let stream =
+                    Stream { incarnation, settings, delete_acknowledged, ..Stream::default() };
+                self.live.insert(name, stream);
                 Ok(StreamAnswer::Done { incarnation, version: 0 })
             }
             StreamCommand::With { name, incarnation, deed } => {
-                self.operate(&name, incarnation, deed, now)
+                self.operate(&name, incarnation, (deed, delete_acknowledged), now)
             }
             StreamCommand::Trim => Ok(self.trim(now)),
         }
     }
 
-    /// An alteration, an append and the removal of a consumer also apply the retention.
+    /// An alteration, an append and the removal of a consumer also apply the retention. So does
+    /// an acknowledgement, if the stream deletes acknowledged events.
     fn operate(
         &mut self,
         name: &str,
         pinned: Option<u64>,
-        operation: StreamOperation,
+        (operation, delete_acknowledged): (StreamOperation, Option<bool>),
         now: Micros,
     ) -> Response {
         let stream = self.live.get_mut(name).ok_or(StreamAnswer::NotFound)?;
@@ -136,7 +150,9 @@ impl Streams {
         require(pinned.unwrap_or(incarnation) == incarnation, other)?;
         match operation {
             StreamOperation::Acknowledge { consumer, through, rewind } => {
-                return stream.acknowledge(consumer, through, rewind);
+                let done = stream.acknowledge(consumer, through, rewind)?;
+                stream.retain(now, if stream.delete_acknowledged { BATCH } else { 0 });
+                return Ok(done);
             }
             StreamOperation::Delete => {
                 let version = stream.version;
@@ -153,6 +169,8 @@ impl Streams {
                 *retention_ms = change.retention_ms.unwrap_or(*retention_ms);
                 *retention_bytes = change.retention_bytes.unwrap_or(*retention_bytes);
                 *min_ack = change.min_ack.unwrap_or(*min_ack);
+                stream.delete_acknowledged =
+                    delete_acknowledged.unwrap_or(stream.delete_acknowledged);
             }
         }
         stream.retain(now, BATCH);
@@ -187,7 +205,7 @@ impl Streams {
 
 impl Model {
     /// Every response is stored for retries, including a rejection.
-    pub(super) fn stream_command(&mut self, ticket: Option<Ticket>, it: StreamCommand) -> Bytes {
+    pub(super) fn stream_command(&mut self, ticket: Option<Ticket>, it: StreamRequest) -> Bytes {
         self.idempotent(ticket, |model| {
             let (Ok(answer) | Err(answer)) = model.streams.run(it, model.time);
             (answer.encode(), Some(answer.encode()))

@@ -6,7 +6,8 @@ use futures_util::FutureExt;
 use holdfast_consensus::LogId;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
-use holdfast_fsm::streams::{StreamAnswer, StreamCommand, StreamRule};
+use holdfast_fsm::command::kind;
+use holdfast_fsm::streams::{StreamAnswer, StreamCommand, StreamRequest, StreamRule};
 use holdfast_fsm::{OnceAnswer, ReadError, Ticket, View};
 use holdfast_host::clock;
 use holdfast_node::error::{Error, Kind};
@@ -82,14 +83,14 @@ impl<'a> GroupRequest<'a> {
             Ok::<_, ReadError>(group)
         };
         let group = reading(&view, free).await??;
-        match self.in_metadata(&StreamCommand::Place { group, instead_of }).await? {
+        match self.in_metadata(&StreamCommand::Place { group, instead_of }.into()).await? {
             StreamAnswer::Placed { group } => Ok(group),
             other => Err(Error::internal(format!("unexpected response {other:?}"))),
         }
     }
 
     /// Executes a command in the metadata group.
-    pub(super) async fn in_metadata(&self, command: &StreamCommand) -> Result<StreamAnswer, Error> {
+    pub(super) async fn in_metadata(&self, command: &StreamRequest) -> Result<StreamAnswer, Error> {
         let (at, result) = submit(self.node, self.encoded(None, command)?, self.left_ms()).await?;
         Ok(decoded(at, &result)?.1)
     }
@@ -97,10 +98,21 @@ impl<'a> GroupRequest<'a> {
     fn encoded(
         &self,
         ticket: Option<Ticket>,
-        command: &StreamCommand,
+        request: &StreamRequest,
     ) -> Result<bytes::Bytes, Error> {
-        command.validate().map_err(broken)?;
-        command.encode(ticket, self.node.request_id()).map_err(|e| Error::invalid(e.to_string()))
+        request.command.validate().map_err(broken)?;
+        request.encode(ticket, self.node.request_id()).map_err(|e| Error::invalid(e.to_string()))
+    }
+
+    /// Uses [`kind::STREAM_SETTING`] in the metadata group first. Only that group waits until every
+    /// member supports a type, and keeps older builds out afterwards.
+    async fn exclude_older_builds(&self) -> Result<(), Error> {
+        let used = reading(&open_view(self.node, false)?, View::newest_type).await??;
+        if used < kind::STREAM_SETTING {
+            let command = StreamCommand::Trim;
+            self.in_metadata(&StreamRequest { command, delete_acknowledged: Some(false) }).await?;
+        }
+        Ok(())
     }
 
     /// Executes a command, and returns its entry and its response.
@@ -108,8 +120,11 @@ impl<'a> GroupRequest<'a> {
         &self,
         group: &Group<RealStore>,
         ticket: Option<Ticket>,
-        command: &StreamCommand,
+        command: &StreamRequest,
     ) -> Result<(LogId, StreamAnswer), Error> {
+        if command.delete_acknowledged.is_some() {
+            self.exclude_older_builds().await?;
+        }
         let call = Call::ProposeUnique { command: self.encoded(ticket, command)? };
         match traced_call(group.handle(), call, self.left()).await {
             Outcome::Committed { at, result } => decoded(at, &result),
@@ -123,7 +138,7 @@ impl<'a> GroupRequest<'a> {
         &self,
         group: &Group<RealStore>,
         ticket: Option<Ticket>,
-        command: &StreamCommand,
+        command: &StreamRequest,
     ) -> Result<(), Error> {
         if let Some(why) = group.status().not_ready() {
             return Err(Error::not_ready(why));

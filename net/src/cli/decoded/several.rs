@@ -7,7 +7,7 @@ use holdfast_fsm::command::{Envelope, kind};
 use holdfast_fsm::expire::Expire;
 use holdfast_fsm::reap::Reap;
 use holdfast_fsm::records::Stamp;
-use holdfast_fsm::streams::StreamCommand;
+use holdfast_fsm::streams::StreamRequest;
 use holdfast_fsm::transaction::{Compare, Operation, Transaction};
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ pub(super) enum Several {
     Transaction(Option<Ticket>, Transaction),
     Expire(Expire),
     Reap(Reap),
-    Stream(StreamCommand),
+    Stream(StreamRequest),
 }
 
 /// Decodes the entry, if it is one of these.
@@ -29,7 +29,9 @@ pub(super) fn of(entry: &Entry) -> Option<Several> {
         }
         kind::EXPIRE => Expire::open(&envelope).ok().map(Several::Expire),
         kind::REAP => Reap::open(&envelope).ok().map(Several::Reap),
-        kind::STREAM => StreamCommand::open(&envelope).ok().map(|(_, it)| Several::Stream(it)),
+        kind::STREAM | kind::STREAM_SETTING => {
+            StreamRequest::open(&envelope).ok().map(|(_, it)| Several::Stream(it))
+        }
         _ => None,
     }
 }

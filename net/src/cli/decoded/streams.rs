@@ -2,10 +2,15 @@
 
 use super::{bytes, quoted};
 use holdfast_fsm::command::kind;
-use holdfast_fsm::streams::{StreamCommand, StreamOperation};
+use holdfast_fsm::streams::{StreamCommand, StreamOperation, StreamRequest};
 use serde_json::{Value, json};
 
-pub(super) fn text(command: &StreamCommand) -> String {
+pub(super) fn text(request: &StreamRequest) -> String {
+    let setting = request.delete_acknowledged.map(|it| format!(", delete_acknowledged {it}"));
+    command_text(&request.command) + &setting.unwrap_or_default()
+}
+
+fn command_text(command: &StreamCommand) -> String {
     let (name, deed) = match command {
         StreamCommand::Place { group, .. } => return format!("keep streams in group {group}"),
         StreamCommand::Trim => return "trim streams".to_owned(),
@@ -32,8 +37,8 @@ pub(super) fn text(command: &StreamCommand) -> String {
     }
 }
 
-pub(super) fn fields(command: &StreamCommand) -> Value {
-    let (word, mut fields) = match command {
+pub(super) fn fields(request: &StreamRequest) -> Value {
+    let (word, mut fields) = match &request.command {
         StreamCommand::Place { group, instead_of } => {
             ("place", json!({ "group": group, "instead_of": instead_of }))
         }
@@ -48,6 +53,10 @@ pub(super) fn fields(command: &StreamCommand) -> Value {
         }
     };
     (fields["command"], fields["type"]) = (json!(format!("stream_{word}")), json!(kind::STREAM));
+    if let Some(setting) = request.delete_acknowledged {
+        fields["delete_acknowledged"] = json!(setting);
+        fields["type"] = json!(kind::STREAM_SETTING);
+    }
     fields
 }
 

@@ -102,12 +102,14 @@ pub(super) fn on_commit(world: &World, metadata: &Log, streams: Option<&Log>) {
             if let Some(last) = new.events.back().filter(|_| new.version > old.version) {
                 take_effect(world, metadata, &last.value, log.end());
             }
-            let removed = old.events.iter().take_while(|it| it.version <= new.trimmed());
-            for event in
-                removed.filter(|it| new.settings.retention_bytes.is_none() && it.value[0] == b'v')
-            {
-                world.mark("event-expired");
-                world.check("expiry", has_lived(world, &event.value, new.settings.retention_ms));
+            for event in old.events.iter().take_while(|it| it.version <= new.trimmed()) {
+                if new.is_consumed(event) {
+                    world.mark("event-consumed");
+                } else if new.settings.retention_bytes.is_none() && event.value[0] == b'v' {
+                    world.mark("event-expired");
+                    world
+                        .check("expiry", has_lived(world, &event.value, new.settings.retention_ms));
+                }
             }
         }
     } else {

@@ -229,7 +229,7 @@ fn listed((name, it): (&String, &Stream)) -> Row {
     let row = json!({
         "name": name, "incarnation": it.incarnation, "version": it.version, "events": it.events.len(), "bytes": it.bytes(),
         "retention_ms": it.settings.retention_ms, "retention_bytes": it.settings.retention_bytes,
-        "min_ack": it.settings.min_ack,
+        "min_ack": it.settings.min_ack, "delete_acknowledged": it.delete_acknowledged,
     });
     (Right::stream(Level::Read, name), name.clone(), row)
 }

@@ -105,7 +105,9 @@ pub(super) fn apply(log: &Log, at: u64, resource: &str, command: Drawn) -> Outco
 
 fn decode(kind: u16, response: &Bytes) -> Option<Value> {
     Some(match (kind, OnceAnswer::decode(response)) {
-        (kind::STREAM, Ok(OnceAnswer::Done(it))) => json(&StreamAnswer::decode(&it).ok()?),
+        (kind::STREAM | kind::STREAM_SETTING, Ok(OnceAnswer::Done(it))) => {
+            json(&StreamAnswer::decode(&it).ok()?)
+        }
         (kind::ALTER_TOPIC.., Ok(OnceAnswer::Done(it))) => json(&TopicAnswer::decode(&it).ok()?),
         _ => json(&Answer::decode(response).ok()?),
     })

@@ -11,7 +11,7 @@ use crate::slots::Slot;
 use crate::world::world;
 use bytes::Bytes;
 use holdfast_fsm::streams::StreamOperation::{self, Acknowledge, Alter, Delete, Forget};
-use holdfast_fsm::streams::{Ack, Append, Change, Settings, StreamCommand};
+use holdfast_fsm::streams::{Ack, Append, Change, Settings, StreamCommand, StreamRequest};
 use holdfast_node::error::{Error, Kind};
 use holdfast_service::leader::Progress;
 use holdfast_service::streams::StreamRef;
@@ -31,6 +31,7 @@ pub(super) struct Write {
     /// The last committed index of the streams before the request.
     floor: u64,
     operation: StreamOperation,
+    delete_acknowledged: Option<bool>,
 }
 
 /// The right to a stream, or to the cursor of one consumer.
@@ -87,7 +88,14 @@ impl Call for Write {
             }
             let current = draw.model.streams().get(&name).map_or(0, |it| it.incarnation);
             let incarnation = draw.maybe("pinned", 400, |draw| draw.near("incarnation", current));
-            Self { incarnation, creates, ..Self::new(request, name, operation) }
+            let delete_acknowledged =
+                draw.delete_acknowledged().filter(|_| matches!(operation, Alter(_)) && !is_kept);
+            Self {
+                incarnation,
+                creates,
+                delete_acknowledged,
+                ..Self::new(request, name, operation)
+            }
         })
     }
 
@@ -118,10 +126,12 @@ impl Call for Write {
     async fn send(self, service: &Service, mut cx: Context) -> Result<Value, Error> {
         let stream = || StreamRef { name: self.name.clone(), incarnation: self.incarnation };
         Ok(match self.operation {
-            Alter(it) if self.creates => {
-                json(&service.create_stream(&cx, stream().name, it).await?)
+            Alter(it) if self.creates => json(
+                &service.create_stream(&cx, stream().name, it, self.delete_acknowledged).await?,
+            ),
+            Alter(it) => {
+                json(&service.alter_stream(&cx, stream(), it, self.delete_acknowledged).await?)
             }
-            Alter(it) => json(&service.alter_stream(&cx, stream(), it).await?),
             Delete => json(&service.delete_stream(&cx, stream()).await?),
             Forget { consumer } => json(&service.forget_consumer(&cx, stream(), consumer).await?),
             Acknowledge { consumer, through, rewind } => {
@@ -186,7 +196,14 @@ impl Write {
             *last = writes.begin(claim, last.len());
         }
         let floor = request.world.ledger.borrow().streams.end();
-        Self { name, incarnation: None, creates: false, floor, operation }
+        Self {
+            name,
+            incarnation: None,
+            creates: false,
+            floor,
+            operation,
+            delete_acknowledged: None,
+        }
     }
 
     const fn append(&self) -> Option<&Append> {
@@ -215,6 +232,7 @@ impl Write {
             }
             _ => StreamCommand::With { name, incarnation: self.incarnation, deed },
         };
+        let command = StreamRequest { command, delete_acknowledged: self.delete_acknowledged };
         let outcome = oracle::apply(log, at, "stream", command.encode(None, 0));
         if let Some(Append { ack: Ack::None, expected, events, .. }) = self.append() {
             require(is_name(&self.name) && expected.is_none(), INVALID)?;

@@ -24,7 +24,8 @@ use holdfast_service::{Context, Service};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-const SETTINGS: &str = r#"{"retention_ms"?, "retention_bytes"?, "min_ack"?}"#;
+const SETTINGS: &str =
+    r#"{"retention_ms"?, "retention_bytes"?, "delete_acknowledged"?, "min_ack"?}"#;
 
 /// The acknowledgement that an append waits for.
 #[derive(Copy, Clone, Default, Deserialize, JsonSchema)]
@@ -59,18 +60,22 @@ pub(super) struct StreamSettings {
     /// The oldest event is removed while the newer ones alone have this many bytes.
     #[serde(deserialize_with = "given")]
     retention_bytes: Option<Option<u64>>,
+    /// Events are removed once the stream has consumers and all have acknowledged them.
+    delete_acknowledged: Option<bool>,
     /// An append that requests a weaker acknowledgement is rejected.
     min_ack: Option<Waited>,
 }
 
-/// Reads the change in a request. A stream has no entity tag, so conditional headers cannot be
-/// evaluated.
-async fn change(headers: &HeaderMap, body: Body) -> Result<Change, ApiError> {
+/// Reads the change in a request, and its `delete_acknowledged`. A stream has no entity tag, so
+/// conditional headers cannot be evaluated.
+async fn change(headers: &HeaderMap, body: Body) -> Result<(Change, Option<bool>), ApiError> {
     if !preconditions(headers)?.only_demand_existence() {
         return Err(ApiError::invalid("a stream has no entity tag: name it by ?incarnation="));
     }
-    let StreamSettings { retention_ms, retention_bytes, min_ack } = json_of(body, SETTINGS).await?;
-    Ok(Change { retention_ms, retention_bytes, min_ack: min_ack.map(Ack::from) })
+    let StreamSettings { retention_ms, retention_bytes, delete_acknowledged, min_ack } =
+        json_of(body, SETTINGS).await?;
+    let min_ack = min_ack.map(Ack::from);
+    Ok((Change { retention_ms, retention_bytes, min_ack }, delete_acknowledged))
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -130,8 +135,9 @@ pub(super) async fn create(
 ) -> Result<(StatusCode, Json<Written>), ApiError> {
     let (Path(name), cx) = (path?, cx.with_timeout(query?.timeout_ms));
     service.may_use_stream(&cx, Access::Write, &name, None)?;
-    let settings = change(&headers, body).await?;
-    Ok((StatusCode::CREATED, Json(service.create_stream(&cx, name, settings).await?)))
+    let (settings, delete_acknowledged) = change(&headers, body).await?;
+    let created = service.create_stream(&cx, name, settings, delete_acknowledged).await?;
+    Ok((StatusCode::CREATED, Json(created)))
 }
 
 pub(super) async fn alter(
@@ -144,7 +150,8 @@ pub(super) async fn alter(
 ) -> Result<Json<Written>, ApiError> {
     let (cx, stream) = target(cx, path?.0, query)?;
     service.may_use_stream(&cx, Access::Admin, &stream.name, None)?;
-    Ok(Json(service.alter_stream(&cx, stream, change(&headers, body).await?).await?))
+    let (change, delete_acknowledged) = change(&headers, body).await?;
+    Ok(Json(service.alter_stream(&cx, stream, change, delete_acknowledged).await?))
 }
 
 pub(super) async fn delete(
