@@ -255,8 +255,13 @@ fn policies() -> [(&'static str, Vec<u8>); 4] {
         compatibility: Some(Compatibility::Forward),
         visibility_timeout_ms: Some(Some(30_000)),
     };
-    let checked =
-        vec![TopicState { name: "orders".to_owned(), incarnation: 258, version: 259, schema: 2 }];
+    let checked = vec![TopicState {
+        name: "orders".to_owned(),
+        incarnation: 258,
+        version: 259,
+        schema: 2,
+        attachment: 3,
+    }];
     let command = CheckedCommand { operation: TopicOperation::Topic(alter), policy, checked };
     let row = holdfast_consensus::codec::encode("policy", &TopicPolicy::default().changed(policy));
     let invalid = TopicAnswer::Invalid(TopicRule::VisibilityTimeout);

@@ -71,7 +71,13 @@ fn a_schema_is_added_only_in_the_state_that_it_was_checked_against() {
     let mut machine = fresh();
     apply_one(&mut machine, None, &create("a"));
     let add = |version, latest| CheckedCommand {
-        checked: vec![TopicState { name: "a".to_owned(), incarnation: 1, version, schema: latest }],
+        checked: vec![TopicState {
+            name: "a".to_owned(),
+            incarnation: 1,
+            version,
+            schema: latest,
+            attachment: 0,
+        }],
         ..TopicOperation::Topic(schema(1, b"{}".to_vec())).into()
     };
     let mut require =
@@ -94,6 +100,42 @@ fn a_schema_is_added_only_in_the_state_that_it_was_checked_against() {
     }
     apply_one(&mut machine, None, &delete("a", None));
     assert_eq!(rows(&machine), 1, "only the total size of all schemas remains");
+}
+
+#[test]
+fn a_schema_is_not_added_after_its_link_was_reversed() {
+    let mut machine = fresh();
+    let states = |of_a, of_b| {
+        let state = |name: &str, incarnation, version, attachment| TopicState {
+            name: name.to_owned(),
+            incarnation,
+            version,
+            schema: 0,
+            attachment,
+        };
+        vec![state("a", 1, 4, of_a), state("b", 2, 2, of_b)]
+    };
+    for command in [create("a"), create("b"), attach(("a", 1), ("b", 2), &[0; 3])] {
+        apply_one(&mut machine, None, &command);
+    }
+    let mut require =
+        CheckedCommand::from(TopicOperation::Topic(alter(1, 1, TopicChange::default())));
+    require.policy.compatibility = Some(Compatibility::Backward);
+    checked_once(&mut machine, None, &require);
+    apply_one(&mut machine, None, &detach("a", None));
+    let Command::AttachChild(reverse) = attach(("b", 2), ("a", 1), &[0; 3]) else {
+        panic!("a link")
+    };
+    let reverse = CheckedCommand { checked: states(0, 0), ..TopicOperation::Link(reverse).into() };
+    let reverse = entry(6, Body::Command(reverse.encode(None, 6).expect("it encodes")));
+    assert_eq!(apply_entry(&mut machine, reverse), Answer::Attached { incarnation: 6 });
+
+    let added = TopicAnswer::SchemaAdded { incarnation: 1, schema: 1 };
+    for (checked, expected) in [(states(3, 0), TopicAnswer::Unchecked), (states(0, 6), added)] {
+        let add =
+            CheckedCommand { checked, ..TopicOperation::Topic(schema(1, b"{}".to_vec())).into() };
+        assert_eq!(checked_once(&mut machine, None, &add), OnceAnswer::Done(expected.encode()));
+    }
 }
 
 #[test]

@@ -31,6 +31,8 @@ pub struct TopicState {
     pub version: u64,
     /// Its latest schema version, or zero.
     pub schema: u32,
+    /// The link to its parent, or zero. A link between two topics cannot be reversed without changing this.
+    pub attachment: u64,
 }
 
 /// What a [`CheckedCommand`] does. Each operation has the response of its own entry type.

@@ -104,7 +104,8 @@ pub mod kind {
         [ONCE, TRANSACTION, EXPIRE, ALTER_TOPIC, ADD_SCHEMA, CREATE_WHOLE_TOPIC, REAP, STREAM];
     /// The types after [`STREAM`], which also have their own payload. The length of [`LATER`] is
     /// part of its released type, so new types go here.
-    pub const ADDED: &[u16] = &[ASSIGN_TO_MEMBER, CREATE_CHILD, MVCC, CHECKED_TOPIC, STREAM_SETTING];
+    pub const ADDED: &[u16] =
+        &[ASSIGN_TO_MEMBER, CREATE_CHILD, MVCC, CHECKED_TOPIC, STREAM_SETTING];
     /// The newest type that this build applies. A store or snapshot that has applied a newer type
     /// is rejected.
     pub const NEWEST: u16 = STREAM_SETTING;

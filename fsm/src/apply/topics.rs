@@ -9,7 +9,7 @@ use crate::command::kind;
 use crate::records::details::{
     self, count_key, details_key, grown_key, policy_key, row, schema_key, topic_prefix, total_key,
 };
-use crate::records::{self, KvValue, SchemaCount, Stamp, TableId, Topic, TopicDetails};
+use crate::records::{self, KvValue, Link, SchemaCount, Stamp, TableId, Topic, TopicDetails};
 use crate::versions::Family;
 use bytes::Bytes;
 use holdfast_command::checked::TopicState;
@@ -123,7 +123,9 @@ pub(super) fn state(
     let found = details::read::<TopicDetails>(context.rows.get(&details_key(&topic))?);
     let version = found.map_or(topic.incarnation, |(_, version)| version);
     let schema = schema_count(context, &count_key(&topic))?.latest;
-    Ok(TopicState { name: topic.name, incarnation: topic.incarnation, version, schema })
+    let link = context.rows.get::<Link>(&records::key(TableId::Links, topic.name.as_bytes()))?;
+    let attachment = link.map_or(0, |link| link.stamp.incarnation);
+    Ok(TopicState { name: topic.name, incarnation: topic.incarnation, version, schema, attachment })
 }
 
 pub(super) fn create(

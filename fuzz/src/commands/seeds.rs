@@ -185,7 +185,8 @@ fn policies() -> Vec<Encoded> {
         visibility_timeout_ms: Some(Some(9)),
     };
     let add = TopicCommand::AddSchema(AddSchema { name: name(), incarnation: 1, document });
-    let checked = vec![TopicState { name: name(), incarnation: 1, version: 1, schema: 0 }];
+    let checked =
+        vec![TopicState { name: name(), incarnation: 1, version: 1, schema: 0, attachment: 0 }];
     vec![
         CheckedCommand { policy, ..TopicOperation::Topic(TopicCommand::Create(whole)).into() }
             .encode(None, 1),

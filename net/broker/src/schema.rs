@@ -7,8 +7,10 @@ pub(crate) struct Schema(Result<Validator, String>);
 
 impl Schema {
     pub(crate) fn compile(document: &[u8]) -> Self {
+        // Holdfast treats `format` as an annotation when it compares two versions.
+        let options = jsonschema::options().should_validate_formats(false);
         let document = serde_json::from_slice(document).map_err(|why| why.to_string());
-        Self(document.and_then(|it| Validator::new(&it).map_err(|why| why.to_string())))
+        Self(document.and_then(|it| options.build(&it).map_err(|why| why.to_string())))
     }
 
     pub(crate) fn check(&self, record: &str) -> Result<(), String> {

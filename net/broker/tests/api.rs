@@ -81,6 +81,8 @@ async fn a_partition_survives_a_restart_and_ends_with_its_topic() {
     let (mut events, one) = (node.events(), TopicSettings::new(1));
     let orders = node.create_topic("orders", &one).await.expect("created");
     let partition = reaches(&mut events, &orders, State::Open).await;
+    // Without a file, another node could move the copy as empty.
+    assert!(partition.directory().join("in-use").exists());
     partition.write(|it| append(it, b"abc")).await.expect("open").expect("written");
     assert_eq!(kind(partition.write(|_| panic!("a bug")).await), ErrorKind::Unknown);
     assert_eq!(kind(node.discard(&orders, 1, vec![1]).await), ErrorKind::Kept);
@@ -145,6 +147,7 @@ async fn commands_are_typed_and_their_errors_have_kinds() {
 
     (settings.partitions, settings.retention) = (2, Some(Duration::from_secs(7200)));
     settings.max_record_bytes = Some(100);
+    settings.visibility_timeout = Some(Duration::from_secs(30));
     node.alter_topic("child", &settings).await.expect("altered");
     let metadata = node.read().await.expect("a quorum");
     let topics = metadata.topics(None).await.expect("read");

@@ -46,8 +46,12 @@ enum Reason<'a> {
     TooComplex,
 }
 
-/// Proves that `wide` accepts every document that `narrow` accepts.
-pub(crate) fn require_subset(narrow: &[u8], wide: &[u8]) -> Result<(), Obstacle> {
+/// Proves that `wide` accepts every document that `narrow` accepts. `steps` counts the work of a request, which is limited.
+pub(crate) fn require_subset(
+    narrow: &[u8],
+    wide: &[u8],
+    steps: &mut usize,
+) -> Result<(), Obstacle> {
     let parse = |text, in_narrow| {
         document::parse(text).map_err(|e| Obstacle {
             in_narrow,
@@ -60,7 +64,7 @@ pub(crate) fn require_subset(narrow: &[u8], wide: &[u8]) -> Result<(), Obstacle>
     if narrow == wide {
         return Ok(());
     }
-    let proof = || prover::prove(Document::new(&narrow)?, Document::new(&wide)?);
+    let mut proof = || prover::prove(Document::new(&narrow)?, Document::new(&wide)?, steps);
     proof().map_err(|Gap { keyword, at, reason }| {
         let in_narrow = path(&narrow, at);
         Obstacle {

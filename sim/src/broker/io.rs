@@ -133,7 +133,8 @@ pub enum Act {
     },
     /// Drop an accepted record.
     Discard(Accepted),
-    /// Permanently remove an entry from the trash. Unguarded brokers have no trash.
+    /// Permanently remove an entry from the trash. No broker produces it, because the production sweep
+    /// empties the trash. It remains for compatibility.
     Reap {
         /// Its name in the trash.
         name: String,

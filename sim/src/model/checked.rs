@@ -21,7 +21,14 @@ impl Model {
     pub fn topic_state(&self, name: &str) -> Option<TopicState> {
         let it = self.topics.get(name)?;
         let (name, schema) = (name.to_owned(), it.latest_schema());
-        Some(TopicState { name, incarnation: it.incarnation, version: it.version, schema })
+        let attachment = self.placements.links().get(&name).map_or(0, |link| link.incarnation);
+        Some(TopicState {
+            name,
+            incarnation: it.incarnation,
+            version: it.version,
+            schema,
+            attachment,
+        })
     }
 
     /// The topics whose schemas must have been compared for a command.

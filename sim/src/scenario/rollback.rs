@@ -2,6 +2,7 @@
 
 use super::broker_losses::{L, R, freeze_checkpoint};
 use super::driver::{MILLI, SECOND, ScenarioDriver, off_plot};
+use crate::broker::Mode;
 use crate::check::Verdict;
 use crate::trace::{What, figure};
 use crate::world::World;
@@ -88,7 +89,9 @@ impl Rollback {
                 world.status(R).is_some_and(|n1| n1.applied.last.index == n1.snapshot)
             };
             // Before that the store is empty, and an unguarded sweep would remove every copy.
-            if !driver.world.run_without_broker(R, is_restored, SECOND)? {
+            if driver.mode == Mode::On {
+                driver.until("n1 restores its snapshot", SECOND, is_restored)?;
+            } else if !driver.world.run_without_broker(R, is_restored, SECOND)? {
                 return Err(off_plot("n1 does not restore its snapshot"));
             }
             driver.tell_of(R, "restores its store from the snapshot");

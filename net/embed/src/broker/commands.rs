@@ -190,6 +190,7 @@ fn fields(settings: &TopicSettings) -> Value {
     json!({
         "partitions": settings.partitions,
         "retention_ms": settings.retention.map(millis),
+        "visibility_timeout_ms": settings.visibility_timeout.map(millis),
         "max_record_bytes": settings.max_record_bytes,
     })
 }

@@ -2,6 +2,7 @@
 
 use super::{Node, error};
 use crate::Error;
+use holdfast_fsm::policy::TopicPolicy;
 use holdfast_fsm::records::{self, Stamp};
 use holdfast_fsm::view::{Cache, Family, WholeTopic};
 use holdfast_fsm::{ReadError, View};
@@ -45,13 +46,15 @@ pub struct TopicSettings {
     pub retention: Option<Duration>,
     /// The size of the largest record.
     pub max_record_bytes: Option<u64>,
+    /// How long a delivered record is hidden from other consumers.
+    pub visibility_timeout: Option<Duration>,
 }
 
 impl TopicSettings {
     /// Settings without limits.
     #[must_use]
     pub const fn new(partitions: u32) -> Self {
-        Self { partitions, retention: None, max_record_bytes: None }
+        Self { partitions, retention: None, max_record_bytes: None, visibility_timeout: None }
     }
 }
 
@@ -66,11 +69,12 @@ pub struct Topic {
 }
 
 impl Topic {
-    fn new(whole: WholeTopic) -> Self {
+    fn new((whole, policy): (WholeTopic, TopicPolicy)) -> Self {
         let settings = TopicSettings {
             partitions: whole.topic.partitions,
             retention: whole.topic.retention_ms.map(Duration::from_millis),
             max_record_bytes: whole.details.max_record_bytes,
+            visibility_timeout: policy.visibility_timeout_ms.map(Duration::from_millis),
         };
         Self { id: TopicId(whole.topic.stamp), settings }
     }
@@ -110,13 +114,13 @@ impl Metadata {
     /// The topic that has this name.
     pub async fn topic(&self, name: &str) -> Result<Option<Topic>, Error> {
         let name = name.to_owned();
-        self.get(move |view| Ok(view.whole_topic(&name)?.value.map(Topic::new))).await
+        self.get(move |view| Ok(view.topic_policy(&name)?.value.map(Topic::new))).await
     }
 
     /// The next page of topics, sorted by name. The page after the last is empty.
     pub async fn topics(&self, after: Option<&str>) -> Result<Vec<Topic>, Error> {
         let after = after.map(str::to_owned);
-        let page = self.get(move |view| view.whole_topics(after.as_deref(), usize::MAX)).await?;
+        let page = self.get(move |view| view.topic_policies(after.as_deref(), usize::MAX)).await?;
         Ok(page.value.into_iter().map(Topic::new).collect())
     }
 

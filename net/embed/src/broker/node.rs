@@ -8,7 +8,7 @@ use holdfast_fsm::guard::Claim;
 use holdfast_fsm::plane::DISCARD_MAX;
 use holdfast_host::clock;
 use holdfast_host::internal::spawn_critical;
-use holdfast_node::broker::{Copies, blocking, kept};
+use holdfast_node::broker::{Copies, in_directory, kept};
 use holdfast_node::error::{Error as NodeError, Kind};
 use holdfast_node::node::Phase;
 use holdfast_node::startup::Running;
@@ -249,7 +249,7 @@ impl Node {
                 .and_then(|it| partitions.plane().discard(it, &view, &topic, count, &records));
             done.map(drop).map_err(|why| kept(&format!("accepted records of {}", topic.name), &why))
         };
-        blocking(discard).await.map_err(error)
+        in_directory(&self.inner, discard).await.map_err(error)
     }
 }
 

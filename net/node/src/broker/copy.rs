@@ -207,10 +207,17 @@ impl LocalCopy {
     /// # Errors
     /// The cursor is ahead or belongs to another link, or the copy is gone.
     pub async fn advance(self: &Arc<Self>, link: &Link, next: u64) -> Result<(), Error> {
-        self.with_cursor(link, move |copy, link| {
-            copy.partitions.plane().advance_cursor(&copy.stamp, &link.child, &cursor(link, next))
-        })
-        .await
+        let advance = move |copy: &Self, link: &Link| match copy.partitions.plane().advance_cursor(
+            &copy.stamp,
+            &link.child,
+            &cursor(link, next),
+        ) {
+            Err(Keep::Changed) => Ok(false),
+            advanced => advanced.map(|()| true),
+        };
+        let why =
+            || format!("the cursor of {} is ahead, or belongs to another link", link.child.name);
+        self.with_cursor(link, advance).await?.then_some(()).ok_or_else(|| Error::conflict(why()))
     }
 
     async fn with_cursor<T: Send + 'static>(
@@ -234,7 +241,7 @@ pub fn kept(what: &str, why: &Keep) -> Error {
     let message = format!("the guard keeps {what}: {why}");
     match why {
         Keep::Disk(_) => storage(message),
-        _ if why.is_quarantine() || *why == Keep::Changed => Error::conflict(message),
+        _ if why.is_quarantine() => Error::conflict(message),
         _ => Error::new(Kind::Conflict, KEPT, message).not_committed(),
     }
 }

@@ -244,7 +244,10 @@ pub async fn blocking<T: Send + 'static>(
 }
 
 /// Like [`blocking`], for work in a partition's directory. The node keeps its data directory locked until `work` ends.
-async fn in_directory<T: Send + 'static>(
+///
+/// # Errors
+/// As [`blocking`], or the node has stopped.
+pub async fn in_directory<T: Send + 'static>(
     node: &Node,
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {

@@ -138,6 +138,9 @@ impl<'a> Document<'a> {
                     ("$schema", Some(_)) if is_nested => {
                         return Err(unsupported(keyword, at, "name a draft only at the root"));
                     }
+                    ("type", _) if items(Some(at)).len() > ANY.count_ones() as usize => {
+                        return Err(unsupported(keyword, at, "name each type only once"));
+                    }
                     ("$id", Some(id)) if is_nested && !id.starts_with('#') => nested_id = Some(at),
                     _ => pending.push(at),
                 }

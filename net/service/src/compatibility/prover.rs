@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::ptr;
 
-/// The limits on a comparison. A step visits about one JSON value.
+/// The limits on all comparisons of a request. A step visits about one JSON value.
 const STEPS_MAX: usize = 1_000_000;
 const DEPTH_MAX: usize = 200;
 
@@ -29,15 +29,17 @@ struct Prover<'a> {
     started: Vec<Goal>,
 }
 
-pub(super) fn prove<'a>(narrow: Document<'a>, wide: Document<'a>) -> Proof<'a> {
+pub(super) fn prove<'a>(narrow: Document<'a>, wide: Document<'a>, steps: &mut usize) -> Proof<'a> {
     if narrow.draft != wide.draft {
         let at = wide.root.get("$schema").unwrap_or_else(|| &narrow.root["$schema"]);
         let reason = Reason::Unsupported("the two schemas use different drafts");
         return Err(Gap { keyword: "$schema", at, reason });
     }
     let (assumed, started) = (BTreeSet::new(), Vec::new());
-    let mut prover = Prover { narrow, wide, steps: 0, depth: 0, assumed, started };
-    prover.subset(narrow.root, ANY, wide.root, "false").map_err(|gap| match prover.spend(0) {
+    let mut prover = Prover { narrow, wide, steps: *steps, depth: 0, assumed, started };
+    let proof = prover.subset(narrow.root, ANY, wide.root, "false");
+    *steps = prover.steps;
+    proof.map_err(|gap| match prover.spend(0) {
         true => gap,
         false => Gap { reason: Reason::TooComplex, ..gap },
     })

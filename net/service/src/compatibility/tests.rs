@@ -5,7 +5,7 @@ use holdfast_explain::schema::Schema;
 use serde_json::{Value, json};
 
 fn subset(narrow: &Value, wide: &Value) -> Result<(), Obstacle> {
-    require_subset(narrow.to_string().as_bytes(), wide.to_string().as_bytes())
+    require_subset(narrow.to_string().as_bytes(), wide.to_string().as_bytes(), &mut 0)
 }
 
 /// Each line has a schema, a wider one, and the path that is reported in the other direction. A dash means that the two
@@ -43,8 +43,8 @@ const CHANGES: &str = r##"
 fn everyday_changes_are_accepted_in_one_direction() {
     for line in CHANGES.trim().lines() {
         let [narrow, wide, path] = Vec::from_iter(line.split(" | "))[..] else { panic!("{line}") };
-        assert_eq!(require_subset(narrow.as_bytes(), wide.as_bytes()), Ok(()), "{line}");
-        let obstacle = require_subset(wide.as_bytes(), narrow.as_bytes()).err();
+        assert_eq!(require_subset(narrow.as_bytes(), wide.as_bytes(), &mut 0), Ok(()), "{line}");
+        let obstacle = require_subset(wide.as_bytes(), narrow.as_bytes(), &mut 0).err();
         assert_eq!(obstacle.as_ref().map_or("-", |it| &it.path), path, "{line}: {obstacle:?}");
     }
 }
@@ -220,4 +220,17 @@ fn a_document_stays_valid_under_every_schema_that_is_accepted_as_wider() {
     println!("{counts}");
     assert!(accepted > SEEDS / 2 && rejected > SEEDS / 4, "{counts}");
     assert!(valid > 10 * SEEDS && widened > SEEDS, "{counts}");
+}
+
+#[test]
+fn comparisons_share_their_steps_and_reject_repeated_types() {
+    let (narrow, wide, mut steps) = (br#"{"maxLength":1}"#, br#"{"maxLength":2}"#, 0);
+    assert_eq!(require_subset(narrow, wide, &mut steps), Ok(()));
+    assert!(steps > 0);
+    let spent = require_subset(narrow, wide, &mut 1_000_000).expect_err("no steps are left");
+    assert!(spent.why.contains("too complex"), "{spent:?}");
+    let repeated = serde_json::json!({ "maxLength": 1, "type": vec!["string"; 8] }).to_string();
+    let obstacle = require_subset(repeated.as_bytes(), wide, &mut 0)
+        .expect_err("each step would read the list");
+    assert_eq!(obstacle.path, "/type");
 }

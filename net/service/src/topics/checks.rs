@@ -35,9 +35,21 @@ struct Checker<'a> {
     checked: &'a mut Vec<TopicState>,
 }
 
+/// The state of a topic, whose link [`check`] fills in.
 pub(crate) fn state(topic: &WholeTopic) -> TopicState {
     let (stamp, version, schema) = (&topic.topic.stamp, topic.version, topic.schemas.latest);
-    TopicState { name: stamp.name.clone(), incarnation: stamp.incarnation, version, schema }
+    TopicState {
+        name: stamp.name.clone(),
+        incarnation: stamp.incarnation,
+        version,
+        schema,
+        attachment: 0,
+    }
+}
+
+fn with_link(view: &View, state: TopicState) -> Result<TopicState, Error> {
+    let attachment = view.link(&state.name)?.value.map_or(0, |link| link.stamp.incarnation);
+    Ok(TopicState { attachment, ..state })
 }
 
 /// Runs the comparisons of a command. A missing topic is left for the state machine to report.
@@ -46,10 +58,13 @@ pub(crate) fn check(
     caller: &Caller,
     mut command: CheckedCommand,
 ) -> Result<CheckedCommand, Error> {
+    command.checked =
+        command.checked.into_iter().map(|it| with_link(view, it)).collect::<Result<_, _>>()?;
     let mut checker = Checker { view, caller, checked: &mut command.checked };
+    let steps = &mut 0;
     let topic = |name| view.topic_policy(name).map(|found| found.value);
     match &command.operation {
-        TopicOperation::Topic(TopicCommand::AddSchema(c)) => checker.new_version(c)?,
+        TopicOperation::Topic(TopicCommand::AddSchema(c)) => checker.new_version(c, steps)?,
         TopicOperation::Topic(_) => {}
         TopicOperation::Child(c) => {
             let policy = TopicPolicy::default().changed(command.policy);
@@ -57,7 +72,7 @@ pub(crate) fn check(
                 && (policy.checks_schemas() || its.checks_schemas())
             {
                 let child = c.child.schema.as_ref().map(Version::new);
-                require_link(checker.latest(&parent)?.as_ref(), child.as_ref())?;
+                require_link(steps, checker.latest(&parent)?.as_ref(), child.as_ref())?;
             }
         }
         // A repeated request succeeds even if a topic has started to require compatibility since.
@@ -67,6 +82,7 @@ pub(crate) fn check(
                 && (parent.1.checks_schemas() || child.1.checks_schemas())
             {
                 require_link(
+                    steps,
                     checker.latest(&parent.0)?.as_ref(),
                     checker.latest(&child.0)?.as_ref(),
                 )?;
@@ -79,7 +95,7 @@ pub(crate) fn check(
 impl Checker<'_> {
     /// Returns the topic's latest schema, and makes the command depend on it.
     fn latest(&mut self, topic: &WholeTopic) -> Result<Option<Version>, Error> {
-        let state = state(topic);
+        let state = with_link(self.view, state(topic))?;
         let found = self.view.schema(&state.name, Some(state.schema))?.value;
         let label = may(topic, self.caller, Access::Read)
             .then(|| format!("version {} of topic {}", state.schema, state.name));
@@ -89,18 +105,19 @@ impl Checker<'_> {
         Ok(found.and_then(|(_, schema)| Some(Version { label, document: schema?.document })))
     }
 
-    fn new_version(&mut self, c: &AddSchema) -> Result<(), Error> {
+    fn new_version(&mut self, c: &AddSchema, steps: &mut usize) -> Result<(), Error> {
         let Some((topic, policy)) = self.view.topic_policy(&c.name)?.value else { return Ok(()) };
-        let new = Version::new(&c.document);
+        // The topic's own link is read before the list of links, so that a later change rejects the command.
+        let (own, new) = (with_link(self.view, state(&topic))?, Version::new(&c.document));
         if policy.checks_schemas()
             && let Some(old) = self.latest(&topic)?
         {
             let remedy = "change the schema, or the topic's compatibility setting";
             if policy.compatibility != Compatibility::Forward {
-                require(&old, &new, "the schema is not backward compatible", remedy)?;
+                require(steps, &old, &new, "the schema is not backward compatible", remedy)?;
             }
             if policy.compatibility != Compatibility::Backward {
-                require(&new, &old, "the schema is not forward compatible", remedy)?;
+                require(steps, &new, &old, "the schema is not forward compatible", remedy)?;
             }
         }
         let mut after = None;
@@ -118,27 +135,39 @@ impl Checker<'_> {
                     found.filter(|(_, its)| its.checks_schemas() || policy.checks_schemas());
                 let Some((other, _)) = found else { continue };
                 match (self.latest(&other)?, is_parent) {
-                    (child, true) => require_link(Some(&new), child.as_ref())?,
-                    (parent, false) => require_link(parent.as_ref(), Some(&new))?,
+                    (child, true) => require_link(steps, Some(&new), child.as_ref())?,
+                    (parent, false) => require_link(steps, parent.as_ref(), Some(&new))?,
                 }
             }
         }
-        if !self.checked.is_empty() && !self.checked.contains(&state(&topic)) {
-            self.checked.push(state(&topic));
+        if !self.checked.is_empty() && !self.checked.contains(&own) {
+            self.checked.push(own);
         }
         Ok(())
     }
 }
 
 /// A topic without a schema is compatible with every other.
-fn require_link(parent: Option<&Version>, child: Option<&Version>) -> Result<(), Error> {
+fn require_link(
+    steps: &mut usize,
+    parent: Option<&Version>,
+    child: Option<&Version>,
+) -> Result<(), Error> {
     let (Some(parent), Some(child)) = (parent, child) else { return Ok(()) };
     let problem = "the child of a link must accept every record of its parent";
-    require(parent, child, problem, "widen the child's schema first")
+    require(steps, parent, child, problem, "widen the child's schema first")
 }
 
-fn require(narrow: &Version, wide: &Version, problem: &str, remedy: &str) -> Result<(), Error> {
-    let Err(obstacle) = require_subset(&narrow.document, &wide.document) else { return Ok(()) };
+fn require(
+    steps: &mut usize,
+    narrow: &Version,
+    wide: &Version,
+    problem: &str,
+    remedy: &str,
+) -> Result<(), Error> {
+    let Err(obstacle) = require_subset(&narrow.document, &wide.document, steps) else {
+        return Ok(());
+    };
     let error = |why| Error::new(Kind::Conflict, "incompatible_schema", why);
     let (Some(narrow), Some(wide)) = (&narrow.label, &wide.label) else {
         return Err(error(format!(
