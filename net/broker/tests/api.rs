@@ -92,6 +92,7 @@ async fn a_partition_survives_a_restart_and_ends_with_its_topic() {
     reaches(&mut events, &orders, State::Gone).await;
     assert!(events.next().await.is_none());
     assert_eq!(kind(partition.write(|_| ()).await), ErrorKind::Unavailable);
+    assert_eq!(kind(node.partition(&orders, 0)), ErrorKind::Stopped);
     assert_eq!(kind(node.create_topic("late", &one).await), ErrorKind::Stopped);
 
     let node = start(&directory).await;
@@ -166,6 +167,8 @@ async fn commands_are_typed_and_their_errors_have_kinds() {
         links.push(link);
     }
     assert_eq!(kind(partition.cursor(&links[0]).await), ErrorKind::Kept);
+    let other = reaches(&mut events, &child, State::Open).await;
+    assert_eq!(kind(other.cursor(&links[0]).await), ErrorKind::Invalid);
     assert_eq!(kind(node.detach(&links[0]).await), ErrorKind::NotFound);
     node.stop().await.expect("it stops");
 }
@@ -203,11 +206,14 @@ async fn invalid_settings_are_rejected_with_their_cause() {
         (single(&directory).peer_addr("0.0.0.0:0"), "not a loopback address"),
         (single(&directory).peer_token("short"), "32"),
         (single(&directory).initial_members([("n2", "127.0.0.1:0")]), "own name"),
+        (single(&directory).initial_members([("", ""); 0]), "list every member"),
     ] {
         let why = builder.start(Bytes::default()).await.expect_err(cause);
         assert!(why.kind() == ErrorKind::Invalid && why.to_string().contains(cause), "{why}");
     }
     let file = directory.path().join("node.toml");
+    let missing = Builder::from_file(&file).expect_err("no file").to_string();
+    assert!(missing.contains("node.toml") && !missing.contains("--config"), "{missing}");
     let text =
         "name = 'n7'\ndata_dir = 'n7'\nhttp_addr = '127.0.0.1:0'\npeer_addr = '127.0.0.1:0'\n";
     fs::write(&file, text).expect("written");

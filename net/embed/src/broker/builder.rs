@@ -4,7 +4,7 @@ use super::{Node, Records};
 use crate::{Error, ErrorKind};
 use holdfast_host::peer::auth::Token;
 use holdfast_node::client;
-use holdfast_node::config::{ClusterState, Config, File, MemberEntry};
+use holdfast_node::config::{ClusterState, Config, ConfigError, File, MemberEntry};
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -32,7 +32,9 @@ impl Builder {
     /// # Errors
     /// The file cannot be read or is invalid.
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, Error> {
-        Ok(Self { file: File::read(path.as_ref()).map_err(invalid)?, token: None })
+        let without_flag =
+            |why: ConfigError| invalid(why.to_string().trim_start_matches("--config: "));
+        Ok(Self { file: File::read(path.as_ref()).map_err(without_flag)?, token: None })
     }
 
     /// The members' names and `HOST:PORT` peer addresses. To bootstrap, give every node the same list, in the same order.
@@ -89,7 +91,7 @@ impl Builder {
         self
     }
 
-    /// How long a call may wait for the cluster. The default is 10 seconds, and the limit is 5 minutes.
+    /// How long a call may wait for the cluster. The default is 10 seconds, and a longer one than 5 minutes is shortened to that.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.file.settings.write_timeout_ms = Some(super::metadata::millis(timeout));
         self
@@ -102,6 +104,12 @@ impl Builder {
     /// A setting is invalid, an address is in use, or the directory cannot be opened.
     pub async fn start(self, records: impl Records) -> Result<Node, Error> {
         let (File { mut settings, tables }, token) = (self.file, self.token.transpose()?);
+        let has_members = settings.initial_members.as_ref().is_some_and(|it| !it.is_empty());
+        if settings.cluster_state == Some(ClusterState::New) && !has_members {
+            return Err(invalid(
+                "initial_members: is missing; to bootstrap, list every member, including this one",
+            ));
+        }
         if token.is_some() {
             // The checks know only a token in a file. The listener gets this one below.
             settings.insecure_peers = Some(true);

@@ -48,7 +48,7 @@ impl Node {
         }))
     }
 
-    /// Replaces the settings of the topic that has this name.
+    /// Replaces all settings of the topic that has this name. To change one, start from [`Topic::settings`](super::Topic).
     ///
     /// # Errors
     /// [`NotFound`](ErrorKind::NotFound) if there is none. [`Conflict`](ErrorKind::Conflict) if it has more partitions.

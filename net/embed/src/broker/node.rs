@@ -98,7 +98,8 @@ impl Node {
         Status::of(self.inner.host())
     }
 
-    /// Waits, without a timeout, until this node belongs to a cluster and has caught up with its leader.
+    /// Waits, without a timeout, until this node belongs to a cluster and has caught up with its leader. Meanwhile
+    /// [`Node::status`] says what it is waiting for.
     ///
     /// # Errors
     /// The node has stopped or is fenced.
@@ -132,8 +133,11 @@ impl Node {
     }
 
     async fn ended(&self) -> Error {
-        let stopped = || Error::new(ErrorKind::Stopped, format!("{} has stopped", self.name()));
-        self.stopped().await.err().unwrap_or_else(stopped)
+        self.stopped().await.err().unwrap_or_else(|| self.has_stopped())
+    }
+
+    fn has_stopped(&self) -> Error {
+        Error::new(ErrorKind::Stopped, format!("{} has stopped", self.name()))
     }
 
     /// Repeats an attempt that had no effect, until the timeout. Each attempt gets the time that is left.
@@ -152,7 +156,7 @@ impl Node {
             if !is_transient || why.kind() != ErrorKind::Unavailable {
                 return Err(why);
             } else if self.inner.published().is_ending() {
-                return Err(Error::new(ErrorKind::Stopped, format!("{} has stopped", self.name())));
+                return Err(self.has_stopped());
             } else if clock::until(deadline) <= 2 * RETRY_DELAY {
                 return Err(why);
             }
@@ -198,9 +202,12 @@ impl Node {
         let mut copies = self.copies.of(topic.name(), number).into_iter().map(Partition::new);
         copies.rfind(|it| it.topic() == topic && is_owned(it)).ok_or_else(|| {
             let (name, node) = (topic.name(), self.name());
+            if self.inner.published().is_ending() {
+                return self.has_stopped();
+            }
             Error::new(
                 ErrorKind::Unavailable,
-                format!("{name}/{number} is not on {node}, or not yet; look up its owner"),
+                format!("{name}/{number} is not on {node}, or not yet; check that it exists, and look up its owner"),
             )
         })
     }

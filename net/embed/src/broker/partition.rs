@@ -1,7 +1,8 @@
 //! The partitions of a node, and their events.
 
 use super::{Link, State, TopicId, error};
-use crate::Error;
+use crate::{Error, ErrorKind};
+use holdfast_fsm::records;
 use holdfast_node::broker::{Listing, LocalCopy};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -61,8 +62,9 @@ impl Partition {
     }
 
     /// Runs `append` on a blocking thread, with the copy's directory. Acknowledge a record after `append` has made it
-    /// durable: a move then includes it. Several writes may run at once, and they need no quorum. An owner that is cut
-    /// off therefore continues to accept them after its topic was deleted, or after an operator has declared it lost.
+    /// durable: a move then includes it. Several writes may run at once, and they need no quorum. An owner therefore
+    /// accepts them until it learns that its topic was deleted, or that an operator has declared it lost. That takes a
+    /// moment, or longer if it is cut off.
     ///
     /// # Errors
     /// [`Unavailable`](crate::ErrorKind::Unavailable) if the copy accepts no writes; `append` has not run.
@@ -92,7 +94,7 @@ impl Partition {
     /// # Errors
     /// [`Kept`](crate::ErrorKind::Kept) if the guard cannot confirm that the link is the current one.
     pub async fn cursor(&self, link: &Link) -> Result<u64, Error> {
-        self.copy.cursor(&link.record).await.map_err(error)
+        self.copy.cursor(self.own(link)?).await.map_err(error)
     }
 
     /// Durably records that the child of a link has all records before `next`.
@@ -100,7 +102,14 @@ impl Partition {
     /// # Errors
     /// [`Conflict`](crate::ErrorKind::Conflict) if the cursor is ahead of `next` or belongs to another link.
     pub async fn advance(&self, link: &Link, next: u64) -> Result<(), Error> {
-        self.copy.advance(&link.record, next).await.map_err(error)
+        self.copy.advance(self.own(link)?, next).await.map_err(error)
+    }
+
+    fn own<'a>(&self, link: &'a Link) -> Result<&'a records::Link, Error> {
+        let why =
+            || format!("{self} is not a partition of this link's parent, {}", link.record.parent);
+        let is_own = link.record.parent == self.topic.0;
+        is_own.then_some(&link.record).ok_or_else(|| Error::new(ErrorKind::Invalid, why()))
     }
 }
 
