@@ -11,7 +11,7 @@ use holdfast_consensus::core::Core;
 use holdfast_consensus::event::{Event, RoleKind};
 use holdfast_consensus::job::ReplicaInput;
 use holdfast_consensus::message::Message;
-use holdfast_consensus::{LogId, MemberId};
+use holdfast_consensus::{LogId, MemberId, Membership};
 
 /// The coverage points that a replica reports when it detects diverged state.
 const ALARMS: [&str; 3] = ["unexpected-dispute", "unexpected-state", "unexpected-state-elsewhere"];
@@ -138,6 +138,10 @@ impl<S: Subject> WorldOf<S> {
         let committed = &self.suite.committed;
         let mut later = self.suite.configurations.possible(self.suite.committed.last()).skip(1);
         let by = |membership| disk_images::check_quorum(membership, &images, committed);
-        by(membership).or_else(|lost| if later.any(|m| by(m).is_ok()) { Ok(()) } else { Err(lost) })
+        // Once a joint configuration is committed, every election needs a majority of its new voters. The leader may
+        // then commit without the old ones, although its entry that ends the joint phase is not durable yet.
+        let new_voters = Membership { outgoing: Vec::new(), ..membership.clone() };
+        by(&new_voters)
+            .or_else(|lost| if later.any(|m| by(m).is_ok()) { Ok(()) } else { Err(lost) })
     }
 }
