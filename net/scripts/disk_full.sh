@@ -44,7 +44,12 @@ finish() {
 }
 trap finish EXIT
 trap 'exit 3' INT TERM
-fail() { echo "disk_full: $*" >&2; "$bin" status "${endpoints[@]}" >&2; exit 1; }
+fail() {
+  echo "disk_full: $*"
+  "$bin" status "${endpoints[@]}"
+  tail -n 5 "$dir"/n?.log # the directory may not outlive the run
+  exit 1
+} >&2
 say() { printf '%5d s  %s\n' $SECONDS "$*"; }
 
 mount_one() { # mount_one NAME
@@ -67,6 +72,11 @@ url_of() { echo "${urls[$((${1#n} - 1))]}"; }
 fill() { # fill NAME: until not a byte is left
   cat /dev/zero >>"$dir/$1/filler" 2>/dev/null
   say "$1: $(df --output=avail "$dir/$1" | tail -1 | tr -d ' ') KiB left"
+}
+# A node frees space by itself: it compacts its log, and releases the reserve for its overlay when writes pause.
+refilled() { # refilled NAME COMMAND...: runs the command after filling that disk again
+  cat /dev/zero >>"$dir/$1/filler" 2>/dev/null
+  "${@:2}"
 }
 free() { rm -f "$dir/$1/filler"; }
 metric() { curl -s "$(url_of "$1")/metrics" | sed -n "s/^$2 //p"; }
@@ -141,8 +151,8 @@ sleep 2
 
 first=$(leader)
 fill "$first"
-until_true 60 "$first raises the alarm" alarmed "$first"
-until_true 20 "somebody else leads" leads_other_than "$first"
+until_true 60 "$first raises the alarm" refilled "$first" alarmed "$first"
+until_true 20 "somebody else leads" refilled "$first" leads_other_than "$first"
 before=$(acked)
 until_true 20 'writes go on' more_acked "$((before + 200))"
 say "$first was the leader and is full: $(leader) leads, writes go on; $first says: $(curl -s "$(url_of "$first")/readyz")"
@@ -160,7 +170,7 @@ fill "$first"
 launch "$first"
 answers() { [ "$(curl -s -o /dev/null -w '%{http_code}' "$(url_of "$1")/livez")" = 200 ] && [ -n "$(metric "$1" holdfast_term)" ]; }
 until_true 30 "$first starts on its full disk" answers "$first"
-until_true 30 "$first raises the alarm again" alarmed "$first"
+until_true 30 "$first raises the alarm again" refilled "$first" alarmed "$first"
 say "$first was killed and started without a free byte: it runs, and says that it is full"
 
 # It has fallen too far behind to confirm what it acknowledged before its restart, and the snapshot
@@ -168,11 +178,6 @@ say "$first was killed and started without a free byte: it runs, and says that i
 others=$(echo n1 n2 n3 | tr ' ' '\n' | grep -v "$first")
 second=$(leader)
 fill "$second"
-# A node frees space by itself: it compacts its log, and releases the reserve for its overlay when writes pause.
-refilled() { # refilled NAME COMMAND...: runs the command after filling that disk again
-  cat /dev/zero >>"$dir/$1/filler" 2>/dev/null
-  "${@:2}"
-}
 for n in n1 n2 n3; do until_true 30 "a write through $n is refused" refilled "$second" refused $n; done
 say "a majority is full: every node rejects writes: $(cat "$dir/answer")"
 command_fails() { ! told=$("$bin" kv put refused x "${endpoints[@]}" 2>&1 >/dev/null); }

@@ -192,8 +192,7 @@ impl<L: LogStore> LogLane<L> {
             return Some(failed.at);
         }
         let blocked = self.blocked.as_ref().map(|write| write.at);
-        let watermark = self.watermark_at().filter(|_| blocked.is_none());
-        [watermark, self.spare_retry_at, blocked].into_iter().flatten().min()
+        [self.watermark_at(), self.spare_retry_at, blocked].into_iter().flatten().min()
     }
 
     /// True if the entries that wait for space block a write of the hard state or a later
@@ -263,15 +262,18 @@ impl<L: LogStore> LogLane<L> {
             return Some(blocked.job);
         }
         if self.blocked.is_some() {
-            return None;
+            // The last write needs its watermark even so. A restart would otherwise have to copy it,
+            // which may not fit into the reserved segment. The commit index waits for the queue.
+            return self.next_watermark(now, self.watermarked_commit);
         }
         if let Some(entries) = self.repair.take() {
             self.in_flight = Some(JobKind::Repair);
             return Some(LogJob::Repair(entries));
         }
-        if let Some(write) = self.next_write() {
-            return Some(write);
-        }
+        self.next_write().or_else(|| self.next_watermark(now, commit))
+    }
+
+    fn next_watermark(&mut self, now: Micros, commit: Index) -> Option<LogJob<L>> {
         if self.watermark_at().is_some_and(|at| at <= now) {
             self.in_flight = Some(JobKind::Watermark);
             self.watermarked_commit = commit;
@@ -290,7 +292,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             self.log.poll = true;
         }
         let commit = self.core.durable_commit();
-        if commit > self.log.watermarked_commit && self.log.watermark == WatermarkState::Done {
+        let is_idle = self.log.watermark == WatermarkState::Done && self.log.blocked.is_none();
+        if is_idle && commit > self.log.watermarked_commit {
             self.log.mark_dirty(now);
         }
         if self.log.in_flight.is_none()
