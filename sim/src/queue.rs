@@ -55,6 +55,21 @@ impl<E> Queue<E> {
         self.heap.len()
     }
 
+    /// The waiting events and their times, in no particular order.
+    #[cfg(feature = "metastore")]
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Micros, &E)> {
+        self.heap.iter().map(|slot| (slot.at, &slot.event))
+    }
+
+    /// Takes the only event that matches, with its time.
+    #[cfg(feature = "metastore")]
+    pub(crate) fn remove(&mut self, matches: impl Fn(&E) -> bool) -> Option<(Micros, E)> {
+        let mut slots = std::mem::take(&mut self.heap).into_vec();
+        let found = slots.iter().position(|slot| matches(&slot.event)).map(|at| slots.remove(at));
+        self.heap = slots.into();
+        found.map(|slot| (slot.at, slot.event))
+    }
+
     /// The time of the next event.
     #[must_use]
     pub fn next_at(&self) -> Option<Micros> {

@@ -134,7 +134,7 @@ fn follower_restarts_on_a_disk_that_filled_while_it_caught_up() {
         (0..300).for_each(|_| write(&mut script, leader, "k", &"x".repeat(3_000)));
         leave(&script, follower, free_kib << 10);
         script.run_for(3_000_000).expect("every property holds");
-        script.crash(follower, false);
+        script.crash(follower, free_kib % 64 == 0);
         leave(&script, follower, SECTOR as u64);
         script.start(follower).expect("every property holds");
         assert!(script.is_running(follower), "it does not start after {free_kib} KiB were freed");

@@ -1,9 +1,10 @@
-//! Peers as status pages and metrics show them.
+//! The state of the current role, as status pages, metrics and the playground show it.
 
 use super::Core;
 use super::progress::{Progress, ProgressState};
 use super::role::Role;
 use crate::types::{Index, MemberId, Micros};
+use std::collections::BTreeMap;
 
 /// A peer as the leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,5 +35,37 @@ impl Core {
             },
         };
         leader.peers.iter().map(status).collect()
+    }
+
+    /// When this member's election timer expires, if it is running.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn election_timer(&self) -> Option<Micros> {
+        let deadline = match &self.role {
+            Role::Follower(role) => Some(role.deadline),
+            Role::PreCandidate(role) => Some(role.deadline),
+            Role::Candidate(role) => role.deadline,
+            Role::Leader(_) => None,
+        };
+        deadline.filter(|_| self.shared.can_campaign() && !self.shared.fenced)
+    }
+
+    /// The replies to this member's campaign, including its own vote.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn votes(&self) -> Option<&BTreeMap<MemberId, bool>> {
+        match &self.role {
+            Role::PreCandidate(role) => Some(&role.votes),
+            Role::Candidate(role) => Some(&role.votes),
+            Role::Follower(_) | Role::Leader(_) => None,
+        }
+    }
+
+    /// The leader's `nextIndex` for a peer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn next_index(&self, peer: MemberId) -> Option<Index> {
+        let Role::Leader(leader) = &self.role else { return None };
+        leader.peers.get(&peer).map(|progress| progress.next)
     }
 }

@@ -51,11 +51,14 @@ pub(super) struct Build {
     compacted_by_size: Index,
     /// True if the newest snapshot could not be read for a peer.
     unreadable: bool,
+    /// True from [`Replica::request_snapshot`] until the next pin.
+    is_requested: bool,
 }
 
 impl Build {
     pub(super) fn start(&mut self, now: Micros, growth: i64) {
         self.busy = true;
+        self.is_requested = false;
         self.started_at = now;
         self.applied_weight = 0;
         self.pinned_growth = growth;
@@ -67,6 +70,13 @@ impl Build {
 }
 
 impl<L: LogStore, M: StateMachine> Replica<L, M> {
+    /// Makes a snapshot due from the next step on, if any entry was applied since the last one.
+    #[doc(hidden)]
+    pub fn request_snapshot(&mut self) {
+        self.build.is_requested = self.entries_since_snapshot() > 0 && self.fenced.is_none();
+        self.build.cooldown_until = 0;
+    }
+
     pub(super) fn snapshot_index(&self) -> Index {
         self.newest_snapshot.as_ref().map_or(Index(0), |meta| meta.last.index)
     }
@@ -83,6 +93,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         self.entries_since_snapshot() >= self.config.snapshot_entries.max(1)
             && !self.state_outweighs_log()
             || self.log_needs_snapshot()
+            || self.build.is_requested
             || self.build.unreadable && self.apply.applied.last.index >= self.snapshot_index()
             || self.snapshot_index() < base
                 && base <= self.apply.applied.last.index

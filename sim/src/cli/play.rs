@@ -1,10 +1,12 @@
-//! `play`: serves the playground on loopback.
+//! `play`: serves the playground on loopback, or writes its tours as static pages.
 
-use super::{ENVIRONMENT, Exit, fail};
+use super::{ENVIRONMENT, Exit, FAILED, fail};
 use clap::Args;
-use holdfast_sim::playground::{Playground, Response};
+use holdfast_sim::playground::{Playground, Response, static_tours};
+use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
 use std::time::Duration;
@@ -21,6 +23,9 @@ pub(crate) struct Play {
     /// The port on 127.0.0.1. With 0 the system chooses one.
     #[arg(long, default_value_t = 7480)]
     port: u16,
+    /// Write the tours to this directory as static pages, instead of serving anything.
+    #[arg(long, value_name = "DIR", conflicts_with = "port")]
+    export: Option<PathBuf>,
 }
 
 struct Request {
@@ -31,6 +36,9 @@ struct Request {
 
 impl Play {
     pub(crate) fn execute(self) -> Exit {
+        if let Some(directory) = &self.export {
+            return export(directory);
+        }
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, self.port));
         let (port, bound) = (self.port, listener.and_then(|it| Ok((it.local_addr()?, it))));
         let (address, listener) = bound.map_err(|e| {
@@ -54,6 +62,18 @@ impl Play {
         });
         Ok(())
     }
+}
+
+fn export(directory: &Path) -> Exit {
+    let files = static_tours().map_err(|why| fail(FAILED, why))?;
+    let failed = |path: &Path, e: io::Error| fail(ENVIRONMENT, format!("{}: {e}", path.display()));
+    fs::create_dir_all(directory).map_err(|e| failed(directory, e))?;
+    for (name, text) in &files {
+        let path = directory.join(name);
+        fs::write(&path, text).map_err(|e| failed(&path, e))?;
+    }
+    println!("wrote {} files; open {}", files.len(), directory.join("index.html").display());
+    Ok(())
 }
 
 fn serve(mut stream: TcpStream, submit: &Sender<(Request, Sender<Response>)>) -> io::Result<()> {

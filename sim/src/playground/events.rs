@@ -1,21 +1,35 @@
 //! Turns frames and a trace into the ordered events that the page shows.
 
-use crate::trace::{Decision, Item, What, figure};
+use super::{messages, sentences};
+use crate::trace::{Item, Recording, Source, What};
 use crate::world::Frame;
 use holdfast_consensus::Micros;
 use serde_json::{Value, json};
 
+/// The kind of the transition that ends a step of a tour.
+pub(super) const CAPTION: &str = "caption";
+/// The kinds of the transitions that say whether acknowledged records are missing.
+pub(super) const KEPT: &str = "kept";
+pub(super) const LOST: &str = "lost";
+
 /// Returns the events at or after a time.
-pub(super) fn since(frames: &[Frame], items: &[Item], from: Micros) -> Vec<Value> {
+pub(super) fn since(frames: &[Frame], recording: &Recording, from: Micros) -> Vec<Value> {
+    let items = &recording.items;
     let mut frames = frames[frames.partition_point(|frame| frame.at < from)..].iter().peekable();
-    let look = |frame: &Frame| json!({ "at": frame.at, "type": "look", "node": frame.node, "look": frame.look });
+    let look = |frame: &Frame| {
+        let mut event = json!(frame.changes);
+        (event["type"], event["at"], event["node"]) =
+            (json!("look"), json!(frame.at), json!(frame.node));
+        event
+    };
     let mut events = Vec::new();
-    for position in items.partition_point(|item| item.at < from)..items.len() {
+    for (position, item) in items.iter().enumerate().skip(items.partition_point(|it| it.at < from))
+    {
         while let Some(frame) = frames.next_if(|frame| frame.position <= position) {
             events.push(look(frame));
         }
-        if let Some(mut event) = of_item(&items[..=position]) {
-            (event["at"], event["node"]) = (json!(items[position].at), json!(items[position].node));
+        for mut event in of_item(recording, position).into_iter().chain(note(recording, position)) {
+            (event["at"], event["node"]) = (json!(item.at), json!(item.node));
             events.push(event);
         }
     }
@@ -23,56 +37,41 @@ pub(super) fn since(frames: &[Frame], items: &[Item], from: Micros) -> Vec<Value
     events
 }
 
-/// Converts the last of these transitions.
-fn of_item(items: &[Item]) -> Option<Value> {
-    let note = |tone: &str, text: &str| json!({ "type": "note", "tone": tone, "text": text });
-    Some(match &items.last()?.what {
-        What::Sent { copy, to, kind, text, fate } => {
-            let kind = if *kind == "AppendReply" && follows_heartbeat(items) {
-                "HeartbeatReply"
-            } else {
-                kind
-            };
-            json!({ "type": "sent", "id": copy, "to": to, "kind": kind, "text": text, "lost": fate.is_lost() })
+fn of_item(recording: &Recording, position: usize) -> Option<Value> {
+    let Item { at, what, .. } = &recording.items[position];
+    let flight =
+        |arrives: &Option<Micros>| json!(arrives.map(|arrives| arrives.saturating_sub(*at)));
+    Some(match (what, recording.source(position)) {
+        (What::Sent { copy, to, .. }, Some(Source::Message(message, arrives))) => {
+            let answers_heartbeat = follows_heartbeat(&recording.items[..position]);
+            let mut event = json!(messages::describe(message, answers_heartbeat, recording)?);
+            (event["type"], event["id"], event["to"]) = (json!("sent"), json!(copy), json!(to));
+            event["flight"] = flight(arrives);
+            event
         }
-        What::Arrived { copy, .. } | What::Missed { copy, .. } => {
-            json!({ "type": "arrived", "id": copy })
+        (_, Some(Source::Rescheduled(copy, arrives))) => {
+            json!({ "type": "rescheduled", "id": copy, "flight": flight(arrives) })
         }
-        What::Cut { links } => json!({ "type": "cut", "links": links, "by": 1 }),
-        What::Uncut { links } => json!({ "type": "cut", "links": links, "by": -1 }),
-        What::Guard(_, text) if text.contains(figure::FROM_TRASH) => return None,
-        What::Guard(Decision::Destroys, text) => note("bad", text),
-        What::Guard(Decision::Keeps, text) => note("good", text),
-        What::Story(text) | What::Guard(_, text) => note("plain", text),
-        What::Life { kind: figure::BROKER | "refuses" | "removed", text } => note("plain", text),
-        What::Life { kind: "runs", text } => match text.split_once("; ") {
-            Some((_, trouble)) => note(
-                "fault",
-                &format!("starts: {}", trouble.replace("held:", "it is fenced, because")),
-            ),
-            None => note("plain", "starts"),
-        },
-        What::Inside { text, .. } if text.contains("repair") => note("good", text),
-        What::Fault { kind: "back-up", .. } => note("plain", "is backed up"),
-        What::Fault { kind: "stuck", .. } => note("fault", "has a stalled disk"),
-        What::Relief { kind: "stuck", .. } => note("plain", "has a working disk again"),
-        What::Inside { kind: "role" | "truncate" | "install" | "step-down", text } => {
-            note("quiet", text)
-        }
-        What::Fault { kind, text, .. } => {
-            json!({ "type": "note", "tone": "fault", "text": text, "begins": kind })
-        }
-        What::Relief { kind, text } => {
-            json!({ "type": "note", "tone": "plain", "text": text, "ends": kind })
-        }
-        What::Called { kind: "transfer", .. } => {
-            note("plain", "is asked to hand over its leadership")
-        }
-        What::Answered { kind: "ready", .. } => return None,
-        What::Called { text, .. } => note("plain", &format!("is asked to {text}")),
-        What::Answered { text, .. } => note("plain", &format!("responds: {text}")),
+        (What::Cut { links }, _) => json!({ "type": "cut", "links": links, "by": 1 }),
+        (What::Uncut { links }, _) => json!({ "type": "cut", "links": links, "by": -1 }),
+        (What::Life { kind: CAPTION, text }, _) => json!({ "type": "caption", "text": text }),
+        (What::Life { kind: kind @ (KEPT | LOST), text }, _) => verdict(*kind == LOST, text),
         _ => return None,
     })
+}
+
+fn note(recording: &Recording, position: usize) -> Option<Value> {
+    let (tone, text) = sentences::sentence(recording, position)?;
+    let (what, mut event) =
+        (&recording.items[position].what, json!({ "type": "note", "tone": tone, "text": text }));
+    if what.kind() == "disk-full" {
+        event["full"] = json!(matches!(what, What::Fault { .. }));
+    }
+    Some(event)
+}
+
+pub(super) fn verdict(is_bad: bool, text: &str) -> Value {
+    json!({ "type": "verdict", "tone": if is_bad { "bad" } else { "good" }, "text": text })
 }
 
 /// True if the input of the current step was a heartbeat.

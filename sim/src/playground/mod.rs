@@ -4,29 +4,25 @@
 //! events of a span of virtual time. It rewinds by showing earlier events. A move in the
 //! past changes the plan, and the session is then run again from its start.
 
+mod clients;
 mod events;
-mod figure8;
+mod messages;
+mod pages;
 mod plan;
+mod sentences;
 mod session;
 mod tours;
 
 use crate::run::{Run, catch_violation};
 use crate::tape::Tape;
+use crate::trace::Recording;
 use holdfast_consensus::Micros;
+pub use pages::static_tours;
 pub(crate) use plan::is_session;
 pub use plan::{Action, Move, Plan};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use session::Session;
-
-const ASSETS: [(&str, &str, &str); 6] = [
-    ("/", "text/html", include_str!("page/index.html")),
-    ("/style.css", "text/css", include_str!("page/style.css")),
-    ("/timeline.js", "text/javascript", include_str!("page/timeline.js")),
-    ("/view.js", "text/javascript", include_str!("page/view.js")),
-    ("/controls.js", "text/javascript", include_str!("page/controls.js")),
-    ("/main.js", "text/javascript", include_str!("page/main.js")),
-];
 
 /// The response to a request of the page.
 pub struct Response {
@@ -78,24 +74,14 @@ impl Playground {
     }
 
     fn route(&mut self, method: &str, path: &str, body: &[u8]) -> Response {
-        let not_found = || Response::text(404, "not found; the playground is at /");
         let response = match (method, path) {
-            ("GET", "/tours") => Ok(Response::json(&tours::list())),
-            ("GET", _) if let Some(name) = path.strip_prefix("/tours/") => {
-                tours::run(name).map_or_else(|| Ok(not_found()), |tour| Ok(Response::json(&tour?)))
+            ("GET", _) if let Some(file) = pages::file(path.trim_start_matches('/')) => {
+                file.map(|(media_type, body)| Response { status: 200, media_type, body })
             }
-            ("GET", _) => Ok(ASSETS.iter().find(|asset| asset.0 == path).map_or_else(
-                not_found,
-                |(_, media_type, body)| Response {
-                    status: 200,
-                    media_type,
-                    body: (*body).to_owned(),
-                },
-            )),
             ("POST", "/events") => parse(body).and_then(|span| self.events(&span)),
             ("POST", "/save") => parse(body).and_then(|plan| save(&plan)),
             ("POST", "/open") => open(body),
-            _ => Ok(not_found()),
+            _ => Ok(Response::text(404, "not found; the playground is at /")),
         };
         response.unwrap_or_else(|why| Response::text(400, why))
     }
@@ -103,7 +89,7 @@ impl Playground {
     fn events(&mut self, Span { plan, from }: &Span) -> Result<Response, String> {
         plan.validate()?;
         self.session.take_if(|session| !session.leads_to(plan));
-        let session = self.session.get_or_insert_with(|| Session::new(plan, true));
+        let session = self.session.get_or_insert_with(|| Session::new(plan));
         session.advance(plan);
         Ok(Response::json(&session.events_since(*from)))
     }
@@ -115,7 +101,7 @@ fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, String> {
 
 fn save(plan: &Plan) -> Result<Response, String> {
     plan.validate()?;
-    let mut session = Session::new(plan, true);
+    let mut session = Session::new(plan);
     session.advance(plan);
     let hash = format!("{:016x}", session.into_run().summary.hash);
     let header =
@@ -135,9 +121,11 @@ fn open(body: &[u8]) -> Result<Response, String> {
 pub(crate) fn replay(tape: &Tape, traced: bool) -> Run {
     match Plan::from_tape(tape) {
         Ok(plan) => {
-            let mut session = Session::new(&plan, traced);
+            let mut session = Session::new(&plan);
             session.advance(&plan);
-            Run { tape: plan.to_tape(), ..session.into_run() }
+            let run = session.into_run();
+            let trace = if traced { run.trace } else { Recording::default() };
+            Run { tape: plan.to_tape(), trace, ..run }
         }
         Err(why) => Run::unstarted(Some(crate::check::Violation::new("tape", why)), tape.clone()),
     }

@@ -54,6 +54,14 @@ pub enum Action {
     Wipe,
     Add,
     Remove,
+    /// Ends the node's election timer.
+    Timeout,
+    Snapshot,
+    /// Reads the key in `name` at the consistency level in `value`.
+    Read,
+    /// These two act on the message of the node whose number is in `name`.
+    Drop,
+    Delay,
 }
 
 impl Action {

@@ -2,6 +2,7 @@
 //!
 //! Invariant: the run depends only on the plan, not on the spans in which it was advanced.
 
+use super::clients::{self, Clients, Level};
 use super::events;
 use super::plan::{Action, Move, NODES, Plan, SPARES};
 use crate::broker::volume_of;
@@ -10,7 +11,7 @@ use crate::profile::{Profile, Setup};
 use crate::run::{Run, catch_violation};
 use crate::scenario::data_loss;
 use crate::tape::Tape;
-use crate::trace::Trace;
+use crate::trace::{Trace, What};
 use crate::world::World;
 use crate::world::script::Script;
 use holdfast_consensus::job::Call;
@@ -22,9 +23,10 @@ use holdfast_fsm::{Answer, Command, CreateTopic, DeleteTopic};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// The interval at which the leader is asked for the next step of a membership change.
+/// The interval at which a membership change is advanced and the records are counted.
 const TICK: Micros = 100_000;
-const PATIENCE: Micros = 3_000_000;
+/// The extra time of a delayed message.
+const DELAY: Micros = 100_000;
 /// The records of one `produce`.
 const RECORDS: usize = 10;
 
@@ -39,11 +41,14 @@ pub(super) struct Session {
     next_tick: Micros,
     /// Topics that are being created, with the node that is to own their partition.
     creating: Vec<(Ticket, usize, String)>,
+    clients: Clients,
+    /// The number of lost records in the last verdict.
+    lost: Option<usize>,
     violation: Option<Violation>,
 }
 
 impl Session {
-    pub(super) fn new(plan: &Plan, traced: bool) -> Self {
+    pub(super) fn new(plan: &Plan) -> Self {
         // A slow network and disk, so that a person can watch them.
         let setup = Setup {
             delay: 8_000,
@@ -54,11 +59,9 @@ impl Session {
             segment_bytes: 32 << 10,
             ..Setup::quiet(NODES.len())
         };
-        let trace = if traced { Trace::on() } else { Trace::default() };
-        let mut world = World::scripted(plan.seed.into(), &NODES, setup, trace);
-        if traced {
-            world.record_frames();
-        }
+        // A replay needs the trace too, because it numbers the messages.
+        let mut world = World::scripted(plan.seed.into(), &NODES, setup, Trace::on());
+        world.record_frames();
         world.add_brokers(plan.mode());
         world.keep_spare(SPARES);
         world.start_all();
@@ -70,6 +73,8 @@ impl Session {
             has_voters: true,
             next_tick: TICK,
             creating: Vec::new(),
+            clients: Clients::default(),
+            lost: None,
             violation: None,
         }
     }
@@ -100,8 +105,8 @@ impl Session {
     pub(super) fn events_since(&mut self, from: Micros) -> Value {
         let (until, violation) =
             (self.world.now(), self.violation.as_ref().map(Violation::to_string));
-        let (frames, items) = self.world.frames();
-        json!({ "nodes": NODES, "events": events::since(frames, items, from), "until": until, "violation": violation })
+        let events = self.world.frames().map(|(frames, trace)| events::since(frames, trace, from));
+        json!({ "nodes": NODES, "events": events, "until": until, "violation": violation })
     }
 
     pub(super) fn into_run(mut self) -> Run {
@@ -119,14 +124,18 @@ impl Session {
             let creating = &self.creating;
             let created =
                 |world: &World| creating.iter().position(|it| world.outcome(it.0).is_some());
-            self.world
-                .run_until_true(|world| created(world).is_some(), time.min(self.next_tick))?;
+            let is_due =
+                |world: &World| created(world).is_some() || self.clients.has_response(world);
+            self.world.run_until_true(is_due, time.min(self.next_tick))?;
             if let Some(position) = created(&self.world) {
                 let (ticket, node, topic) = self.creating.remove(position);
                 self.assign(ticket, node, topic)?;
+            } else if self.clients.has_response(&self.world) {
+                self.clients.take_responses(&mut self.world);
             } else if self.next_tick <= time {
                 self.next_tick += TICK;
                 self.change_members()?;
+                self.count_lost_records()?;
             } else {
                 return Ok(());
             }
@@ -141,6 +150,21 @@ impl Session {
         Ok(())
     }
 
+    fn count_lost_records(&mut self) -> Verdict {
+        if self.world.records_due() == 0 {
+            return Ok(());
+        }
+        let lost = self.world.lost_records()?.len();
+        if self.lost.replace(lost) != Some(lost) {
+            self.world.note(None, || match lost {
+                0 => What::life(events::KEPT, "No acknowledged record is lost."),
+                1 => What::life(events::LOST, "1 acknowledged record is lost."),
+                _ => What::life(events::LOST, format!("{lost} acknowledged records are lost.")),
+            });
+        }
+        Ok(())
+    }
+
     fn perform(&mut self, step: &Move) -> Verdict {
         let Move { node, name, value, .. } = step;
         let (node, others) = (*node, (0..NODES.len()).filter(move |other| other != node));
@@ -148,25 +172,19 @@ impl Session {
             self.say(node, text);
         }
         match step.action {
-            Action::Put | Action::CreateTopic if name.is_empty() => {
+            Action::Put | Action::Read | Action::CreateTopic if name.is_empty() => {
                 self.say(node, "needs a name that is not empty")
             }
-            Action::Put => {
-                self.propose(
-                    node,
-                    &Command::KvPut { key: name.clone().into(), value: value.clone().into() },
-                )?;
-            }
-            Action::CreateTopic => {
-                let topic = CreateTopic {
-                    name: name.clone(),
-                    partitions: 1,
-                    retention_ms: None,
-                    created_at_ms: 0,
-                };
-                let ticket = self.propose(node, &Command::CreateTopic(topic))?;
-                self.creating.extend(ticket.map(|ticket| (ticket, node, name.clone())));
-            }
+            Action::Put => self.clients.write(&mut self.world, node, (name, value))?,
+            Action::Read => match Level::named(value) {
+                Some(level) => self.clients.read(&mut self.world, node, name, level)?,
+                None => self.say(node, "needs a level: local, bounded or linearizable"),
+            },
+            Action::Timeout => self.time_out(node),
+            Action::Snapshot => self.snapshot(node)?,
+            Action::Drop => self.reschedule(node, name, None),
+            Action::Delay => self.reschedule(node, name, Some(DELAY)),
+            Action::CreateTopic => self.create_topic(node, name)?,
             Action::DeleteTopic => {
                 self.propose(
                     node,
@@ -176,7 +194,8 @@ impl Session {
             Action::Produce => self.produce(node, name)?,
             Action::Lead => match self.world.leader() {
                 Some(leader) => {
-                    self.call(leader, Call::Transfer { to: self.world.member(node) })?;
+                    let transfer = Call::Transfer { to: self.world.member(node) };
+                    clients::call(&mut self.world, leader, transfer)?;
                 }
                 None => self.say(node, "cannot take over: there is no leader to hand over"),
             },
@@ -213,17 +232,45 @@ impl Session {
         self.world.tell(Some(node), text);
     }
 
-    fn call(&mut self, node: usize, call: Call) -> Result<Option<Ticket>, Violation> {
-        let ticket = self.world.call(node, call, PATIENCE)?;
-        if ticket.is_none() {
-            self.say(node, "does not respond: it is down, paused or not a member");
-        }
-        Ok(ticket)
+    fn propose(&mut self, node: usize, command: &Command) -> Result<Option<Ticket>, Violation> {
+        clients::propose(&mut self.world, node, command)
     }
 
-    fn propose(&mut self, node: usize, command: &Command) -> Result<Option<Ticket>, Violation> {
-        let command = command.encode(None).map_err(|e| Violation::new("codec", e.to_string()))?;
-        self.call(node, Call::Propose { command })
+    fn time_out(&mut self, node: usize) {
+        if !self.world.force_timeout(node) {
+            self.say(node, "has no election timer: it leads, is down or may not campaign");
+        }
+    }
+
+    fn snapshot(&mut self, node: usize) -> Verdict {
+        if !self.world.take_snapshot(node)? {
+            self.say(node, "takes no snapshot: it must be running and have applied new entries");
+        }
+        Ok(())
+    }
+
+    fn reschedule(&mut self, node: usize, id: &str, delay: Option<Micros>) {
+        let is_in_flight = id.parse().is_ok_and(|id| self.world.reschedule(node, id, delay));
+        self.say(
+            node,
+            match delay {
+                _ if !is_in_flight => "has no such message in flight",
+                Some(_) => "has one of its messages delayed by 100 ms",
+                None => "loses one of its messages",
+            },
+        );
+    }
+
+    fn create_topic(&mut self, node: usize, name: &str) -> Verdict {
+        let topic = CreateTopic {
+            name: name.to_owned(),
+            partitions: 1,
+            retention_ms: None,
+            created_at_ms: 0,
+        };
+        let ticket = self.propose(node, &Command::CreateTopic(topic))?;
+        self.creating.extend(ticket.map(|ticket| (ticket, node, name.to_owned())));
+        Ok(())
     }
 
     fn assign(&mut self, created: Ticket, node: usize, topic: String) -> Verdict {
@@ -277,7 +324,7 @@ impl Session {
 
     fn restore(&mut self, node: usize) -> Verdict {
         if !self.world.restore_backup(node)? {
-            self.say(node, "was not restored. That needs a backup, a later write or election, and a reachable peer that saw it");
+            self.say(node, "is not restored. That needs a backup, a later write or election, and a reachable peer that saw it");
         }
         Ok(())
     }

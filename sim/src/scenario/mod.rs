@@ -646,7 +646,7 @@ pub(crate) fn run_with_frames(scenario: &Scenario, mode: Mode) -> (Report, Vec<F
     let mut driver = ScenarioDriver::new(mode, Choices::new(0), true);
     driver.world.record_frames();
     let violation = campaign::catch_violation(|| (scenario.program)(&mut driver));
-    let frames = driver.world.frames().0.to_vec();
+    let frames = driver.world.frames().map(|(frames, _)| frames.to_vec()).unwrap_or_default();
     (driver.end(violation), frames)
 }
 

@@ -11,6 +11,7 @@ pub mod html;
 #[cfg(feature = "metastore")]
 mod metastore;
 mod of_node;
+mod source;
 pub mod steps;
 pub mod svg;
 pub mod text;
@@ -25,6 +26,7 @@ use holdfast_consensus::job::Lane;
 use holdfast_consensus::message::Message;
 use holdfast_consensus::{Index, LogId, MemberId, Micros, Term};
 
+pub(crate) use source::Source;
 pub(crate) use words::Labels;
 pub use words::{call, outcome, read};
 
@@ -355,6 +357,8 @@ pub struct Recording {
     copies: Copy,
     steps: steps::Steps,
     labels: Labels,
+    /// By position in `items`. Only the playground asks for them.
+    sources: Option<std::collections::BTreeMap<usize, Source>>,
 }
 
 impl Recording {
@@ -403,7 +407,7 @@ impl Recording {
     }
 
     /// Name of a member, if one of the nodes has it.
-    fn who(&self, member: MemberId) -> String {
+    pub(crate) fn who(&self, member: MemberId) -> String {
         let found = self.members.iter().rev().find(|(known, _)| *known == member);
         found.map_or_else(|| member.to_string(), |(_, node)| self.name(*node).to_owned())
     }

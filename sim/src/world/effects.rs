@@ -107,7 +107,8 @@ impl<S: Subject> WorldOf<S> {
         self.note_settled(node);
         for effect in &out {
             if let Effect::Observe(event) = effect {
-                self.observe(node, event)?;
+                let verdict = self.observe(node, event);
+                self.enforce(verdict)?;
             }
         }
         // This must follow the events, so that a truncation is checked against the previous commit
@@ -115,8 +116,9 @@ impl<S: Subject> WorldOf<S> {
         let n = &mut self.nodes[node];
         n.marks.on_term(&n.name, term)?;
         n.marks.on_commit(&n.name, LogId { term, index: commit })?;
-        self.check_after_step(node, replied)?;
-        self.audit(node, state, &out)?;
+        let verdict =
+            self.check_after_step(node, replied).and_then(|()| self.audit(node, state, &out));
+        self.enforce(verdict)?;
         self.fire_triggers(node, state, &out);
         self.reconnect_after_change(node, commit);
         for effect in out.drain(..) {
@@ -170,7 +172,10 @@ impl<S: Subject> WorldOf<S> {
                 self.send(node, to, message, lane)
             }
             Effect::Run(job) => self.run_job(node, job),
-            Effect::Answer { ticket, outcome } => self.on_response(node, ticket, outcome),
+            Effect::Answer { ticket, outcome } => {
+                let verdict = self.on_response(node, ticket, outcome);
+                self.enforce(verdict)
+            }
             Effect::Stop(why) => self.stopped(node, &why),
         }
     }
@@ -208,7 +213,8 @@ impl<S: Subject> WorldOf<S> {
 
     fn run_job(&mut self, node: usize, job: Job<TheLog, S::Machine>) -> Verdict {
         if let Job::Log(LogJob::Persist(batches)) = &job {
-            self.on_log_write(node, batches)?;
+            let verdict = self.on_log_write(node, batches);
+            self.enforce(verdict)?;
         }
         let (lane, kind) = (job.lane(), job.kind());
         self.note_job(node, lane, kind, true);

@@ -236,6 +236,8 @@ pub struct WorldOf<S: Subject> {
     liveness: liveness::Liveness,
     /// A violation found by code that cannot return it. It is reported after the current event.
     failed: Option<Violation>,
+    /// `Some` while a tour of the playground breaks a rule on purpose: the violations so far.
+    excused: Option<Vec<Violation>>,
     /// The progress of any other groups on these machines.
     colocation: colocation::Colocation,
 }
@@ -321,6 +323,7 @@ impl<S: Subject> WorldOf<S> {
             jumped: 0,
             liveness: liveness::Liveness::default(),
             failed: None,
+            excused: None,
             colocation: colocation::Colocation::default(),
             setup,
         }
@@ -373,7 +376,19 @@ impl<S: Subject> WorldOf<S> {
         self.hash.fold(self.now);
         self.handle(event)?;
         self.check_budget()?;
-        self.failed.take().map_or(Ok(true), Err)
+        let failed = self.failed.take().map_or(Ok(()), Err);
+        self.enforce(failed).map(|()| true)
+    }
+
+    /// Returns a checker's verdict. A world that breaks a rule on purpose records it and continues.
+    fn enforce(&mut self, verdict: Verdict) -> Verdict {
+        match (&mut self.excused, verdict) {
+            (Some(excused), Err(violation)) => {
+                excused.push(violation);
+                Ok(())
+            }
+            (_, verdict) => verdict,
+        }
     }
 
     /// The choices of the run.

@@ -15,7 +15,7 @@ use crate::check::{Verdict, Violation};
 use crate::choices::{Actor, Stream};
 use crate::faults::Fault;
 use crate::hash::of_bytes;
-use crate::trace::{self, Fate, What};
+use crate::trace::{self, Fate, Source, What};
 use bytes::Bytes;
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::comparison::DigestReport;
@@ -202,6 +202,7 @@ impl<S: Subject> WorldOf<S> {
         message: Message,
     ) {
         let copy = self.note_sent(from, to, &message, fate);
+        self.trace.set_source(|| Source::Message(message.clone(), Some(at)));
         let (life, from) = (self.nodes[to].life, self.nodes[from].member);
         self.queue.push(at, Event::Deliver { to, life, from, copy, message: Box::new(message) });
     }

@@ -134,6 +134,7 @@ impl World {
         outcome: &Outcome,
     ) -> Verdict {
         let Some(by) = self.subject.scripted.open.remove(&ticket) else { return Ok(()) };
+        self.subject.scripted.outcomes.insert(ticket, outcome.clone());
         if let Outcome::Committed { at, result } = outcome {
             let who = self.nodes[node].name.clone();
             self.subject.checks.on_acked(
@@ -141,7 +142,6 @@ impl World {
                 &self.suite.committed,
             )?;
         }
-        self.subject.scripted.outcomes.insert(ticket, outcome.clone());
         Ok(())
     }
 }

@@ -4,7 +4,7 @@
 use super::Subject;
 use super::WorldOf;
 use crate::faults::Fault;
-use crate::trace::{self, Fate, What};
+use crate::trace::{self, Fate, Source, What};
 use holdfast_consensus::event::Event as ReplicaEvent;
 use holdfast_consensus::job::{Call, Lane};
 use holdfast_consensus::message::{Message, Outcome};
@@ -23,6 +23,7 @@ impl<S: Subject> WorldOf<S> {
     pub(super) fn note_inside(&mut self, node: usize, event: &ReplicaEvent) {
         if self.trace.is_on() {
             self.trace.record_inside(self.now, (node, &self.nodes[node]), event);
+            self.trace.set_source(|| Source::Event(event.clone()));
         }
     }
 
@@ -34,11 +35,9 @@ impl<S: Subject> WorldOf<S> {
         message: &Message,
         fate: Fate,
     ) -> trace::Copy {
-        if self.trace.is_on() {
-            self.trace.record_sent(self.now, (from, &self.nodes[from]), to, message, fate)
-        } else {
-            0
-        }
+        let copy = self.trace.record_sent(self.now, (from, &self.nodes[from]), to, message, fate);
+        self.trace.set_source(|| Source::Message(message.clone(), None));
+        copy
     }
 
     /// Adds a message that arrives.
@@ -91,6 +90,7 @@ impl<S: Subject> WorldOf<S> {
     pub(super) fn note_outcome(&mut self, node: usize, ticket: Ticket, outcome: &Outcome) {
         if let Some((kind, text)) = self.trace.labels().map(|labels| labels.outcome(outcome)) {
             self.note(Some(node), || What::Answered { ticket: ticket.0, kind, text });
+            self.trace.set_source(|| Source::Outcome(outcome.clone()));
         }
     }
 

@@ -60,10 +60,22 @@ impl Chromium {
         let attach = json!({ "targetId": target["targetId"], "flatten": true });
         browser.session = browser.call("Target.attachToTarget", &attach)["sessionId"].take();
         browser.call("Runtime.enable", &json!({}));
-        let size = json!({ "width": 1280, "height": 760, "deviceScaleFactor": 1, "mobile": false });
-        browser.call("Emulation.setDeviceMetricsOverride", &size);
+        browser.resize(1280, 760);
         browser.call("Page.navigate", &json!({ "url": url }));
         Some(browser)
+    }
+
+    /// A narrow screen is a phone's.
+    pub(super) fn resize(&mut self, width: u32, height: u32) {
+        let size = json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600 });
+        self.call("Emulation.setDeviceMetricsOverride", &size);
+    }
+
+    /// Presses a key, such as `ArrowLeft`.
+    pub(super) fn press(&mut self, key: &str) {
+        for event in ["keyDown", "keyUp"] {
+            self.call("Input.dispatchKeyEvent", &json!({ "type": event, "key": key }));
+        }
     }
 
     /// Calls a method. An uncaught exception in the page fails the test.

@@ -6,6 +6,7 @@
 )]
 
 mod chromium;
+mod tours;
 
 use chromium::{Chromium, Running};
 use std::io::{BufRead, BufReader};
@@ -64,21 +65,40 @@ fn a_partitioned_leader_is_replaced_and_the_saved_tape_replays_to_the_same_hash(
 }
 
 #[test]
-fn a_tour_shows_the_records_before_and_after_their_deletion() {
+fn free_play_inspects_and_drops_a_message_and_marks_a_stale_read() {
     let (_server, address) = playground();
-    let Some(mut page) = Chromium::open(&format!("{address}#orphan-sweep/off/7")) else { return };
-    let facts = "q('.row[data-node=n1] .facts')?.textContent";
+    let Some(mut page) = Chromium::open(&address) else { return };
+    page.wait_for("q('.row[data-node=n2]')?.textContent.includes('match 2')");
+    page.wait_for("document.querySelectorAll('#timers circle').length === 2");
+    let shown =
+        "[...document.querySelectorAll('#actions button')].filter(it => it.checkVisibility())";
+    assert_eq!(page.evaluate(&format!("{shown}.length")), 12, "five nodes and seven actions");
+    page.click("#run");
+    page.click("#select-n3");
+    page.click("#isolate");
+    page.click("#select-n1");
+    page.click("#put");
+    let to_n2 = "[...document.querySelectorAll('[data-kind=AppendEntries]')].findLast(it => it.textContent.endsWith('n2'))";
     page.wait_for(&format!(
-        "{facts}.includes('orders: 20 records') && q('#count').textContent === '7 of 9'"
+        "q('#notes').textContent.includes('color=blue') && {to_n2}?.dispatchEvent(new Event('pointerdown'))"
     ));
-    page.screenshot("tour.png");
-    page.click("#next");
-    page.wait_for(&format!("!{facts}.includes('orders') && q('#notes .bad') !== null"));
-    page.click("#next");
-    page.wait_for("q('#verdict').textContent === '20 records are lost.'");
-    page.evaluate("location.hash = 'figure-8/d/5'");
-    page.wait_for("q('#caption').textContent.startsWith('(c)') && q('.row[data-node=S3] [title$=\"x=1\"]') !== null");
-    page.screenshot("figure-8.png");
+    page.wait_for("q('#message').textContent.includes('3 (put color=blue)')");
+    page.screenshot("message.png");
+    page.click("#drop");
+    page.wait_for("q('#notes').textContent.includes('n1 loses one of its messages.')");
+    page.evaluate("q('#speed').value = '1'");
+    page.click("#run");
+    page.wait_for("q('#notes').textContent.includes('is committed at index 3')");
+    page.click("#select-n3");
+    page.click("#read");
+    page.wait_for("q('#notes .bad')?.textContent.includes('This read is stale')");
+
+    // The log of n3 stays visible when the others are far ahead.
+    page.click("#select-n1");
+    (0..20).for_each(|_| page.click("#put"));
+    page.wait_for("q('[data-node=n1] [data-index=\"23\"]') !== null");
+    assert_eq!(page.evaluate("q('[data-node=n3] [data-index=\"2\"]') !== null"), true);
+    page.screenshot("lagging.png");
 }
 
 #[test]

@@ -1,9 +1,17 @@
 // The events of a run, and the state of the cluster after any number of them. Times are microseconds.
+"use strict";
 
 const KEPT_MESSAGES = 200, KEPT_NOTES = 60;
-export const isHeartbeat = event => event.kind === "Heartbeat" || event.kind === "HeartbeatReply";
+// How long a lost message is shown.
+const LOST_FOR = 12000;
 
-export class Timeline {
+// How much of its way a message has come. `least` keeps a quick one visible while time runs fast.
+function progressOf(message, time, least = 0) {
+  const start = message.start ?? 0;
+  return start + (1 - start) * (time - message.at) / Math.max(message.flight ?? LOST_FOR, least, 1);
+}
+
+class Timeline {
   constructor(nodes, events = []) {
     this.nodes = nodes;
     this.events = [];
@@ -14,7 +22,6 @@ export class Timeline {
   replace(from, events) {
     const kept = this.countUntil(from - 1);
     this.events = this.events.slice(0, kept).concat(events);
-    this.arrivals = new Map(this.events.filter(event => event.type === "arrived").map(event => [event.id, event.at]));
     if (!this.state || this.state.count > kept) this.state = this.initial();
   }
 
@@ -28,24 +35,24 @@ export class Timeline {
     return low;
   }
 
-  // The time of the nearest event after (+1) or before (-1) a time. Heartbeats do not count.
+  // The time of the nearest event after (+1) or before (-1) a time. Heartbeats and timers do not count.
   neighbour(time, direction) {
     const start = direction > 0 ? this.countUntil(time) : this.countUntil(time - 1) - 1;
     for (let n = start; n >= 0 && n < this.events.length; n += direction) {
-      const event = this.events[n];
-      if (event.type === "look" || event.type === "note" || (event.type === "sent" && !isHeartbeat(event))) return event.at;
+      const { type, at, node, timer, ...rest } = this.events[n];
+      if (Object.keys(rest).length && rest.family !== "beat") return at;
     }
     return undefined;
   }
 
   initial() {
-    return { count: 0, looks: this.nodes.map(() => null), full: new Set(), cuts: new Map(), messages: [], notes: [] };
+    return { count: 0, looks: this.nodes.map(() => null), timers: [], full: new Set(), cuts: new Map(), messages: [], notes: [], verdict: null };
   }
 
   stateAfter(count) {
     if (count < this.state.count) this.state = this.initial();
     const state = this.state;
-    for (; state.count < count; state.count += 1) apply(state, this.events[state.count]);
+    for (; state.count < count; state.count += 1) APPLY[this.events[state.count].type]?.(state, this.events[state.count]);
     return state;
   }
 }
@@ -55,17 +62,29 @@ function keep(list, item, most) {
   if (list.length > most) list.shift();
 }
 
-function apply(state, event) {
-  if (event.type === "look") state.looks[event.node] = event.look;
-  if (event.type === "sent") keep(state.messages, event, KEPT_MESSAGES);
-  if (event.type === "cut") {
-    for (const link of event.links.map(String)) state.cuts.set(link, (state.cuts.get(link) || 0) + event.by);
-  }
-  if (event.type === "note") {
-    if (event.begins === "disk-full") state.full.add(event.node);
-    if (event.ends === "disk-full") state.full.delete(event.node);
+const APPLY = {
+  look(state, { type, at, node, timer, ...changes }) {
+    if (timer !== undefined) state.timers[node] = timer === null ? null : at + timer * 1000;
+    if (Object.keys(changes).length) state.looks[node] = { ...state.looks[node], ...changes };
+  },
+  sent(state, event) {
+    // A delayed message may outlive many later ones.
+    if (state.messages.length > KEPT_MESSAGES) state.messages = state.messages.filter(it => progressOf(it, event.at, 200000) < 1);
+    state.messages.push(event);
+  },
+  rescheduled(state, { id, at, flight }) {
+    state.messages = state.messages.flatMap(it => it.id !== id ? it : flight === null ? [] : { ...it, start: progressOf(it, at), at, flight });
+  },
+  cut(state, { links, by }) {
+    for (const link of links.map(String)) state.cuts.set(link, (state.cuts.get(link) || 0) + by);
+  },
+  verdict(state, event) {
+    state.verdict = event;
+  },
+  note(state, event) {
+    if (event.full === true) state.full.add(event.node);
+    if (event.full === false) state.full.delete(event.node);
     const last = state.notes.at(-1);
-    if (last && last.text === event.text && last.node === event.node) last.times += 1;
-    else keep(state.notes, { ...event, times: 1 }, KEPT_NOTES);
-  }
-}
+    if (last?.text === event.text) last.times += 1; else keep(state.notes, { ...event, times: 1 }, KEPT_NOTES);
+  },
+};

@@ -1,25 +1,68 @@
 //! The captions of the four data losses. The cues quote the numbers that the captions rely on, so a
 //! tour whose run has changed fails instead of telling a wrong story.
 
+use super::Tour;
 use crate::broker::Mode;
+use crate::check::Violation;
+use crate::playground::events;
+use crate::scenario::{self, driver::off_plot};
+use crate::trace::figure::{FINAL_CHECK, is_marker};
+use serde_json::{Value, json};
 
 /// A cue, which is part of the note that ends the step, and the step's caption.
-pub(super) type Step = (&'static str, &'static str);
+type Step = (&'static str, &'static str);
 
 pub(super) struct Loss {
     pub(super) scenario: &'static str,
     pub(super) title: &'static str,
-    pub(super) opening: &'static [Step],
-    pub(super) endings: &'static [(Mode, &'static [Step])],
+    opening: &'static [Step],
+    /// The mode, title and further steps of each variant.
+    pub(super) endings: &'static [(Mode, &'static str, &'static [Step])],
+}
+
+impl Loss {
+    /// Runs the scenario. Each step ends with the next note that has its cue, or with the run if the
+    /// cue is empty.
+    pub(super) fn run(&self, mode: Mode) -> Result<Tour, Violation> {
+        let scenario =
+            scenario::named(self.scenario).ok_or_else(|| off_plot("no such scenario"))?;
+        let (mut report, frames) = scenario::run_with_frames(scenario, mode);
+        report.violation.take().map_or(Ok(()), Err)?;
+        let items = &mut report.trace.items;
+        let end = items.iter().position(|item| is_marker(item, FINAL_CHECK)).unwrap_or(items.len());
+        items.truncate(end);
+        let frames = &frames[..frames.partition_point(|frame| frame.position <= end)];
+        let (mut events, mut from) = (events::since(frames, &report.trace, 0), 0);
+        let mut verdict = match report.lost.len() {
+            0 => events::verdict(false, "No record is lost."),
+            lost => events::verdict(true, &format!("{lost} records are lost.")),
+        };
+        verdict["at"] = events.last().map(|event| event["at"].clone()).into();
+        events.push(verdict);
+        let ending = self.endings.iter().filter(|it| it.0 == mode).flat_map(|it| it.2);
+        for (cue, caption) in self.opening.iter().chain(ending) {
+            let has_cue = |event: &Value| match event["text"].as_str() {
+                Some(text) if event["type"] == "note" => !cue.is_empty() && text.contains(cue),
+                _ => cue.is_empty() && event["type"] == "verdict",
+            };
+            let found = events[from..].iter().position(has_cue);
+            from += found.ok_or_else(|| off_plot(format!("the run never says {cue:?}")))?;
+            let earlier =
+                events[from + 1..].iter().take_while(|it| it["type"] == "caption").count();
+            let step = json!({ "type": "caption", "text": caption, "at": events[from]["at"] });
+            events.insert(from + 1 + earlier, step);
+        }
+        Ok(Tour { nodes: report.trace.nodes, events })
+    }
 }
 
 const AT_FIVE: Step = (
     "has applied index 5",
-    "Each node runs a message broker, which stores records in named topics on its own disk. Raft replicates only the metadata, such as the list of topics, and each broker reads its local copy of it.",
+    "Each node runs a message broker, which stores records in named topics. A topic's records are in a partition, here a directory on one node's disk. Raft replicates only the metadata, such as the list of topics, and each broker reads its local copy of it.",
 );
 const CHECKPOINT: Step = (
     "has applied index 5",
-    "The log is synced at once, but a node saves its metadata and its commit index only now and then. n1 has last saved them at index 5, and returns to that point after a crash.",
+    "The log is synced at once, but a node saves its metadata and its commit index only now and then. The bar \"saved\" shows that n1 last did so at index 5. It returns to that point after a crash.",
 );
 const STALE_AT_FIVE: Step = (
     "restarts with metadata from index 5",
@@ -81,6 +124,7 @@ pub(super) const LOSSES: [Loss; 4] = [
         endings: &[
             (
                 Mode::Off,
+                "guard off",
                 &[
                     (
                         "decides to remove the copy of orders",
@@ -94,10 +138,11 @@ pub(super) const LOSSES: [Loss; 4] = [
             ),
             (
                 Mode::On,
+                "guard on",
                 &[
                     ("does not remove the copy of orders", NO_LEADER),
                     (
-                        "the leader has committed i12",
+                        "the leader has committed index 12",
                         "Heartbeats say that index 12 is committed, but n1 does not know yet that its own entries 6 and 7 are the committed ones. It knows only that it lags, so the guard keeps the directory.",
                     ),
                     ("", "n1 catches up and sees orders again. The 20 records are still there."),
@@ -118,8 +163,8 @@ pub(super) const LOSSES: [Loss; 4] = [
             ),
         ],
         endings: &[
-            (Mode::Off, &[("offset 60 (attachment 7)", RESET), SKIPPED]),
-            (Mode::On, &[CURSOR_KEPT, COPIED]),
+            (Mode::Off, "guard off", &[("offset 60 (attachment 7)", RESET), SKIPPED]),
+            (Mode::On, "guard on", &[CURSOR_KEPT, COPIED]),
         ],
     },
     Loss {
@@ -143,6 +188,7 @@ pub(super) const LOSSES: [Loss; 4] = [
         endings: &[
             (
                 Mode::Off,
+                "guard off",
                 &[
                     (
                         "decides to discard",
@@ -156,6 +202,7 @@ pub(super) const LOSSES: [Loss; 4] = [
             ),
             (
                 Mode::On,
+                "guard on",
                 &[
                     ("does not discard", NO_LEADER),
                     ("", "n1 catches up, sees orders again and delivers all 20 records to n2."),
@@ -175,23 +222,23 @@ pub(super) const LOSSES: [Loss; 4] = [
             ),
         ],
         endings: &[
-            (Mode::Off, &[("offset 60 (attachment 7)", RESET), WINS, SKIPPED]),
             (
                 Mode::Local,
+                "with a local check",
                 &[
                     (
                         "no leader is known",
-                        "This broker has the obvious fix: it acts only if it knows a leader and has applied everything that it knows to be committed. So it waits.",
+                        "This broker has the obvious fix for the first three losses: it acts only if it knows a leader and has applied everything that it knows to be committed. So it waits.",
                     ),
                     WINS,
                     (
                         "offset 60 (attachment 7)",
-                        "Now n1 knows a leader, itself, and has applied all that it knows to be committed. The check passes, and n1 replaces the good cursor with one at offset 60.",
+                        "This is the fresh leader's mistake. n1 knows a leader, itself, and has applied all that it knows to be committed, so it takes its metadata for current. But it does not know yet that entries 9 and 10 are committed, and replaces the good cursor with one at offset 60.",
                     ),
                     SKIPPED,
                 ],
             ),
-            (Mode::On, &[CURSOR_KEPT, WINS, COPIED]),
+            (Mode::On, "guard on", &[CURSOR_KEPT, WINS, COPIED]),
         ],
     },
 ];

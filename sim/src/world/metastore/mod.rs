@@ -127,6 +127,7 @@ impl Subject for Metadata {
     }
 
     fn on_start(world: &mut World, node: usize) -> Verdict {
+        world.track_saved_commit(node, true);
         world.open_broker(node)
     }
 
@@ -146,9 +147,12 @@ impl Subject for Metadata {
     fn on_job_end(
         world: &mut World,
         node: usize,
-        _: &str,
+        kind: &str,
         done: &Done<TheLog, TheMachine>,
     ) -> Verdict {
+        if matches!(kind, "persist" | "watermark") {
+            world.track_saved_commit(node, false);
+        }
         world.schedule_writebacks(node);
         if let Done::Apply(Ok(done)) = done {
             world.check_responses(node, done);
@@ -171,7 +175,9 @@ impl Subject for Metadata {
 
     fn on_outcome(world: &mut World, node: usize, ticket: Ticket, outcome: &Outcome) -> Verdict {
         let checks = &mut world.subject.checks;
-        checks.calls.on_outcome(&world.nodes[node].name, ticket, outcome, &checks.model)?;
+        let verdict =
+            checks.calls.on_outcome(&world.nodes[node].name, ticket, outcome, &checks.model);
+        world.enforce(verdict)?;
         if world.on_command_response(node, ticket, outcome)?
             || world.on_broker_response(ticket, outcome)?
         {

@@ -1,16 +1,14 @@
-//! Figure 8 of the Raft paper on real replicas. Each line of narration is a step of the tour.
+//! Figure 8 of the Raft paper on real replicas.
 
+use super::Tour;
+use super::stage::Stage;
 use crate::check::{Verdict, Violation};
-use crate::profile::{Limits, Setup};
-use crate::scenario::driver::{MILLI, SECOND, off_plot};
-use crate::trace::Trace;
+use crate::profile::Limits;
+use crate::scenario::driver::{MILLI, SECOND};
 use crate::world::World;
-use crate::world::script::Script;
-use holdfast_consensus::job::Call;
 use holdfast_consensus::{Index, LogId};
-use holdfast_fsm::Command;
 
-pub(super) const NODES: [&str; 5] = ["S1", "S2", "S3", "S4", "S5"];
+const NODES: [&str; 5] = ["S1", "S2", "S3", "S4", "S5"];
 const S1: usize = 0;
 const S2: usize = 1;
 const S3: usize = 2;
@@ -19,50 +17,22 @@ const S5: usize = 4;
 /// The entry that the figure is about.
 const DISPUTED: LogId = LogId::new(2, 3);
 
-struct Figure {
-    world: Script,
-    cuts: Vec<(usize, usize)>,
-}
-
 /// Runs the figure through its case (d), or else through (e).
-pub(super) fn run(is_overwritten: bool) -> Result<Script, Violation> {
+pub(super) fn run(is_overwritten: bool) -> Result<Tour, Violation> {
     // One entry at a time, so that the old entry can reach a follower without the new leader's own.
     let limits = Limits { append_bytes: 1, window_messages: 1, ..Limits::USUAL };
-    let setup = Setup { delay: 8_000, jitter: 2_000, limits, ..Setup::quiet(NODES.len()) };
-    let mut figure =
-        Figure { world: World::scripted(0, &NODES, setup, Trace::on()), cuts: Vec::new() };
-    figure.world.record_frames();
-    figure.write_to_two()?;
-    figure.elect_a_rival()?;
-    figure.reach_a_majority()?;
-    if is_overwritten {
-        figure.overwrite()?
-    } else {
-        figure.commit()?
-    }
-    Ok(figure.world)
+    let mut stage = Stage::open(&NODES, 0, limits)?;
+    stage.write_to_two()?;
+    stage.elect_a_rival()?;
+    stage.reach_a_majority()?;
+    if is_overwritten { stage.overwrite() } else { stage.commit() }
 }
 
 fn ends_at(world: &World, node: usize, id: LogId) -> bool {
     world.status(node).is_some_and(|status| status.durable == id)
 }
 
-impl Figure {
-    fn say(&mut self, caption: &str) {
-        self.world.note(None, || caption.to_owned());
-    }
-
-    fn until(&mut self, what: &str, done: impl FnMut(&World) -> bool) -> Verdict {
-        let limit = self.world.now() + 10 * SECOND;
-        let is_done = self.world.run_until_true(done, limit)?;
-        is_done.then_some(()).ok_or_else(|| off_plot(format!("not within 10 s: {what}")))
-    }
-
-    fn cut(&mut self, from: usize, to: usize) {
-        self.world.cut(from, to);
-        self.cuts.push((from, to));
-    }
-
+impl Stage {
     /// Leaves only the links between `hub` and `peers`, so that no other node can win an election.
     fn connect_only(&mut self, hub: usize, peers: &[usize]) {
         self.heal();
@@ -75,28 +45,16 @@ impl Figure {
         }
     }
 
-    fn heal(&mut self) {
-        for (from, to) in std::mem::take(&mut self.cuts) {
-            self.world.mend(from, to);
-        }
-    }
-
     fn expect_commit(&self, index: u64) -> Verdict {
-        let committed = self.world.committed_index();
-        (committed == Index(index))
-            .then_some(())
-            .ok_or_else(|| off_plot(format!("{committed} is committed, not i{index}")))
+        self.expect(&format!("{index} is the commit index"), |it| {
+            it.committed_index() == Index(index)
+        })
     }
 
     fn write_to_two(&mut self) -> Verdict {
-        self.world.start_all();
-        self.world.run_until_serving()?;
-        self.world.run_for(100 * MILLI)?;
-        self.say("S1 leads five servers in term 2. Entry 1 lists the voters and entry 2 is the leader's no-op, so index 2 of the paper is index 3 here.");
+        self.say("This run follows a figure of the Raft paper, with its names and its steps (a) to (e). It shows why only an entry of the leader's own term commits. S1 leads term 2. Entry 1 lists the voters and entry 2 is the leader's no-op, so index 2 of the paper is index 3 here.");
         self.connect_only(S1, &[S2]);
-        let put = Command::KvPut { key: "x".into(), value: "1".into() };
-        let command = put.encode(None).map_err(|e| off_plot(e.to_string()))?;
-        self.world.call(S1, Call::Propose { command }, SECOND)?;
+        self.write(S1, "x", "1")?;
         self.until("S2 has the entry", |world| ends_at(world, S2, DISPUTED))?;
         self.say("(a) A client writes x=1. S1 appends it at index 3, but reaches only S2.");
         Ok(())
@@ -126,14 +84,14 @@ impl Figure {
             world.status(S3).is_some_and(|it| it.last == DISPUTED)
         })?;
         self.cut(S1, S3);
-        self.world.run_for(40 * MILLI)?;
+        self.wait(40 * MILLI)?;
         self.expect_commit(2)?;
         self.say("(c) S1 copies x=1 to S3. The entry is now on three of five servers and S1 knows it, but it does not commit it.");
         self.say("The entry is from term 2, and S1 leads term 4. A leader counts replicas only for entries of its own term.");
         Ok(())
     }
 
-    fn overwrite(&mut self) -> Verdict {
+    fn overwrite(mut self) -> Result<Tour, Violation> {
         self.world.crash(S1, false);
         self.connect_only(S5, &[S3, S4]);
         self.world.start(S5)?;
@@ -144,29 +102,25 @@ impl Figure {
         self.until("all follow S5", |world| {
             (0..NODES.len()).all(|node| ends_at(world, node, LogId::new(5, 4)))
         })?;
-        self.world.run_for(100 * MILLI)?;
+        self.wait(100 * MILLI)?;
         self.expect_commit(4)?;
-        self.say("S5 overwrites x=1 everywhere, although a majority had stored it. No client was told that it succeeded; had S1 committed it in (c), an acknowledged write would now be lost.");
-        Ok(())
+        self.end("S5 overwrites x=1 everywhere, although a majority had stored it. No client was told that it succeeded; had S1 committed it in (c), an acknowledged write would now be lost.", false, "x=1 is overwritten, and was never committed.")
     }
 
-    fn commit(&mut self) -> Verdict {
+    fn commit(mut self) -> Result<Tour, Violation> {
         self.connect_only(S1, &[S2, S3]);
         self.until("S1 commits", |world| world.committed_index() == Index(4))?;
         self.say("(e) This time S1 stays up until its entry of term 4 is on S2 and S3. That commits index 4, and with it x=1 at index 3.");
         self.world.crash(S1, false);
         self.connect_only(S5, &[S2, S3, S4]);
         self.world.start(S5)?;
-        self.world.run_for(SECOND)?;
-        if self.world.leader().is_some() {
-            return Err(off_plot("a node without a quorum leads"));
-        }
-        self.say("S1 crashes, and S5 asks for votes. S2 and S3 refuse, because their logs end in term 4, so S5 cannot win.");
+        self.wait(SECOND)?;
+        self.expect("nobody leads", |world| world.leader().is_none())?;
+        self.say("S1 crashes, and S5 asks for votes. S2 and S3 reject it, because their logs end in term 4, so S5 cannot win.");
         self.heal();
         self.until("S5 has the entry", |world| {
             world.status(S5).is_some_and(|it| it.applied.last.index > Index(4))
         })?;
-        self.say("Only a server that has x=1 can become the leader. It replaces the entry of S5, and x=1 survives.");
-        Ok(())
+        self.end("Only a server that has x=1 can become the leader. It replaces the entry of S5, and x=1 survives.", false, "x=1 is committed, and survives.")
     }
 }

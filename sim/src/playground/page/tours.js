@@ -1,0 +1,98 @@
+// Steps through the tours, and hands over to free play if the page has it.
+"use strict";
+
+// Real milliseconds: how long the change to the next step takes, and a message is visible at least.
+const SHORTEST_TRANSITION = 700, LONGEST_TRANSITION = 3500, VISIBLE = 150;
+// Real milliseconds for each virtual one.
+const SLOWDOWN = 30;
+
+// `freePlay` has the functions `draw`, `step` and `toggle`. Only the simulator's own page sets it.
+let tour = null, freePlay = null;
+const loaded = new Map();
+
+// The script of each variant calls this.
+function addTour(file, { nodes, tick, pairs, events }) {
+  let at = 0;
+  const unpacked = events.map(([ticks, ...numbers]) => ({ at: at += ticks * tick, ...Object.fromEntries(numbers.map(n => pairs[n])) }));
+  const steps = unpacked.flatMap(({ type, at, text }, n) => type === "caption" ? { count: n + 1, at, text } : []);
+  loaded.set(file, { timeline: new Timeline(nodes, unpacked), steps });
+}
+
+// The address names the variant and its step, as in #election/raft/3. A fraction stops the change to the next step there.
+function followAddress() {
+  const [, name, step] = location.hash.match(/^#([\w-]+\/\w+)(?:\/(\d+(?:\.\d+)?))?$/) ?? [];
+  const variant = VARIANTS.find(it => it.name === name) ?? (freePlay ? undefined : VARIANTS[0]);
+  if (variant && !loaded.has(variant.file)) {
+    const fail = () => notify(`Cannot load ${variant.file}.js. ${freePlay ? "Check that `holdfast-sim play` is running." : "It must be in the same folder as this page."}`, "bad");
+    document.head.append(make("script", { src: variant.file + ".js", onload: () => loaded.has(variant.file) ? followAddress() : fail(), onerror: fail }));
+    return;
+  }
+  if (tour?.name !== variant?.name) tour = variant ? { ...variant, ...loaded.get(variant.file), step: -2 } : null;
+  notify("");
+  closeMessage();
+  document.body.className = tour ? "tour" : "play";
+  $("tour").value = tour ? VARIANTS.find(it => it.tour === tour.tour).name : "";
+  if (tour) showStep(Math.max(0, Math.min(tour.steps.length, Number(step ?? 1)) - 1));
+}
+
+const neighbourOf = direction => VARIANTS[VARIANTS.findIndex(it => it.name === tour.name) + direction];
+
+function showStep(position) {
+  const step = Math.ceil(position), { steps } = tour, following = step === steps.length - 1 ? neighbourOf(1) ?? null : undefined;
+  const moves = step === tour.step + 1 && !matchMedia("(prefers-reduced-motion: reduce)").matches;
+  const from = steps[moves || step > position ? step - 1 : step].at, span = steps[step].at - from;
+  const duration = Math.max(SHORTEST_TRANSITION, Math.min(LONGEST_TRANSITION, span / 1000 * SLOWDOWN));
+  Object.assign(tour, { step, from, span, duration, elapsed: 0, frozenAt: step > position ? position % 1 : null });
+  $("count").textContent = `${step + 1} of ${steps.length}`;
+  $("caption").textContent = steps[step].text;
+  $("previous").disabled = step === 0 && !neighbourOf(-1);
+  $("next").disabled = following === null;
+  $("next").textContent = (!following ? "Next" : following.tour === tour.tour ? `Now ${following.title}` : "Next tour") + " \u25b6";
+  const variants = VARIANTS.filter(it => it.tour === tour.tour), hadFocus = $("variants").contains(document.activeElement);
+  $("variants").replaceChildren(...variants.map(({ name, title }) => make("button", { "aria-pressed": name === tour.name, onclick: () => { location.hash = name; } }, title)));
+  if (hadFocus) $("variants").querySelector("[aria-pressed=true]").focus();
+}
+
+function turn(direction) {
+  const other = neighbourOf(direction);
+  if (tour.steps[tour.step + direction]) location.hash = `${tour.name}/${tour.step + direction + 1}`;
+  else if (other) location.hash = `${other.name}/${direction > 0 ? 1 : 99}`;
+}
+
+function drawTour(elapsed) {
+  tour.elapsed += elapsed;
+  const share = tour.frozenAt ?? Math.min(1, tour.elapsed / tour.duration), time = tour.from + share * tour.span;
+  const count = Math.min(tour.steps[tour.step].count, tour.timeline.countUntil(time));
+  draw(tour.timeline, count, time, { hasBroker: tour.hasBroker, least: share < 1 ? VISIBLE * tour.span / tour.duration : 0 });
+}
+
+let lastFrame = 0;
+function frame(now) {
+  requestAnimationFrame(frame);
+  // A hidden tab gets no frames, and its time must not jump afterwards.
+  const elapsed = Math.min(100, now - lastFrame);
+  lastFrame = now;
+  if (tour) drawTour(elapsed); else freePlay?.draw(elapsed);
+}
+
+const on = (id, type, listener) => $(id).addEventListener(type, listener);
+on("tour", "change", () => { location.hash = $("tour").value; });
+on("next", "click", () => turn(1));
+on("previous", "click", () => turn(-1));
+window.addEventListener("hashchange", followAddress);
+document.addEventListener("keydown", event => {
+  if (event.target.matches(tour ? "input" : "input, select") || event.ctrlKey || event.metaKey || event.altKey) return;
+  const direction = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
+  if (direction) (tour ? turn : freePlay?.step)?.(direction);
+  else if (event.key === "Escape") closeMessage();
+  else if (event.key === " " && !tour && !event.target.matches("button, summary")) freePlay?.toggle();
+  else return;
+  event.preventDefault();
+});
+document.addEventListener("DOMContentLoaded", () => {
+  const firsts = VARIANTS.filter((it, n) => it.tour !== VARIANTS[n - 1]?.tour);
+  const group = (label, hasBroker) => make("optgroup", { label }, ...firsts.filter(it => it.hasBroker === hasBroker).map(it => make("option", { value: it.name }, it.tour)));
+  $("tour").append(freePlay ? make("option", { value: "" }, "Free play (or choose a guided tour)") : "", group("Raft", false), group("A broker on Raft", true));
+  followAddress();
+  requestAnimationFrame(frame);
+});
