@@ -7,7 +7,7 @@
 //! - A watcher receives each matching event once and in order, or is told that the history is compacted.
 //! - Progress to a revision follows all events up to it, and precedes all later ones.
 
-use super::{Event, EventPage, Gaps, Head, KEY_MAX, KeyRange, Retention};
+use super::{Event, EventPage, Gaps, Head, KEY_MAX, KeyRange, RangeEnd, Retention};
 use holdfast_consensus::Micros;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -299,6 +299,37 @@ impl Watchers {
         self.order.first().map(|(next, _)| *next).filter(|next| *next <= head.revision)
     }
 
+    /// A range that contains the keys of all watchers.
+    #[must_use]
+    pub fn keys(&self) -> Option<KeyRange> {
+        let ranges = || self.cursors.values().map(|cursor| &cursor.request.keys);
+        let start = ranges().map(|keys| &keys.start).min()?.clone();
+        let last = ranges().try_fold(&start, |last, keys| match &keys.end {
+            RangeEnd::Single => Some(last.max(&keys.start)),
+            RangeEnd::Before(end) => Some(last.max(end)),
+            RangeEnd::Unbounded => None,
+        });
+        let after = |last: &bytes::Bytes| RangeEnd::Before([last, &[0][..]].concat().into());
+        Some(KeyRange { end: last.map_or(RangeEnd::Unbounded, after), start })
+    }
+
+    /// Advances cursors over revisions that changed none of [`Self::keys`].
+    pub fn skip(&mut self, from: u64, through: u64) {
+        while let Some(&(next, id)) =
+            self.order.first().filter(|it| (from..=through).contains(&it.0))
+        {
+            self.advance((next, id), through);
+        }
+    }
+
+    fn advance(&mut self, (next, id): (u64, i64), through: u64) -> &mut Cursor {
+        self.order.remove(&(next, id));
+        self.order.insert((through + 1, id));
+        let cursor = self.cursors.get_mut(&id).expect("the order lists only existing cursors");
+        cursor.next = through + 1;
+        cursor
+    }
+
     /// Advances cursors to the end of a page, until one of them has events in it or it is time to let other work run.
     pub fn deliver(&mut self, page: &EventPage) -> Option<Notification> {
         let mut compared = 0;
@@ -306,10 +337,7 @@ impl Watchers {
             compared += page.events.len();
             let is_within = |(next, _): &&(u64, i64)| (page.from..=page.through).contains(next);
             let (next, id) = *self.order.first().filter(is_within)?;
-            let cursor = self.cursors.get_mut(&id).expect("the order lists only existing cursors");
-            cursor.next = page.through + 1;
-            self.order.pop_first();
-            self.order.insert((cursor.next, id));
+            let cursor = self.advance((next, id), page.through);
             let events = page.since(next).iter().filter(|event| cursor.request.matches(event));
             let events: Vec<_> = events.cloned().collect();
             if let Some(last) = events.last() {

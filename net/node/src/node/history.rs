@@ -2,6 +2,7 @@
 //! after a restart, and watchers cost writers nothing.
 
 mod pages;
+mod sleepers;
 
 use super::Phase;
 use super::{Node, RealLog};
@@ -16,13 +17,15 @@ use holdfast_env as env;
 use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
 use holdfast_fsm::command::{self, Envelope, kind};
 use holdfast_fsm::expire::Expire;
-use holdfast_fsm::mvcc::{Event, EventPage, Head, Rejection};
+use holdfast_fsm::mvcc::{Event, EventPage, Head, KeyRange, Rejection};
 use holdfast_fsm::policy::PolicyChange;
 use holdfast_fsm::topics::{TopicChange, TopicCommand};
 use holdfast_fsm::transaction::{Operation, Transaction};
 use holdfast_fsm::{Command, CreateTopic, Effects, Once, ReadError, View};
+use holdfast_host::clock;
 use holdfast_host::internal::State;
 use pages::Pages;
+use sleepers::{Sleeper, Sleepers};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -36,6 +39,8 @@ const EVENT_PAGE_BYTES: usize = 256 << 10;
 const WATCHER_BYTES: usize = 256 << 20;
 /// How often the applied index is polled while there are watchers.
 const POLL_EVERY: Duration = Duration::from_millis(5);
+/// While revisions arrive, every stream wakes this often to report progress before compaction passes its watchers.
+const WAKE_ALL_EVERY: Duration = Duration::from_millis(100);
 
 /// A change of a key or a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,6 +88,7 @@ pub struct History {
     events: Pages<EventPage>,
     /// `None` while there are no watchers.
     channels: Mutex<Option<Channels>>,
+    sleepers: Sleepers,
     /// Ends the wait for the next poll.
     applied: Arc<Notify>,
     has_revisions: AtomicBool,
@@ -98,8 +104,8 @@ struct Channels {
 impl History {
     pub(crate) fn new(log: <RealLog as LogStore>::Reader, view: View, state: Arc<State>) -> Self {
         let memory = Arc::new(Semaphore::new(WATCHER_BYTES));
-        let (pages, events, channels, applied, has_revisions) = Default::default();
-        Self { log, view, state, pages, events, channels, applied, has_revisions, memory }
+        let (pages, events, channels, sleepers, applied, has_revisions) = Default::default();
+        Self { log, view, state, pages, events, channels, sleepers, applied, has_revisions, memory }
     }
 
     /// The function that the store calls when it may have a new revision.
@@ -231,6 +237,12 @@ impl History {
         self.subscribe(|channels| channels.head.subscribe())
     }
 
+    /// Registers a subscriber of [`History::follow_revisions`] that has seen `revision`. It must then check for a newer
+    /// head, because only later ones wake it.
+    pub fn sleep(&self, keys: Option<KeyRange>, revision: u64) -> Arc<Sleeper> {
+        self.sleepers.add(keys, revision)
+    }
+
     fn subscribe<T>(self: &Arc<Self>, subscribe: impl FnOnce(&Channels) -> T) -> T {
         let mut shared = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         subscribe(shared.get_or_insert_with(|| {
@@ -241,25 +253,46 @@ impl History {
 
     /// Publishes while the node runs and has subscribers.
     async fn poll(self: Arc<Self>) {
+        // The revision at which the sleepers were last examined, and when they were all woken.
+        let (mut examined, mut woken) = (None, (0, clock::instant()));
         loop {
             env::timeout(POLL_EVERY, self.applied.notified()).await.ok();
             let (readable, head) = (self.readable(), self.head());
-            // Checked under the lock, so that no watcher subscribes to a channel that is about to close.
-            let mut shared = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
-            let runs = self.state.get().phase == Phase::Running;
-            let is_used =
-                |it: &&Channels| runs && !(it.readable.is_closed() && it.head.is_closed());
-            let Some(channels) = shared.as_ref().filter(is_used) else {
-                *shared = None;
-                return;
-            };
-            channels.readable.send_if_modified(|old| std::mem::replace(old, readable) != readable);
-            if let Some(head) = head {
-                let is_new =
-                    |old: &mut _| std::mem::replace::<Head>(old, head).revision != head.revision;
-                channels.head.send_if_modified(is_new);
+            if !self.publish(readable, head) {
+                return self.sleepers.advance(None, u64::MAX);
+            }
+            let Some(Head { revision, .. }) = head else { continue };
+            let before = examined.replace(revision).unwrap_or(revision.saturating_sub(1));
+            if revision != before && !self.sleepers.is_empty() {
+                // Without the page, each stream is woken and reads it itself.
+                let page = env::timeout(POLL_EVERY, self.events(before + 1)).await;
+                let page = page.ok().and_then(|read| read.ok()?.ok());
+                self.sleepers.advance(page.as_deref(), revision);
+            }
+            if revision != woken.0 && clock::since(woken.1) >= WAKE_ALL_EVERY {
+                self.sleepers.advance(None, u64::MAX);
+                woken = (revision, clock::instant());
             }
         }
+    }
+
+    /// Returns false if it has closed the channels.
+    fn publish(&self, readable: Index, head: Option<Head>) -> bool {
+        // Checked under the lock, so that no watcher subscribes to a channel that is about to close.
+        let mut shared = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let runs = self.state.get().phase == Phase::Running;
+        let is_used = |it: &&Channels| runs && !(it.readable.is_closed() && it.head.is_closed());
+        let Some(channels) = shared.as_ref().filter(is_used) else {
+            *shared = None;
+            return false;
+        };
+        channels.readable.send_if_modified(|old| std::mem::replace(old, readable) != readable);
+        if let Some(head) = head {
+            let is_new =
+                |old: &mut _| std::mem::replace::<Head>(old, head).revision != head.revision;
+            channels.head.send_if_modified(is_new);
+        }
+        true
     }
 }
 

@@ -127,19 +127,32 @@ impl Session {
                 }
             } else if clock::instant() >= self.next_tick {
                 Box::pin(self.tick()).await?;
-            } else {
-                tokio::select! {
-                    biased;
-                    Some(command) = commands.next() => self.execute(command).await?,
-                    woken = timeout_at(wake_at, self.published.changed()) => {
-                        if let Ok(Err(_)) = woken {
-                            let why = "this node is stopping; resume at another node";
-                            return Err(Error::not_ready(why).into());
-                        }
-                    }
-                }
+            } else if let Some(command) = self.sleep(commands, wake_at).await? {
+                self.execute(command).await?;
             }
         }
+    }
+
+    /// Waits for a command, a change of a watched key, or `until`. All watchers must be up to date.
+    async fn sleep(
+        &mut self,
+        commands: &mut Fuse<impl Stream<Item = WatchCommand> + Unpin>,
+        until: Instant,
+    ) -> Result<Option<WatchCommand>, Error> {
+        let sleeper = self.history.sleep(self.watchers.keys(), self.head.revision);
+        let stopping = |_| Error::not_ready("this node is stopping; resume at another node");
+        if self.published.has_changed().map_err(stopping)? {
+            return Ok(None);
+        }
+        let command = tokio::select! {
+            biased;
+            Some(command) = commands.next() => Some(command),
+            _ = timeout_at(until, sleeper.woken()) => None,
+        };
+        let through = sleeper.through();
+        self.watchers.skip(self.head.revision + 1, through);
+        self.head.revision = through;
+        Ok(command)
     }
 
     /// Returns when to call it again, at the latest.
