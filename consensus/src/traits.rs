@@ -251,8 +251,8 @@ pub trait StateMachine: Send + 'static {
         let _ = view;
         false
     }
-    /// The bytes that a checkpoint writes however little has changed. The driver waits for as many
-    /// bytes of entries, or one second per megabyte, if that exceeds its configured interval. The
+    /// The bytes that a checkpoint would write now. The driver waits for as many bytes of entries,
+    /// or one second per megabyte, if that exceeds its configured interval. The
     /// driver's thread calls this often, so it must not block.
     fn checkpoint_bytes(view: &Self::View) -> u64 {
         let _ = view;

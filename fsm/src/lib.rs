@@ -59,6 +59,7 @@ mod effects;
 pub mod header;
 mod idle;
 mod image;
+mod memory;
 pub mod metastore;
 #[doc(hidden)]
 pub mod mvcc;
@@ -103,6 +104,8 @@ pub use holdfast_command::{
 };
 pub use holdfast_partitions::clearing;
 pub use image::Image;
+#[doc(hidden)]
+pub use memory::MemoryShares;
 pub use metastore::Metastore;
 pub use notice::Notice;
 pub use once::{ANSWERS_MAX, KEPT_AT_LEAST, KEPT_AT_MOST};

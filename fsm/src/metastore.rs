@@ -358,7 +358,8 @@ impl<D: Disk> Metastore<D> {
                 return Ok(None);
             }
             let header = store.publish(prepared);
-            this.update_checkpoint_due(store);
+            let rows = header.counts.total().saturating_sub(batch.history_rows);
+            this.schedule_checkpoint(store, header.last, rows);
             Ok(Some(header))
         })?;
         let header = header.ok_or_else(|| self.reject())?;
@@ -447,6 +448,10 @@ impl<D: Disk> StateMachine for Metastore<D> {
 
     fn wants_checkpoint(view: &View) -> bool {
         view.is_checkpoint_due()
+    }
+
+    fn checkpoint_bytes(view: &View) -> u64 {
+        view.checkpoint_wait()
     }
 
     fn growth(view: &View) -> i64 {

@@ -10,16 +10,33 @@ mod layer;
 pub(crate) use gaps::Gaps;
 pub(crate) use layer::{Layer, Row};
 
+use crate::memory::MemoryShares;
 use std::cmp::Ordering;
 
 /// The first byte of the keys under which a layer holds [notes](crate::notes). It sorts after every table.
 pub(crate) const NOTES: u8 = 0xff;
+
+/// The overlay of a large state may take this many bytes for each of the state's rows. Each page of the file then has
+/// several changes when a checkpoint rewrites it.
+const BYTES_PER_ROW: usize = 512;
+/// With more rows than this, a restart would read a page for nearly every entry that it replays. Few changes would share
+/// a page anyway, so the overlay stays small.
+const SCALED_ROWS_MAX: u64 = 1 << 21;
+/// A state with few rows gains nothing from collecting more changes than this, which are mostly history.
+const CHECKPOINT_MIN: usize = 16 << 20;
+/// A checkpoint waits for at most this many bytes of entries, or this many entries, which a restart must replay.
+const REPLAY_BYTES: usize = 256 << 20;
+const REPLAY_ENTRIES: u64 = 750_000;
+/// A checkpoint rewrites a page of this size for each changed row that has no changed neighbour.
+const PAGE_BYTES: usize = 4096;
 
 /// The sizes of an overlay, in the bytes that [`Layer::bytes`] counts.
 #[derive(Copy, Clone, Debug)]
 pub(crate) struct Limits {
     /// No entry is applied while the overlay is larger.
     pub(crate) max: usize,
+    /// The state is so large that it has raised `max`.
+    is_scaled: bool,
     /// Above this size, applying slows down to the pace of the checkpoint in progress.
     pub(crate) throttle: usize,
     /// The store asks for a checkpoint when this much has changed since the last one began.
@@ -32,20 +49,49 @@ pub(crate) struct Limits {
     pub(crate) index: usize,
     /// A range is not indexed if it has at most this many keys, where each full KiB counts as another.
     pub(crate) unindexed: usize,
+    /// The size of the [cache of rows](crate::store::cache).
+    pub(crate) cached: usize,
+    /// See [`MemoryShares::unit`].
+    pub(crate) unit: usize,
 }
 
 impl Limits {
-    /// The limits of a store with a page cache of this size.
-    pub(crate) const fn of(cache_bytes: usize) -> Self {
-        let max = cache_bytes / 4 * 3;
+    /// The limits for a state with this many rows, not counting its revision history.
+    pub(crate) fn of(shares: MemoryShares, rows: u64) -> Self {
+        let small = shares.unit / 4 * 3;
+        let wanted = usize::try_from(rows).unwrap_or(usize::MAX).saturating_mul(BYTES_PER_ROW);
+        let max =
+            if rows > SCALED_ROWS_MAX { small } else { wanted.min(shares.overlay).max(small) };
         Self {
             max,
+            is_scaled: max > small,
             throttle: max / 8 * 7,
-            checkpoint: max / 4 * 3,
-            removals: max / 4096,
+            checkpoint: max.min(wanted.max(CHECKPOINT_MIN)) / 4 * 3,
+            removals: small / 4096,
             slice: max / 1024,
-            index: max,
-            unindexed: cache_bytes >> 16,
+            index: shares.index,
+            unindexed: shares.unit >> 16,
+            cached: if wanted > shares.unit / 4 { shares.rows } else { 0 },
+            unit: shares.unit,
+        }
+    }
+
+    /// These limits in place of `old`, with an overlay of `backlog` bytes. A lower maximum takes effect only as
+    /// checkpoints shrink the overlay, or applying would stall. A cache stays, because it is slow to rebuild.
+    pub(crate) fn replacing(self, old: Self, backlog: usize) -> Self {
+        let max = self.max.max(old.max.min(backlog + backlog / 4));
+        let cached = self.cached.max(old.cached);
+        Self { max, throttle: max / 8 * 7, slice: max / 1024, cached, ..self }
+    }
+
+    /// The bytes of entries for which a checkpoint of `rows` changed rows should wait, so that it writes no more than
+    /// the log. `entries` were applied since the last one.
+    pub(crate) fn checkpoint_wait(self, rows: usize, entries: u64) -> u64 {
+        let waits = self.is_scaled && entries < REPLAY_ENTRIES;
+        if waits {
+            rows.saturating_mul(PAGE_BYTES).min(self.max).min(REPLAY_BYTES) as u64
+        } else {
+            0
         }
     }
 }
@@ -93,4 +139,34 @@ pub(crate) fn merged<'a, const N: usize>(
         }
         Some(next)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lower_limit_follows_the_overlay_down() {
+        let limits = |rows| Limits::of(MemoryShares::of(MemoryShares::LARGE_BUDGET), rows);
+        let mut now = limits(SCALED_ROWS_MAX);
+        let sizes = [400, 420, 100, 120, 10].map(|backlog| {
+            now = limits(SCALED_ROWS_MAX + 1).replacing(now, backlog << 20);
+            now.max >> 20
+        });
+        assert_eq!(sizes, [500, 500, 125, 125, 48]);
+        assert_eq!(limits(0).replacing(now, 0).cached, now.cached);
+    }
+
+    #[test]
+    fn replay_is_bounded_at_every_size() {
+        let limits = |rows| Limits::of(MemoryShares::of(MemoryShares::LARGE_BUDGET), rows);
+        let sizes = [10_000, 200_000, 2_000_000, 10_000_000].map(|rows| {
+            let it = limits(rows);
+            [it.checkpoint, it.max, it.cached].map(|bytes| bytes >> 20)
+        });
+        assert_eq!(sizes, [[12, 48, 0], [73, 97, 1024], [384, 512, 1024], [36, 48, 1024]]);
+        assert_eq!(limits(1_000_000).checkpoint_wait(usize::MAX, 0), 256 << 20);
+        assert_eq!(limits(1_000_000).checkpoint_wait(usize::MAX, REPLAY_ENTRIES), 0);
+        assert_eq!(limits(10_000_000).checkpoint_wait(usize::MAX, 0), 0);
+    }
 }

@@ -11,6 +11,7 @@ use crate::notes::{self, Note};
 use crate::overlay::{Layer, NOTES, Order, Row, merged};
 use crate::panic_guard::Contained;
 use crate::records::{Counts, Record, TableId};
+use crate::store::cache::RowCache;
 use crate::store::index::KeyIndex;
 use holdfast_consensus::Index;
 use holdfast_consensus::fault::StoreFault;
@@ -18,6 +19,7 @@ use redb::{
     Database, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTableMetadata,
     StorageError, TableDefinition,
 };
+use std::borrow::Cow;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -115,6 +117,9 @@ pub(crate) struct Reader {
     pub(crate) frozen: Arc<Layer>,
     pub(crate) base: Arc<Base>,
     pub(crate) index: Arc<KeyIndex>,
+    pub(crate) cache: Arc<RowCache>,
+    /// Counts the transactions that were published.
+    pub(crate) number: u64,
     /// Set while the file has no table of idle entries: the first entry for which the overlay has the notes.
     pub(crate) notes_from: Option<Index>,
 }
@@ -126,9 +131,10 @@ impl std::fmt::Debug for Reader {
 }
 
 impl Reader {
-    /// The newest row for a key that is not in the file yet.
-    pub(crate) fn changed(&self, key: &[u8]) -> Option<&Row> {
-        self.active.get(key).or_else(|| self.frozen.get(key))
+    /// The row of a key, if it can be found without reading the file.
+    pub(crate) fn in_memory(&self, key: &[u8]) -> Option<Cow<'_, Row>> {
+        let changed = || self.active.get(key).or_else(|| self.frozen.get(key)).map(Cow::Borrowed);
+        self.cache.get(key, self.number).map(Cow::Owned).or_else(changed)
     }
 
     /// Passes the encoded record under a full key to `take`.
@@ -137,7 +143,7 @@ impl Reader {
         key: &[u8],
         take: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>, StoreFault> {
-        match self.changed(key) {
+        match self.in_memory(key) {
             Some(row) => Ok(row.value().map(take)),
             None => self.base.get(key, take),
         }

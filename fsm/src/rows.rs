@@ -15,6 +15,7 @@ use crate::rules::{KV_LIFETIMES, KV_RESERVED};
 use crate::versions::{Family, Touched};
 use holdfast_consensus::Index;
 use holdfast_consensus::fault::StoreFault;
+use std::borrow::Cow;
 use std::cell::RefCell;
 
 /// A scan that steps over this many removals records the gap that they leave.
@@ -215,6 +216,14 @@ impl<'txn> Rows<'txn> {
         Ok(())
     }
 
+    /// Like [`Self::remove_internal`], for a row that the caller has just [measured](measure). This saves a search.
+    pub(crate) fn remove_measured(&mut self, key: &[u8], old: (u128, i64)) {
+        self.journal.iter_mut().for_each(|journal| journal.push(key.to_vec()));
+        self.written.insert(Row::new(key, None));
+        self.subtract(TableId::Kv, old);
+        self.history.head.rows -= 1;
+    }
+
     /// Removes a record; true if there was one.
     pub(crate) fn remove<R: Record>(&mut self, key: &[u8]) -> Result<bool, StoreFault> {
         debug_assert_eq!(key.first(), Some(&(R::TABLE as u8)));
@@ -249,7 +258,7 @@ impl<'txn> Rows<'txn> {
         key: &[u8],
         written: Option<&Row>,
     ) -> Result<Option<(u128, i64)>, StoreFault> {
-        match written.or_else(|| self.before.changed(key)) {
+        match written.map(Cow::Borrowed).or_else(|| self.before.in_memory(key)) {
             Some(row) => Ok(row.value().map(|value| (row.hash(), size(key, value)))),
             None => self.before.base.get(key, |value| measure(table, key, value)),
         }
@@ -372,7 +381,7 @@ pub(crate) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
 }
 
 /// The hash of a record, and its size in bytes.
-fn measure(table: TableId, key: &[u8], value: &[u8]) -> (u128, i64) {
+pub(crate) fn measure(table: TableId, key: &[u8], value: &[u8]) -> (u128, i64) {
     (record_hash(table as u8, &key[1..], value), size(key, value))
 }
 

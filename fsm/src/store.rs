@@ -1,5 +1,6 @@
 //! One open store: its file, and the overlay of changes that are not in the file yet.
 
+pub(crate) mod cache;
 mod file;
 pub(crate) mod flush;
 pub(crate) mod index;
@@ -9,10 +10,12 @@ pub(crate) use file::{NoteRows, Transaction};
 
 use crate::backend::{Gate, StoreFile};
 use crate::header::{HEADER_KEY, Header, HeaderFault};
+use crate::memory::{MemoryShares, UNIT_MAX};
 use crate::overlay::{Gaps, Limits};
 use crate::reader::Reader;
 use crate::reserve::{GrowableFile, SpareSpace};
 use crate::rows::{Changes, Rows};
+use cache::RowCache;
 use file::File;
 use flush::Flush;
 use holdfast_consensus::fault::StoreFault;
@@ -57,7 +60,7 @@ impl StoreOptions {
     /// The settings of a real node: 64 MiB of cache, blocks reserved.
     #[must_use]
     pub const fn new(cluster: ClusterId, epoch: u64) -> Self {
-        Self { cluster, epoch, group: 0, cache_bytes: 64 << 20, reserve: true }
+        Self { cluster, epoch, group: 0, cache_bytes: UNIT_MAX, reserve: true }
     }
 
     /// The settings of a small state on a simulated disk: 1 MiB of cache.
@@ -138,7 +141,7 @@ pub(crate) struct Store {
     flush: Flush,
     /// Held while a range is being indexed.
     indexing: Mutex<()>,
-    pub(crate) limits: Limits,
+    limits: Mutex<Limits>,
     file: File,
     /// Size of the first complete image that was read from it.
     image_bytes: OnceLock<u64>,
@@ -274,9 +277,20 @@ impl Store {
         let header =
             header.ok_or_else(|| OpenError::Untrusted("it has no header".to_owned()))??;
         let notes_from = (!base.has_idle_table()?).then(|| header.last.index.next());
-        let (active, frozen, index, gaps, flush, indexing, image_bytes) = Default::default();
-        let state = Reader { header, active, frozen, base: Arc::new(base), index, notes_from };
-        let (state, limits) = (RwLock::new(Arc::new(state)), Limits::of(options.cache_bytes));
+        let (active, frozen, index, cache, number, gaps, flush, indexing, image_bytes) =
+            Default::default();
+        let state = Reader {
+            header,
+            active,
+            frozen,
+            base: Arc::new(base),
+            index,
+            cache,
+            number,
+            notes_from,
+        };
+        let limits = Mutex::new(Limits::of(MemoryShares::beside_cache(options.cache_bytes), 0));
+        let state = RwLock::new(Arc::new(state));
         Ok(Self { state, gaps, flush, indexing, limits, file, image_bytes })
     }
 
@@ -286,6 +300,14 @@ impl Store {
         reader.header.check(options)?;
         reader.quick_check()?;
         Ok((store, reader.header.clone()))
+    }
+
+    pub(crate) fn limits(&self) -> Limits {
+        *self.limits.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_limits(&self, limits: Limits) {
+        *self.limits.lock().unwrap_or_else(PoisonError::into_inner) = limits;
     }
 
     pub(crate) fn gate(&self) -> &Arc<Gate> {
@@ -348,8 +370,20 @@ impl Store {
     /// Makes a prepared transaction visible.
     pub(crate) fn publish(&self, (Changes { layer, gaps }, header): (Changes, Header)) -> Header {
         *self.gaps.lock().unwrap_or_else(PoisonError::into_inner) = gaps;
+        let limits = self.limits();
+        let (mut cache, number) = {
+            let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
+            (Arc::clone(&state.cache), state.number + 1)
+        };
+        if cache.max_bytes() != limits.cached {
+            cache = Arc::new(RowCache::new(limits.cached));
+        }
+        cache.apply(&layer, number);
         self.update(|state| {
-            KeyIndex::apply(&mut state.index, &layer, self.limits.index);
+            // A replaced cache may be large, so it is dropped after the lock is released.
+            std::mem::swap(&mut state.cache, &mut cache);
+            state.number = number;
+            KeyIndex::apply(&mut state.index, &layer, limits.index);
             Arc::make_mut(&mut state.active).absorb(layer);
             state.header.clone_from(&header);
         });

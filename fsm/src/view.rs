@@ -129,6 +129,8 @@ pub(crate) struct Slot {
     pub(crate) versions: Versions,
     /// The overlay is so large that a checkpoint is due.
     checkpoint_due: AtomicBool,
+    /// The bytes of entries for which the next checkpoint should wait.
+    checkpoint_wait: AtomicU64,
     pub(crate) compaction: CompactionStatus,
     /// The net bytes that entries have added to the records since the store was first opened.
     pub(crate) growth: AtomicI64,
@@ -191,8 +193,9 @@ impl Slot {
         self.reserved.fetch_add(1, Ordering::Release);
     }
 
-    pub(crate) fn set_checkpoint_due(&self, checkpoint_due: bool) {
-        self.checkpoint_due.store(checkpoint_due, Ordering::Release);
+    pub(crate) fn schedule_checkpoint(&self, is_due: bool, wait: u64) {
+        self.checkpoint_due.store(is_due, Ordering::Release);
+        self.checkpoint_wait.store(wait, Ordering::Release);
     }
 
     /// Records whether the store replaced one that was set aside.
@@ -239,6 +242,10 @@ impl View {
 
     pub(crate) fn is_checkpoint_due(&self) -> bool {
         self.slot.checkpoint_due.load(Ordering::Acquire) || self.slot.compaction.is_requested()
+    }
+
+    pub(crate) fn checkpoint_wait(&self) -> u64 {
+        if self.is_checkpoint_due() { 0 } else { self.slot.checkpoint_wait.load(Ordering::Acquire) }
     }
 
     pub(crate) fn growth(&self) -> i64 {

@@ -5,7 +5,7 @@ use crate::common::*;
 use holdfast_consensus::Index;
 use holdfast_consensus::rng::SplitMix64;
 use holdfast_consensus::traits::StateMachine;
-use holdfast_fsm::{Command, Metastore, StoreOptions, View, Writeback};
+use holdfast_fsm::{Command, MemoryShares, Metastore, StoreOptions, View, Writeback};
 use holdfast_log::MemDisk;
 use holdfast_log::mem_disk::LoseAll;
 use std::collections::BTreeMap;
@@ -74,6 +74,10 @@ fn reads_and_crashes_match_model_during_checkpoints() {
     for (seed, cache_bytes) in (0..).zip([0, 8 << 10, 16 << 10, 1 << 20].repeat(3)) {
         let (disk, mut rng, mut history) = (MemDisk::new(), SplitMix64::new(seed), History::new());
         let (mut machine, checkpoints) = with_cache(&disk, cache_bytes);
+        if seed % 3 == 2 {
+            // The overlay grows with the keys, and about half of them fit into the cache of rows.
+            machine.share_memory(MemoryShares { overlay: 16 << 10, ..MemoryShares::of(32 << 10) });
+        }
         let (mut due, mut pinned) = (None, Vec::new());
         for _ in 0..400 {
             match rng.between(0, 40) {
@@ -126,9 +130,72 @@ fn overwrites_between_two_checkpoints_do_not_touch_the_file() {
     assert_eq!(disk.trace_hash(), before);
 }
 
+/// A store with a budget of 4 MiB, and this many keys in its file.
+fn with_budget(disk: &MemDisk, keys: u64) -> Metastore<MemDisk> {
+    let shares = MemoryShares::of(4 << 20);
+    let (mut machine, _) = with_cache(disk, 16 << 10);
+    machine.write_behind(Writeback::finish);
+    machine.share_memory(shares);
+    overwrite(&mut machine, 0..keys);
+    machine.checkpoint().expect("the checkpoint completes");
+    machine
+}
+
+fn overwrite(machine: &mut Metastore<MemDisk>, keys: std::ops::Range<u64>) {
+    keys.for_each(|n| drop(apply_one(machine, None, &put(&format!("k{n:04}"), &"v".repeat(200)))));
+}
+
+#[test]
+fn only_a_large_state_postpones_its_checkpoint() {
+    let schedule = |machine: &Metastore<MemDisk>| {
+        let view = machine.view();
+        (
+            Metastore::<MemDisk>::checkpoint_bytes(&view),
+            Metastore::<MemDisk>::wants_checkpoint(&view),
+        )
+    };
+    let mut small = with_budget(&MemDisk::new(), 300);
+    overwrite(&mut small, 0..100);
+    assert_eq!(schedule(&small), (0, false));
+
+    let mut large = with_budget(&MemDisk::new(), 2000);
+    overwrite(&mut large, 0..10);
+    assert_eq!(schedule(&large), (10 * 4096, false), "a page for each changed row");
+    overwrite(&mut large, 0..1000);
+    assert_eq!(schedule(&large), (512 << 10, false), "at most the overlay's share");
+    overwrite(&mut large, 1000..1300);
+    assert_eq!(schedule(&large), (0, true), "the overlay is filling up");
+}
+
+#[test]
+fn large_state_overwrites_and_reads_cached_rows_without_the_file() {
+    let disk = MemDisk::new();
+    let mut machine = with_budget(&disk, 1200);
+    let before = disk.counts().store.bytes_read;
+    overwrite(&mut machine, 200..700);
+    for n in 700..1200 {
+        assert!(machine.view().kv_get(format!("k{n:04}").as_bytes()).unwrap().value.is_some());
+    }
+    assert_eq!(disk.counts().store.bytes_read, before);
+    machine.view().verify_digest().expect("the digest matches");
+}
+
+#[test]
+fn adjacent_new_keys_fill_their_pages() {
+    let disk = MemDisk::new();
+    let mut machine = with_cache(&disk, 64 << 20).0;
+    machine.write_behind(Writeback::finish);
+    overwrite(&mut machine, 0..5000);
+    let before = disk.counts().store.bytes_written;
+    machine.checkpoint().expect("the checkpoint completes");
+    let written = disk.counts().store.bytes_written - before;
+    assert!(written < 5000 * 300, "{written} bytes for rows of 222");
+}
+
 #[test]
 fn reads_are_consistent_during_concurrent_checkpoints() {
     let (mut machine, checkpoints) = with_cache(&MemDisk::new(), 16 << 10);
+    machine.share_memory(MemoryShares::of(128 << 10));
     let (view, (stop, stopped)) = (machine.view(), channel::<()>());
     let writer = std::thread::spawn(move || checkpoints.iter().for_each(Writeback::finish));
     let reader = std::thread::spawn(move || {

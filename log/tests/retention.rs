@@ -211,9 +211,9 @@ fn restart_counts_existing_log_bytes() {
 
 #[test]
 fn snapshot_interval_grows_with_state_unless_fixed() {
-    let snapshots = [false, true].map(|is_fixed| {
+    let snapshots = [(false, u64::MAX), (true, u64::MAX), (false, 50)].map(|(is_fixed, max)| {
         let mut policy = policy(MINIMUM);
-        policy.fixed_snapshot_entries = is_fixed;
+        (policy.fixed_snapshot_entries, policy.max_log_entries) = (is_fixed, max);
         let mut cluster = Cluster::new(1, 10, policy);
         assert!((0..50).all(|key| cluster.write(key, 20_000)));
         let before = cluster.nodes[0].snapshots;
@@ -222,7 +222,7 @@ fn snapshot_interval_grows_with_state_unless_fixed() {
         assert!(cluster.log_bytes(0) <= 2_000_000 + 5 * SEGMENT);
         cluster.nodes[0].snapshots - before
     });
-    assert!(matches!(snapshots, [1..=3, 29..=31]), "{snapshots:?}");
+    assert!(matches!(snapshots, [1..=3, 29..=31, 5..=7]), "{snapshots:?}");
 }
 
 #[test]

@@ -31,11 +31,18 @@ pub struct SnapshotPolicy {
     pub fixed_snapshot_entries: bool,
     /// Retain `kept_entries` entries whatever their size, unless the disk is filling up.
     pub fixed_kept_entries: bool,
+    /// A state that is larger than its log waits for at most this many entries, which bounds the log's index.
+    pub max_log_entries: u64,
 }
 
 impl Default for SnapshotPolicy {
     fn default() -> Self {
-        Self { min_log_bytes: 32 << 20, fixed_snapshot_entries: false, fixed_kept_entries: false }
+        Self {
+            min_log_bytes: 32 << 20,
+            fixed_snapshot_entries: false,
+            fixed_kept_entries: false,
+            max_log_entries: u64::MAX,
+        }
     }
 }
 
@@ -182,11 +189,16 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             }
     }
 
+    pub(super) fn log_index_is_full(&self) -> bool {
+        self.entries_since_snapshot() >= self.retention.policy.max_log_entries
+    }
+
     /// True if the entry count alone does not justify a snapshot, because it would write more than
     /// the log has since the last one.
     pub(super) fn state_outweighs_log(&self) -> bool {
         !self.retention.policy.fixed_snapshot_entries
             && self.retention.space.is_some()
+            && !self.log_index_is_full()
             && self.state_bytes() > self.bytes_since_snapshot().max(self.build.applied_weight)
     }
 

@@ -81,7 +81,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         self.newest_snapshot.as_ref().map_or(Index(0), |meta| meta.last.index)
     }
 
-    fn entries_since_snapshot(&self) -> u64 {
+    pub(super) fn entries_since_snapshot(&self) -> u64 {
         self.apply.applied.last.index.0.saturating_sub(self.snapshot_index().0)
     }
 
@@ -128,7 +128,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let factor = OVERDUE_FACTOR - self.stagger();
         let weight = self.newest_snapshot.as_ref().map_or(0, |meta| self.staggered(meta.bytes));
         self.entries_since_snapshot() >= self.config.snapshot_entries.max(1).saturating_mul(factor)
-            && self.build.applied_weight >= weight
+            && (self.build.applied_weight >= weight || self.log_index_is_full())
             || self.log_needs_snapshot()
     }
 

@@ -42,6 +42,8 @@ pub(super) struct Batch {
     pub(super) changed_reserved: bool,
     pub(super) touched: Touched,
     pub(super) growth: i64,
+    /// The number of rows of the revision history afterwards.
+    pub(super) history_rows: u64,
     pub(super) journal: Vec<Vec<u8>>,
 }
 
@@ -79,6 +81,7 @@ pub(super) fn apply_batch(
         changed_reserved: rows.changed_reserved(),
         touched: std::mem::take(&mut rows.touched),
         growth: rows.growth,
+        history_rows: rows.history.head.rows,
         journal: rows.journal.take().unwrap_or_default(),
     })
 }

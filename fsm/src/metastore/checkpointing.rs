@@ -4,6 +4,8 @@
 
 use super::Metastore;
 use super::batch::Cost;
+use crate::memory::MemoryShares;
+use crate::overlay::Limits;
 use crate::store::Store;
 use crate::store::flush::Writeback;
 use holdfast_consensus::LogId;
@@ -34,12 +36,20 @@ pub(super) struct CheckpointState {
     footprint: Option<(LogId, (usize, usize))>,
     /// The number of attempts until the footprint is measured again.
     measure_in: usize,
+    /// `None` if the store has no memory budget.
+    shares: Option<MemoryShares>,
 }
 
 impl CheckpointState {
     /// Switches to this store.
     pub(super) fn set_store(&mut self, store: &Arc<Store>) {
         self.store = Some(Arc::clone(store));
+        self.share_memory(store);
+    }
+
+    /// Until a transaction has counted the rows, the limits are those of a small state.
+    fn share_memory(&self, store: &Store) {
+        self.shares.iter().for_each(|shares| store.set_limits(Limits::of(*shares, 0)));
     }
 }
 
@@ -48,6 +58,13 @@ impl<D: Disk> Metastore<D> {
     /// soon and must not block. Call this once.
     pub fn write_behind(&mut self, worker: impl Fn(Writeback) + Send + Sync + 'static) {
         self.checkpointing.worker = Some(Box::new(worker));
+    }
+
+    /// Lets the overlay and the index of keys grow to their shares. The store must have been opened with that cache.
+    #[doc(hidden)]
+    pub fn share_memory(&mut self, shares: MemoryShares) {
+        self.checkpointing.shares = Some(shares);
+        self.checkpointing.store.iter().for_each(|store| self.checkpointing.share_memory(store));
     }
 
     /// Starts a checkpoint unless one is in progress or none is needed. Runs it to completion if
@@ -70,7 +87,7 @@ impl<D: Disk> Metastore<D> {
                         worker(Writeback::of(store));
                     }
                 }
-                this.slot.set_checkpoint_due(false);
+                this.slot.schedule_checkpoint(false, 0);
                 this.checkpointing.in_progress = Some(this.header.last);
                 this.reserve.iter().for_each(|reserve| reserve.on_checkpoint_started());
             }
@@ -94,7 +111,7 @@ impl<D: Disk> Metastore<D> {
         if let (Some(reserve), Some(file)) = (&self.reserve, store.growable()) {
             reserve.prepare(cost.bytes, file)?;
         }
-        let limits = store.limits;
+        let limits = store.limits();
         // At each checkpoint, a compaction copies the changes since the previous one on this
         // thread. Checkpoints must therefore be frequent.
         let allowed = if self.compacting.is_copying() { 0 } else { limits.throttle };
@@ -188,7 +205,7 @@ impl<D: Disk> Metastore<D> {
     /// True if the overlay is within its limit, and the disk has space for it with this many more rows and bytes.
     fn has_room(&self, store: &Store, (rows, bytes): (usize, usize)) -> Result<bool, StoreFault> {
         let backlog = store.backlog();
-        if backlog.bytes() > store.limits.max {
+        if backlog.bytes() > store.limits().max {
             return Ok(false);
         }
         match (&self.reserve, store.growable()) {
@@ -200,11 +217,19 @@ impl<D: Disk> Metastore<D> {
         }
     }
 
-    /// Asks for a checkpoint if the overlay is large. A compaction needs checkpoints too, because it advances with them.
-    pub(super) fn update_checkpoint_due(&self, store: &Store) {
-        let (backlog, limits) = (store.backlog(), store.limits);
+    /// Runs after each transaction, with the number of rows outside the revision history. Asks for a checkpoint if the
+    /// overlay is large, and otherwise lets that of a large state wait. A compaction advances only with checkpoints.
+    pub(super) fn schedule_checkpoint(&self, store: &Store, last: LogId, rows: u64) {
+        let usual = MemoryShares::beside_cache(self.options.cache_bytes);
+        let (shares, backlog) = (self.checkpointing.shares.unwrap_or(usual), store.backlog());
+        let limits = Limits::of(shares, rows).replacing(store.limits(), backlog.bytes());
+        store.set_limits(limits);
+        let since = self.checkpointing.in_progress.unwrap_or(self.durable);
         let is_large = backlog.active > limits.checkpoint || backlog.removals > limits.removals;
-        self.slot.set_checkpoint_due(is_large || self.compacting.is_copying());
+        let is_due = is_large || self.compacting.is_copying();
+        let wait = limits.checkpoint_wait(backlog.rows, last.index.0 - since.index.0);
+        self.slot
+            .schedule_checkpoint(is_due, if self.compacting.is_wanted(store) { 0 } else { wait });
     }
 
     pub(super) fn poll_checkpoint(&mut self) {

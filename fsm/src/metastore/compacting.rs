@@ -16,9 +16,9 @@ use std::sync::atomic::Ordering;
 /// Compaction starts once the records have shrunk by this fraction of the file. A file is two to four times its
 /// records, so the work is proportional to what was deleted.
 const FILE_SHARE: u64 = 8;
-/// They must also have shrunk by this fraction of the cache: 4 MiB on a real node.
-const CACHE_SHARE: u64 = 16;
-/// Each checkpoint copies this fraction of the cache: 1 MiB on a real node.
+/// They must also have shrunk by this fraction of the memory unit: 4 MiB on a real node.
+const UNIT_SHARE: u64 = 16;
+/// Each checkpoint copies this fraction of the memory unit: 1 MiB on a real node.
 const SLICE_SHARE: usize = 64;
 /// The same while an operator waits for the compaction: 8 MiB.
 const REQUESTED_SLICE_SHARE: usize = 8;
@@ -61,8 +61,8 @@ impl CompactionState {
         }
     }
 
-    fn is_due(&mut self, store: &Store, options: &StoreOptions) -> bool {
-        let (file, minimum) = (store.gate().len(), options.cache_bytes as u64 / CACHE_SHARE);
+    fn is_due(&mut self, store: &Store) -> bool {
+        let (file, minimum) = (store.gate().len(), store.limits().unit as u64 / UNIT_SHARE);
         if let Some(live) = store.image_bytes().filter(|_| !self.measured) {
             self.measured = true;
             if file > live.saturating_add(minimum).saturating_mul(FILE_SHARE) {
@@ -70,7 +70,13 @@ impl CompactionState {
             }
         }
         self.retry_in = self.retry_in.saturating_sub(1);
-        self.retry_in == 0 && self.vacated >= minimum.max(file / FILE_SHARE)
+        self.retry_in == 0 && self.is_wanted(store)
+    }
+
+    /// True if a compaction starts at the next checkpoint, or at a later one after a failure.
+    pub(super) fn is_wanted(&self, store: &Store) -> bool {
+        self.vacated
+            >= (store.limits().unit as u64 / UNIT_SHARE).max(store.gate().len() / FILE_SHARE)
     }
 
     fn report(&self, outcome: Compaction) {
@@ -98,7 +104,7 @@ impl<D: Disk> Metastore<D> {
         }
         let mut copy = match self.compacting.copy.take() {
             Some(copy) => copy,
-            None if !self.compacting.is_due(live, &self.options) && !is_requested => {
+            None if !self.compacting.is_due(live) && !is_requested => {
                 return Ok(false);
             }
             None => match self.create_copy() {
@@ -110,7 +116,7 @@ impl<D: Disk> Metastore<D> {
             },
         };
         let share = if is_requested { REQUESTED_SLICE_SHARE } else { SLICE_SHARE };
-        let slice = copy.read(live, (self.options.cache_bytes / share).max(1))?;
+        let slice = copy.read(live, (live.limits().unit / share).max(1))?;
         match self.advance(copy, slice) {
             Ok(None) => Ok(false),
             Ok(Some(compact)) => self.switch(live, compact).map(|()| true),

@@ -39,7 +39,7 @@ impl EventPage {
         }
         through = through.min(Gaps::read(source)?.reach(from));
         let (mut events, mut total) = (Vec::new(), 0);
-        source.changes(from, |id, change, bytes| {
+        source.changes(from, |id, change, (full_key, row)| {
             if id.revision > through {
                 return Ok(Flow::Stop);
             }
@@ -48,8 +48,8 @@ impl EventPage {
             let current = change.after.map(record).transpose()?;
             let previous = change.before.map(record).transpose()?;
             events.push(Arc::new(Event { revision: id.revision, key, current, previous }));
-            total += bytes;
-            if total >= max_bytes as u64 {
+            total += full_key.len() + row.len();
+            if total >= max_bytes {
                 through = id.revision;
             }
             Ok(Flow::Continue)

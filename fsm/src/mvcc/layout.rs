@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 const ROW_HEAD: usize = 16;
 /// The bytes after the value of a key that was written with history on.
 pub(crate) const TAIL: usize = 28;
-const CHANGE: &str = "change/";
+/// The start of the full key of every change.
+pub(crate) const CHANGES: &[u8] = b"\x05_holdfast/mvcc/change/";
 
 /// A kind of row.
 #[derive(Copy, Clone)]
@@ -39,7 +40,7 @@ impl Section {
     /// The full key of a row. Numbers in keys are big-endian.
     pub(crate) fn key(self, first: &[u8], second: &[u8]) -> Vec<u8> {
         let name = match self {
-            Self::Change => CHANGE,
+            Self::Change => return [CHANGES, first, second].concat(),
             Self::Deleted => "deleted/",
             Self::Due => "due/",
             Self::Gaps => "gaps",
@@ -57,8 +58,7 @@ impl Section {
 
 /// True for the full key of a change. These rows form a queue, and no scan starts before its front.
 pub(crate) fn is_change(key: &[u8]) -> bool {
-    let name = key.strip_prefix(&[TableId::Kv as u8]).and_then(|key| key.strip_prefix(PREFIX));
-    name.is_some_and(|name| name.starts_with(CHANGE.as_bytes()))
+    key.starts_with(CHANGES)
 }
 
 /// The extent of the history.

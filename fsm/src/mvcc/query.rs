@@ -153,11 +153,20 @@ impl Scan<'_> {
         let (source, range) = (self.source, self.range);
         let mut unindexed: Option<KeyRange> = Some(range.keys.clone());
         if self.room.skips_values(range)
-            && let Some((summaries, rest)) = source.reader.index.lookup(&range.keys)
+            && let Some((runs, rest)) = source.reader.index.lookup(&range.keys)
         {
-            for (key, current, omitted) in summaries {
-                self.budget.spend(&[])?;
-                self.visit(key, current, omitted)?;
+            let mut only_counts = range.select == Select::Count;
+            for run in runs {
+                if let Some(keys) = only_counts.then(|| run.count_at(self.past)).flatten() {
+                    self.budget.spend_rows(keys)?;
+                    self.selection.count += keys as u64;
+                    continue;
+                }
+                for (key, current, omitted) in run.summaries() {
+                    self.budget.spend(&[])?;
+                    self.visit(key, current, omitted)?;
+                    only_counts = only_counts || self.selection.is_complete_at(key);
+                }
             }
             unindexed = rest;
         }

@@ -62,18 +62,30 @@ pub(super) struct Selection<'a> {
     max_bytes: usize,
     /// The best record that did not fit into `max_bytes`. A page has no gaps, so it ends before this one.
     overflow: Option<Ranked<'a>>,
-    /// The total and the largest size of all records that passed the filters.
+    /// The number, the total size and the largest size of the records that passed the filters.
+    matched: u64,
     matched_bytes: usize,
     largest: usize,
-    count: u64,
+    pub(super) count: u64,
     more: bool,
 }
 
 impl<'a> Selection<'a> {
     pub(super) fn new(range: &'a Range, max_bytes: usize) -> Self {
         let (best, overflow, more) = (BinaryHeap::new(), None, false);
-        let (bytes, matched_bytes, largest, count) = (0, 0, 0, 0);
-        Self { range, best, bytes, max_bytes, overflow, matched_bytes, largest, count, more }
+        let (bytes, matched, matched_bytes, largest, count) = (0, 0, 0, 0, 0);
+        Self {
+            range,
+            best,
+            bytes,
+            max_bytes,
+            overflow,
+            matched,
+            matched_bytes,
+            largest,
+            count,
+            more,
+        }
     }
 
     /// `omitted` is the length of the value if `version` lacks it. It must be zero if the records are sorted by value.
@@ -116,6 +128,12 @@ impl<'a> Selection<'a> {
         select == Select::Count || is_decided && self.is_after_page((key, 0, 0, 0, &[]))
     }
 
+    /// True if this key and all larger ones affect only the count, and enough records were measured to size the page.
+    pub(super) fn is_complete_at(&self, key: &[u8]) -> bool {
+        let is_measured = self.range.limit.is_some_and(|limit| self.matched >= limit);
+        is_measured && !self.range.descending && self.excludes(key)
+    }
+
     /// Counts a key that it [excludes](Self::excludes). `length` estimates that of its value.
     pub(super) fn skip(&mut self, key: &[u8], length: usize) {
         self.count += 1;
@@ -128,6 +146,7 @@ impl<'a> Selection<'a> {
 
     fn measure(&mut self, key: &[u8], length: usize) {
         let size = KeyValue::default().size() + key.len() + length;
+        self.matched += 1;
         self.matched_bytes += size;
         self.largest = self.largest.max(size);
     }

@@ -27,7 +27,11 @@ pub(crate) struct Budget {
 
 impl Budget {
     pub(super) fn spend(&mut self, row: &[u8]) -> Result<(), Rejection> {
-        self.used += 1 + row.len() / 1024;
+        self.spend_rows(1 + row.len() / 1024)
+    }
+
+    pub(super) const fn spend_rows(&mut self, rows: usize) -> Result<(), Rejection> {
+        self.used += rows;
         if self.used > self.max { Err(Rejection::TooManyReads { max: self.max }) } else { Ok(()) }
     }
 }
@@ -124,15 +128,15 @@ impl<'a> Source<'a> {
         Ok(found)
     }
 
-    /// Visits the changes from `revision` on, each with the size of its row.
+    /// Visits the changes from `revision` on, each with its full key and its row.
     pub(super) fn changes(
         self,
         revision: u64,
-        mut visit: impl FnMut(ChangeId, Change<'_>, u64) -> Result<Flow, StoreFault>,
+        mut visit: impl FnMut(ChangeId, Change<'_>, (&[u8], &[u8])) -> Result<Flow, StoreFault>,
     ) -> Result<(), StoreFault> {
         let from = ChangeId { revision, position: 0 }.key();
         self.scan((&from, &after_prefix(&Section::Change.prefix())), |key, row| {
-            visit(ChangeId::of_key(key)?, Change::decode(row)?, (key.len() + row.len()) as u64)
+            visit(ChangeId::of_key(key)?, Change::decode(row)?, (key, row))
         })
     }
 

@@ -6,7 +6,8 @@ use super::layout::{ChangeId, Head, Section};
 use super::source::Source;
 use super::{Rejection, Retention, TRIM_BYTES_MAX, TRIM_CHANGES_MAX};
 use crate::reader::Flow;
-use crate::rows::Rows;
+use crate::records::TableId;
+use crate::rows::{Rows, measure};
 use holdfast_consensus::Micros;
 use holdfast_consensus::fault::StoreFault;
 
@@ -14,6 +15,7 @@ struct Candidate {
     id: ChangeId,
     time: Micros,
     bytes: u64,
+    hash: u128,
     /// If it is a deletion: the full key of its marker.
     marker: Option<Vec<u8>>,
 }
@@ -32,8 +34,8 @@ pub(crate) const fn compact(head: &mut Head, revision: u64) -> Result<(), Reject
 pub(crate) fn trim(rows: &mut Rows<'_>, keep: Retention, now: Micros) -> Result<(), StoreFault> {
     let (head, removed) = plan(rows.source(), rows.history.head, (keep, now), TRIM_CHANGES_MAX)?;
     rows.history.head = head;
-    for Candidate { id, marker, .. } in removed {
-        rows.remove_internal(&id.key())?;
+    for Candidate { id, marker, bytes, hash, .. } in removed {
+        rows.remove_measured(&id.key(), (hash, bytes.cast_signed()));
         if let Some(marker) = marker
             && rows.source().get(&marker)? == Some(id)
         {
@@ -55,9 +57,11 @@ pub(crate) fn is_due(
 
 fn candidates(source: Source<'_>, from: u64, limit: usize) -> Result<Vec<Candidate>, StoreFault> {
     let (mut found, mut total) = (Vec::new(), 0);
-    source.changes(from, |id, change, bytes| {
+    source.changes(from, |id, change, (key, row)| {
+        let (hash, bytes) = measure(TableId::Kv, key, row);
+        let bytes = bytes.cast_unsigned();
         let marker = change.after.is_none().then(|| Section::Deleted.key(change.key, &[]));
-        found.push(Candidate { id, time: change.time, bytes, marker });
+        found.push(Candidate { id, time: change.time, bytes, hash, marker });
         total += bytes;
         Ok(if found.len() < limit && total < TRIM_BYTES_MAX { Flow::Continue } else { Flow::Stop })
     })?;

@@ -3,11 +3,14 @@
 //! Applying an entry is mostly a search here, with cold caches. Each level therefore keeps the leading bytes of its keys
 //! as integers side by side, and a search reads a whole key only to break a tie.
 
-use crate::mvcc::layout::is_change;
+use crate::mvcc::layout::{CHANGES, is_change};
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 /// A leaf is split when it reaches this many rows.
 const LEAF_ROWS: usize = 64;
+/// A section is split when it reaches this many leaves.
+const SECTION_LEAVES: usize = if cfg!(test) { 4 } else { 128 };
 /// Memory that a row takes beyond its key and value: its slot in a leaf, and the overhead of its allocation.
 const ROW_OVERHEAD: usize = 96;
 
@@ -53,11 +56,16 @@ impl Row {
         (!self.is_removed).then(|| &self.bytes[self.key_end as usize..])
     }
 
+    /// Unlike [`Self::value`], this does not read the row's bytes.
+    pub(crate) const fn is_removed(&self) -> bool {
+        self.is_removed
+    }
+
     fn slows_scans(&self) -> bool {
         self.is_removed && !is_change(self.key())
     }
 
-    fn weight(&self) -> usize {
+    pub(crate) fn weight(&self) -> usize {
         self.bytes.len() + ROW_OVERHEAD
     }
 }
@@ -70,9 +78,18 @@ fn head(key: &[u8]) -> u64 {
     }
 }
 
-/// The same for the first 16 bytes.
+/// The same for the first 16 bytes. All changes of the history share those, so their revision replaces the last eight.
 fn long_head(key: &[u8]) -> u128 {
-    u128::from(head(key)) << 64 | u128::from(key.get(8..).map_or(0, head))
+    let (first, shared) = (head(key), key.len().min(CHANGES.len()));
+    let second = match first == head(CHANGES) {
+        false => key.get(8..).map_or(0, head),
+        true => match key[..shared].cmp(CHANGES) {
+            Ordering::Less => 0,
+            Ordering::Equal => head(&key[shared..]),
+            Ordering::Greater => u64::MAX,
+        },
+    };
+    u128::from(first) << 64 | u128::from(second)
 }
 
 #[derive(Clone, Debug)]
@@ -83,15 +100,19 @@ struct Leaf {
     shared: usize,
     /// The head of each key after that prefix.
     heads: [u64; LEAF_ROWS],
+    /// No row has a larger hash.
+    max_hash: u128,
 }
 
 impl Leaf {
-    fn new(rows: Vec<Row>, shared: usize) -> Self {
-        let mut heads = [0; LEAF_ROWS];
+    /// A leaf for the range `low..end`. An empty `end` is unbounded.
+    fn new(rows: Vec<Row>, low: &[u8], end: &[u8]) -> Self {
+        let shared = low.iter().zip(end).take_while(|(a, b)| a == b).count();
+        let (mut heads, mut max_hash) = ([0; LEAF_ROWS], 0);
         for (slot, row) in heads.iter_mut().zip(&rows) {
-            *slot = head(&row.key()[shared..]);
+            (*slot, max_hash) = (head(&row.key()[shared..]), max_hash.max(row.hash()));
         }
-        Self { rows, shared, heads }
+        Self { rows, shared, heads, max_hash }
     }
 
     fn head_of(&self, key: &[u8]) -> u64 {
@@ -116,20 +137,60 @@ impl Leaf {
     }
 }
 
-/// A leaf with the start of its range. The range ends where the next one starts.
+/// An inner node. The range of each child ends where that of the next one starts.
 #[derive(Clone, Debug)]
-struct Branch {
-    /// Empty for the first leaf.
-    low: Arc<[u8]>,
-    leaf: Arc<Leaf>,
+struct Branch<T> {
+    /// Each child with the start of its range, which is empty for the first child of the whole layer.
+    children: Vec<(Arc<[u8]>, Arc<T>)>,
+    /// The head of each start.
+    heads: Vec<u128>,
 }
 
-/// Changed rows in key order: a B+ tree of two levels, whose leaves are copied on write.
+type Section = Branch<Leaf>;
+
+impl<T> Default for Branch<T> {
+    fn default() -> Self {
+        Self::EMPTY
+    }
+}
+
+impl<T> Branch<T> {
+    const EMPTY: Self = Self { children: Vec::new(), heads: Vec::new() };
+
+    /// The child whose range contains a key.
+    fn search(&self, key: &[u8], wanted: u128) -> Option<usize> {
+        let start = self.heads.partition_point(|head| *head < wanted);
+        let ties = match self.heads.get(start) == Some(&wanted) {
+            true => self.heads[start..].partition_point(|head| *head == wanted),
+            false => 0,
+        };
+        let tied = self.children[start..start + ties].partition_point(|(low, _)| **low <= *key);
+        (start + tied).checked_sub(1)
+    }
+
+    fn insert(&mut self, at: usize, low: Arc<[u8]>, child: T) {
+        self.heads.insert(at, long_head(&low));
+        self.children.insert(at, (low, Arc::new(child)));
+    }
+
+    fn low(&self, at: usize) -> Option<&Arc<[u8]>> {
+        self.children.get(at).map(|(low, _)| low)
+    }
+
+    /// Removes the first children. The range of the next one then starts with the empty key.
+    fn drop_front(&mut self, children: usize) {
+        self.children.drain(..children);
+        self.heads.drain(..children);
+        if let Some((low, _)) = self.children.first_mut() {
+            (*low, self.heads[0]) = (Arc::default(), 0);
+        }
+    }
+}
+
+/// Changed rows in key order: a B+ tree of three levels, whose sections and leaves are copied on write.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Layer {
-    branches: Vec<Branch>,
-    /// The head of each branch's `low`.
-    heads: Vec<u128>,
+    root: Branch<Section>,
     totals: Totals,
 }
 
@@ -155,11 +216,8 @@ impl Totals {
 }
 
 impl Layer {
-    pub(crate) const EMPTY: &Self = &Self {
-        branches: Vec::new(),
-        heads: Vec::new(),
-        totals: Totals { rows: 0, removals: 0, bytes: 0 },
-    };
+    pub(crate) const EMPTY: &Self =
+        &Self { root: Branch::EMPTY, totals: Totals { rows: 0, removals: 0, bytes: 0 } };
 
     /// The number of rows, including removals.
     pub(crate) const fn rows(&self) -> usize {
@@ -176,32 +234,35 @@ impl Layer {
         self.totals.bytes
     }
 
-    /// The leaf for a key, and the key's position in it or the position at which to insert it.
-    fn search(&self, key: &[u8]) -> Option<(usize, Result<usize, usize>)> {
+    fn leaf(&self, (section, leaf): (usize, usize)) -> &Leaf {
+        &self.root.children[section].1.children[leaf].1
+    }
+
+    /// The section and the leaf for a key, and the key's position in it or the position at which to insert it.
+    fn search(&self, key: &[u8]) -> Option<((usize, usize), Result<usize, usize>)> {
         let wanted = long_head(key);
-        let start = self.heads.partition_point(|head| *head < wanted);
-        let ties = match self.heads.get(start) == Some(&wanted) {
-            true => self.heads[start..].partition_point(|head| *head == wanted),
-            false => 0,
-        };
-        let tied = self.branches[start..start + ties].partition_point(|it| *it.low <= *key);
-        let leaf = (start + tied).checked_sub(1)?;
-        Some((leaf, self.branches[leaf].leaf.search(key)))
+        let section = self.root.search(key, wanted)?;
+        let place = (section, self.root.children[section].1.search(key, wanted)?);
+        Some((place, self.leaf(place).search(key)))
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Row> {
-        let (leaf, position) = self.search(key)?;
-        Some(&self.branches[leaf].leaf.rows[position.ok()?])
+        let (place, position) = self.search(key)?;
+        Some(&self.leaf(place).rows[position.ok()?])
     }
 
     /// Adds a row, and returns the one that it replaces.
     pub(crate) fn insert(&mut self, row: Row) -> Option<Row> {
         self.totals.add(&row);
-        let Some((number, position)) = self.search(row.key()) else {
-            self.add_leaf(0, Arc::default(), vec![row]);
+        let Some((place, position)) = self.search(row.key()) else {
+            let mut section = Section::EMPTY;
+            section.insert(0, Arc::default(), Leaf::new(vec![row], &[], &[]));
+            self.root.insert(0, Arc::default(), section);
             return None;
         };
-        let leaf = Arc::make_mut(&mut self.branches[number].leaf);
+        let section = Arc::make_mut(&mut self.root.children[place.0].1);
+        let leaf = Arc::make_mut(&mut section.children[place.1].1);
+        leaf.max_hash = leaf.max_hash.max(row.hash());
         match position {
             Ok(at) => {
                 self.totals.subtract(&leaf.rows[at]);
@@ -210,31 +271,36 @@ impl Layer {
             Err(at) => leaf.insert(at, row),
         }
         if leaf.rows.len() == LEAF_ROWS {
-            let mut lower = std::mem::take(&mut leaf.rows);
-            let upper = lower.split_off(LEAF_ROWS / 2);
-            let low = self.branches.remove(number).low;
-            self.heads.remove(number);
-            self.add_leaf(number, upper[0].key().into(), upper);
-            self.add_leaf(number, low, lower);
+            self.split(place);
         }
         None
     }
 
-    /// Inserts a leaf whose range starts at `low`, and ends where the leaf that is now at this position starts.
-    fn add_leaf(&mut self, at: usize, low: Arc<[u8]>, rows: Vec<Row>) {
-        let end = self.branches.get(at).map_or(&[][..], |next| &next.low);
-        let shared = low.iter().zip(end).take_while(|(a, b)| a == b).count();
-        self.heads.insert(at, long_head(&low));
-        self.branches.insert(at, Branch { low, leaf: Arc::new(Leaf::new(rows, shared)) });
+    /// Splits a leaf, and then its section if that is full.
+    fn split(&mut self, (number, at): (usize, usize)) {
+        let section_end = self.root.low(number + 1).cloned();
+        let section = Arc::make_mut(&mut self.root.children[number].1);
+        let end = section.low(at + 1).cloned().or(section_end).unwrap_or_default();
+        let (low, leaf) = &mut section.children[at];
+        let leaf = Arc::make_mut(leaf);
+        let upper = leaf.rows.split_off(LEAF_ROWS / 2);
+        let middle: Arc<[u8]> = upper[0].key().into();
+        *leaf = Leaf::new(std::mem::take(&mut leaf.rows), low, &middle);
+        let upper = Leaf::new(upper, &middle, &end);
+        section.insert(at + 1, middle, upper);
+        if section.children.len() == SECTION_LEAVES {
+            let children = section.children.split_off(SECTION_LEAVES / 2);
+            let heads = section.heads.split_off(SECTION_LEAVES / 2);
+            self.root.insert(number + 1, Arc::clone(&children[0].0), Section { children, heads });
+        }
     }
 
     /// Adds the rows of a newer layer.
     pub(crate) fn absorb(&mut self, newer: Self) {
-        for branch in newer.branches {
-            Arc::unwrap_or_clone(branch.leaf)
-                .rows
-                .into_iter()
-                .for_each(|row| drop(self.insert(row)));
+        for (_, section) in newer.root.children {
+            for (_, leaf) in Arc::unwrap_or_clone(section).children {
+                Arc::unwrap_or_clone(leaf).rows.into_iter().for_each(|row| drop(self.insert(row)));
+            }
         }
     }
 
@@ -244,21 +310,36 @@ impl Layer {
         from: &[u8],
         end: &[u8],
     ) -> impl DoubleEndedIterator<Item = &'a Row> + use<'a> {
+        self.runs(from, end).flat_map(|(rows, _)| rows)
+    }
+
+    /// The same rows in runs of adjacent ones, each with an upper bound on their hashes.
+    pub(crate) fn runs<'a>(
+        &'a self,
+        from: &[u8],
+        end: &[u8],
+    ) -> impl DoubleEndedIterator<Item = (&'a [Row], u128)> + use<'a> {
         let place = |key| self.search(key).map(|(leaf, at)| (leaf, at.unwrap_or_else(|at| at)));
         let bounds = place(from).zip(place(end)).filter(|(start, stop)| start < stop);
-        bounds.into_iter().flat_map(move |(start, stop)| {
-            (start.0..=stop.0).flat_map(move |leaf| {
-                let rows = &self.branches[leaf].leaf.rows;
-                let first = if leaf == start.0 { start.1 } else { 0 };
-                &rows[first..if leaf == stop.0 { stop.1 } else { rows.len() }]
-            })
+        // The default spans no section.
+        let (start, stop) = bounds.unwrap_or((((1, 0), 0), ((0, 0), 0)));
+        let leaves = (start.0.0..=stop.0.0).flat_map(move |section| {
+            let last = self.root.children[section].1.children.len() - 1;
+            let first = if section == start.0.0 { start.0.1 } else { 0 };
+            (first..=if section == stop.0.0 { stop.0.1 } else { last }).map(move |at| (section, at))
+        });
+        leaves.map(move |leaf| {
+            let Leaf { rows, max_hash, .. } = self.leaf(leaf);
+            let first = if leaf == start.0 { start.1 } else { 0 };
+            (&rows[first..if leaf == stop.0 { stop.1 } else { rows.len() }], *max_hash)
         })
     }
 
     /// The first rows, up to the one with which they reach `bytes`.
     pub(crate) fn front(&self, bytes: usize) -> Vec<Row> {
         let (mut front, mut weight) = (Vec::new(), 0);
-        for row in self.branches.iter().flat_map(|branch| &branch.leaf.rows) {
+        let leaves = self.root.children.iter().flat_map(|(_, section)| &section.children);
+        for row in leaves.flat_map(|(_, leaf)| &leaf.rows) {
             weight += row.weight();
             front.push(row.clone());
             if weight >= bytes {
@@ -271,19 +352,22 @@ impl Layer {
     /// Drops the rows that [`Self::front`] returned. The layer must not have changed in between.
     pub(crate) fn drop_front(&mut self, front: &[Row]) {
         front.iter().for_each(|row| self.totals.subtract(row));
-        let (mut leaves, mut left, mut rest) = (0, front.len(), Vec::new());
+        let sections = self.root.children.iter().enumerate();
+        let mut leaves =
+            sections.flat_map(|(n, (_, it))| (0..it.children.len()).map(move |at| (n, at)));
+        let mut at = front.len();
+        let is_kept =
+            |leaf: &_| at.checked_sub(self.leaf(*leaf).rows.len()).map(|left| at = left).is_none();
+        let Some((section, leaf)) = leaves.find(is_kept) else {
+            self.root = Branch::EMPTY;
+            return;
+        };
         // The first leaf that remains is rebuilt, because its range now starts with the empty key.
-        while rest.is_empty()
-            && let Some(Branch { leaf, .. }) = self.branches.get(leaves)
-        {
-            rest = leaf.rows.get(left..).unwrap_or_default().to_vec();
-            (leaves, left) = (leaves + 1, left.saturating_sub(leaf.rows.len()));
-        }
-        self.branches.drain(..leaves);
-        self.heads.drain(..leaves);
-        if !rest.is_empty() {
-            self.add_leaf(0, Arc::default(), rest);
-        }
+        let rest = Leaf::new(self.leaf((section, leaf)).rows[at..].to_vec(), &[], &[]);
+        self.root.drop_front(section);
+        let section = Arc::make_mut(&mut self.root.children[0].1);
+        section.drop_front(leaf);
+        section.children[0].1 = Arc::new(rest);
     }
 }
 
@@ -298,7 +382,10 @@ mod tests {
 
     /// Includes keys that differ only after their heads, or only in trailing zeros.
     fn key(rng: &mut SplitMix64) -> Vec<u8> {
-        let prefix = ["", "a/long/prefix/that/many/share/"][usize::from(rng.between(0, 2) == 0)];
+        let changes = str::from_utf8(CHANGES).unwrap();
+        let prefixes =
+            ["", "a/long/prefix/that/many/share/", changes, &changes[..9], &changes[..15]];
+        let prefix = prefixes[usize::try_from(rng.between(0, 5)).unwrap()];
         let suffix = ["", "\0", "/same/middle/1", "/same/middle/2"];
         let suffix = suffix[usize::try_from(rng.between(0, 4)).unwrap()];
         format!("{prefix}{}{suffix}", rng.between(0, 120)).into_bytes()
@@ -330,11 +417,11 @@ mod tests {
                 clones.push((layer.clone(), model.clone()));
             }
         }
-        assert!(clones.iter().any(|(layer, _)| layer.branches.len() > 5));
+        assert!(clones.iter().any(|(layer, _)| layer.root.children.len() > 2));
         for (layer, model) in &clones {
             assert_eq!(layer.rows(), model.len());
             assert_eq!(layer.bytes(), model.values().map(Row::weight).sum());
-            assert_eq!(layer.removals(), model.values().filter(|row| row.is_removed).count());
+            assert_eq!(layer.removals(), model.values().filter(|row| row.slows_scans()).count());
             for _ in 0..30 {
                 let (from, end) = (key(&mut rng), key(&mut rng));
                 assert_eq!(layer.get(&from), model.get(&from));

@@ -19,6 +19,7 @@ pub mod explain;
 pub mod open;
 pub mod preflight;
 
+use crate::memory::MemoryShares;
 use crate::metastore::Metastore;
 use crate::plane::{PartitionStorage, PlaneError};
 use crate::records::VolumeId;
@@ -89,6 +90,7 @@ pub struct Directory<D: Disk> {
     partitions: Partitions,
     /// The store as it was found under the lock.
     store: StoreFacts,
+    memory: Option<MemoryShares>,
 }
 
 impl<D: Disk> Directory<D> {
@@ -120,7 +122,13 @@ impl<D: Disk> Directory<D> {
     ) -> Result<Self, Refusal> {
         let opened = preflight::open_checked(disk.clone(), group, options, settings, partitions);
         let (home, store) = opened.map_err(|(by, why)| Refusal::Directory { by, why })?;
-        Ok(Self { disk, group, home, settings, partitions, store })
+        Ok(Self { disk, group, home, settings, partitions, store, memory: None })
+    }
+
+    /// Sizes the store by these shares instead of the cache in its settings.
+    #[doc(hidden)]
+    pub const fn share_memory(&mut self, shares: MemoryShares) {
+        self.memory = Some(shares);
     }
 
     /// Returns the directory's identity.
@@ -212,8 +220,12 @@ impl<D: Disk> Directory<D> {
     /// Opens the store as decided, without a replica.
     pub(crate) fn open_store(self) -> Result<Started<D>, StartError> {
         let Identity { cluster, epoch, .. } = *self.home.identity();
-        let settings = StoreOptions { group: self.group, ..(self.settings)(cluster, epoch) };
-        open::open_store(self.home, self.disk, settings, &self.store)
+        let usual = (self.settings)(cluster, epoch);
+        let cache_bytes = self.memory.map_or(usual.cache_bytes, |shares| shares.pages);
+        let settings = StoreOptions { group: self.group, cache_bytes, ..usual };
+        let mut started = open::open_store(self.home, self.disk, settings, &self.store)?;
+        self.memory.into_iter().for_each(|shares| started.store.share_memory(shares));
+        Ok(started)
     }
 
     /// Opens the store as decided, and the replica on log and store.

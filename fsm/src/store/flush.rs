@@ -109,7 +109,7 @@ impl Store {
             Err(e) => Err(disk_fault("write a checkpoint", &e)),
             Ok(()) if self.backlog().frozen == 0 => self.commit(|_| Ok(())).map(|()| true),
             Ok(()) => {
-                self.write_slice(self.limits.slice, |state| &mut state.frozen).map(|()| false)
+                self.write_slice(self.limits().slice, |state| &mut state.frozen).map(|()| false)
             }
         };
         step.outcome = Some(outcome.clone());
@@ -119,7 +119,7 @@ impl Store {
     /// Shrinks the overlay by a slice. Only the thread that applies entries may call it, while no checkpoint is in
     /// progress.
     pub(crate) fn shrink(&self) -> Result<(), StoreFault> {
-        self.write_slice(self.limits.slice, |state| &mut state.active)
+        self.write_slice(self.limits().slice, |state| &mut state.active)
     }
 
     /// Completes the checkpoint in progress, and writes all later changes to the file without making them durable.
@@ -238,7 +238,7 @@ impl Writeback {
     /// log.
     #[must_use]
     pub fn is_urgent(&self) -> bool {
-        self.0.upgrade().is_some_and(|store| store.backlog().bytes() > store.limits.checkpoint)
+        self.0.upgrade().is_some_and(|store| store.backlog().bytes() > store.limits().checkpoint)
     }
 
     /// Runs all remaining steps.

@@ -38,17 +38,41 @@ struct Span {
     end: Bytes,
     /// The requested range continues after `end`, but did not fit.
     is_partial: bool,
-    /// The row of each key, with the length of the value in place of the value.
+    /// The row of each key. It has the length of the value in place of the value, and the revision that created the
+    /// key in place of the hash.
     rows: Arc<Layer>,
 }
 
 /// A key, its record without the value, and the length of the value.
 pub(crate) type Summary<'a> = (&'a [u8], Version<'a>, usize);
 
+/// Adjacent keys of the index. Counting them reads none of their rows.
+pub(crate) struct Run<'a> {
+    rows: &'a [Row],
+    /// No key was created after this revision.
+    newest: u128,
+}
+
+impl<'a> Run<'a> {
+    pub(crate) fn summaries(&self) -> impl Iterator<Item = Summary<'a>> + use<'a> {
+        self.rows.iter().filter_map(summary)
+    }
+
+    /// The number of keys, unless one of them may have been created after `past`.
+    pub(crate) fn count_at(&self, past: Option<u64>) -> Option<usize> {
+        let existed = past.is_none_or(|past| self.newest <= past.into());
+        existed.then(|| self.rows.iter().filter(|row| !row.is_removed()).count())
+    }
+}
+
 fn summarize(full_key: &[u8], row: &[u8]) -> Result<Row, StoreFault> {
     let version = Version::decode(row)?;
     let length = version.value.len().to_le_bytes();
-    Ok(Row::new(full_key, Some(&Version { value: &length, ..version }.encode())))
+    Ok(Row::record(
+        full_key,
+        &Version { value: &length, ..version }.encode(),
+        version.created.into(),
+    ))
 }
 
 /// `None` if the key was deleted.
@@ -111,12 +135,12 @@ impl KeyIndex {
     pub(crate) fn lookup<'a>(
         &'a self,
         keys: &KeyRange,
-    ) -> Option<(impl Iterator<Item = Summary<'a>> + use<'a>, Option<KeyRange>)> {
+    ) -> Option<(impl Iterator<Item = Run<'a>> + use<'a>, Option<KeyRange>)> {
         let (from, end) = bounds(keys)?;
         let span = self.span_at(&from)?;
         let rest = || KeyRange { start: span.end.slice(1..), end: keys.end.clone() };
-        let rows = span.rows.range(&from, (&end).min(&span.end));
-        Some((rows.filter_map(summary), (span.end < end).then(rest)))
+        let runs = span.rows.runs(&from, (&end).min(&span.end));
+        Some((runs.map(|(rows, newest)| Run { rows, newest }), (span.end < end).then(rest)))
     }
 
     /// Applies the changes of a transaction that is being published.
@@ -172,15 +196,15 @@ impl Store {
             state.clone()
         });
         // The span needs room to grow, or the next write would evict it.
-        if let Err(Abort::Fault(fault)) = span.fill(&reader, keys, self.limits.index / 4 * 3) {
+        if let Err(Abort::Fault(fault)) = span.fill(&reader, keys, self.limits().index / 4 * 3) {
             return Err(fault);
         }
-        self.update(|state| Arc::make_mut(&mut state.index).complete(span, self.limits.index));
+        self.update(|state| Arc::make_mut(&mut state.index).complete(span, self.limits().index));
         Ok(())
     }
 
     fn is_large(&self, keys: &KeyRange) -> Result<bool, StoreFault> {
-        let mut budget = Budget { used: 0, max: self.limits.unindexed };
+        let mut budget = Budget { used: 0, max: self.limits().unindexed };
         let scan = Source::of(&self.read()).versions(keys, None, &mut budget, &mut |_, _| Ok(()));
         Ok(Abort::split(scan)?.is_err())
     }
@@ -210,8 +234,13 @@ mod tests {
         KeyIndex::apply(&mut index, &changes, usize::MAX);
         assert!(index.lookup(&keys).is_none());
         Arc::make_mut(&mut index).complete(span, usize::MAX);
-        let found: Vec<_> =
-            index.lookup(&keys).unwrap().0.map(|it| (it.0.to_vec(), it.2)).collect();
+        let found: Vec<_> = index
+            .lookup(&keys)
+            .unwrap()
+            .0
+            .flat_map(|run| run.summaries())
+            .map(|it| (it.0.to_vec(), it.2))
+            .collect();
         assert_eq!(found, [(b"b".to_vec(), 2), (b"c".to_vec(), 1)]);
         KeyIndex::apply(&mut index, &layer(&[("d", Some(b""))]), 100);
         assert!(index.lookup(&keys).is_none(), "it has outgrown its limit");

@@ -1,5 +1,4 @@
-//! Writes records to redb's map. Adjacent changes of the revision history are written in bulk, which builds each page
-//! once and fills it.
+//! Writes records to redb's map. Adjacent new records are written in bulk, which builds each page once and fills it.
 
 use crate::backend::Gate;
 use crate::mvcc::layout::is_change;
@@ -11,30 +10,43 @@ use std::ops::Bound;
 
 const WHAT: &str = "write a record";
 
+/// After this many new records in a row, the following ones are probably new and adjacent too.
+const STREAK: usize = 16;
+
 type Table<'txn> = redb::Table<'txn, &'static [u8], &'static [u8]>;
 
 /// The rows must be in key order.
 pub(super) fn write(table: &mut Table<'_>, gate: &Gate, rows: &[Row]) -> Result<(), StoreFault> {
     let is_alike = |a: &Row, b: &Row| {
-        is_change(a.key()) && is_change(b.key()) && a.value().is_some() == b.value().is_some()
+        is_change(a.key()) == is_change(b.key()) && a.is_removed() == b.is_removed()
     };
     for run in rows.chunk_by(is_alike) {
-        let done = match run {
-            [first, .., last] if first.value().is_none() => {
+        match run {
+            [first, ..] if !first.is_removed() => insert(table, gate, run)?,
+            [first, .., last] if is_change(first.key()) => {
                 let stays =
                     |key: &[u8], _: &[u8]| run.binary_search_by_key(&key, Row::key).is_err();
                 gate.run(WHAT, || table.retain_in(first.key()..=last.key(), stays))?;
-                run.len()
             }
-            [_, _, ..] => append(table, gate, run)?,
-            _ => 0,
-        };
-        for row in &run[done..] {
-            gate.run(WHAT, || match row.value() {
-                Some(value) => table.insert(row.key(), value).map(drop),
-                None => table.remove(row.key()).map(drop),
-            })?;
+            _ => {
+                gate.run(WHAT, || run.iter().try_for_each(|row| table.remove(row.key()).map(drop)))?
+            }
         }
+    }
+    Ok(())
+}
+
+fn insert(table: &mut Table<'_>, gate: &Gate, mut rows: &[Row]) -> Result<(), StoreFault> {
+    // Changes of the revision history are always appended.
+    let mut streak = if rows.len() > 1 && is_change(rows[0].key()) { STREAK } else { 0 };
+    while let [row, rest @ ..] = rows {
+        if streak >= STREAK {
+            (rows, streak) = (&rows[append(table, gate, rows)?..], 0);
+            continue;
+        }
+        let value = row.value().unwrap_or_default();
+        let is_new = gate.run(WHAT, || table.insert(row.key(), value).map(|old| old.is_none()))?;
+        (rows, streak) = (rest, if is_new { streak + 1 } else { 0 });
     }
     Ok(())
 }

@@ -107,9 +107,22 @@ fn indexed_range_loads_only_returned_values() {
     assert!(read < 30 * VALUE as u64, "{read} bytes were read");
 }
 
+#[test]
+fn count_at_a_past_revision_excludes_keys_created_since() {
+    let mut replica = replica(&MemDisk::new(), 1 << 20);
+    let write = |replica: &mut Replica, n: u32| replica.commit(&put(&format!("{n:04}"), "v", 0));
+    let past = (0..1000).map(|n| write(&mut replica, 2 * n)).fold(0, u64::max);
+    let page = Range { limit: Some(10), revision: Some(past), ..Range::of(all()) };
+    assert_eq!(replica.range(&page).count, 1000);
+    replica.commit(&delete(KeyRange::prefix("150")));
+    [801, 1502, 1999].into_iter().for_each(|n| _ = write(&mut replica, n));
+    assert_eq!(replica.range(&page).count, 1000);
+    assert_eq!(replica.range(&Range { revision: None, ..page }).count, 998);
+}
+
 /// Keys on both sides of the reserved ones.
 fn key(rng: &mut SplitMix64) -> String {
-    format!("{}{:02}", if rng.chance(500) { 'A' } else { 'a' }, rng.between(0, 40))
+    format!("{}{:02}", if rng.chance(500) { 'A' } else { 'a' }, rng.between(0, 100))
 }
 
 fn random_range(rng: &mut SplitMix64, revisions: (u64, u64)) -> Range {

@@ -50,10 +50,6 @@ pub trait Simulation: Sync {
     fn latency(&self, job: &'static str) -> (Duration, Duration);
     /// The disk of the machine, and the path of `dir` on it.
     fn disk(&self, dir: &Path) -> (MemDisk, String);
-    /// Replaces the size of a store's cache, from which the store derives its other limits.
-    fn cache_bytes(&self) -> Option<usize> {
-        None
-    }
     /// The contents of a file that the operator provides.
     ///
     /// # Errors

@@ -21,6 +21,7 @@ pub const FAMILIES: &[(&str, &str, &str)] = &[
     ("holdfast_history_bytes", "gauge", "Size of the retained revision history"),
     ("holdfast_history_leases", "gauge", "Leases of etcd's API"),
     ("holdfast_store_bytes", "gauge", "Size of the store file, including free pages"),
+    ("holdfast_memory_budget_bytes", "gauge", "Memory that a large state may use"),
     ("holdfast_checkpoint_index", "gauge", "Index of the last entry that is durable in the store; a restart replays the log from there"),
     ("holdfast_commit_index", "gauge", "Index of the last entry known to be committed"),
     ("holdfast_snapshot_index", "gauge", "Index of the last entry in the newest snapshot"),

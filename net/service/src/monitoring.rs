@@ -68,6 +68,7 @@ impl Service {
         if let Some(bytes) = node.view().and_then(|view| view.file_bytes().ok()) {
             gauge(&mut text, "holdfast_store_bytes", bytes);
         }
+        gauge(&mut text, "holdfast_memory_budget_bytes", node.memory_budget);
         let history = HistoryReport::of(node).unwrap_or_default();
         gauge(&mut text, "holdfast_history_revision", history.revision);
         gauge(&mut text, "holdfast_history_floor", history.floor);

@@ -35,7 +35,6 @@ mod schema;
 mod serve;
 mod show;
 mod signals;
-mod size;
 mod states;
 mod stream;
 mod syntax;

@@ -2,10 +2,11 @@
 
 use super::ask::{Ask, ask, expect_success};
 use super::show::table;
-use super::{ClientArgs, Failure, print_line, size};
+use super::{ClientArgs, Failure, print_line};
 use clap::{Args, ValueEnum};
 use holdfast_node::client::escape;
 use holdfast_node::config::duration;
+use holdfast_node::config::size;
 use holdfast_node::node::rules::{Joining, Kept, MEMBERS_KEY, Rules, SILENCE_MIN};
 use hyper::{Method, StatusCode};
 use serde_json::Value;

@@ -149,7 +149,7 @@ fn size(text: &str) -> Result<Kept, String> {
     if text == "unlimited" {
         return Ok(Kept(None));
     }
-    let bytes = super::size::parse(&text).filter(|it| *it > 0);
+    let bytes = holdfast_node::config::size::parse(&text).filter(|it| *it > 0);
     let wrong =
         "write a number of bytes above 0, or with KiB, MiB, GiB, kB, MB or GB, or unlimited";
     bytes.map(|bytes| Kept(Some(bytes))).ok_or_else(|| wrong.to_owned())

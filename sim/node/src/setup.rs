@@ -54,7 +54,7 @@ pub(crate) struct Setup {
     pub(crate) is_doomed: bool,
     /// Replicas are corrupted, during the workload and in place of the drills.
     pub(crate) has_corruption: bool,
-    /// The cache of each store, which also limits its overlay and sets its threshold for compaction.
+    /// A sixteenth of the memory budget. It limits the overlay of a small store, and sets its threshold for compaction.
     pub(crate) cache_kib: u64,
 }
 

@@ -131,6 +131,7 @@ impl Builder {
             .security(checked.security)
             .newest_entry_type(checked.newest_type)
             .ready_lag(checked.lag)
+            .memory_budget(checked.tables.memory.budget)
             .remote_key_file(checked.tables.remotes.key_file)
             .start(peers)
             .map_err(|why| Error::new(ErrorKind::Storage, why))?;

@@ -191,6 +191,9 @@ fn describe_error(text: &str, error: &toml::de::Error) -> String {
         None if has_unit && line.contains("_ms") => {
             Some(format!("put the time in quotes: {value:?}"))
         }
+        None if has_unit && line.contains("budget") => {
+            Some(format!("put the size in quotes: {value:?}"))
+        }
         None => (has_unit || why.ends_with("expected u64")).then(|| WHOLE_NUMBER.to_owned()),
     };
     let quoted: String = line.replace(char::is_control, " ").chars().take(QUOTE_MAX).collect();
@@ -261,6 +264,7 @@ mod tests {
             ("[tls]\nclient_certs = 'always'\n", "line 2", "required"),
             ("[ready]\nlag_ms = 3s\n", "line 2, `lag_ms = 3s`", "in quotes"),
             ("[ready]\nlag_ms = '3x'\n", "line 2", "a time with a unit"),
+            ("[memory]\nbudget = 512 MiB\n", "line 2", "put the size in quotes"),
             ("heartbeat_ms = -1\n", "line 1", "a whole number"),
             ("segment_bytes = 16 MiB\n", "line 1", "without a sign, a unit"),
             ("http_addr = 127.0.0.1:7600\n", "line 1", "http_addr = 127.0.0.1:7600"),

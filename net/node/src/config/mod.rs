@@ -13,7 +13,10 @@ pub mod environment;
 mod file;
 mod level;
 mod limits;
+pub(crate) mod memory;
 mod settings;
+#[doc(hidden)]
+pub mod size;
 #[doc(hidden)]
 pub mod tables;
 
@@ -24,6 +27,7 @@ pub use file::File;
 pub use holdfast_host::config::{ClientCerts, ConfigError, Plaintext, Ports, Timing, TlsTable};
 #[doc(hidden)]
 pub use holdfast_host::config::{check_name, path, wrong};
+pub use memory::MemoryTable;
 #[doc(hidden)]
 pub use settings::KEYS;
 pub use settings::Settings;

@@ -6,7 +6,7 @@
 //! `tables!`.
 
 use super::limits::at_least;
-use super::{ConfigError, TlsTable, duration, path, wrong};
+use super::{ConfigError, MemoryTable, TlsTable, duration, path, wrong};
 use crate::seal::Keys;
 pub use crate::traces::TracesTable;
 use holdfast_consensus::replica::Lag;
@@ -42,6 +42,10 @@ pub struct Tables {
     #[cfg_attr(feature = "clap", command(flatten))]
     #[serde(skip_serializing_if = "RemotesTable::is_empty")]
     pub remotes: RemotesTable,
+    /// The memory budget.
+    #[cfg_attr(feature = "clap", command(flatten))]
+    #[serde(skip_serializing_if = "MemoryTable::is_empty")]
+    pub memory: MemoryTable,
 }
 
 /// `[remotes]`.
@@ -216,6 +220,7 @@ tables!(
     upgrade: entry_types;
     ready: lag_entries lag_ms;
     remotes: key_file;
+    memory: budget;
 );
 
 /// Splits a flat name, such as `tls_cert`, into its table and key.

@@ -14,9 +14,9 @@ pub(crate) use registry::StoreRegistry;
 #[doc(hidden)]
 pub use registry::{is_taken, record_key};
 
-use crate::node::store::{diverged, store_options};
+use crate::node::store::diverged;
 use crate::node::{Node, RealStore, plan_text, prepare_store};
-use holdfast_fsm::{Started, StoreOptions};
+use holdfast_fsm::{MemoryShares, Started, StoreOptions};
 use holdfast_log::{DataDir, Identity, RealDisk};
 use std::sync::Arc;
 
@@ -32,9 +32,11 @@ pub(crate) async fn open_store(
     group: u64,
 ) -> Result<Group<RealStore>, GroupError> {
     let metrics = Arc::clone(node.metrics());
+    // Streams are written in key order, so they gain nothing from a large cache or overlay.
+    let cache_bytes = MemoryShares::of(node.memory_budget.min(MemoryShares::LARGE_BUDGET)).unit;
     let open = move |home: DataDir<RealDisk>, disk: &RealDisk| {
         let Identity { cluster, epoch, .. } = *home.identity();
-        let options = StoreOptions { group, ..store_options(cluster, epoch) };
+        let options = StoreOptions { group, cache_bytes, ..StoreOptions::new(cluster, epoch) };
         let started = holdfast_fsm::start(home, disk.clone(), options);
         let Started { lock, log, mut store, plan, .. } = started.map_err(|e| e.to_string())?;
         tracing::info!(group, "group {group}: {}", plan_text(&plan));

@@ -93,6 +93,9 @@ pub struct Node {
     passes: Mutex<Passes>,
     /// The file with the keys for the credentials of remotes.
     remote_keys: OnceLock<PathBuf>,
+    /// In bytes.
+    #[doc(hidden)]
+    pub memory_budget: u64,
     read_age: age::ReadAge,
     pub(crate) log_clock: log_time::LogClock,
     /// Notified when the node is asked to stop.
@@ -135,9 +138,11 @@ impl Node {
         config: Config,
         auth: Auth,
         remote_keys: Option<PathBuf>,
+        memory_budget: u64,
     ) -> Self {
         Self {
             config,
+            memory_budget,
             auth,
             view: OnceLock::new(),
             history: OnceLock::new(),

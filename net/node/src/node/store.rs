@@ -1,11 +1,11 @@
 //! Connects a metastore to the node's threads, log and counters.
 
 use super::RealStore;
+use holdfast_consensus::Index;
 use holdfast_consensus::fault::{REPLACEMENT, StopReason};
-use holdfast_consensus::{ClusterId, Index};
 use holdfast_env::{self as env, Lane};
 use holdfast_fsm::start::Plan;
-use holdfast_fsm::{Compaction, Notice, StoreOptions, Writeback, contradicted};
+use holdfast_fsm::{Compaction, Notice, Writeback, contradicted};
 use holdfast_host::clock;
 use holdfast_host::internal::LogLimiter;
 use holdfast_host::metrics::Metrics;
@@ -18,13 +18,6 @@ use std::time::Duration;
 /// A checkpoint that is not urgent pauses this many times as long as each step took, but at most for `PAUSE_MAX`.
 const PAUSE_FACTOR: u32 = 3;
 const PAUSE_MAX: Duration = Duration::from_millis(20);
-
-/// The settings of a node's stores. A simulation may shrink them, so that a small state reaches their limits.
-pub(crate) fn store_options(cluster: ClusterId, epoch: u64) -> StoreOptions {
-    let usual = StoreOptions::new(cluster, epoch);
-    let simulated = env::simulation().and_then(env::Simulation::cache_bytes);
-    StoreOptions { cache_bytes: simulated.unwrap_or(usual.cache_bytes), ..usual }
-}
 
 /// Spreads a checkpoint over time, so that it does not take the disk and the processor from the log in one burst.
 fn write_paced(due: &Writeback) {

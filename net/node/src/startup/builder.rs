@@ -1,11 +1,12 @@
 //! Configures and starts a node.
 
 use crate::auth::Auth;
-use crate::config::Config;
+use crate::config::{Config, memory};
 use crate::group::StoreRegistry;
 use crate::node::{Node, NodeError, Phase};
 use crate::tasks;
 use holdfast_consensus::replica::{Lag, SnapshotPolicy};
+use holdfast_fsm::MemoryShares;
 use holdfast_fsm::command::kind;
 use holdfast_fsm::guard::Keep;
 use holdfast_host::internal::{self as host, Listener, Remedies, Settings, Startup};
@@ -33,6 +34,7 @@ pub struct NodeBuilder {
     lag: Lag,
     snapshot_policy: SnapshotPolicy,
     remote_keys: Option<PathBuf>,
+    memory_budget: Option<u64>,
     reload_on_sighup: bool,
 }
 
@@ -49,6 +51,7 @@ impl Node {
             lag,
             snapshot_policy,
             remote_keys: None,
+            memory_budget: None,
             reload_on_sighup: true,
         }
     }
@@ -82,6 +85,12 @@ impl NodeBuilder {
         Self { remote_keys, ..self }
     }
 
+    /// The bytes of memory that a large state may use. The default is half of the machine's memory or of the cgroup's
+    /// limit, up to 4 GiB. Less than 128 MiB counts as that much.
+    pub fn memory_budget(self, memory_budget: Option<u64>) -> Self {
+        Self { memory_budget, ..self }
+    }
+
     /// Leaves SIGHUP to the program. Certificates are still reloaded when their files change.
     #[doc(hidden)]
     pub fn without_signals(self) -> Self {
@@ -102,13 +111,26 @@ impl NodeBuilder {
 
     /// Like [`NodeBuilder::start`], with a listener that may be simulated.
     #[doc(hidden)]
-    pub fn start_on(self, peer_listener: Listener) -> Result<Running, NodeError> {
+    pub fn start_on(mut self, peer_listener: Listener) -> Result<Running, NodeError> {
         // This checks whether the directory is new, so it comes before anything is created there.
         let auth = Auth::new(&self.config, self.security.is_some()).map_err(NodeError::Random)?;
+        let budget = match self.memory_budget {
+            // A simulation uses less, so that a small state reaches the limits.
+            Some(budget) if holdfast_env::simulation().is_some() => budget,
+            Some(budget) => budget.max(memory::BUDGET_MIN),
+            None => memory::default_budget(memory::available("/".as_ref())),
+        };
+        self.snapshot_policy.max_log_entries =
+            self.snapshot_policy.max_log_entries.min(MemoryShares::of(budget).log_entries);
         let startup = Startup::new(self.settings())?;
         startup.host.metrics.declare("holdfast_keeps_total", "reason", &Keep::CODES);
-        let node =
-            Arc::new(Node::new(Arc::clone(&startup.host), self.config, auth, self.remote_keys));
+        let node = Arc::new(Node::new(
+            Arc::clone(&startup.host),
+            self.config,
+            auth,
+            self.remote_keys,
+            budget,
+        ));
         node.host.set_registry(StoreRegistry(Arc::downgrade(&node)));
         tasks::spawn(&node, startup.disk.clone());
         let shared = Arc::clone(&node);

@@ -3,7 +3,7 @@
 use super::walk;
 use super::{private, restored};
 use crate::node::history::History;
-use crate::node::store::{diverged, prepare_store, report_plan, store_options};
+use crate::node::store::{diverged, prepare_store, report_plan};
 use crate::node::worker::Worker;
 use crate::node::{Node, NodeError};
 use holdfast_consensus::fault::StopReason;
@@ -13,7 +13,7 @@ use holdfast_fsm::command::kind;
 use holdfast_fsm::plane::PartitionStorage;
 use holdfast_fsm::records::VolumeId;
 use holdfast_fsm::startup::{Directory, Member, Partitions, Refusal};
-use holdfast_fsm::{Metastore, StoreOptions};
+use holdfast_fsm::{MemoryShares, Metastore, StoreOptions};
 use holdfast_host::HostError;
 use holdfast_host::clock;
 use holdfast_host::internal::{Listener, Startup};
@@ -48,14 +48,14 @@ pub(super) async fn run(
 /// The member id is durable before the first handshake, so a node that restarts during bootstrap presents the same one.
 fn open_directory(node: &Node, disk: RealDisk) -> Result<Directory<RealDisk>, NodeError> {
     let options = node.host.settings.home().map_err(NodeError::Random)?;
-    Directory::open(disk, &options, store_options, Partitions::Here).map_err(
-        |refusal| match refusal {
+    Directory::open(disk, &options, StoreOptions::new, Partitions::Here).map_err(|refusal| {
+        match refusal {
             Refusal::Directory { why: error, .. } => {
                 NodeError::Home { dir: node.config.data_dir.display().to_string(), error }
             }
             other => other.into(),
-        },
-    )
+        }
+    })
 }
 
 /// A node that acts as an older build does not touch what that build could not read.
@@ -96,6 +96,7 @@ async fn run_replica(
         replica.core.command_bytes = COMMAND_BYTES;
         replica
     };
+    directory.share_memory(MemoryShares::of(node.memory_budget));
     let member = directory.start(config, seed, clock::now())?;
     report_plan(&member.plan);
     let storage = open_partition_storage(&member, node)?;

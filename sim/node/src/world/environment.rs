@@ -100,10 +100,6 @@ impl Simulation for Environment {
         )
     }
 
-    fn cache_bytes(&self) -> Option<usize> {
-        usize::try_from(world().setup.cache_kib << 10).ok()
-    }
-
     fn file(&self, _: &Path) -> io::Result<Vec<u8>> {
         on_machine(|machine, now| KeyFile::of(&world(), machine.number, now)).contents()
     }

@@ -29,7 +29,7 @@ use holdfast_fsm::guard::Claim;
 use holdfast_fsm::guard::inquiry::Question;
 use holdfast_fsm::records::{ResourceKind, Stamp};
 use holdfast_fsm::startup::{Directory, Member, Refusal};
-use holdfast_fsm::{StoreOptions, Writeback};
+use holdfast_fsm::{MemoryShares, StoreOptions, Writeback};
 use holdfast_log::{HomeOptions, MemDisk};
 use std::collections::BTreeMap;
 
@@ -72,18 +72,25 @@ impl Subject for Metadata {
         options: &HomeOptions,
     ) -> Result<Self::Directory, Refusal> {
         let disk = disk.clone();
-        let tiny = |cluster, epoch| StoreOptions {
-            cache_bytes: 2 << 10,
-            ..StoreOptions::small(cluster, epoch)
-        };
         let reserving =
             |cluster, epoch| StoreOptions { reserve: true, ..StoreOptions::small(cluster, epoch) };
         let store = match (self.has_tiny_stores, self.has_store_reserves) {
-            (true, _) => tiny,
             (false, true) => reserving,
-            (false, false) => StoreOptions::small,
+            _ => StoreOptions::small,
         };
-        Directory::open_group(disk, node.group, options, store, node.partitions)
+        let mut directory =
+            Directory::open_group(disk, node.group, options, store, node.partitions)?;
+        if self.has_tiny_stores {
+            // With a few rows the state counts as large, so its overlay grows and its rows are cached.
+            let usual = MemoryShares::of(32 << 10);
+            directory.share_memory(MemoryShares {
+                pages: 2 << 10,
+                overlay: 2 << 10,
+                index: 1536,
+                ..usual
+            });
+        }
+        Ok(directory)
     }
 
     fn start(
