@@ -1,52 +1,20 @@
-//! `log-append`: batches with one sync each, beside the bare disk.
+//! Appends batches to each log with one sync each, beside a bare file.
 
+use crate::Options;
 use crate::batch::Payloads;
 use crate::device::Device;
 use crate::error::CompareError;
 use crate::peers::{Kind, Peer};
-use crate::spread::{Spread, short};
-use crate::{Common, print};
-use clap::Args;
-use serde::Serialize;
-use std::fmt::Write;
+use crate::report::{Report, median, rounded};
 use std::time::{Duration, Instant};
 
-/// Entries a sync, and bytes of each payload.
+/// Entries per sync, and bytes of each payload.
 const SHAPES: [(usize, usize); 4] = [(1, 128), (16, 128), (256, 128), (256, 1024)];
+const HEADER: &str = "log | 1 x 128 B | 16 x 128 B | 256 x 128 B | 256 x 1 KiB";
 /// Batches before anything is measured.
 const WARM: usize = 8;
-
-#[derive(Debug, Args)]
-pub(crate) struct AppendArgs {
-    #[command(flatten)]
-    common: Common,
-    /// Rounds for each shape; in each, every peer has its turn.
-    #[arg(long, default_value_t = 15)]
-    rounds: usize,
-    /// Milliseconds of one turn.
-    #[arg(long, default_value_t = 150)]
-    turn_ms: u64,
-}
-
-/// A line of the comparison.
-#[derive(Debug, Serialize)]
-struct Row {
-    name: &'static str,
-    /// Entries a sync.
-    batch: usize,
-    /// Bytes of one payload.
-    bytes: usize,
-    /// Median over the rounds.
-    entries_per_s: f64,
-    /// To raw: median over the rounds of the ratio within the round.
-    ratio: f64,
-    entries_per_s_spread: Spread,
-    ratio_spread: Spread,
-    /// Bytes written to the block device for each entry, preparation of files included: median over
-    /// the rounds. Absent where there is no block device.
-    device_bytes_per_entry: Option<f64>,
-    rounds: usize,
-}
+const ROUNDS: usize = 15;
+const TURN: Duration = Duration::from_millis(60);
 
 /// A peer and what was measured of it so far.
 struct Turns {
@@ -91,106 +59,43 @@ impl Turns {
     }
 }
 
-/// Measures every shape and prints the rows.
-///
-/// # Errors
-/// [`CompareError`].
-pub(crate) fn run(args: &AppendArgs) -> Result<(), CompareError> {
-    if args.rounds == 0 || args.turn_ms == 0 {
-        return Err(CompareError::Usage("at least one round of at least a millisecond".into()));
-    }
-    let kinds = args.common.chosen(&Kind::ALL);
-    if !kinds.contains(&Kind::Raw) {
-        return Err(CompareError::Usage(
-            "raw must be among the peers: it is what the others are divided by".into(),
-        ));
-    }
-    let mut rows = Vec::new();
+pub(crate) fn run(options: &Options, report: &mut Report) -> Result<(), CompareError> {
+    let mut rows = vec!["raw, entries per second".to_owned()];
+    rows.extend(Kind::ALL[1..].iter().map(|kind| kind.name().to_owned()));
+    rows.push("bytes that holdfast writes to the device per entry".to_owned());
     for shape in SHAPES {
-        rows.extend(measure(args, &kinds, shape)?);
+        for (row, figure) in rows.iter_mut().zip(measure(options, shape)?) {
+            *row += &format!(" | {}", rounded(figure));
+        }
     }
-    print(args.common.json, &rows, table)
+    rows.into_iter().for_each(|row| report.add("log-append", HEADER, row));
+    Ok(())
 }
 
-fn measure(
-    args: &AppendArgs,
-    kinds: &[Kind],
-    shape: (usize, usize),
-) -> Result<Vec<Row>, CompareError> {
-    let (count, bytes) = shape;
-    let turn = Duration::from_millis(args.turn_ms);
-    let secs = turn.as_secs_f64() * (args.rounds * kinds.len()) as f64;
-    eprintln!("append {count} x {bytes} B a sync: about {secs:.0} s");
-    let scratch = args.common.scratch()?;
+/// Returns one column: the rate of the bare file, the ratio of each other log to it, and Holdfast's bytes per entry.
+fn measure(options: &Options, shape: (usize, usize)) -> Result<Vec<f64>, CompareError> {
+    let scratch = options.scratch()?;
     let device = Device::under(scratch.path())?;
     let mut all = Vec::new();
-    for kind in kinds {
+    for kind in Kind::ALL {
         let peer = kind.create(&scratch.path().join(kind.name()))?;
         let (payloads, rates) = (Payloads::new(), Vec::new());
-        let mut one = Turns { kind: *kind, peer, payloads, next: 1, rates, written: Vec::new() };
+        let mut one = Turns { kind, peer, payloads, next: 1, rates, written: Vec::new() };
         for _ in 0..WARM {
-            one.append(count, bytes)?;
+            one.append(shape.0, shape.1)?;
         }
         all.push(one);
     }
-    for round in 0..args.rounds {
-        // Another one begins each round: nobody always follows the same neighbour's writes.
-        let first = round % all.len();
-        for n in 0..all.len() {
-            let at = (first + n) % all.len();
-            all[at].turn(shape, turn, &device)?;
+    for round in 0..ROUNDS {
+        // The first log differs between rounds, so that none always follows the same neighbour.
+        for n in 0..Kind::ALL.len() {
+            all[(round + n) % Kind::ALL.len()].turn(shape, TURN, &device)?;
         }
     }
-    Ok(rows(&all, shape))
-}
-
-fn rows(all: &[Turns], (batch, bytes): (usize, usize)) -> Vec<Row> {
-    let raw = all.iter().find(|one| one.kind == Kind::Raw).map_or(&[][..], |one| &one.rates);
-    let row = |one: &Turns| {
-        let rates = Spread::of(one.rates.clone());
-        let ratios = Spread::of(one.rates.iter().zip(raw).map(|(rate, raw)| rate / raw).collect());
-        Row {
-            name: one.kind.name(),
-            batch,
-            bytes,
-            entries_per_s: rates.median,
-            ratio: ratios.median,
-            entries_per_s_spread: rates,
-            ratio_spread: ratios,
-            device_bytes_per_entry: (!one.written.is_empty())
-                .then(|| Spread::of(one.written.clone()).median),
-            rounds: one.rates.len(),
-        }
-    };
-    all.iter().map(row).collect()
-}
-
-fn table(rows: &[Row]) -> String {
-    let mut out = String::new();
-    for (batch, bytes) in SHAPES {
-        let mut lines = format!(
-            "{batch} x {bytes} B a sync\n\n\
-             | log | entries/s (min/median/max) | ratio to raw (min/median/max) | device bytes/entry |\n\
-             |---|---|---|---|\n"
-        );
-        for row in rows.iter().filter(|row| (row.batch, row.bytes) == (batch, bytes)) {
-            let (rate, ratio) = (row.entries_per_s_spread, row.ratio_spread);
-            // Writing to a string cannot fail.
-            let _ = writeln!(
-                lines,
-                "| {} | {} / **{}** / {} | {:.2} / **{:.2}** / {:.2} | {} |",
-                row.name,
-                short(rate.min),
-                short(rate.median),
-                short(rate.max),
-                ratio.min,
-                ratio.median,
-                ratio.max,
-                row.device_bytes_per_entry.map_or("-".to_owned(), |bytes| format!("{bytes:.0}")),
-            );
-        }
-        out.push_str(&lines);
-        out.push('\n');
-    }
-    out
+    let raw = &all[0].rates;
+    let mut column = vec![median(raw.clone())];
+    column.extend(all[1..].iter().map(|it| median(it.rates.iter().zip(raw).map(|(a, b)| a / b))));
+    let ours = all.iter().filter(|it| it.kind == Kind::Holdfast);
+    column.push(median(ours.flat_map(|it| it.written.clone())));
+    Ok(column)
 }

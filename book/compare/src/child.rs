@@ -1,12 +1,12 @@
-//! Steps of `log-reopen` that need a process of their own: only a process that ends without closing
+//! Steps of [`crate::reopen`] that need a process of their own: only a process that ends without closing
 //! anything leaves what a killed one leaves.
 
 use crate::batch::Payloads;
 use crate::error::CompareError;
 use crate::peers::Kind;
+use crate::process;
 use clap::{Args, ValueEnum};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::time::Instant;
 
 /// Entries of one batch while a log is filled.
@@ -68,9 +68,6 @@ pub(crate) fn run(args: &ChildArgs) -> Result<(), CompareError> {
 }
 
 /// Runs a step in a process of its own and returns what it printed.
-///
-/// # Errors
-/// [`CompareError::Child`] if it ended badly, [`CompareError::Disk`] if it could not be started.
 pub(crate) fn spawn(
     step: Step,
     kind: Kind,
@@ -78,20 +75,9 @@ pub(crate) fn spawn(
     entries: u64,
     bytes: usize,
 ) -> Result<String, CompareError> {
-    let this = std::env::current_exe()
-        .map_err(|e| CompareError::disk("find", Path::new("this program"), &e))?;
     let word = if step == Step::Fill { "fill" } else { "open" };
-    let output = Command::new(&this)
-        .args(["child", "--step", word, "--kind", kind.name(), "--dir"])
-        .arg(dir)
-        .args(["--entries", &entries.to_string(), "--bytes", &bytes.to_string()])
-        .stdin(Stdio::null())
-        .stderr(Stdio::inherit())
-        .output()
-        .map_err(|e| CompareError::disk("start", &this, &e))?;
-    if !output.status.success() {
-        let step = format!("{word} {}", kind.name());
-        return Err(CompareError::Child { step, status: output.status.to_string() });
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    let mut command = process::this_program();
+    command.args(["child", "--step", word, "--kind", kind.name(), "--dir"]).arg(dir);
+    command.args(["--entries", &entries.to_string(), "--bytes", &bytes.to_string()]);
+    process::output(&mut command, "fill or open a log")
 }

@@ -28,14 +28,6 @@ pub(crate) enum CompareError {
         /// What the system said.
         source: io::Error,
     },
-    /// A step in a process of its own ended badly; that process said why on standard error.
-    #[error("the process that was to {step} ended with {status}")]
-    Child {
-        /// What it was started for.
-        step: String,
-        /// How it ended.
-        status: String,
-    },
     /// A member or a load generator failed.
     #[error("a child process {problem}; the end of {log}:\n{tail}")]
     Process {
@@ -46,11 +38,8 @@ pub(crate) enum CompareError {
         /// The last lines of that file.
         tail: String,
     },
-    /// A setting that makes no sense.
-    #[error("{0}")]
-    Usage(String),
-    /// The rows could not be written as JSON.
-    #[error("write the rows as JSON: {0}")]
+    /// The report of a load could not be encoded.
+    #[error("encode the report: {0}")]
     Encode(String),
 }
 
@@ -64,10 +53,5 @@ impl CompareError {
     pub(crate) fn disk(operation: &'static str, path: &Path, source: &io::Error) -> Self {
         let source = io::Error::new(source.kind(), source.to_string());
         Self::Disk { operation, path: path.to_owned(), source }
-    }
-
-    /// Exit status: 2 for a wrong setting, 3 for everything around us.
-    pub(crate) fn status(&self) -> u8 {
-        if matches!(self, Self::Usage(_)) { 2 } else { 3 }
     }
 }

@@ -1,9 +1,7 @@
-//! The log of Holdfast beside the bare disk and other logs, and the whole of it beside etcd, measured in one
-//! run, so that ratios mean something where absolute figures drift. Prints the tables of the performance
-//! chapter of the book.
+//! Measures everything on the book's performance page. The systems that are compared take turns in one run, so ratios
+//! stay meaningful on a machine whose speed drifts.
 //!
-//! Every peer pays for real durability: what `append` has returned for survives a power cut, as far
-//! as the disk keeps its word. Each file under `peers` says which setting makes it so.
+//! Every system syncs what it acknowledges. Each file under `peers` names the setting that makes its log do so.
 #![forbid(unsafe_code)]
 
 mod append;
@@ -13,163 +11,178 @@ mod cluster;
 mod cores;
 mod device;
 mod error;
-mod etcd_api;
-mod groups;
-mod loopback;
-mod markdown;
+mod huge;
 mod peers;
 mod process;
 mod race;
 mod read;
 mod reopen;
-mod spread;
-mod state;
-mod steady;
+mod report;
+mod turns;
 mod usage;
-mod wan;
-mod ways;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum, value_parser};
 use error::CompareError;
-use peers::Kind;
-use std::path::PathBuf;
+use report::Report;
+use std::cell::OnceCell;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Instant;
+use tempfile::TempDir;
 
-/// That of the node, for everybody.
+/// The node's allocator, for every library.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Holdfast beside others, in one run: its log, its core, its store, and the whole of it.
+/// Compares Holdfast with etcd and with other libraries, and prints the tables of the performance page.
 ///
-/// Peers take turns in short rounds and medians are printed, so that noise favours nobody. Progress
-/// goes to standard error. Exit status: 0 good, 2 usage, 3 a peer or the disk failed.
+/// Progress goes to standard error. Exit status: 0 success, 2 usage, 3 a measurement failed.
 #[derive(Debug, Parser)]
-#[command(version, about)]
+#[command(version, about, args_conflicts_with_subcommands = true)]
 struct Cli {
+    #[command(flatten)]
+    options: Options,
     #[command(subcommand)]
-    command: Command,
+    command: Option<Command>,
 }
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Append batches with one sync each, beside write and fdatasync of the bare payload.
-    LogAppend(append::AppendArgs),
-    /// Read a million entries in order.
-    LogRead(read::ReadArgs),
-    /// Open a log of a gibibyte after a process that ended without closing it.
-    LogReopen(reopen::ReopenArgs),
-    /// Write a file and make it durable, by a call and through a map.
-    LogWays(ways::WaysArgs),
-    /// Commit in memory on one thread, beside raft-rs, openraft and OmniPaxos.
-    Cores(cores::CoresArgs),
-    /// Write and read a store of up to a million keys or topics, beside bare redb.
-    State(state::StateArgs),
-    /// Three members of Holdfast and three of etcd under the same load, by turns; needs `etcd` on the path.
-    Race(race::RaceArgs),
-    /// Holdfast and etcd through the same gRPC client; needs `etcd` on the path.
-    EtcdApi(etcd_api::EtcdApiArgs),
-    /// One long write load: the slowest second compared with the median second.
-    Steady(steady::SteadyArgs),
-    /// Holdfast and etcd with a network delay between the members; needs `etcd` on the path.
-    Wan(wan::WanArgs),
-    /// The cost and throughput of many Raft groups on three hosts.
-    Groups(groups::GroupsArgs),
-    /// The writes or reads of `etcd-api` alone, on servers that are already running.
+    /// Run writes or reads of etcd's API on servers that are already running
     EtcdLoad(cluster::etcd_load::LoadArgs),
-    /// The watchers or pages of `etcd-api` alone, on servers that are already running.
+    /// Run watchers, pages or counts of etcd's API on servers that are already running
     EtcdScenario(cluster::etcd_scenario::ScenarioArgs),
-    /// Serve the requests of `holdfast bench` without storing anything.
-    BareHttp(cluster::bare::BareArgs),
-    /// One host of `groups`.
-    #[command(hide = true)]
-    GroupHost(groups::host::HostArgs),
-    /// Run a program that is killed when the harness ends.
+    /// Run a program that is killed when the harness ends
     #[command(hide = true)]
     Exec(process::ExecArgs),
-    /// One step of `log-reopen` in a process of its own.
+    /// Fill or open a log in a separate process
     #[command(hide = true)]
     Child(child::ChildArgs),
 }
 
-/// What every measurement takes.
-#[derive(Debug, Args)]
-struct Common {
-    /// Directory on the file system to measure; scratch directories are made in it and removed.
-    #[arg(long, default_value = ".")]
-    dir: PathBuf,
-    /// Peers to measure, separated by commas; by default all but holdfast-mapped.
-    #[arg(long, value_delimiter = ',')]
-    peers: Vec<Kind>,
-    /// Print JSON: an array with an object for each row.
-    #[arg(long)]
-    json: bool,
+#[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// Writes, reads and watchers through etcd's API
+    Api,
+    /// Pages and counts through etcd's API
+    Ranges,
+    /// The Kubernetes API server
+    Kube,
+    /// Holdfast's own protocols, without history
+    Native,
+    /// The leader is killed, falls silent or is restarted
+    Failover,
+    /// Writes to a million keys
+    Large,
+    /// One node with ten million keys: memory, restarts and a new member
+    Huge,
+    /// The Raft core and other cores
+    Cores,
+    /// The log, a bare file and other logs
+    Log,
 }
 
-impl Common {
-    /// The peers that were asked for among these, in the order of the list.
-    fn chosen(&self, all: &[Kind]) -> Vec<Kind> {
-        let usual = self.peers.is_empty();
-        let asked = |kind: &Kind| self.peers.contains(kind) || (usual && kind.is_usual());
-        all.iter().copied().filter(asked).collect()
-    }
+#[derive(Debug, Args)]
+struct Options {
+    /// Parts to run, separated by commas [default: all]
+    #[arg(long, value_delimiter = ',')]
+    parts: Vec<Part>,
+    /// Also write the tables into the performance page and the README
+    #[arg(long, conflicts_with = "parts")]
+    write: bool,
+    /// The holdfast binary [default: built from this checkout with --release]
+    #[arg(long)]
+    holdfast: Option<PathBuf>,
+    /// Another holdfast binary that takes its turns too, such as that of the last release
+    #[arg(long)]
+    baseline: Option<PathBuf>,
+    /// How often each load runs on each cluster
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]
+    rounds: u32,
+    /// Directory on the file system to measure; scratch directories are created in it and removed
+    #[arg(long, default_value = ".")]
+    dir: PathBuf,
+    /// First of 50 ports on loopback
+    #[arg(long, default_value_t = 17_600, value_parser = value_parser!(u16).range(1..=65_000))]
+    port: u16,
+    #[arg(skip)]
+    built: OnceCell<PathBuf>,
+}
 
-    /// A scratch directory on the file system that is measured; removed when dropped.
-    fn scratch(&self) -> Result<tempfile::TempDir, CompareError> {
+/// A path in this checkout.
+fn in_checkout(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
+}
+
+impl Options {
+    /// A scratch directory that is removed when dropped.
+    fn scratch(&self) -> Result<TempDir, CompareError> {
         tempfile::Builder::new()
             .prefix("holdfast-compare-")
             .tempdir_in(&self.dir)
-            .map_err(|e| CompareError::disk("make a scratch directory in", &self.dir, &e))
+            .map_err(|e| CompareError::disk("create a scratch directory in", &self.dir, &e))
+    }
+
+    /// The given binary, or one that is built on the first call.
+    fn holdfast(&self) -> Result<&Path, CompareError> {
+        if let Some(program) = self.holdfast.as_ref().or(self.built.get()) {
+            return Ok(program);
+        }
+        let mut command = std::process::Command::new("cargo");
+        command.args(["build", "--release", "-p", "holdfast-net", "--target-dir", "target"]);
+        process::output(command.current_dir(in_checkout("")), "build holdfast")?;
+        Ok(self.built.get_or_init(|| in_checkout("target/release/holdfast")))
     }
 }
 
-/// Prints rows as they were asked for: the table of the book, or an array of objects.
-fn print<R: serde::Serialize>(
-    json: bool,
-    rows: &[R],
-    table: impl FnOnce(&[R]) -> String,
-) -> Result<(), CompareError> {
-    if json {
-        let text = serde_json::to_string(rows).map_err(|e| CompareError::Encode(e.to_string()))?;
-        println!("{text}");
-    } else {
-        print!("{}", table(rows));
+fn measure(options: &Options, report: &mut Report) -> Result<(), CompareError> {
+    let is_selected = |part: &&Part| options.parts.is_empty() || options.parts.contains(part);
+    let parts: Vec<_> = Part::value_variants().iter().filter(is_selected).collect();
+    if parts.iter().any(|part| !matches!(part, Part::Huge | Part::Cores | Part::Log)) {
+        let tests = if parts.contains(&&Part::Kube) { "kube" } else { "etcdctl" };
+        let mut install = std::process::Command::new(in_checkout("net/scripts/etcd/install"));
+        process::output(install.args(["etcdctl", tests]), "install etcd and its clients")?;
+    }
+    for part in parts {
+        let began = Instant::now();
+        match part {
+            Part::Api => race::api(options, report)?,
+            Part::Ranges => race::ranges(options, report)?,
+            Part::Kube => race::kube(options, report)?,
+            Part::Native => race::native(options, report)?,
+            Part::Failover => race::failover(options, report)?,
+            Part::Large => race::large(options, report)?,
+            Part::Huge => huge::run(options, report)?,
+            Part::Cores => cores::run(report)?,
+            Part::Log => {
+                append::run(options, report)?;
+                read::run(options, report)?;
+                reopen::run(options, report)?;
+            }
+        }
+        eprintln!("{part:?} took {:.0?}", began.elapsed());
     }
     Ok(())
 }
 
-/// Runs a long benchmark and prints its rows. If it fails, the rows that were complete are still printed.
-fn print_completed<R: serde::Serialize>(
-    json: bool,
-    table: impl FnOnce(&[R]) -> String,
-    measure: impl FnOnce(&mut Vec<R>) -> Result<(), CompareError>,
-) -> Result<(), CompareError> {
-    let mut rows = Vec::new();
-    let result = measure(&mut rows);
-    if result.is_ok() || !rows.is_empty() {
-        print(json, &rows, table)?;
-    }
-    result
-}
-
-fn run(cli: Cli) -> Result<(), CompareError> {
-    match cli.command {
-        Command::LogAppend(args) => append::run(&args),
-        Command::LogRead(args) => read::run(&args),
-        Command::LogReopen(args) => reopen::run(&args),
-        Command::LogWays(args) => ways::run(&args),
-        Command::Cores(args) => cores::run(&args),
-        Command::State(args) => state::run(&args),
-        Command::Race(args) => race::run(&args),
-        Command::Steady(args) => steady::run(&args),
-        Command::Wan(args) => wan::run(&args),
-        Command::Groups(args) => groups::run(&args),
-        Command::EtcdLoad(args) => cluster::etcd_load::run(args),
-        Command::EtcdApi(args) => etcd_api::run(&args),
-        Command::EtcdScenario(args) => cluster::etcd_scenario::run(&args),
-        Command::BareHttp(args) => cluster::bare::run(&args),
-        Command::GroupHost(args) => groups::host::run(&args),
-        Command::Exec(args) => process::exec(&args),
-        Command::Child(args) => child::run(&args),
+fn run(Cli { options, command }: Cli) -> Result<(), CompareError> {
+    match command {
+        Some(Command::EtcdLoad(args)) => cluster::etcd_load::run(args),
+        Some(Command::EtcdScenario(args)) => cluster::etcd_scenario::run(&args),
+        Some(Command::Exec(args)) => process::exec(&args),
+        Some(Command::Child(args)) => child::run(&args),
+        None => {
+            let mut report = Report::default();
+            // The rows that were complete are printed even if a later part fails.
+            let measured = measure(&options, &mut report);
+            report.print();
+            measured?;
+            if options.write {
+                report.write(&in_checkout("book/src/performance.md"))?;
+                report.write(&in_checkout("README.md"))?;
+            }
+            Ok(())
+        }
     }
 }
 
@@ -183,7 +196,7 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error}");
-            ExitCode::from(error.status())
+            ExitCode::from(3)
         }
     }
 }

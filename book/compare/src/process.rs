@@ -10,7 +10,7 @@ use std::ffi::OsString;
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus};
+use std::process::{Child, Command, ExitStatus};
 
 /// This path stays valid if the harness is rebuilt during a run.
 const THIS_PROGRAM: &str = "/proc/self/exe";
@@ -46,7 +46,26 @@ pub(crate) fn this_program() -> Command {
 pub(crate) fn command(program: &Path) -> Command {
     let mut command = Command::new(THIS_PROGRAM);
     command.arg("exec").arg(std::process::id().to_string()).arg(program).arg("--");
+    command.env("PATH", search_path());
     command
+}
+
+/// The directories into which `net/scripts/etcd/install` puts its programs, and then those of the user.
+fn search_path() -> OsString {
+    let default = || crate::in_checkout("target/tools/etcd");
+    let tools = std::env::var_os("ETCD_TOOLS").map_or_else(default, PathBuf::from);
+    let directories = [tools.join("debian/usr/bin").into(), tools.join("kube/bin").into()];
+    [&directories[..], &[std::env::var_os("PATH").unwrap_or_default()]].concat().join(":".as_ref())
+}
+
+/// Runs a command to its end, and returns its standard output. `step` describes it in errors.
+pub(crate) fn output(command: &mut Command, step: &'static str) -> Result<String, CompareError> {
+    let output = command.output().map_err(|e| CompareError::peer("harness", step, e))?;
+    if !output.status.success() {
+        let why = format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr));
+        return Err(CompareError::peer("harness", step, why));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// A child process that is killed when dropped.
@@ -67,11 +86,6 @@ impl Process {
 
     pub(crate) fn id(&self) -> u32 {
         self.child.id()
-    }
-
-    /// Its standard input and output, if both are pipes.
-    pub(crate) fn take_pipes(&mut self) -> Option<(ChildStdin, ChildStdout)> {
-        self.child.stdin.take().zip(self.child.stdout.take())
     }
 
     /// Sends a signal. Fails if the process has exited, because its id may have been reused.

@@ -1,7 +1,6 @@
-//! The CPU time, memory, threads and files that a process uses, read from `/proc`.
+//! The CPU time and memory that a process uses, read from `/proc`.
 
 use crate::error::CompareError;
-use serde::Serialize;
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -31,16 +30,13 @@ fn parse_ticks(stat: &str) -> Option<u64> {
     Some(fields.next()?.ok()? + fields.next()?.ok()?)
 }
 
-/// Memory and threads of a process, or the largest of each among several processes or samples.
-#[derive(Copy, Clone, Debug, Default, PartialEq, Serialize)]
+/// The memory of a process, or the largest of each figure among several processes or samples.
+#[derive(Copy, Clone, Debug, Default, PartialEq)]
 pub(crate) struct Footprint {
-    /// `VmHWM`: the peak resident memory since the process started, including mapped files.
-    pub(crate) vm_hwm_mib: f64,
-    /// `VmRSS`: resident memory, including mapped files.
-    pub(crate) rss_mib: f64,
-    /// `RssAnon`: resident memory that no file backs.
-    pub(crate) rss_anon_mib: f64,
-    pub(crate) threads: u64,
+    /// `VmRSS`, which includes mapped files.
+    pub(crate) resident_mib: f64,
+    /// `RssAnon`, which excludes them.
+    pub(crate) anonymous_mib: f64,
 }
 
 impl Footprint {
@@ -52,10 +48,8 @@ impl Footprint {
 
     pub(crate) fn max(self, other: Self) -> Self {
         Self {
-            vm_hwm_mib: self.vm_hwm_mib.max(other.vm_hwm_mib),
-            rss_mib: self.rss_mib.max(other.rss_mib),
-            rss_anon_mib: self.rss_anon_mib.max(other.rss_anon_mib),
-            threads: self.threads.max(other.threads),
+            resident_mib: self.resident_mib.max(other.resident_mib),
+            anonymous_mib: self.anonymous_mib.max(other.anonymous_mib),
         }
     }
 
@@ -65,19 +59,8 @@ impl Footprint {
             rest.split_whitespace().next()?.parse().ok()
         };
         let mib = |name| field(name).map(|kib| kib as f64 / 1024.0);
-        Some(Self {
-            vm_hwm_mib: mib("VmHWM:")?,
-            rss_mib: mib("VmRSS:")?,
-            rss_anon_mib: mib("RssAnon:")?,
-            threads: field("Threads:")?,
-        })
+        Some(Self { resident_mib: mib("VmRSS:")?, anonymous_mib: mib("RssAnon:")? })
     }
-}
-
-/// The number of open file descriptors, including sockets.
-pub(crate) fn open_files(pid: u32) -> Result<usize, CompareError> {
-    let path = PathBuf::from(format!("/proc/{pid}/fd"));
-    Ok(fs::read_dir(&path).map_err(|e| CompareError::disk("list", &path, &e))?.count())
 }
 
 #[cfg(test)]
@@ -93,7 +76,7 @@ mod tests {
     #[test]
     fn a_status_without_memory_is_rejected() {
         let status = "VmHWM:\t 4096 kB\nVmRSS:\t 2048 kB\nRssAnon:\t 512 kB\nThreads:\t9\n";
-        let expected = Footprint { vm_hwm_mib: 4.0, rss_mib: 2.0, rss_anon_mib: 0.5, threads: 9 };
+        let expected = Footprint { resident_mib: 2.0, anonymous_mib: 0.5 };
         assert_eq!(Footprint::parse(status), Some(expected));
         assert_eq!(Footprint::parse("State:\tZ (zombie)\nThreads:\t1\n"), None);
     }

@@ -11,12 +11,16 @@ kubectl=(kubectl --kubeconfig "$work/config" --cache-dir "$work/cache" --server 
 k() { "${kubectl[@]}" --request-timeout 30s "$@"; }
 maps=/api/v1/namespaces/judge/configmaps
 
-serve() {
+launch() {
   kube-apiserver --etcd-servers "$endpoints" --etcd-prefix $prefix --bind-address 127.0.0.1 --secure-port "$port" \
     --advertise-address 127.0.0.1 --endpoint-reconciler-type none --cert-dir "$work/certs" \
     --token-auth-file "$work/tokens" --authorization-mode RBAC --service-cluster-ip-range 10.0.0.0/24 \
     --service-account-issuer https://127.0.0.1 --service-account-key-file "$work/accounts.key" \
     --service-account-signing-key-file "$work/accounts.key" --event-ttl 5s "$@" >>"$work/apiserver.log" 2>&1 &
   server=$!
+}
+
+serve() {
+  launch "$@"
   within 180 "kube-apiserver is ready ($*)" k get --raw /readyz
 }

@@ -48,6 +48,8 @@ struct RangeRequest {
     revision: u64,
     #[prost(bool, tag = "7")]
     serializable: bool,
+    #[prost(bool, tag = "9")]
+    count_only: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -66,6 +68,8 @@ struct RangeResponse {
     pairs: Vec<Pair>,
     #[prost(bool, tag = "3")]
     more: bool,
+    #[prost(uint32, tag = "4")]
+    count: u32,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -117,6 +121,8 @@ struct StatusResponse {
 /// A summary of one page of a range.
 pub(super) struct Page {
     pub(super) keys: usize,
+    /// The number of keys in the whole range.
+    pub(super) count: u32,
     /// The revision at which it was read.
     pub(super) revision: u64,
     /// Where the next page starts, if there is one.
@@ -199,17 +205,19 @@ impl Client {
         Ok(())
     }
 
-    /// Reads keys and values linearizably. Revision 0 is the newest.
+    /// Reads keys and values linearizably. Revision 0 is the newest, and a limit of 0 only counts the keys.
     pub(super) async fn page(
         &mut self,
         Range { start: key, end }: Range<Bytes>,
         limit: u32,
         revision: u64,
     ) -> Result<Page, CompareError> {
-        let request = RangeRequest { key, end, limit, revision, serializable: false };
-        let RangeResponse { header, pairs, more } = self.call(RANGE, request).await?;
+        let count_only = limit == 0;
+        let request = RangeRequest { key, end, limit, revision, serializable: false, count_only };
+        let RangeResponse { header, pairs, more, count } = self.call(RANGE, request).await?;
         Ok(Page {
             keys: pairs.len(),
+            count,
             revision: if revision == 0 { header.revision } else { revision },
             next: pairs.last().filter(|_| more).map(|it| [&it.key[..], &[0]].concat().into()),
         })

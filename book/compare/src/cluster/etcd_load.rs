@@ -49,7 +49,6 @@ struct Shared {
     keys: u64,
     value_bytes: usize,
     timeout: Duration,
-    began: Instant,
     until: Instant,
     /// By member, then by connection.
     connections: Vec<Vec<Client>>,
@@ -60,8 +59,6 @@ struct Seen {
     micros: Histogram<u64>,
     last: Instant,
     gap: Duration,
-    /// Acknowledgements in each second of the planned duration.
-    per_second: Vec<u64>,
     errors: u64,
     last_error: Option<String>,
 }
@@ -94,10 +91,6 @@ async fn client(shared: Rc<Shared>, id: u64) {
             seen.micros.saturating_record(micros.max(1));
             seen.gap = seen.gap.max(now - seen.last);
             seen.last = now;
-            let second = (now - shared.began).as_secs() as usize;
-            if let Some(count) = seen.per_second.get_mut(second) {
-                *count += 1;
-            }
         } else {
             shared.seen.borrow_mut().errors += 1;
             shared.seen.borrow_mut().last_error = error;
@@ -122,7 +115,6 @@ async fn all(args: LoadArgs) -> Result<String, CompareError> {
     let shared = Rc::new(Shared {
         op: args.op,
         keys: args.keys.into(),
-        began,
         value_bytes: args.value_bytes,
         timeout: args.timeout,
         until: began + Duration::from_secs(args.seconds),
@@ -131,7 +123,6 @@ async fn all(args: LoadArgs) -> Result<String, CompareError> {
             micros,
             last: began,
             gap: Duration::ZERO,
-            per_second: vec![0; args.seconds as usize],
             errors: 0,
             last_error: None,
         }),
@@ -151,10 +142,9 @@ async fn all(args: LoadArgs) -> Result<String, CompareError> {
     let figures = Figures {
         errors: seen.errors,
         client_cpu_us: Some(crate::usage::own_cpu_us(seen.micros.len())?),
-        per_second: Some(seen.per_second.clone()),
+        ready_s: None,
         ops: seen.micros.len(),
         ops_per_s: seen.micros.len() as f64 / seconds,
-        p50_ms: ms(0.5),
         p99_ms: ms(0.99),
         // Up to the planned end: after it, only requests that a lost member holds are waited for.
         longest_gap_ms: seen

@@ -1,5 +1,5 @@
-//! The `etcd-scenario` subcommand: watchers or paged reads on any server of etcd's API. It fails if an event or a key
-//! is missing.
+//! The `etcd-scenario` subcommand: watchers, pages or counts on any server of etcd's API. It fails if an event or a
+//! key is missing.
 
 use super::etcd::{Client, Watch};
 use super::etcd_load::CONNECTIONS;
@@ -38,6 +38,8 @@ pub(crate) enum Scenario {
     Watch { watchers: usize, streams: usize },
     /// Read all KEYS keys of the load at one revision, in pages of LIMIT
     Pages { keys: u32, limit: u32 },
+    /// Count all KEYS keys of the load and read LIMIT of them; 0 sets `count_only`
+    Count { keys: u32, limit: u32 },
 }
 
 impl Scenario {
@@ -47,6 +49,7 @@ impl Scenario {
                 ["watch".into(), watchers.to_string(), streams.to_string()]
             }
             Self::Pages { keys, limit } => ["pages".into(), keys.to_string(), limit.to_string()],
+            Self::Count { keys, limit } => ["count".into(), keys.to_string(), limit.to_string()],
         }
     }
 }
@@ -72,11 +75,10 @@ impl Recorder {
         Ok(Figures {
             ops: self.ops,
             ops_per_s: self.ops as f64 / self.began.elapsed().as_secs_f64(),
-            p50_ms: ms(0.5),
             p99_ms: ms(0.99),
             longest_gap_ms: ms(1.0),
             errors: 0,
-            per_second: None,
+            ready_s: None,
             client_cpu_us: Some(usage::own_cpu_us(self.ops)?),
         })
     }
@@ -155,6 +157,28 @@ async fn pages(
     Ok(recorder)
 }
 
+/// Each request uses the next member.
+async fn count(
+    clients: &[Client],
+    seconds: u64,
+    keys: u32,
+    limit: u32,
+) -> Result<Recorder, AnyError> {
+    let mut recorder = Recorder::start()?;
+    for mut client in clients.iter().cloned().cycle() {
+        let sent = Instant::now();
+        let page = client.page(KEY_RANGE.start.into()..KEY_RANGE.end.into(), limit, 0).await?;
+        recorder.record(1, sent.elapsed())?;
+        if (page.count, page.keys) != (keys, limit as usize) {
+            return Err(format!("it returned {} of {} keys", page.keys, page.count).into());
+        }
+        if recorder.began.elapsed().as_secs() >= seconds {
+            break;
+        }
+    }
+    Ok(recorder)
+}
+
 async fn measure(args: &ScenarioArgs) -> Result<String, AnyError> {
     let (mut clients, seconds) = (Vec::new(), args.seconds);
     for endpoint in (0..CONNECTIONS).flat_map(|_| &args.endpoints) {
@@ -163,6 +187,7 @@ async fn measure(args: &ScenarioArgs) -> Result<String, AnyError> {
     let recorder = match args.scenario {
         Scenario::Watch { watchers, streams } => watch(&clients, seconds, watchers, streams).await,
         Scenario::Pages { keys, limit } => pages(&clients, seconds, keys, limit).await,
+        Scenario::Count { keys, limit } => count(&clients, seconds, keys, limit).await,
     };
     Ok(serde_json::to_string(&recorder?.figures()?)?)
 }

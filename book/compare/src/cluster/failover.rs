@@ -1,14 +1,15 @@
 //! Takes the leader away while clients write, and restarts it.
 
-use super::load::{Figures, Load, Way};
+use super::load::{Load, Sample, Way};
 use super::{Cluster, MEMBERS};
 use crate::error::CompareError;
+use crate::usage::Footprint;
 use rustix::process::Signal;
 use std::thread::sleep;
 use std::time::Duration;
 
 /// Clients that write during a failover.
-pub(crate) const CLIENTS: u64 = 64;
+const CLIENTS: u64 = 64;
 /// Their request timeout, on both sides. etcd holds a request that it forwarded to a lost leader for seconds after it
 /// has a new one, so a long timeout would measure the client instead of the cluster.
 const TIMEOUT: Duration = Duration::from_millis(200);
@@ -29,55 +30,40 @@ impl Loss {
 
     pub(crate) const fn name(self) -> &'static str {
         match self {
-            Self::Killed => "leader killed",
-            Self::Silent => "leader silent",
-            Self::Restarted => "leader restarted",
+            Self::Killed => "the leader is killed (`kill -9`)",
+            Self::Silent => "the leader falls silent (`SIGSTOP`)",
+            Self::Restarted => "the leader is restarted gracefully",
         }
     }
 }
 
 impl Cluster {
-    /// Writes for `seconds` before and after the loss, and twice as long after a silent one, which only timeouts can
-    /// detect. The cluster is healthy again when this returns.
-    pub(crate) fn lose_leader(
-        &mut self,
-        way: Way,
-        loss: Loss,
-        seconds: u64,
-    ) -> Result<Figures, CompareError> {
+    /// Loses the leader after a second of writes. The cluster is healthy again when this returns.
+    pub(crate) fn lose_leader(&mut self, way: Way, loss: Loss) -> Result<Sample, CompareError> {
         let leader = self.leader()?;
-        let after = if loss == Loss::Silent { 2 * seconds } else { seconds };
-        let load = Load { timeout: TIMEOUT, ..Load::writes(CLIENTS, seconds + after) };
+        let (signal, after) = match loss {
+            Loss::Killed => (Signal::KILL, 4),
+            Loss::Silent => (Signal::STOP, 5),
+            Loss::Restarted => (Signal::TERM, 2),
+        };
+        let load = Load { timeout: TIMEOUT, ..Load::writes(CLIENTS, 1 + after) };
         let generator = self.start_load(way, load, 0..MEMBERS)?;
-        sleep(Duration::from_secs(seconds));
-        self.members[usize::from(leader)].signal(match loss {
-            Loss::Killed => Signal::KILL,
-            Loss::Silent => Signal::STOP,
-            Loss::Restarted => Signal::TERM,
-        })?;
+        sleep(Duration::from_secs(1));
+        self.signal(leader, signal)?;
         if loss == Loss::Restarted {
             self.restart(leader)?;
         }
         let figures = generator.finish(|| Ok(()))?;
         if loss == Loss::Silent {
-            self.members[usize::from(leader)].signal(Signal::KILL)?;
+            self.signal(leader, Signal::KILL)?;
         }
         if loss != Loss::Restarted {
             self.restart(leader)?;
         }
         self.leader()?;
         if figures.longest_gap_ms > 950.0 * after as f64 {
-            eprintln!(
-                "warning: the gap may have outlasted the load ({way:?}); raise --loss-seconds"
-            );
+            eprintln!("warning: the gap of {} may have outlasted the load", self.side.name());
         }
-        Ok(figures)
-    }
-
-    /// Waits for a member to exit, and starts it again.
-    fn restart(&mut self, n: u16) -> Result<(), CompareError> {
-        self.members[usize::from(n)].wait()?;
-        self.members[usize::from(n)] = self.spawn(n)?;
-        Ok(())
+        Ok(Sample { figures, cpu: Duration::ZERO, peak: Footprint::default() })
     }
 }

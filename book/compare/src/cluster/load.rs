@@ -1,11 +1,11 @@
 //! Runs a load generator against a cluster, and collects its figures and the members' resource usage.
 
 use super::etcd_scenario::Scenario;
-use super::{Cluster, DEFAULT_KEYS, MEMBERS, Op, Side};
+use super::{Cluster, DEFAULT_KEYS, Op};
 use crate::error::CompareError;
 use crate::process::{self, Process};
-use crate::spread::Spread;
 use crate::usage::{self, Footprint};
+use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -13,38 +13,19 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// Writes in each request of [`Way::Batch`].
-pub(crate) const BATCH: &str = "16";
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a load generator may run beyond its planned duration.
 const OVERRUN: Duration = Duration::from_secs(60);
-/// How often a load at the leader is tried, if the leader changes during it.
-const LEADER_ATTEMPTS: u32 = 3;
+/// How long the Kubernetes API server may take to create and list its objects.
+const KUBE_SECONDS: u64 = 600;
 
-/// A system and the protocol over which it is loaded.
-#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The protocol of a load.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
     Binary,
     Http,
-    /// The load of [`Way::Http`] on servers that store nothing.
-    Bare,
-    /// HTTP with [`BATCH`] writes in each request.
-    Batch,
     /// etcd's API over gRPC, which Holdfast also serves.
     Etcd,
-}
-
-impl Way {
-    /// The cluster that it loads.
-    pub(crate) fn cluster(self, clusters: &mut [Cluster]) -> &mut Cluster {
-        let side = match self {
-            Self::Binary | Self::Http | Self::Batch => Side::Holdfast,
-            Self::Bare => Side::Bare,
-            Self::Etcd => Side::Etcd,
-        };
-        let cluster = clusters.iter_mut().find(|cluster| cluster.side() == side);
-        cluster.expect("a benchmark starts every cluster that it loads")
-    }
 }
 
 /// The parameters of a load.
@@ -70,12 +51,11 @@ impl Load {
 pub(crate) struct Figures {
     pub(crate) ops: u64,
     pub(crate) ops_per_s: f64,
-    pub(crate) p50_ms: f64,
     pub(crate) p99_ms: f64,
     pub(crate) longest_gap_ms: f64,
     pub(crate) errors: u64,
-    /// Acknowledged operations in each complete second. Older builds of `holdfast bench` omit it.
-    pub(crate) per_second: Option<Vec<u64>>,
+    /// Seconds until a restarted Kubernetes API server is ready.
+    pub(crate) ready_s: Option<f64>,
     /// CPU time of the generator for one operation. `holdfast bench` omits it.
     pub(crate) client_cpu_us: Option<f64>,
 }
@@ -90,41 +70,20 @@ pub(crate) struct Sample {
     pub(crate) peak: Footprint,
 }
 
-/// Medians over the rounds of one load.
-#[derive(Clone, Debug, Default, Serialize)]
-pub(crate) struct Measured {
-    pub(crate) ops_per_s: f64,
-    pub(crate) p50_ms: f64,
-    pub(crate) p99_ms: f64,
-    pub(crate) longest_gap_ms: f64,
-    /// CPU time of the three members for one operation.
-    pub(crate) cpu_us: f64,
-    /// Failed requests in all rounds together.
-    pub(crate) errors: u64,
-}
-
-impl Measured {
-    pub(crate) fn of(samples: &[Sample]) -> Self {
-        let median = |of: fn(&Sample) -> f64| Spread::of(samples.iter().map(of).collect()).median;
-        Self {
-            ops_per_s: median(|it| it.figures.ops_per_s),
-            p50_ms: median(|it| it.figures.p50_ms),
-            p99_ms: median(|it| it.figures.p99_ms),
-            longest_gap_ms: median(|it| it.figures.longest_gap_ms),
-            cpu_us: median(|it| it.cpu.as_secs_f64() * 1e6 / it.figures.ops.max(1) as f64),
-            errors: samples.iter().map(|it| it.figures.errors).sum(),
-        }
-    }
-}
-
 /// A running load generator.
-pub(super) struct Generator {
+pub(crate) struct Generator {
     process: Process,
     report: PathBuf,
     deadline: Instant,
 }
 
 impl Generator {
+    /// Ends a load of `holdfast bench` early, and returns its report.
+    pub(crate) fn stop(mut self) -> Result<Figures, CompareError> {
+        self.process.signal(Signal::TERM)?;
+        self.finish(|| Ok(()))
+    }
+
     /// Waits for the report, and calls `sample` periodically until then.
     pub(super) fn finish(
         mut self,
@@ -151,30 +110,19 @@ impl Generator {
 impl Cluster {
     /// Runs a load on all members.
     pub(crate) fn measure(&mut self, way: Way, load: Load) -> Result<Sample, CompareError> {
-        self.measure_at(way, load, 0..MEMBERS)
+        self.sample(|cluster| cluster.start_load(way, load, 0..cluster.size()))
     }
 
-    /// Runs a load on the leader only.
-    pub(crate) fn measure_leader(&mut self, way: Way, load: Load) -> Result<Sample, CompareError> {
-        let name = self.side().name();
-        for _ in 0..LEADER_ATTEMPTS {
-            let leader = self.leader()?;
-            let sample = self.measure_at(way, load, [leader])?;
-            if self.leader()? == leader {
-                return Ok(sample);
-            }
-            eprintln!("warning: the leader of {name} changed during the load, which is discarded");
-        }
-        Err(CompareError::peer(name, "load the leader", "the leader changed in every attempt"))
-    }
-
-    fn measure_at(
+    /// Creates objects of this size through a Kubernetes API server, and restarts it.
+    pub(crate) fn measure_kube(
         &mut self,
-        way: Way,
-        load: Load,
-        members: impl IntoIterator<Item = u16>,
+        (objects, bytes): (u32, usize),
     ) -> Result<Sample, CompareError> {
-        self.sample(|cluster| cluster.start_load(way, load, members))
+        let urls: Vec<_> = (0..self.size()).map(|n| self.url(n)).collect();
+        let mut command = process::command(&crate::in_checkout("book/compare/kube.sh"));
+        command.args([urls.join(","), objects.to_string(), bytes.to_string()]);
+        command.env("PORT", self.first_port.to_string());
+        self.sample(|cluster| cluster.start_generator(command, KUBE_SECONDS))
     }
 
     /// Runs a scenario of etcd's API on all members.
@@ -185,7 +133,7 @@ impl Cluster {
     ) -> Result<Sample, CompareError> {
         let mut command = process::this_program();
         command.args(["etcd-scenario", "--seconds", &seconds.to_string()]);
-        command.args((0..MEMBERS).map(|n| format!("--endpoint={}", self.url(n))));
+        command.args((0..self.size()).map(|n| format!("--endpoint={}", self.url(n))));
         command.args(scenario.arguments());
         self.sample(|cluster| cluster.start_generator(command, seconds))
     }
@@ -202,12 +150,13 @@ impl Cluster {
             Ok(())
         })?;
         if figures.errors > 0 {
-            eprintln!("warning: {} requests failed on {}", figures.errors, self.side().name());
+            let why = format!("{} requests failed", figures.errors);
+            return Err(CompareError::peer(self.side.name(), "serve a load", why));
         }
         Ok(Sample { figures, cpu: usage::cpu(&pids)?.saturating_sub(before), peak })
     }
 
-    pub(super) fn start_load(
+    pub(crate) fn start_load(
         &self,
         way: Way,
         load: Load,
@@ -215,12 +164,11 @@ impl Cluster {
     ) -> Result<Generator, CompareError> {
         let mut command = match way {
             Way::Etcd => process::this_program(),
-            _ => process::command(&self.holdfast),
+            _ => process::command(&self.program),
         };
         match way {
-            Way::Http | Way::Bare => command.args(["bench", "--json"]),
+            Way::Http => command.args(["bench", "--json"]),
             Way::Binary => command.args(["bench", "--json", "--protocol", "binary"]),
-            Way::Batch => command.args(["bench", "--json", "--batch", BATCH]),
             Way::Etcd => command.arg("etcd-load"),
         };
         for n in members {

@@ -1,136 +1,130 @@
-//! Three members of Holdfast, etcd or a bare HTTP server, as processes on loopback.
+//! Members of Holdfast or etcd, as processes on loopback.
 
-pub(crate) mod bare;
 mod etcd;
 pub(crate) mod etcd_load;
 pub(crate) mod etcd_scenario;
 pub(crate) mod failover;
 mod fill;
 mod grpc;
-mod leader;
 pub(crate) mod load;
-pub(crate) mod options;
-pub(crate) mod settle;
+mod status;
 mod workload;
 
 use crate::error::CompareError;
-use crate::loopback;
 use crate::process::{self, Process};
-use serde::Serialize;
+use rustix::process::Signal;
 use std::fs;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use tokio::runtime::Runtime;
 
 pub(crate) use workload::{DEFAULT_KEYS, Op, VALUE_BYTES};
 
 pub(crate) const MEMBERS: u16 = 3;
+/// The ports of a cluster: those for clients, those for peers, and the rest for a Kubernetes API server.
+const PORTS: u16 = 10;
 
 /// The system that a cluster runs.
-#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
     Holdfast,
+    /// Another build of Holdfast.
+    Baseline,
     Etcd,
-    /// HTTP servers that store nothing.
-    Bare,
 }
 
 impl Side {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Holdfast => "Holdfast",
+            Self::Baseline => "baseline",
             Self::Etcd => "etcd",
-            Self::Bare => "bare hyper",
         }
-    }
-}
-
-/// The ports of one cluster. Each side has ten, so that all sides can run at once.
-#[derive(Copy, Clone, Debug)]
-pub(crate) struct Ports {
-    side: Side,
-    first: u16,
-    is_relayed: bool,
-}
-
-impl Ports {
-    /// Members connect to each other directly.
-    pub(crate) const fn direct(side: Side, base: u16) -> Self {
-        Self { side, first: base + 10 * side as u16, is_relayed: false }
-    }
-
-    /// Members advertise other ports than they listen on. The caller runs a relay on each.
-    pub(crate) const fn relayed(side: Side, base: u16) -> Self {
-        Self { is_relayed: true, ..Self::direct(side, base) }
-    }
-
-    const fn client(self, member: u16) -> u16 {
-        self.first + member
-    }
-
-    /// Where a member listens for the other members.
-    pub(crate) const fn peer(self, member: u16) -> u16 {
-        self.first + MEMBERS + member
-    }
-
-    /// Where the other members connect to it.
-    pub(crate) const fn advertised(self, member: u16) -> u16 {
-        self.peer(member) + if self.is_relayed { MEMBERS } else { 0 }
     }
 }
 
 /// A running cluster. Dropping it kills its processes.
 pub(crate) struct Cluster {
-    ports: Ports,
-    holdfast: PathBuf,
+    side: Side,
+    program: PathBuf,
+    first_port: u16,
     dir: PathBuf,
+    /// The number of members that bootstrapped it.
+    initial: u16,
+    has_history: bool,
     members: Vec<Process>,
 }
 
 impl Cluster {
-    /// Starts three members in a new directory under `scratch`, and waits until they serve.
+    /// Starts the members in a new directory under `scratch`, and waits until they serve.
     pub(crate) fn start(
-        ports: Ports,
-        holdfast: &Path,
+        side: Side,
+        program: &Path,
+        first_port: u16,
         scratch: &Path,
+        initial: u16,
     ) -> Result<Self, CompareError> {
         // Invariant: the load never reaches a server that the harness did not start.
-        for port in (0..MEMBERS).flat_map(|n| [ports.client(n), ports.peer(n)]) {
-            loopback::listen(port)?;
+        for port in first_port..first_port + PORTS {
+            TcpListener::bind(address(port)).map_err(|e| {
+                let why = format!("port {port}: {e}; choose another --port");
+                CompareError::peer("harness", "listen", why)
+            })?;
         }
-        let dir = scratch.join(ports.side.name().to_lowercase().replace(' ', "-"));
-        fs::create_dir(&dir).map_err(|e| CompareError::disk("make", &dir, &e))?;
-        let mut cluster = Self { ports, holdfast: holdfast.to_owned(), dir, members: Vec::new() };
-        for n in 0..MEMBERS {
-            let member = cluster.spawn(n)?;
-            cluster.members.push(member);
-        }
-        cluster.wait_until_ready()?;
+        let (dir, program) = (scratch.join(first_port.to_string()), program.to_owned());
+        fs::create_dir(&dir).map_err(|e| CompareError::disk("create", &dir, &e))?;
+        let (has_history, members) = (side == Side::Etcd, Vec::new());
+        let mut cluster = Self { side, program, first_port, dir, initial, has_history, members };
+        cluster.members = (0..initial).map(|n| cluster.spawn(n)).collect::<Result<_, _>>()?;
+        cluster.leader()?;
         Ok(cluster)
     }
 
-    /// Makes a Holdfast cluster keep revision history, which etcd's API needs.
+    /// Makes the cluster keep revision history, which etcd's API needs.
     pub(crate) fn enable_history(&mut self) -> Result<(), CompareError> {
-        // The leader refuses until it has heard from every member which entry types it knows.
-        self.retry(|cluster| {
-            let mut command = process::command(&cluster.holdfast);
-            let output = command.args(["cluster", "etcd", "--endpoint", &cluster.url(0)]).output();
-            let output = output.map_err(|e| CompareError::disk("run", &cluster.holdfast, &e))?;
-            if output.status.success() {
-                return Ok(());
-            }
-            let stderr = String::from_utf8_lossy(&output.stderr);
-            Err(CompareError::peer("Holdfast", "enable history", stderr))
-        })
+        if !std::mem::replace(&mut self.has_history, true) {
+            // The leader refuses until it has heard from every member which entry types it knows.
+            self.retry(|it| process::output(&mut it.cli(&["cluster", "etcd"]), "enable history"))?;
+        }
+        Ok(())
+    }
+
+    /// Starts another member of Holdfast. Returns the command that adds it as a learner.
+    pub(crate) fn add_learner(&mut self, timeout_s: u64) -> Result<Process, CompareError> {
+        let n = self.size();
+        self.members.push(self.spawn(n)?);
+        self.retry(|it| it.get(n, "/livez"))?;
+        let (name, timeout) = (format!("m{n}"), timeout_s.to_string());
+        let mut join = self.cli(&["cluster", "join", &name, "--learner", "--timeout", &timeout]);
+        Process::spawn(join.stdout(Stdio::null()), self.dir.join("join.log"))
+    }
+
+    pub(crate) fn signal(&mut self, n: u16, signal: Signal) -> Result<(), CompareError> {
+        self.members[usize::from(n)].signal(signal)
+    }
+
+    /// Waits for a member to exit, and starts it again.
+    pub(crate) fn restart(&mut self, n: u16) -> Result<(), CompareError> {
+        self.members[usize::from(n)].wait()?;
+        self.members[usize::from(n)] = self.spawn(n)?;
+        Ok(())
     }
 
     pub(crate) const fn side(&self) -> Side {
-        self.ports.side
+        self.side
+    }
+
+    pub(crate) const fn has_history(&self) -> bool {
+        self.has_history
     }
 
     pub(crate) fn pids(&self) -> Vec<u32> {
         self.members.iter().map(Process::id).collect()
+    }
+
+    const fn size(&self) -> u16 {
+        self.members.len() as u16
     }
 
     fn check_running(&mut self) -> Result<(), CompareError> {
@@ -138,49 +132,56 @@ impl Cluster {
     }
 
     /// Where clients reach a member.
-    fn url(&self, n: u16) -> String {
-        format!("http://{}", loopback::address(self.ports.client(n)))
+    fn client_address(&self, n: u16) -> SocketAddr {
+        address(self.first_port + n)
     }
 
-    fn member_list(&self, scheme: &str) -> String {
-        let entry = |n| format!("m{n}={scheme}{}", loopback::address(self.ports.advertised(n)));
-        (0..MEMBERS).map(entry).collect::<Vec<_>>().join(",")
+    fn url(&self, n: u16) -> String {
+        format!("http://{}", self.client_address(n))
+    }
+
+    fn peer_address(&self, n: u16) -> SocketAddr {
+        address(self.first_port + MEMBERS + n)
+    }
+
+    /// A command of `holdfast` for the first member.
+    fn cli(&self, arguments: &[&str]) -> Command {
+        let mut command = process::command(&self.program);
+        command.args(arguments).args(["--endpoint", &self.url(0)]);
+        command
     }
 
     fn spawn(&self, n: u16) -> Result<Process, CompareError> {
-        let (name, data) = (format!("m{n}"), self.dir.join(format!("m{n}")));
-        let [client, peer, advertised] =
-            [self.ports.client(n), self.ports.peer(n), self.ports.advertised(n)]
-                .map(|port| loopback::address(port).to_string());
-        let mut command;
-        match self.side() {
-            Side::Holdfast => {
-                command = process::command(&self.holdfast);
-                command.args(["serve", "--name", &name, "--cluster-state", "new"]);
-                command.args(["--http-addr", &client, "--peer-addr", &peer]);
-                command.args(["--initial-members", &self.member_list("")]);
-                command.arg("--data-dir").arg(data);
-            }
-            Side::Etcd => {
-                let [client, peer, advertised] =
-                    [client, peer, advertised].map(|address| format!("http://{address}"));
-                command = process::command(Path::new("etcd"));
-                command.args(["--name", &name, "--initial-cluster-state", "new"]);
-                command.args(["--logger", "zap", "--log-level", "warn"]);
-                command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
-                command.args(["--listen-peer-urls", &peer]);
-                command.args(["--initial-advertise-peer-urls", &advertised]);
-                command.args(["--initial-cluster", &self.member_list("http://")]);
-                command.arg("--data-dir").arg(data);
-            }
-            Side::Bare => {
-                command = process::this_program();
-                command.args(["bare-http", "--port", &self.ports.client(n).to_string()]);
-            }
+        let (name, peer) = (format!("m{n}"), self.peer_address(n));
+        let members = |scheme: &str| {
+            let entry = |n| format!("m{n}={scheme}{}", self.peer_address(n));
+            (0..self.initial.max(n + 1)).map(entry).collect::<Vec<_>>().join(",")
+        };
+        let state = if n < self.initial { "new" } else { "existing" };
+        let mut command = process::command(&self.program);
+        if self.side == Side::Etcd {
+            let (client, peer) = (self.url(n), format!("http://{peer}"));
+            command.args(["--name", &name, "--initial-cluster-state", state]);
+            command.args(["--logger", "zap", "--log-level", "warn"]);
+            command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
+            command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
+            command.args(["--initial-cluster", &members("http://")]);
+        } else {
+            command.args(["serve", "--name", &name, "--cluster-state", state]);
+            command.arg(format!("--http-addr={}", self.client_address(n)));
+            command.args([
+                format!("--peer-addr={peer}"),
+                format!("--initial-members={}", members("")),
+            ]);
         }
+        command.arg("--data-dir").arg(self.dir.join(&name));
         command.stdin(Stdio::null()).stdout(Stdio::null());
         Process::spawn(&mut command, self.dir.join(format!("{name}.log")))
     }
+}
+
+fn address(port: u16) -> SocketAddr {
+    SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }
 
 /// A runtime on the current thread.

@@ -9,39 +9,20 @@ mod openraft;
 mod raft_rs;
 
 use crate::error::CompareError;
-use crate::spread::{Spread, short};
+use crate::report::{Report, median, rounded};
 use bytes::Bytes;
-use clap::{Args, ValueEnum};
-use serde::Serialize;
 use std::error::Error;
-use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 const COMMAND_BYTES: usize = 128;
+/// Commands of a round. Each round has a new cluster.
+const COMMANDS: usize = 51_200;
+const ROUNDS: usize = 9;
 const MEMBERS: [u64; 3] = [1, 2, 3];
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
-#[derive(Debug, Args)]
-pub(crate) struct CoresArgs {
-    /// Cores to measure, separated by commas
-    #[arg(long, value_delimiter = ',', default_value = "holdfast,raft-rs,openraft,omnipaxos")]
-    peers: Vec<Peer>,
-    /// Commands that are proposed together, separated by commas
-    #[arg(long, value_delimiter = ',', default_value = "1,64", value_parser = clap::value_parser!(u16).range(1..=4096))]
-    batches: Vec<u16>,
-    /// Commands of a round, each with a new cluster
-    #[arg(long, default_value_t = 51_200, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
-    commands: u32,
-    /// Rounds of each core
-    #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..))]
-    rounds: u32,
-    /// Print JSON: an array with an object for each row
-    #[arg(long)]
-    json: bool,
-}
-
-#[derive(Copy, Clone, Debug, ValueEnum)]
+#[derive(Copy, Clone, Debug)]
 enum Peer {
     Holdfast,
     RaftRs,
@@ -113,41 +94,20 @@ const fn place(member: u64) -> usize {
     member as usize - 1
 }
 
-#[derive(Debug, Serialize)]
-struct Row {
-    core: &'static str,
-    batch: usize,
-    commands_per_s: Spread,
-}
-
-/// Measures by turns.
-///
-/// # Errors
-/// [`CompareError::Peer`] if a core did not commit everything.
-pub(crate) fn run(args: &CoresArgs) -> Result<(), CompareError> {
-    let mut rows = Vec::new();
-    for batch in args.batches.iter().copied().map(usize::from) {
-        let work = Work { batch, batches: (args.commands as usize).div_ceil(batch) };
-        let mut rates = vec![Vec::new(); args.peers.len()];
-        for round in 1..=args.rounds {
-            eprintln!("batches of {batch}, round {round}");
-            for (peer, rates) in args.peers.iter().zip(&mut rates) {
-                rates.push(peer.rate(work)?);
+pub(crate) fn run(report: &mut Report) -> Result<(), CompareError> {
+    let peers = [Peer::Holdfast, Peer::RaftRs, Peer::Openraft, Peer::Omnipaxos];
+    let mut rates = peers.map(|_| [Vec::new(), Vec::new()]);
+    for _ in 0..ROUNDS {
+        for (peer, rates) in peers.iter().zip(&mut rates) {
+            for (batch, rates) in [1, 64].into_iter().zip(rates) {
+                rates.push(peer.rate(Work { batch, batches: COMMANDS / batch })?);
             }
         }
-        for (peer, rates) in args.peers.iter().zip(rates) {
-            rows.push(Row { core: peer.name(), batch, commands_per_s: Spread::of(rates) });
-        }
     }
-    crate::print(args.json, &rows, table)
-}
-
-fn table(rows: &[Row]) -> String {
-    let mut text =
-        "| core | batch | commands a second | least | most |\n|---|---|---|---|---|\n".to_owned();
-    for Row { core, batch, commands_per_s: Spread { min, median, max } } in rows {
-        let [median, min, max] = [*median, *min, *max].map(short);
-        let _ = writeln!(text, "| {core} | {batch} | {median} | {min} | {max} |");
+    for (peer, rates) in peers.iter().zip(rates) {
+        let [single, batched] = rates.map(|rates| rounded(median(rates)));
+        let row = format!("{} | {single} | {batched}", peer.name());
+        report.add("cores", "core | batches of 1 | batches of 64", row);
     }
-    text
+    Ok(())
 }

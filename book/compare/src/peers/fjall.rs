@@ -29,15 +29,6 @@ impl Fjall {
         let log = store.keyspace("log", KeyspaceCreateOptions::default).map_err(failed("open"))?;
         Ok(Self { store, log })
     }
-
-    /// Index of the last entry; zero if there is none.
-    pub(crate) fn last(&self) -> Result<u64, CompareError> {
-        let Some(last) = self.log.last_key_value() else { return Ok(0) };
-        let key = last.key().map_err(failed("read"))?;
-        let key: [u8; 8] =
-            key.as_ref().try_into().map_err(|_| CompareError::peer(NAME, "read", "a bad key"))?;
-        Ok(u64::from_be_bytes(key))
-    }
 }
 
 impl Peer for Fjall {

@@ -10,7 +10,7 @@ mod redb;
 use crate::batch::Batch;
 use crate::error::CompareError;
 use clap::ValueEnum;
-use holdfast_log::{MappedDisk, RealDisk};
+use holdfast_log::RealDisk;
 use std::path::Path;
 
 pub(crate) use holdfast::Holdfast;
@@ -42,8 +42,6 @@ pub(crate) trait Replay {
 pub(crate) enum Kind {
     /// The log of Holdfast.
     Holdfast,
-    /// The log of Holdfast on a disk that is stored into through a map; only if it is asked for.
-    HoldfastMapped,
     /// Write and fdatasync of the bare payload.
     Raw,
     /// The same with as many bytes as Holdfast's format makes of the payload.
@@ -62,28 +60,21 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// All of them, the bare disk first: it is what the others are divided by.
-    pub(crate) const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::Raw,
         Self::RawFramed,
         Self::RawSummed,
         Self::Holdfast,
-        Self::HoldfastMapped,
         Self::RaftEngine,
         Self::Okaywal,
         Self::Redb,
         Self::Fjall,
     ];
 
-    /// True if it takes part without being asked for.
-    pub(crate) fn is_usual(self) -> bool {
-        self != Self::HoldfastMapped
-    }
-
     /// The name in tables and rows.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Holdfast => "holdfast",
-            Self::HoldfastMapped => "holdfast-mapped",
             Self::Raw => "raw",
             Self::RawFramed => "raw-framed",
             Self::RawSummed => "raw-summed",
@@ -102,7 +93,6 @@ impl Kind {
         std::fs::create_dir_all(dir).map_err(|e| CompareError::disk("make", dir, &e))?;
         Ok(match self {
             Self::Holdfast => Box::new(Holdfast::open(RealDisk::create(dir), true)?),
-            Self::HoldfastMapped => Box::new(Holdfast::open(MappedDisk::create(dir), true)?),
             Self::Raw => Box::new(raw::Raw::create(dir)?),
             Self::RawFramed => Box::new(raw::Framed::create(dir, false)?),
             Self::RawSummed => Box::new(raw::Framed::create(dir, true)?),
@@ -117,7 +107,7 @@ impl Kind {
     /// the index of its last entry.
     ///
     /// # Errors
-    /// [`CompareError`]; a kind that keeps no entries to come back to is a usage error.
+    /// [`CompareError`]; a kind that keeps no entries to come back to is an error.
     pub(crate) fn reopen(self, dir: &Path) -> Result<(Box<dyn Peer>, u64), CompareError> {
         match self {
             Self::Holdfast => {
@@ -130,23 +120,7 @@ impl Kind {
                 let last = log.last();
                 Ok((Box::new(log), last))
             }
-            Self::Redb => {
-                let log = redb::Redb::open(dir)?;
-                let last = log.last()?;
-                Ok((Box::new(log), last))
-            }
-            Self::Fjall => {
-                let log = fjall::Fjall::open(dir)?;
-                let last = log.last()?;
-                Ok((Box::new(log), last))
-            }
-            Self::Raw
-            | Self::RawFramed
-            | Self::RawSummed
-            | Self::Okaywal
-            | Self::HoldfastMapped => {
-                Err(CompareError::Usage(format!("{} keeps nothing to open again", self.name())))
-            }
+            _ => Err(CompareError::peer(self.name(), "open", "it keeps no entries")),
         }
     }
 }

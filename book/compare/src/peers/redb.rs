@@ -5,7 +5,7 @@
 use super::Peer;
 use crate::batch::Batch;
 use crate::error::CompareError;
-use ::redb::{Database, Durability, ReadableDatabase, ReadableTable, TableDefinition};
+use ::redb::{Database, Durability, TableDefinition};
 use std::fmt::Display;
 use std::path::Path;
 
@@ -26,14 +26,6 @@ impl Redb {
     pub(crate) fn open(dir: &Path) -> Result<Self, CompareError> {
         let store = Database::create(dir.join("log.redb")).map_err(failed("open"))?;
         Ok(Self { store })
-    }
-
-    /// Index of the last entry; zero if there is none.
-    pub(crate) fn last(&self) -> Result<u64, CompareError> {
-        let read = self.store.begin_read().map_err(failed("read"))?;
-        let table = read.open_table(LOG).map_err(failed("read"))?;
-        let last = table.last().map_err(failed("read"))?;
-        Ok(last.map_or(0, |(index, _)| index.value()))
     }
 }
 
