@@ -2,8 +2,9 @@
 
 /// The largest [`MemoryShares::unit`].
 pub(crate) const UNIT_MAX: usize = 64 << 20;
-/// A larger overlay would not fill between two checkpoints, whose interval bounds the replay after a crash.
-const OVERLAY_MAX: usize = 512 << 20;
+/// Applying can wait until the whole overlay is written, for example if no disk space can be reserved for it. With a
+/// larger one, that wait exceeds the timeout of a write.
+const OVERLAY_MAX: usize = 128 << 20;
 /// The log's index takes this many bytes for each entry.
 const LOG_ENTRY_BYTES: u64 = 48;
 
@@ -29,7 +30,7 @@ pub struct MemoryShares {
 impl MemoryShares {
     /// Only a larger budget enlarges the page cache, which redb cannot resize. Revision history fills any page cache
     /// with pages that are not read again, so a small state would use all of it.
-    pub const LARGE_BUDGET: u64 = 8 * OVERLAY_MAX as u64;
+    pub const LARGE_BUDGET: u64 = 4 << 30;
 
     #[must_use]
     pub fn of(budget: u64) -> Self {

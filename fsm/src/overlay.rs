@@ -24,8 +24,7 @@ const BYTES_PER_ROW: usize = 512;
 const SCALED_ROWS_MAX: u64 = 1 << 21;
 /// A state with few rows gains nothing from collecting more changes than this, which are mostly history.
 const CHECKPOINT_MIN: usize = 16 << 20;
-/// A checkpoint waits for at most this many bytes of entries, or this many entries, which a restart must replay.
-const REPLAY_BYTES: usize = 256 << 20;
+/// A checkpoint waits for at most this many entries, which a restart must replay.
 const REPLAY_ENTRIES: u64 = 750_000;
 /// A checkpoint rewrites a page of this size for each changed row that has no changed neighbour.
 const PAGE_BYTES: usize = 4096;
@@ -88,11 +87,7 @@ impl Limits {
     /// the log. `entries` were applied since the last one.
     pub(crate) fn checkpoint_wait(self, rows: usize, entries: u64) -> u64 {
         let waits = self.is_scaled && entries < REPLAY_ENTRIES;
-        if waits {
-            rows.saturating_mul(PAGE_BYTES).min(self.max).min(REPLAY_BYTES) as u64
-        } else {
-            0
-        }
+        if waits { rows.saturating_mul(PAGE_BYTES).min(self.max) as u64 } else { 0 }
     }
 }
 
@@ -149,11 +144,11 @@ mod tests {
     fn lower_limit_follows_the_overlay_down() {
         let limits = |rows| Limits::of(MemoryShares::of(MemoryShares::LARGE_BUDGET), rows);
         let mut now = limits(SCALED_ROWS_MAX);
-        let sizes = [400, 420, 100, 120, 10].map(|backlog| {
+        let sizes = [100, 110, 60, 70, 10].map(|backlog| {
             now = limits(SCALED_ROWS_MAX + 1).replacing(now, backlog << 20);
             now.max >> 20
         });
-        assert_eq!(sizes, [500, 500, 125, 125, 48]);
+        assert_eq!(sizes, [125, 125, 75, 75, 48]);
         assert_eq!(limits(0).replacing(now, 0).cached, now.cached);
     }
 
@@ -164,8 +159,8 @@ mod tests {
             let it = limits(rows);
             [it.checkpoint, it.max, it.cached].map(|bytes| bytes >> 20)
         });
-        assert_eq!(sizes, [[12, 48, 0], [73, 97, 1024], [384, 512, 1024], [36, 48, 1024]]);
-        assert_eq!(limits(1_000_000).checkpoint_wait(usize::MAX, 0), 256 << 20);
+        assert_eq!(sizes, [[12, 48, 0], [73, 97, 1024], [96, 128, 1024], [36, 48, 1024]]);
+        assert_eq!(limits(1_000_000).checkpoint_wait(usize::MAX, 0), 128 << 20);
         assert_eq!(limits(1_000_000).checkpoint_wait(usize::MAX, REPLAY_ENTRIES), 0);
         assert_eq!(limits(10_000_000).checkpoint_wait(usize::MAX, 0), 0);
     }
