@@ -198,6 +198,25 @@ fn snapshot_transfer_survives_message_loss() {
     world.check_converged();
 }
 
+/// Resuming or verifying a snapshot of gigabytes takes longer than the sender waits for a response.
+#[test]
+fn snapshot_transfer_survives_a_slow_receiver() {
+    let mut world = cluster(3);
+    let leader = world.leader().expect("a leader");
+    let follower = other_than(leader);
+    world.crash(follower);
+    write(&mut world, leader, 200);
+    advance(&mut world, 10 * SECOND);
+    world.faults.slow_receive = 8 * SECOND;
+    world.start(follower);
+    advance(&mut world, SECOND);
+    let failed = world.stats.get("transfer-failed");
+    advance(&mut world, 120 * SECOND);
+    assert_eq!(world.stats.get("transfer-failed"), failed);
+    assert_eq!(world.stats.get("installed"), 1);
+    world.check_converged();
+}
+
 #[test]
 fn duplicate_forward_enters_log_once() {
     let mut world = cluster(3);

@@ -48,6 +48,8 @@ pub(super) struct Receiving<L: LogStore> {
     transfer: TransferId,
     meta: SnapshotMeta,
     stage: ReceiveStage<L>,
+    /// The number of bytes that are known to be written.
+    offset: u64,
     last_contact: Micros,
 }
 
@@ -101,18 +103,15 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
         self.observe(Event::TransferBegan { transfer, peer: from, sending: false });
         let stage = ReceiveStage::Opening;
-        self.receiving = Some(Receiving { from, term, transfer, meta, stage, last_contact: now });
+        self.receiving =
+            Some(Receiving { from, term, transfer, meta, stage, offset: 0, last_contact: now });
     }
 
-    /// Sends the next expected offset to the sender, unless a write is pending.
+    /// Sends the next expected offset to the sender. It does so during a job too, because resuming or verifying a large
+    /// file takes longer than the sender waits. A chunk that arrives meanwhile is dropped.
     fn acknowledge_progress(&mut self) {
         let Some(receiving) = &self.receiving else { return };
-        let next = match &receiving.stage {
-            ReceiveStage::Opening | ReceiveStage::InFlight | ReceiveStage::Chunk { .. } => return,
-            ReceiveStage::Waiting(writer) => writer.offset(),
-            ReceiveStage::Published => receiving.meta.bytes,
-        };
-        self.acknowledge(next, TransferState::Wanted);
+        self.acknowledge(receiving.offset, TransferState::Wanted);
     }
 
     fn acknowledge(&mut self, next: u64, state: TransferState) {
@@ -265,6 +264,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             return self.mark("chunk-of-an-older-transfer");
         }
         let Some(receiving) = &mut self.receiving else { return };
+        receiving.offset = writer.offset();
         if writer.offset() >= receiving.meta.bytes {
             receiving.stage = ReceiveStage::InFlight;
             let snapshots = self.snapshots.clone();
@@ -282,6 +282,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             && let Some(receiving) = &mut self.receiving
         {
             receiving.stage = ReceiveStage::Published;
+            receiving.offset = receiving.meta.bytes;
             receiving.last_contact = self.now;
             self.acknowledge_progress();
         }

@@ -33,6 +33,8 @@ pub(crate) struct Faults {
     pub(crate) repeat: u64,
     /// The delay that is added to every message.
     pub(crate) latency: Micros,
+    /// The delay that is added to every job that receives or restores a snapshot.
+    pub(crate) slow_receive: Micros,
 }
 
 pub(crate) struct Process {
@@ -287,7 +289,8 @@ impl World {
                 self.stats.jobs += 1;
                 self.stats.log_jobs += u64::from(lane == Lane::Log);
                 let start = self.members[node].start;
-                let after = self.rng.between(20, 2 * MS);
+                let delay = if lane == Lane::Receive { self.faults.slow_receive } else { 0 };
+                let after = delay + self.rng.between(20, 2 * MS);
                 let Some(process) = &mut self.members[node].process else { return };
                 let other = process.jobs.insert(lane, job);
                 assert!(other.is_none(), "two jobs are in flight on {lane:?} of n{}", node + 1);
