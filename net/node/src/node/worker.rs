@@ -7,7 +7,8 @@
 //! one.
 //!
 //! After that, each pass creates missing copies, sweeps, and checks the trash. A pass runs whenever
-//! placements or topics change, and at least every ten seconds.
+//! placements or topics change, and at least every ten seconds. It is repeated after a second if
+//! the leader's confirmation for a copy failed for a transient reason.
 
 use super::copy::{closed_length, wanted};
 use super::partitions::Partitions;
@@ -37,6 +38,8 @@ use std::time::Duration;
 const TICK: Duration = Duration::from_millis(100);
 /// The longest interval between passes, in microseconds.
 const AT_LEAST_EVERY: Micros = 10_000_000;
+/// The interval after a pass that kept a copy for a [transient](is_transient) reason.
+const RETRY_AFTER: Micros = 1_000_000;
 /// The maximum number of copies created in one pass. Each takes several syncs.
 const CREATES_PER_PASS: usize = 256;
 /// A sweep reads every stamp, so it is followed by a pause of this many times its duration.
@@ -94,6 +97,7 @@ impl Worker {
             since: clock::now(),
             gate_open: false,
             complete: None,
+            interval: AT_LEAST_EVERY,
             paused_until: 0,
             backoff: MIN_BACKOFF,
             report: Report::default(),
@@ -219,6 +223,8 @@ struct Passes {
     gate_open: bool,
     /// The [`change_counters`] and the time of the last complete pass.
     complete: Option<([u64; 2], Micros)>,
+    /// The next pass is due after this long, even if nothing changes.
+    interval: Micros,
     /// No pass before this time.
     paused_until: Micros,
     /// The backoff if the next pass fails.
@@ -384,7 +390,7 @@ impl Passes {
             return Ok(());
         }
         let counters = change_counters(self.reconciler.metadata())?;
-        let done = |(last, at): &([u64; 2], Micros)| *last == counters && now < at + AT_LEAST_EVERY;
+        let done = |(last, at): &([u64; 2], Micros)| *last == counters && now < at + self.interval;
         if self.complete.as_ref().is_some_and(done) {
             return Ok(());
         }
@@ -443,6 +449,7 @@ impl Passes {
             // The shutdown caused the last copies to be retained, which is not worth reporting.
             return Ok(());
         }
+        self.interval = interval_after(sweep.kept.iter().map(|(_, keep)| keep));
         let (live, others): (Vec<_>, Vec<_>) =
             sweep.kept.iter().partition(|(_, keep)| matches!(keep, Keep::Live { .. }));
         let kept: Vec<_> =
@@ -464,6 +471,26 @@ impl Passes {
     }
 }
 
+/// The longest interval after a sweep that kept copies for these reasons.
+fn interval_after<'a>(reasons: impl IntoIterator<Item = &'a Keep>) -> Micros {
+    if reasons.into_iter().any(is_transient) { RETRY_AFTER } else { AT_LEAST_EVERY }
+}
+
+/// True if the reason usually ends within a round trip or an election, without any change that triggers a pass.
+const fn is_transient(keep: &Keep) -> bool {
+    matches!(
+        keep,
+        Keep::NoLeader
+            | Keep::FreshLeader { .. }
+            | Keep::OldContact { .. }
+            | Keep::NotCaughtUp { .. }
+            | Keep::NoAnswer(_)
+            | Keep::LeaderChanged
+            | Keep::BehindAnswer { .. }
+            | Keep::StoreReplaced { .. }
+    )
+}
+
 /// Returns the counters whose change requires a pass. A deleted topic adds a tombstone, and a new
 /// topic or a move changes the placements.
 fn change_counters(view: &View) -> Result<[u64; 2], ReadError> {
@@ -475,6 +502,18 @@ fn change_counters(view: &View) -> Result<[u64; 2], ReadError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_consensus::Index;
+
+    #[test]
+    fn sweep_is_repeated_soon_if_the_replica_was_one_entry_behind() {
+        let live = Keep::Live { incarnation: 3 };
+        let behind = Keep::NotCaughtUp { applied: Index(169), commit: Index(170) };
+        assert_eq!(interval_after([&live, &behind]), RETRY_AFTER);
+        assert_eq!(
+            interval_after([&live, &Keep::Forced { at: 7 }, &Keep::Rebuilt]),
+            AT_LEAST_EVERY
+        );
+    }
 
     #[test]
     fn create_gate_opens_after_its_timeout_without_a_sweep() {
