@@ -12,6 +12,8 @@ use holdfast_consensus::traits::SnapshotSink;
 /// that is not durable. The file's header marks it as empty until the footer arrives, so a crash
 /// cannot leave a partial state that looks valid.
 const UNSYNCED_MAX: u64 = 8 << 20;
+/// Rows are written to the file once they take this fraction of the overlay's limit.
+const OVERLAY_SHARE: usize = 8;
 
 /// A state being restored from a snapshot. When the footer arrives, the state is verified against
 /// the footer and the snapshot metadata, synced and fully scanned. Only then can it be adopted.
@@ -74,15 +76,19 @@ impl Restoring {
                 Part::Header(header) => self.accept_header(*header)?,
                 Part::Records(rows) => {
                     ((), self.written) = self.store.change(|map, _| {
-                        rows.iter().try_for_each(|(table, key, value)| {
-                            map.put_raw(*table, &records::key(*table, key), value)
-                        })
+                        // The parser rejects a key that is not larger than the previous one.
+                        for (table, key, value) in &rows {
+                            map.add(*table, &records::key(*table, key), value);
+                        }
+                        Ok(())
                     })?;
-                    if self.offset - self.synced < UNSYNCED_MAX {
-                        self.store.drain()?;
-                    } else {
+                    if self.offset - self.synced >= UNSYNCED_MAX {
                         self.synced = self.offset;
                         self.store.save_with(|_| Ok(()))?;
+                    } else if self.store.backlog().bytes()
+                        >= self.store.limits().max / OVERLAY_SHARE
+                    {
+                        self.store.drain()?;
                     }
                 }
                 Part::Footer { digest, counts } => {

@@ -179,6 +179,11 @@ impl<'txn> Rows<'txn> {
         self.count_change(TableId::Kv, key);
     }
 
+    /// Writes an encoded record that is known not to exist. It does not count as a change of any key.
+    pub(crate) fn add(&mut self, table: TableId, key: &[u8], value: &[u8]) {
+        self.insert(table, key, value);
+    }
+
     /// Returns true if the record is new.
     fn write(&mut self, table: TableId, key: &[u8], value: &[u8]) -> Result<bool, StoreFault> {
         let replaced = self.insert(table, key, value);
@@ -207,7 +212,7 @@ impl<'txn> Rows<'txn> {
 
     /// Like [`Self::put_internal`], for a row that is known not to exist. This saves a search in the file.
     pub(crate) fn add_internal(&mut self, key: &[u8], value: &[u8]) {
-        self.insert(TableId::Kv, key, value);
+        self.add(TableId::Kv, key, value);
         self.history.head.rows += 1;
     }
 

@@ -199,7 +199,8 @@ impl Parser {
         let mut records = Vec::new();
         while !rest.is_empty() {
             let (table, key, value) = take_record(&mut rest).ok_or("a record is cut short")?;
-            let table = TableId::from_number(table).ok_or(format!("unknown table {table}"))?;
+            let table =
+                TableId::from_number(table).ok_or_else(|| format!("unknown table {table}"))?;
             let full = records::key(table, &key);
             if full <= self.last {
                 return Err("records are not in the order of their keys".to_owned());
