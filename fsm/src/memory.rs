@@ -2,9 +2,8 @@
 
 /// The largest [`MemoryShares::unit`].
 pub(crate) const UNIT_MAX: usize = 64 << 20;
-/// Applying can wait until the whole overlay is written, for example if no disk space can be reserved for it. With a
-/// larger one, that wait exceeds the timeout of a write.
-const OVERLAY_MAX: usize = 128 << 20;
+/// A shutdown waits until the whole overlay is written, and disk space is reserved for it. A larger one saves few pages.
+const OVERLAY_MAX: usize = 256 << 20;
 /// The log's index takes this many bytes for each entry.
 const LOG_ENTRY_BYTES: u64 = 48;
 

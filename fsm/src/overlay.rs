@@ -20,7 +20,7 @@ pub(crate) const NOTES: u8 = 0xff;
 /// several changes when a checkpoint rewrites it.
 const BYTES_PER_ROW: usize = 512;
 /// With more rows than this, a restart would read a page for nearly every entry that it replays. Few changes would share
-/// a page anyway, so the overlay stays small.
+/// a page anyway, so the overlay is smaller than that of a small state.
 const SCALED_ROWS_MAX: u64 = 1 << 21;
 /// A state with few rows gains nothing from collecting more changes than this, which are mostly history.
 const CHECKPOINT_MIN: usize = 16 << 20;
@@ -28,6 +28,8 @@ const CHECKPOINT_MIN: usize = 16 << 20;
 const REPLAY_ENTRIES: u64 = 750_000;
 /// A checkpoint rewrites a page of this size for each changed row that has no changed neighbour.
 const PAGE_BYTES: usize = 4096;
+/// The most steps of a checkpoint. While a snapshot pins pages, each step makes redb revisit those of all earlier steps.
+const STEPS: usize = 1024;
 
 /// The sizes of an overlay, in the bytes that [`Layer::bytes`] counts.
 #[derive(Copy, Clone, Debug)]
@@ -35,7 +37,7 @@ pub(crate) struct Limits {
     /// No entry is applied while the overlay is larger.
     pub(crate) max: usize,
     /// The state is so large that it has raised `max`.
-    is_scaled: bool,
+    pub(crate) is_scaled: bool,
     /// Above this size, applying slows down to the pace of the checkpoint in progress.
     pub(crate) throttle: usize,
     /// The store asks for a checkpoint when this much has changed since the last one began.
@@ -59,15 +61,17 @@ impl Limits {
     pub(crate) fn of(shares: MemoryShares, rows: u64) -> Self {
         let small = shares.unit / 4 * 3;
         let wanted = usize::try_from(rows).unwrap_or(usize::MAX).saturating_mul(BYTES_PER_ROW);
-        let max =
-            if rows > SCALED_ROWS_MAX { small } else { wanted.min(shares.overlay).max(small) };
+        let max = match rows > SCALED_ROWS_MAX {
+            true => shares.unit / 4,
+            false => wanted.min(shares.overlay).max(small),
+        };
         Self {
             max,
             is_scaled: max > small,
             throttle: max / 8 * 7,
             checkpoint: max.min(wanted.max(CHECKPOINT_MIN)) / 4 * 3,
             removals: small / 4096,
-            slice: max / 1024,
+            slice: max / STEPS,
             index: shares.index,
             unindexed: shares.unit >> 16,
             cached: if wanted > shares.unit / 4 { shares.rows } else { 0 },
@@ -80,7 +84,13 @@ impl Limits {
     pub(crate) fn replacing(self, old: Self, backlog: usize) -> Self {
         let max = self.max.max(old.max.min(backlog + backlog / 4));
         let cached = self.cached.max(old.cached);
-        Self { max, throttle: max / 8 * 7, slice: max / 1024, cached, ..self }
+        Self { max, throttle: max / 8 * 7, slice: max / STEPS, cached, ..self }
+    }
+
+    /// True if a checkpoint with `frozen` bytes left must not pause, now that `active` bytes have changed since it began.
+    /// That of a large state must be further ahead, because its last rows may each cost a page.
+    pub(crate) const fn is_urgent(self, active: usize, frozen: usize) -> bool {
+        frozen + active * if self.is_scaled { 4 } else { 1 } > self.checkpoint
     }
 
     /// The bytes of entries for which a checkpoint of `rows` changed rows should wait, so that it writes no more than
@@ -148,8 +158,18 @@ mod tests {
             now = limits(SCALED_ROWS_MAX + 1).replacing(now, backlog << 20);
             now.max >> 20
         });
-        assert_eq!(sizes, [125, 125, 75, 75, 48]);
+        assert_eq!(sizes, [125, 125, 75, 75, 16]);
         assert_eq!(limits(0).replacing(now, 0).cached, now.cached);
+    }
+
+    #[test]
+    fn checkpoint_of_a_large_state_hurries_earlier() {
+        let is_urgent = |rows, tenths: usize| {
+            let limits = Limits::of(MemoryShares::of(MemoryShares::LARGE_BUDGET), rows);
+            limits.is_urgent(limits.checkpoint / 10 * tenths, limits.checkpoint / 3)
+        };
+        assert_eq!([1, 2, 7].map(|tenths| is_urgent(10_000, tenths)), [false, false, true]);
+        assert_eq!([1, 2, 7].map(|tenths| is_urgent(1_000_000, tenths)), [false, true, true]);
     }
 
     #[test]
@@ -159,8 +179,8 @@ mod tests {
             let it = limits(rows);
             [it.checkpoint, it.max, it.cached].map(|bytes| bytes >> 20)
         });
-        assert_eq!(sizes, [[12, 48, 0], [73, 97, 1024], [96, 128, 1024], [36, 48, 1024]]);
-        assert_eq!(limits(1_000_000).checkpoint_wait(usize::MAX, 0), 128 << 20);
+        assert_eq!(sizes, [[12, 48, 0], [73, 97, 1024], [192, 256, 1024], [12, 16, 1024]]);
+        assert_eq!(limits(1_000_000).checkpoint_wait(usize::MAX, 0), 256 << 20);
         assert_eq!(limits(1_000_000).checkpoint_wait(usize::MAX, REPLAY_ENTRIES), 0);
         assert_eq!(limits(10_000_000).checkpoint_wait(usize::MAX, 0), 0);
     }

@@ -181,6 +181,23 @@ fn large_state_overwrites_and_reads_cached_rows_without_the_file() {
 }
 
 #[test]
+fn large_state_reuses_the_pages_that_a_finished_reader_had_pinned() {
+    let disk = MemDisk::new();
+    let mut machine = with_budget(&disk, 2000);
+    let rewrite = |machine: &mut Metastore<MemDisk>| {
+        overwrite(machine, 0..1200);
+        machine.checkpoint().expect("the checkpoint completes");
+        let is_used = |page: &&[u8]| page.iter().any(|byte| *byte != 0);
+        disk.files()[holdfast_fsm::STORE_FILE].chunks(4096).filter(is_used).count()
+    };
+    let reader = machine.view().walk().expect("the scan starts");
+    let pinned = [(); 3].map(|()| rewrite(&mut machine));
+    drop(reader);
+    let (growth, after) = (pinned[2] - pinned[1], rewrite(&mut machine));
+    assert!(after - pinned[2] < growth / 4, "{pinned:?} pages, and then {after}");
+}
+
+#[test]
 fn adjacent_new_keys_fill_their_pages() {
     let disk = MemDisk::new();
     let mut machine = with_cache(&disk, 64 << 20).0;
