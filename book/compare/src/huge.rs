@@ -24,9 +24,10 @@ pub(crate) fn run(options: &Options, report: &mut Report) -> Result<(), CompareE
     cluster.fill_in_order(KEYS, VALUE_BYTES)?;
     eprintln!("  filled a node with {KEYS} keys");
     let mut peak = Footprint::largest(&cluster.pids())?;
-    let (mut rate, mut slowest) = (0.0, (Duration::ZERO, 0.0));
+    let (mut rate, mut failed, mut slowest) = (0.0, 0, (Duration::ZERO, 0.0));
     for _ in 0..options.rounds {
-        let sample = cluster.measure(Way::Binary, Load { keys: KEYS, ..Load::writes(256, 15) })?;
+        let sample = cluster.measure(Way::Binary, Load { keys: KEYS, ..Load::writes(256, 10) })?;
+        failed += sample.figures.errors;
         rate += sample.figures.ops_per_s / f64::from(options.rounds);
         peak = peak.max(sample.peak);
         let restart = crash(&mut cluster)?;
@@ -34,6 +35,7 @@ pub(crate) fn run(options: &Options, report: &mut Report) -> Result<(), CompareE
         slowest = if restart.0 > slowest.0 { restart } else { slowest };
     }
     row("binary writes per second, 256 clients", rate);
+    row("requests that failed", failed as f64);
     row(
         "slowest restart after `kill -9`, until every write is readable, s",
         slowest.0.as_secs_f64(),

@@ -127,8 +127,10 @@ pub(crate) fn failover(options: &Options, report: &mut Report) -> Outcome {
 pub(crate) fn large(options: &Options, report: &mut Report) -> Outcome {
     let (keys, ways) = (1_000_000, [Way::Etcd, Way::Binary]);
     let mut turns = Turns::start(options, &ways, (keys, VALUE_BYTES))?;
+    // The turns are few and long, because checkpoints of this state are most of a minute apart.
+    turns.rounds = turns.rounds.min(2);
     let results =
-        turns.run(&ways, |it, way| it.measure(way, Load { keys, ..Load::writes(CLIENTS, 20) }))?;
+        turns.run(&ways, |it, way| it.measure(way, Load { keys, ..Load::writes(CLIENTS, 35) }))?;
     for (way, tables, what) in [
         (Way::Etcd, &["large", "headlines"][..], "writes per second to 1,000,000 keys"),
         (Way::Binary, &["large"], "binary writes per second, without history"),

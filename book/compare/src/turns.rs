@@ -48,11 +48,22 @@ impl Metric {
 pub(crate) struct Results(Vec<(Side, Way, Vec<Sample>)>);
 
 impl Results {
-    fn pair(&self, other: Side, way: Way, metric: Metric) -> Option<Pair> {
-        let figure = |side| {
-            let way = if side == Side::Etcd { Way::Etcd } else { way };
-            self.0.iter().find(|it| (it.0, it.1) == (side, way)).map(|it| metric.of(&it.2))
+    fn rounds(&self, side: Side, way: Way) -> Option<&[Sample]> {
+        let way = if side == Side::Etcd { Way::Etcd } else { way };
+        self.0.iter().find(|it| (it.0, it.1) == (side, way)).map(|it| &it.2[..])
+    }
+
+    /// A remark for each of the two systems that failed any request.
+    fn failures(&self, other: Side, way: Way) -> String {
+        let remark = |side: Side| {
+            let failed: u64 = self.rounds(side, way)?.iter().map(|it| it.figures.errors).sum();
+            (failed > 0).then(|| format!(" ({} failed {failed} requests)", side.name()))
         };
+        [Side::Holdfast, other].into_iter().filter_map(remark).collect()
+    }
+
+    fn pair(&self, other: Side, way: Way, metric: Metric) -> Option<Pair> {
+        let figure = |side| self.rounds(side, way).map(|rounds| metric.of(rounds));
         let (ours, theirs) = (figure(Side::Holdfast)?, figure(other)?);
         Some(Pair { ours, theirs, more_is_better: metric == Metric::Rate })
     }
@@ -66,8 +77,14 @@ impl Results {
         what: &str,
     ) {
         let pair = self.pair(Side::Etcd, way, metric).expect("etcd takes part in every load");
-        tables.iter().for_each(|table| report.compare(table, "etcd", what, pair));
+        // Requests are expected to fail when the leader is lost.
+        let label = |other| match metric {
+            Metric::Gap => what.to_owned(),
+            _ => format!("{what}{}", self.failures(other, way)),
+        };
+        tables.iter().for_each(|table| report.compare(table, "etcd", &label(Side::Etcd), pair));
         if let Some(pair) = self.pair(Side::Baseline, way, metric) {
+            let what = label(Side::Baseline);
             let row =
                 format!("{what} | {:.1} | {:.1} | {:.2}", pair.ours, pair.theirs, pair.ratio());
             report.add("baseline", "measurement | Holdfast | baseline | ratio", row);
@@ -130,6 +147,8 @@ impl Turns {
             entrants.extend(served.map(|way| (at, *way, Vec::new())));
         }
         for _ in 0..self.rounds {
+            // No system always follows the same one, and a steady drift of the machine's speed cancels out.
+            entrants.reverse();
             for (at, way, samples) in &mut entrants {
                 let cluster = &mut self.clusters[*at];
                 let mut sample = measure(cluster, *way)?;

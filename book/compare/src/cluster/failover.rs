@@ -47,7 +47,7 @@ impl Cluster {
             Loss::Restarted => (Signal::TERM, 2),
         };
         let load = Load { timeout: TIMEOUT, ..Load::writes(CLIENTS, 1 + after) };
-        let generator = self.start_load(way, load, 0..MEMBERS)?;
+        let mut generator = self.start_load(way, load, 0..MEMBERS)?;
         sleep(Duration::from_secs(1));
         self.signal(leader, signal)?;
         if loss == Loss::Restarted {

@@ -16,6 +16,9 @@ use std::time::{Duration, Instant};
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a load generator may run beyond its planned duration.
 const OVERRUN: Duration = Duration::from_secs(60);
+/// A saturated disk can cost a leader its office, and fail the requests in flight. The tables report such failures, but
+/// a load with fewer successes for each of them is no measurement.
+const OPS_PER_ERROR_MIN: u64 = 100;
 /// How long the Kubernetes API server may take to create and list its objects.
 const KUBE_SECONDS: u64 = 600;
 
@@ -86,7 +89,7 @@ impl Generator {
 
     /// Waits for the report, and calls `sample` periodically until then.
     pub(super) fn finish(
-        mut self,
+        &mut self,
         mut sample: impl FnMut() -> Result<(), CompareError>,
     ) -> Result<Figures, CompareError> {
         loop {
@@ -144,14 +147,21 @@ impl Cluster {
     ) -> Result<Sample, CompareError> {
         let pids = self.pids();
         let (before, mut peak) = (usage::cpu(&pids)?, Footprint::default());
-        let figures = start(self)?.finish(|| {
+        let mut generator = start(self)?;
+        let figures = generator.finish(|| {
             self.check_running()?;
             peak = peak.max(Footprint::largest(&pids)?);
             Ok(())
         })?;
         if figures.errors > 0 {
-            let why = format!("{} requests failed", figures.errors);
-            return Err(CompareError::peer(self.side.name(), "serve a load", why));
+            let why =
+                format!("{} of {} requests failed", figures.errors, figures.ops + figures.errors);
+            let error = generator.process.error(&why);
+            self.members.iter().for_each(|member| eprintln!("warning: {}", member.error(&why)));
+            if figures.errors * OPS_PER_ERROR_MIN > figures.ops {
+                return Err(error);
+            }
+            eprintln!("warning: {error}");
         }
         Ok(Sample { figures, cpu: usage::cpu(&pids)?.saturating_sub(before), peak })
     }
