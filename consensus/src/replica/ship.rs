@@ -20,6 +20,8 @@ const RECEIVER_TIMEOUT: Micros = 5_000_000;
 /// Abort a transfer whose offset has not advanced for this long. This allows for the receiver's
 /// final verification and sync.
 const STALL_TIMEOUT: Micros = 60_000_000;
+/// A large snapshot may stall for as long as it takes to read it at this rate, which is 10 MB/s.
+const BYTES_PER_MICRO: u64 = 10;
 
 /// The delay after a receiver rejects a transfer. It doubles up to [`BACKOFF_MAX`], because the
 /// cause, usually a full disk, takes time to clear.
@@ -143,8 +145,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 self.end_shipping(to, false);
             }
             let Some(shipping) = self.shipping.get_mut(&to) else { continue };
+            let stall_timeout = STALL_TIMEOUT.max(shipping.meta.bytes / BYTES_PER_MICRO);
             if now >= shipping.last_contact + RECEIVER_TIMEOUT
-                || now >= shipping.last_progress + STALL_TIMEOUT
+                || now >= shipping.last_progress + stall_timeout
             {
                 self.end_shipping(to, false);
                 continue;
