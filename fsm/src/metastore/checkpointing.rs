@@ -75,7 +75,7 @@ impl<D: Disk> Metastore<D> {
             return Ok(());
         }
         if self.checkpointing.in_progress.is_none()
-            && !self.with_store(|this, store| this.has_space(store, wait))?
+            && !self.with_store(|this, store| this.prepare_checkpoint(store, wait))?
         {
             return if wait { Err(self.reject()) } else { Ok(()) };
         }
@@ -102,6 +102,16 @@ impl<D: Disk> Metastore<D> {
             return Ok(());
         };
         self.with_store(|_, store| store.growable().map_or(Ok(()), |file| reserve.shrink(file)))
+    }
+
+    /// True if a checkpoint may start. If the overlay has grown with the state, the pages that a snapshot had pinned are
+    /// freed first. The checkpoint can then reuse them, and redb does not revisit them at each step.
+    fn prepare_checkpoint(&mut self, store: &Store, force: bool) -> Result<bool, StoreFault> {
+        // Freeing pages can truncate the file, so the space is checked afterwards.
+        if store.limits().is_scaled && !self.low() && store.free_pinned_pages()? {
+            self.reserve.iter().for_each(|reserve| reserve.invalidate_free_count());
+        }
+        self.has_space(store, force)
     }
 
     /// Makes room in the overlay for a transaction. A checkpoint that cannot keep up slows each transaction

@@ -108,20 +108,12 @@ impl Store {
         let outcome = match self.gate().check_open() {
             Err(e) => Err(disk_fault("write a checkpoint", &e)),
             Ok(()) if self.backlog().frozen == 0 => self.commit(|_| Ok(())).map(|()| true),
-            Ok(()) => self.write_frozen().map(|()| false),
+            Ok(()) => {
+                self.write_slice(self.limits().slice, |state| &mut state.frozen).map(|()| false)
+            }
         };
         step.outcome = Some(outcome.clone());
         outcome.map(|_| true)
-    }
-
-    /// Writes a slice of the checkpoint. That of a large state first frees the pages that a snapshot had pinned. It can
-    /// then reuse them, and redb does not revisit them at each step.
-    fn write_frozen(&self) -> Result<(), StoreFault> {
-        let limits = self.limits();
-        if limits.is_scaled {
-            self.free_pinned_pages()?;
-        }
-        self.write_slice(limits.slice, |state| &mut state.frozen)
     }
 
     /// Shrinks the overlay by a slice. Only the thread that applies entries may call it, while no checkpoint is in
@@ -148,8 +140,8 @@ impl Store {
     }
 
     /// Frees the pages that a finished reader had pinned, and returns true if there were any. This
-    /// needs a commit, so it is skipped if the commit would make any row durable. No other thread may
-    /// write to the file meanwhile.
+    /// needs a commit, so it is skipped if the commit would make any row durable. No checkpoint may
+    /// be in progress.
     pub(crate) fn free_pinned_pages(&self) -> Result<bool, StoreFault> {
         let State { has_pinned_pages, has_new_rows, .. } = *self.flush.lock();
         if !has_pinned_pages || has_new_rows || self.file.readers() > 1 {
