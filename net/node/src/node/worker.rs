@@ -7,7 +7,7 @@
 //! one.
 //!
 //! After that, each pass creates missing copies, sweeps, and checks the trash. A pass runs whenever
-//! placements or topics change, and at least every ten seconds. It is repeated after a second if
+//! placements or topics change, and at least every ten seconds. It is repeated sooner if
 //! the leader's confirmation for a copy failed for a transient reason.
 
 use super::copy::{closed_length, wanted};
@@ -456,7 +456,9 @@ impl Passes {
             others.into_iter().map(|(place, keep)| Kept::new(&place.to_string(), keep)).collect();
         for keep in &kept {
             host.node.metrics().count("holdfast_keeps_total", "reason", keep.reason);
-            if !self.report.kept.contains(keep) {
+            // The text of a transient reason has numbers that change with every pass.
+            let is_same = |old: &Kept| (&old.place, old.reason) == (&keep.place, keep.reason);
+            if !self.report.kept.iter().any(is_same) {
                 tracing::warn!("kept {}: {}", keep.place, keep.why);
             }
         }
