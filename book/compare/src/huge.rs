@@ -1,7 +1,7 @@
 //! One node with ten million keys: its memory, its restart after `kill -9`, and a member that joins under writes.
 
 use crate::Options;
-use crate::cluster::load::{Load, Way};
+use crate::cluster::load::{Figures, Load, Way};
 use crate::cluster::{Cluster, Side, VALUE_BYTES};
 use crate::error::CompareError;
 use crate::report::{Report, rounded};
@@ -34,22 +34,25 @@ pub(crate) fn run(options: &Options, report: &mut Report) -> Result<(), CompareE
         eprintln!("  replayed {} entries, ready after {:.1?}", restart.1, restart.0);
         slowest = if restart.0 > slowest.0 { restart } else { slowest };
     }
-    row("binary writes per second, 256 clients", rate);
-    row("requests that failed", failed as f64);
+    row(&with_failures("binary writes per second, 256 clients", failed), rate);
     row(
         "slowest restart after `kill -9`, until every write is readable, s",
         slowest.0.as_secs_f64(),
     );
     row("entries that it replayed", slowest.1);
-    let (took, rate) = join(&mut cluster, &mut peak)?;
+    let (took, writes) = join(&mut cluster, &mut peak)?;
     row("time until a new member has caught up, s", took.as_secs_f64());
-    row("writes per second meanwhile, 1 client", rate);
-    row("peak memory of either node without mapped files, MiB", peak.anonymous_mib);
+    row(&with_failures("writes per second meanwhile, 1 client", writes.errors), writes.ops_per_s);
+    row("memory of either node during those loads, without mapped files, MiB", peak.anonymous_mib);
     row(
         "memory budget, MiB",
         cluster.metric(0, "holdfast_memory_budget_bytes")? / f64::from(1 << 20),
     );
     Ok(())
+}
+
+fn with_failures(what: &str, failed: u64) -> String {
+    if failed == 0 { what.to_owned() } else { format!("{what} ({failed} failed)") }
 }
 
 /// Kills and restarts the first node. Returns how long it took to recover, and the number of entries that it replayed.
@@ -68,15 +71,18 @@ fn crash(cluster: &mut Cluster) -> Result<(Duration, f64), CompareError> {
     Ok((began.elapsed(), replayed))
 }
 
-/// Adds a learner under writes. Returns the time until it lags by less than a second, and the rate of the writes.
-fn join(cluster: &mut Cluster, peak: &mut Footprint) -> Result<(Duration, f64), CompareError> {
+/// Adds a learner under writes. Returns the time until it lags by less than a second, and the report of the writes.
+fn join(cluster: &mut Cluster, peak: &mut Footprint) -> Result<(Duration, Figures), CompareError> {
     let load = Load { keys: KEYS, ..Load::writes(1, JOIN_SECONDS_MAX) };
     let (writes, began) = (cluster.start_load(Way::Binary, load, [0])?, Instant::now());
-    let _joining = cluster.add_learner(JOIN_SECONDS_MAX)?;
+    let mut joining = cluster.add_learner(JOIN_SECONDS_MAX)?;
     loop {
         let goal = cluster.metric(0, APPLIED)?;
         sleep(Duration::from_secs(1));
         *peak = peak.max(Footprint::largest(&cluster.pids())?);
+        if let Some(status) = joining.exited()?.filter(|status| !status.success()) {
+            return Err(joining.error(&format!("ended with {status}")));
+        }
         // A node that has not joined yet lacks the metric.
         if cluster.metric(1, APPLIED).is_ok_and(|applied| applied >= goal) {
             break;
@@ -90,5 +96,5 @@ fn join(cluster: &mut Cluster, peak: &mut Footprint) -> Result<(Duration, f64), 
         true => Ok(()),
         false => Err(CompareError::peer("Holdfast", "add a member", "the states differ")),
     })?;
-    Ok((took, figures.ops_per_s))
+    Ok((took, figures))
 }

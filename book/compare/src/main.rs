@@ -30,6 +30,8 @@ use std::process::ExitCode;
 use std::time::Instant;
 use tempfile::TempDir;
 
+const ETCD_VERSION: &str = "etcd Version: 3.4.23";
+
 /// The node's allocator, for every library.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -142,6 +144,12 @@ fn measure(options: &Options, report: &mut Report) -> Result<(), CompareError> {
         let tests = if parts.contains(&&Part::Kube) { "kube" } else { "etcdctl" };
         let mut install = std::process::Command::new(in_checkout("net/scripts/etcd/install"));
         process::output(install.args(["etcdctl", tests]), "install etcd and its clients")?;
+        let version =
+            process::output(process::command("etcd".as_ref()).arg("--version"), "run etcd")?;
+        if options.write && version.lines().next() != Some(ETCD_VERSION) {
+            let why = format!("the pages describe `{ETCD_VERSION}`, but the PATH has {version}");
+            return Err(CompareError::peer("harness", "check etcd's version", why));
+        }
     }
     for part in parts {
         let began = Instant::now();

@@ -4,7 +4,7 @@ use crate::Options;
 use crate::cluster::etcd_scenario::Scenario;
 use crate::cluster::failover::Loss;
 use crate::cluster::load::{Load, Way};
-use crate::cluster::{DEFAULT_KEYS, Op, Side, VALUE_BYTES};
+use crate::cluster::{Cluster, DEFAULT_KEYS, Op, Side, VALUE_BYTES};
 use crate::error::CompareError;
 use crate::report::Report;
 use crate::turns::{Metric, Turns};
@@ -30,10 +30,11 @@ pub(crate) fn api(options: &Options, report: &mut Report) -> Outcome {
     row(&fresh, API, Metric::Rate, "writes per second, new cluster");
     row(&fresh, API, Metric::Memory, "memory during those writes, MiB");
     fill_history(&mut turns)?;
-    let full = turns.run(GRPC, |it, way| it.measure(way, writes(10)))?;
+    let full = turns.run(GRPC, |it, way| it.measure(way, writes(8)))?;
     row(&full, API_AND_README, Metric::Rate, "writes per second, while history is trimmed");
     row(&full, API, Metric::P99, "their 99th percentile, ms");
     row(&full, API_AND_README, Metric::Memory, "memory during those writes, MiB");
+    row(&full, API, Metric::Anonymous, "the same without mapped files, MiB");
     let reads =
         turns.run(GRPC, |it, way| it.measure(way, Load { op: Op::Linearizable, ..writes(3) }))?;
     row(&reads, API_AND_README, Metric::Rate, "linearizable reads per second");
@@ -50,11 +51,12 @@ pub(crate) fn api(options: &Options, report: &mut Report) -> Outcome {
 /// Overwrites all keys in every cluster until Holdfast has begun to trim its history.
 fn fill_history(turns: &mut Turns) -> Outcome {
     const FLOOR: &str = "holdfast_history_floor";
+    turns.clusters.iter_mut().try_for_each(Cluster::resume)?;
     let first = turns.clusters[0].metric(0, FLOOR)?;
     while turns.clusters[0].metric(0, FLOOR)? == first {
         turns.clusters.iter_mut().try_for_each(|it| it.fill(DEFAULT_KEYS, VALUE_BYTES))?;
     }
-    turns.clusters.iter().try_for_each(|it| it.settle().map(drop))
+    turns.clusters.iter_mut().try_for_each(Cluster::pause)
 }
 
 pub(crate) fn ranges(options: &Options, report: &mut Report) -> Outcome {
@@ -82,7 +84,7 @@ pub(crate) fn kube(options: &Options, report: &mut Report) -> Outcome {
     let results = turns.run(GRPC, |it, _| it.measure_kube(OBJECTS))?;
     for (metric, what) in [
         (Metric::Rate, "objects created per second"),
-        (Metric::Cpu, "CPU time of the members for each, us"),
+        (Metric::Cpu, "CPU time of the members for each, including the restart, us"),
         (Metric::ClientCpu, "CPU time of the API server for each, us"),
         (Metric::Ready, "time until a restarted API server is ready, s"),
     ] {
@@ -115,11 +117,11 @@ pub(crate) fn native(options: &Options, report: &mut Report) -> Outcome {
 }
 
 pub(crate) fn failover(options: &Options, report: &mut Report) -> Outcome {
-    let mut turns = Turns::start(options, &[Way::Binary], SMALL)?;
+    let mut turns = Turns::start(options, GRPC, SMALL)?;
     turns.clusters.retain(|cluster| cluster.side() != Side::Baseline);
     for loss in Loss::ALL {
-        let results = turns.run(&[Way::Binary], |it, way| it.lose_leader(way, loss))?;
-        results.report(report, &["failover"], (Way::Binary, Metric::Gap), loss.name());
+        let results = turns.run(GRPC, |it, way| it.lose_leader(way, loss))?;
+        results.report(report, &["failover"], (Way::Etcd, Metric::Gap), loss.name());
     }
     Ok(())
 }
@@ -127,28 +129,23 @@ pub(crate) fn failover(options: &Options, report: &mut Report) -> Outcome {
 pub(crate) fn large(options: &Options, report: &mut Report) -> Outcome {
     let (keys, ways) = (1_000_000, [Way::Etcd, Way::Binary]);
     let mut turns = Turns::start(options, &ways, (keys, VALUE_BYTES))?;
-    // The turns are few and long, because checkpoints of this state are most of a minute apart.
+    // The turns are few and long, because checkpoints of this state are up to half a minute apart.
     turns.rounds = turns.rounds.min(2);
     let results =
-        turns.run(&ways, |it, way| it.measure(way, Load { keys, ..Load::writes(CLIENTS, 35) }))?;
+        turns.run(&ways, |it, way| it.measure(way, Load { keys, ..Load::writes(CLIENTS, 30) }))?;
     for (way, tables, what) in [
         (Way::Etcd, &["large", "headlines"][..], "writes per second to 1,000,000 keys"),
         (Way::Binary, &["large"], "binary writes per second, without history"),
     ] {
         results.report(report, tables, (way, Metric::Rate), what);
-        results.report(report, &["large"], (way, Metric::P99), "their 99th percentile, ms");
-        results.report(
-            report,
-            &["large"],
-            (way, Metric::Cpu),
-            "CPU time of the members for each, us",
-        );
-        results.report(
-            report,
-            &["large"],
-            (way, Metric::Memory),
-            "memory during those writes, MiB",
-        );
+        for (metric, what) in [
+            (Metric::P99, "their 99th percentile, ms"),
+            (Metric::Cpu, "CPU time of the members for each, us"),
+            (Metric::Memory, "memory during those writes, MiB"),
+            (Metric::Anonymous, "the same without mapped files, MiB"),
+        ] {
+            results.report(report, &["large"], (way, metric), what);
+        }
     }
     Ok(())
 }

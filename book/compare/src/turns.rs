@@ -1,4 +1,6 @@
 //! Fresh clusters that take turns under the same load.
+//!
+//! A cluster is paused between its turns. Work that it has deferred therefore slows its own next turn, and no other.
 
 use crate::Options;
 use crate::cluster::load::{Sample, Way};
@@ -18,6 +20,8 @@ pub(crate) enum Metric {
     Cpu,
     /// The peak resident memory of any member, in MiB.
     Memory,
+    /// The same without mapped files.
+    Anonymous,
     /// The longest time without a response, in milliseconds.
     Gap,
     /// Seconds until the Kubernetes API server is ready.
@@ -37,6 +41,7 @@ impl Metric {
                     / each(|it| it.figures.ops as f64).sum::<f64>()
             }
             Self::Memory => each(|it| it.peak.resident_mib).fold(0.0, f64::max),
+            Self::Anonymous => each(|it| it.peak.anonymous_mib).fold(0.0, f64::max),
             Self::Gap => median(each(|it| it.figures.longest_gap_ms)),
             Self::Ready => median(each(|it| it.figures.ready_s.unwrap_or(f64::NAN))),
             Self::ClientCpu => median(each(|it| it.figures.client_cpu_us.unwrap_or(f64::NAN))),
@@ -77,10 +82,9 @@ impl Results {
         what: &str,
     ) {
         let pair = self.pair(Side::Etcd, way, metric).expect("etcd takes part in every load");
-        // Requests are expected to fail when the leader is lost.
         let label = |other| match metric {
-            Metric::Gap => what.to_owned(),
-            _ => format!("{what}{}", self.failures(other, way)),
+            Metric::Rate => format!("{what}{}", self.failures(other, way)),
+            _ => what.to_owned(),
         };
         tables.iter().for_each(|table| report.compare(table, "etcd", &label(Side::Etcd), pair));
         if let Some(pair) = self.pair(Side::Baseline, way, metric) {
@@ -129,6 +133,7 @@ impl Turns {
             cluster.fill(keys, value_bytes)?;
             cluster.settle()?;
             eprintln!("  filled {} with {keys} keys in {:.0?}", side.name(), began.elapsed());
+            cluster.pause()?;
             clusters.push(cluster);
         }
         Ok(Self { rounds: options.rounds, clusters, _scratch: scratch })
@@ -146,14 +151,18 @@ impl Turns {
             let served = ways.iter().filter(|way| (**way == Way::Etcd) == cluster.has_history());
             entrants.extend(served.map(|way| (at, *way, Vec::new())));
         }
-        for _ in 0..self.rounds {
+        for round in 0..self.rounds {
             // No system always follows the same one, and a steady drift of the machine's speed cancels out.
             entrants.reverse();
             for (at, way, samples) in &mut entrants {
                 let cluster = &mut self.clusters[*at];
-                let mut sample = measure(cluster, *way)?;
-                // Background work counts for the load that caused it, and must not slow the next one.
-                sample.cpu += cluster.settle()?;
+                cluster.resume()?;
+                if round == 0 {
+                    // The previous load may have left a checkpoint.
+                    cluster.settle()?;
+                }
+                let sample = measure(cluster, *way)?;
+                cluster.pause()?;
                 log(cluster.side(), *way, &sample);
                 samples.push(sample);
             }

@@ -62,7 +62,8 @@ impl Cluster {
         }
         self.leader()?;
         if figures.longest_gap_ms > 950.0 * after as f64 {
-            eprintln!("warning: the gap of {} may have outlasted the load", self.side.name());
+            let why = "the gap may have outlasted the load";
+            return Err(CompareError::peer(self.side.name(), "fail over", why));
         }
         Ok(Sample { figures, cpu: Duration::ZERO, peak: Footprint::default() })
     }

@@ -111,9 +111,10 @@ impl Generator {
 }
 
 impl Cluster {
-    /// Runs a load on all members.
+    /// Runs a load on all members. A single client uses the leader.
     pub(crate) fn measure(&mut self, way: Way, load: Load) -> Result<Sample, CompareError> {
-        self.sample(|cluster| cluster.start_load(way, load, 0..cluster.size()))
+        let (leader, size) = (if load.clients == 1 { self.leader()? } else { 0 }, self.size());
+        self.sample(|cluster| cluster.start_load(way, load, (leader..size).chain(0..leader)))
     }
 
     /// Creates objects of this size through a Kubernetes API server, and restarts it.

@@ -17,6 +17,7 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 use tokio::runtime::Runtime;
 
 pub(crate) use workload::{DEFAULT_KEYS, Op, VALUE_BYTES};
@@ -24,6 +25,8 @@ pub(crate) use workload::{DEFAULT_KEYS, Op, VALUE_BYTES};
 pub(crate) const MEMBERS: u16 = 3;
 /// The ports of a cluster: those for clients, those for peers, and the rest for a Kubernetes API server.
 const PORTS: u16 = 10;
+/// Long enough for an election of Holdfast. etcd counts ticks, and so does not notice a pause.
+const ELECTION: Duration = Duration::from_millis(400);
 
 /// The system that a cluster runs.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -102,6 +105,17 @@ impl Cluster {
 
     pub(crate) fn signal(&mut self, n: u16, signal: Signal) -> Result<(), CompareError> {
         self.members[usize::from(n)].signal(signal)
+    }
+
+    pub(crate) fn pause(&mut self) -> Result<(), CompareError> {
+        self.members.iter_mut().try_for_each(|member| member.signal(Signal::STOP))
+    }
+
+    /// Ends a pause, and waits for the election that it may have caused.
+    pub(crate) fn resume(&mut self) -> Result<(), CompareError> {
+        self.members.iter_mut().try_for_each(|member| member.signal(Signal::CONT))?;
+        std::thread::sleep(ELECTION);
+        self.leader().map(drop)
     }
 
     /// Waits for a member to exit, and starts it again.

@@ -27,15 +27,14 @@ impl Cluster {
         })
     }
 
-    /// Waits until the background work of a load has ended, and returns its CPU time.
-    pub(crate) fn settle(&self) -> Result<Duration, CompareError> {
-        let (began, first) = (Instant::now(), usage::cpu(&self.pids())?);
-        let mut before = first;
+    /// Waits until the members are idle.
+    pub(crate) fn settle(&self) -> Result<(), CompareError> {
+        let (began, mut before) = (Instant::now(), usage::cpu(&self.pids())?);
         while began.elapsed() < READY_TIMEOUT {
             sleep(IDLE_WINDOW);
             let after = usage::cpu(&self.pids())?;
             if after - before <= IDLE_CPU {
-                return Ok(before - first);
+                return Ok(());
             }
             before = after;
         }
