@@ -5,6 +5,7 @@ use crate::common::*;
 use holdfast_consensus::Index;
 use holdfast_consensus::rng::SplitMix64;
 use holdfast_consensus::traits::StateMachine;
+use holdfast_fsm::store::STORE_FILE;
 use holdfast_fsm::{Command, MemoryShares, Metastore, StoreOptions, View, Writeback};
 use holdfast_log::MemDisk;
 use holdfast_log::mem_disk::LoseAll;
@@ -188,7 +189,7 @@ fn large_state_reuses_the_pages_that_a_finished_reader_had_pinned() {
         overwrite(machine, 0..1200);
         machine.checkpoint().expect("the checkpoint completes");
         let is_used = |page: &&[u8]| page.iter().any(|byte| *byte != 0);
-        disk.files()[holdfast_fsm::STORE_FILE].chunks(4096).filter(is_used).count()
+        disk.files()[STORE_FILE].chunks(4096).filter(is_used).count()
     };
     let reader = machine.view().walk().expect("the scan starts");
     let pinned = [(); 3].map(|()| rewrite(&mut machine));
