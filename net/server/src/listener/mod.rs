@@ -23,6 +23,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use files::FileLimit;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use holdfast_client::stream::Stream;
 use holdfast_host::internal::LogLimiter;
 use holdfast_host::metrics::Metrics;
@@ -205,25 +206,29 @@ impl Shared {
             .await;
     }
 
-    async fn run_connection(
+    /// The future is boxed so that the protocols are compiled in this crate. An `async fn` is compiled in the crate that
+    /// polls it, and `--release` barely optimises that of the command line.
+    fn run_connection(
         &self,
         stream: TcpStream,
         allowance: Arc<Allowance>,
         state: Arc<ConnectionState>,
         stop: watch::Receiver<()>,
-    ) {
+    ) -> BoxFuture<'_, ()> {
         if let Err(e) = configure(&stream) {
             tracing::debug!("failed to set the TCP options of an HTTP connection: {e}");
         }
         let from = stream.peer_addr().ok().map(|from| from.ip());
         let (node, etcd) = (self.node.clone(), self.etcd.clone());
         let app = App { dispatch: Arc::clone(&self.dispatch), node, etcd, allowance };
-        // Boxed, so that a connection does not keep the state of its handshake.
-        if let Some(stream) = Box::pin(self.handshake(stream, &state, &stop)).await
-            && let Err(e) = http1::serve(stream, app, state, stop).await
-        {
-            self.log_failure(from, &e);
-        }
+        Box::pin(async move {
+            // Boxed, so that a connection does not keep the state of its handshake.
+            if let Some(stream) = Box::pin(self.handshake(stream, &state, &stop)).await
+                && let Err(e) = http1::serve(stream, app, state, stop).await
+            {
+                self.log_failure(from, &e);
+            }
+        })
     }
 
     /// Gives a connection the permit of an idle one, or else serves it as an extra connection.
