@@ -87,6 +87,8 @@ impl Subject for Metadata {
                 pages: 2 << 10,
                 overlay: 2 << 10,
                 index: 1536,
+                // Ordinary values are too large for the smaller cache.
+                rows: if node.life.is_multiple_of(2) { 640 } else { usual.rows },
                 ..usual
             });
         }
