@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a load generator may run beyond its planned duration.
 const OVERRUN: Duration = Duration::from_secs(60);
-/// A saturated disk can cost a leader its office, and fail the requests in flight. The tables report such failures, but
+/// A saturated disk can cause an election or a lagging member, which fails requests. The tables report such failures, but
 /// a load with fewer successes for each of them is no measurement.
 const OPS_PER_ERROR_MIN: u64 = 100;
 /// How long the Kubernetes API server may take to create and list its objects.
