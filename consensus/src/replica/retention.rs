@@ -146,12 +146,11 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         self.retention.policy = policy;
     }
 
-    /// The size of the newest snapshot, less what the state has shrunk since.
+    /// The size that a snapshot would have now: that of the newest one, plus the growth since then. Growth before the
+    /// last start is not known, so a restart can make a snapshot due early.
     fn state_bytes(&self) -> u64 {
         let growth = M::growth(&self.view).wrapping_sub(self.retention.snapshot_growth);
-        self.newest_snapshot
-            .as_ref()
-            .map_or(0, |meta| meta.bytes.saturating_add_signed(growth.min(0)))
+        self.newest_snapshot.as_ref().map_or(0, |meta| meta.bytes.saturating_add_signed(growth))
     }
 
     fn log_limit(&self) -> u64 {

@@ -58,6 +58,28 @@ pub(super) fn large_values(driver: &mut ScenarioDriver) -> Verdict {
     driver.finish(SECOND)
 }
 
+/// A snapshot of a growing state would write more than it releases, so it waits until values are rewritten.
+pub(super) fn growing_state(driver: &mut ScenarioDriver) -> Verdict {
+    driver.world.set_min_log_bytes(MINIMUM);
+    open(driver)?;
+    let write_keys = |driver: &mut ScenarioDriver, keys: std::ops::Range<u32>| {
+        for key in keys {
+            let (key, value) = (format!("{}", key % 40).into(), "v".repeat(30_000).into());
+            driver.world.propose(A, &Command::KvPut { key, value })?;
+        }
+        driver.world.run_for(SECOND)?;
+        Ok(driver.world.status(A).map_or(0, |status| status.snapshot.0))
+    };
+    let (first, grown) = (write_keys(driver, 0..10)?, write_keys(driver, 10..40)?);
+    let rewritten = write_keys(driver, 40..60)?;
+    let snapshots = format!("the snapshot is at {first}, then {grown}, then {rewritten}");
+    if first == 0 || grown != first || rewritten == grown {
+        return Err(broken(snapshots));
+    }
+    driver.tell(format!("the state grows to 1.2 MB, and half of it is rewritten: {snapshots}"));
+    driver.finish(SECOND)
+}
+
 /// Nodes that count only entries fill their disks with log. After an upgrade they have no free space
 /// for a snapshot, so they must use the store's reserve.
 pub(super) fn full_of_log(driver: &mut ScenarioDriver) -> Verdict {

@@ -387,6 +387,12 @@ pub const ALL: &[Scenario] = &[
         program: log_size::large_values,
     },
     Scenario {
+        name: "growing-state",
+        summary: "a state grows as fast as its log, and the next snapshot waits until values are rewritten",
+        loss: false,
+        program: log_size::growing_state,
+    },
+    Scenario {
         name: "full-of-log",
         summary: "all disks have filled with log, and the nodes compact it without any free space",
         loss: false,
