@@ -62,7 +62,7 @@ impl Limits {
         let small = shares.unit / 4 * 3;
         let wanted = usize::try_from(rows).unwrap_or(usize::MAX).saturating_mul(BYTES_PER_ROW);
         let max = match rows > SCALED_ROWS_MAX {
-            true => shares.unit / 4,
+            true => shares.unit / 8,
             false => wanted.min(shares.overlay).max(small),
         };
         Self {
@@ -158,7 +158,7 @@ mod tests {
             now = limits(SCALED_ROWS_MAX + 1).replacing(now, backlog << 20);
             now.max >> 20
         });
-        assert_eq!(sizes, [125, 125, 75, 75, 16]);
+        assert_eq!(sizes, [125, 125, 75, 75, 12]);
         assert_eq!(limits(0).replacing(now, 0).cached, now.cached);
     }
 
@@ -179,7 +179,7 @@ mod tests {
             let it = limits(rows);
             [it.checkpoint, it.max, it.cached].map(|bytes| bytes >> 20)
         });
-        assert_eq!(sizes, [[12, 48, 0], [73, 97, 1024], [192, 256, 1024], [12, 16, 1024]]);
+        assert_eq!(sizes, [[12, 48, 0], [73, 97, 1024], [192, 256, 1024], [6, 8, 1024]]);
         assert_eq!(limits(1_000_000).checkpoint_wait(usize::MAX, 0), 256 << 20);
         assert_eq!(limits(1_000_000).checkpoint_wait(usize::MAX, REPLAY_ENTRIES), 0);
         assert_eq!(limits(10_000_000).checkpoint_wait(usize::MAX, 0), 0);
