@@ -206,6 +206,23 @@ impl Keep {
         matches!(self, Self::AskLeader | Self::Unknown { .. })
     }
 
+    /// True if the reason usually ends within a round trip or an election, without any change to the metadata.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            Self::NoLeader
+                | Self::FreshLeader { .. }
+                | Self::OldContact { .. }
+                | Self::NotCaughtUp { .. }
+                | Self::NoAnswer(_)
+                | Self::LeaderChanged
+                | Self::BehindAnswer { .. }
+                | Self::StoreReplaced { .. }
+        )
+    }
+
     /// True if this cluster can never permit the deletion, so an operator must inspect the data.
     #[must_use]
     pub const fn is_quarantine(&self) -> bool {

@@ -38,7 +38,7 @@ use std::time::Duration;
 const TICK: Duration = Duration::from_millis(100);
 /// The longest interval between passes, in microseconds.
 const AT_LEAST_EVERY: Micros = 10_000_000;
-/// The interval after a pass that kept a copy for a [transient](is_transient) reason.
+/// The interval after a pass that kept a copy for a [transient](Keep::is_transient) reason.
 const RETRY_AFTER: Micros = 1_000_000;
 /// The maximum number of copies created in one pass. Each takes several syncs.
 const CREATES_PER_PASS: usize = 256;
@@ -475,22 +475,7 @@ impl Passes {
 
 /// The longest interval after a sweep that kept copies for these reasons.
 fn interval_after<'a>(reasons: impl IntoIterator<Item = &'a Keep>) -> Micros {
-    if reasons.into_iter().any(is_transient) { RETRY_AFTER } else { AT_LEAST_EVERY }
-}
-
-/// True if the reason usually ends within a round trip or an election, without any change that triggers a pass.
-const fn is_transient(keep: &Keep) -> bool {
-    matches!(
-        keep,
-        Keep::NoLeader
-            | Keep::FreshLeader { .. }
-            | Keep::OldContact { .. }
-            | Keep::NotCaughtUp { .. }
-            | Keep::NoAnswer(_)
-            | Keep::LeaderChanged
-            | Keep::BehindAnswer { .. }
-            | Keep::StoreReplaced { .. }
-    )
+    if reasons.into_iter().any(Keep::is_transient) { RETRY_AFTER } else { AT_LEAST_EVERY }
 }
 
 /// Returns the counters whose change requires a pass. A deleted topic adds a tombstone, and a new
