@@ -216,9 +216,14 @@ fn unavailable(refusal: &Refusal, write: bool, published: &Published) -> String 
         (None, Some(_)) if leads => {
             "this node is the leader, but no quorum responded in time; try again".to_owned()
         }
-        (None, Some(leader)) => {
-            format!("{leader} is the leader, but did not respond to this node in time; try again")
-        }
+        (None, Some(leader)) => match replica.and_then(|r| r.not_ready.as_ref()) {
+            Some(why) => format!("this node is not ready ({why}); ask another node"),
+            None => {
+                format!(
+                    "{leader} is the leader, but did not respond to this node in time; try again"
+                )
+            }
+        },
         (_, None) => "this node knows no leader with a quorum; try again".to_owned(),
     };
     let nothing = if write { "nothing was written; " } else { "" };
@@ -281,7 +286,8 @@ mod tests {
             "{}",
             message_for(true, &none)
         );
-        let cases: [(Change, &str); 4] = [
+        let cases: [(Change, &str); 5] = [
+            (|r| r.not_ready = Some("behind leader n1".into()), "not ready (behind leader n1)"),
             (|_| {}, "n1 is the leader, but did not respond"),
             (|r| r.no_space = Some("0 bytes".into()), "the disk is full: 0 bytes; free some space"),
             (|r| r.held = Some("row P8".into()), "this member is fenced"),
