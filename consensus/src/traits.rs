@@ -259,8 +259,8 @@ pub trait StateMachine: Send + 'static {
         0
     }
     /// Returns the net number of bytes by which entries have grown the state since it was opened.
-    /// The driver uses it to predict the size of the next snapshot, so an estimate is enough. The
-    /// driver's thread calls this often, so it must not block.
+    /// `reopen` and `adopt` do not reset it. The driver uses it to predict the size of the next
+    /// snapshot, so an estimate is enough. The driver's thread calls this often, so it must not block.
     fn growth(view: &Self::View) -> i64 {
         let _ = view;
         0

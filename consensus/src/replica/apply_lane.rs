@@ -335,6 +335,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             JobKind::Reopen => self.on_reopened(before, done.applied),
             JobKind::Checkpoint | JobKind::MakeRoom | JobKind::GiveRoom => {}
         }
+        if kind == JobKind::Reopen || before.last.index < self.snapshot_index() {
+            self.retention.discard_growth(M::growth(&self.view));
+        }
         self.track_checkpoint(kind);
         self.clear_failure_if_recovered(kind);
         let replaced =

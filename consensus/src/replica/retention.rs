@@ -116,6 +116,14 @@ impl Retention {
         }
     }
 
+    /// Discards any growth so far, because it is replayed or already in the snapshot. A size that is too small only
+    /// makes a snapshot due early, but one that is too large would loosen the log's limit.
+    pub(super) const fn discard_growth(&mut self, growth: i64) {
+        if growth.wrapping_sub(self.snapshot_growth) > 0 {
+            self.snapshot_growth = growth;
+        }
+    }
+
     fn segments(&self) -> &[(Index, u64)] {
         self.space.as_ref().map_or(&[], |space| &space.segments)
     }

@@ -118,7 +118,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     pub(super) fn apply_bound(&self, commit: Index) -> Index {
         let can_start =
             !self.build.busy && self.now >= self.build.not_before && !self.is_disputed();
-        match can_start && self.log_needs_snapshot() {
+        let is_required =
+            || self.log_needs_snapshot() || self.log_index_is_full() && self.snapshot_wanted();
+        match can_start && is_required() {
             true => commit.min(self.core.durable_last().index),
             false => commit,
         }

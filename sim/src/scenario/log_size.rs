@@ -6,6 +6,7 @@ use crate::check::{Verdict, Violation};
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::Command;
+use holdfast_log::mem_disk::Op;
 
 const A: usize = 0;
 const C: usize = 2;
@@ -25,8 +26,8 @@ fn log_bytes(driver: &ScenarioDriver, node: usize) -> u64 {
 }
 
 /// Starts a cluster whose entry counts never trigger a snapshot or a compaction.
-fn open(driver: &mut ScenarioDriver) -> Verdict {
-    driver.world.set_segments(SEGMENT);
+fn open(driver: &mut ScenarioDriver, segment: u64) -> Verdict {
+    driver.world.set_segments(segment);
     driver.world.set_snapshots(u64::MAX, u64::MAX);
     driver.open()?;
     driver.lead(A)
@@ -35,7 +36,7 @@ fn open(driver: &mut ScenarioDriver) -> Verdict {
 /// One large value is rewritten, first with all nodes and then with a follower down.
 pub(super) fn large_values(driver: &mut ScenarioDriver) -> Verdict {
     driver.world.set_min_log_bytes(MINIMUM);
-    open(driver)?;
+    open(driver, SEGMENT)?;
     let rewrite = Command::KvPut { key: "document".into(), value: "v".repeat(10_000).into() };
     for is_down in [false, true] {
         if is_down {
@@ -59,31 +60,43 @@ pub(super) fn large_values(driver: &mut ScenarioDriver) -> Verdict {
 }
 
 /// A snapshot of a growing state would write more than it releases, so it waits until values are rewritten.
+/// Entries that a reopened store replays must not count as growth again.
 pub(super) fn growing_state(driver: &mut ScenarioDriver) -> Verdict {
     driver.world.set_min_log_bytes(MINIMUM);
-    open(driver)?;
+    // Large segments and values keep the padding small.
+    open(driver, 16 * SEGMENT)?;
+    // The other members stagger their snapshots, and take them earlier.
+    let member = |node: &usize| driver.world.status(*node).map(|status| status.member);
+    let node = ALL.into_iter().min_by_key(member).unwrap_or(A);
     let write_keys = |driver: &mut ScenarioDriver, keys: std::ops::Range<u32>| {
         for key in keys {
-            let (key, value) = (format!("{}", key % 40).into(), "v".repeat(30_000).into());
+            let (key, value) = (format!("{}", key % 36).into(), "v".repeat(64_000).into());
             driver.world.propose(A, &Command::KvPut { key, value })?;
         }
         driver.world.run_for(SECOND)?;
-        Ok(driver.world.status(A).map_or(0, |status| status.snapshot.0))
+        Ok(driver.world.status(node).map_or(0, |status| status.snapshot.0))
     };
-    let (first, grown) = (write_keys(driver, 0..10)?, write_keys(driver, 10..40)?);
-    let rewritten = write_keys(driver, 40..60)?;
+    let (first, grown) = (write_keys(driver, 0..20)?, write_keys(driver, 20..36)?);
+    driver.world.disk(node).fail_next(Op::Sync, "store/");
+    write_keys(driver, 36..37)?;
+    driver.world.run_for(20 * SECOND)?;
+    if driver.world.disk(node).counts().failed == 0 {
+        return Err(broken("no sync of the store failed".to_owned()));
+    }
+    driver.tell_of(node, "rebuilds its store after a failed sync");
+    let rewritten = write_keys(driver, 37..52)?;
     let snapshots = format!("the snapshot is at {first}, then {grown}, then {rewritten}");
     if first == 0 || grown != first || rewritten == grown {
         return Err(broken(snapshots));
     }
-    driver.tell(format!("the state grows to 1.2 MB, and half of it is rewritten: {snapshots}"));
+    driver.tell(format!("the state grows to 2.3 MB, and then 16 keys are rewritten: {snapshots}"));
     driver.finish(SECOND)
 }
 
 /// Nodes that count only entries fill their disks with log. After an upgrade they have no free space
 /// for a snapshot, so they must use the store's reserve.
 pub(super) fn full_of_log(driver: &mut ScenarioDriver) -> Verdict {
-    open(driver)?;
+    open(driver, SEGMENT)?;
     write(driver, A, 100)?;
     driver.world.run_for(2 * SECOND)?;
     let fill = |driver: &ScenarioDriver, node| {
