@@ -74,8 +74,10 @@ async fn a_corrupt_checkpoint_is_rejected_and_its_remedy_works() {
 #[tokio::test]
 async fn the_host_keeps_running_while_the_runtime_of_the_application_is_blocked() {
     let cluster = Cluster::of_three().await;
+    // A cluster's first command awaits a barrier and the initial state. Later ones await nothing before they are submitted.
+    cluster.push("n1", 0).await;
     let deadline = Instant::now() + TIMEOUT;
-    while cluster.host("n2").view().try_read(|list| list.0.is_empty()).unwrap() {
+    while !cluster.host("n2").view().try_read(|list| list.0.contains(&1)).unwrap() {
         assert!(Instant::now() < deadline, "the write was not replicated");
         // One poll submits the call, and lets no other task of this runtime run.
         let write = std::pin::pin!(cluster.host("n1").execute(&Command::Push(1), TIMEOUT));
