@@ -7,7 +7,7 @@ use crate::common::{
     Cluster, Process, address, binary, command, eventually, holdfast, http, http_with, kill,
     listens, metric, stderr, wait_ready,
 };
-use crate::released::Release::{self, R01fa7c2, R8d5372e, Rc6d99715};
+use crate::released::Release::{self, R01fa7c2, R8d5372e, R83bf8634, Rc6d99715};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -190,7 +190,7 @@ fn upgraded(release: Release, versions: [Version; 3]) {
     let ledger = dir.path().join("acked");
     let ledger = ledger.to_str().expect("UTF-8");
     let mut mixed = Mixed::form(dir.path(), program, versions);
-    if release == Rc6d99715 {
+    if release >= Rc6d99715 {
         // Both versions must write the same revision history.
         crate::history::enable(mixed.trio.port);
     }
@@ -233,6 +233,12 @@ fn this_build_and_0_1_1_lead_each_other_and_exchange_snapshots() {
 fn this_build_and_0_1_2_lead_each_other_and_exchange_snapshots() {
     upgraded(Rc6d99715, [Released, Released, Today]);
     upgraded(Rc6d99715, [Today, Today, Released]);
+}
+
+#[test]
+fn this_build_and_0_1_3_lead_each_other_and_exchange_snapshots() {
+    upgraded(R83bf8634, [Released, Released, Today]);
+    upgraded(R83bf8634, [Today, Today, Released]);
 }
 
 #[test]
@@ -362,6 +368,11 @@ fn a_cluster_of_0_1_2_is_upgraded_under_load_without_a_failed_call() {
     upgraded_without_a_failed_call(Rc6d99715);
 }
 
+#[test]
+fn a_cluster_of_0_1_3_is_upgraded_under_load_without_a_failed_call() {
+    upgraded_without_a_failed_call(R83bf8634);
+}
+
 fn upgraded_without_a_failed_call(release: Release) {
     let dir = tempfile::tempdir().expect("a directory");
     let Some(program) = release.program() else { return };
@@ -372,7 +383,7 @@ fn upgraded_without_a_failed_call(release: Release) {
     let create =
         old().args(["stream", "create", "events", "--timeout", "60"]).args(&endpoints).output();
     crate::users::done(&create.expect("it runs"));
-    if release == Rc6d99715 {
+    if release >= Rc6d99715 {
         crate::history::enable(mixed.trio.port);
     }
     let (bench, loads) = (mixed.load(old(), ledger), [Load::default(), Load::default()]);

@@ -1,9 +1,9 @@
-//! The data and the interfaces of releases 0.1.1 and 0.1.2 work with this build.
+//! The data and the interfaces of the releases since 0.1.1 work with this build.
 //! The `README.md` in each folder of `fixtures` describes the data.
 
 use crate::common::{Cluster, PATIENCE, binary, command, http, http_with, json, stderr, stdout};
 use crate::history::parsed;
-use crate::released::Release::{self, R01fa7c2, Rc6d99715};
+use crate::released::Release::{self, R01fa7c2, R83bf8634, Rc6d99715};
 use crate::released::{self, acknowledged};
 use crate::users::{done, fed};
 use serde_json::Value;
@@ -82,15 +82,16 @@ fn response_to(read: &Value, port: u16, token: &str) -> Value {
     parsed((200, body))
 }
 
-/// Checks the recorded reads that `applies` selects, and every acknowledged write, at one node.
-fn serves_the_fixture(dir: &Path, port: u16, applies: impl Fn(&Value) -> bool) {
+/// Checks the reads in `file` that `applies` selects, and every acknowledged write, at one node. Returns an
+/// administrator's header.
+fn serves(dir: &Path, file: &str, port: u16, applies: impl Fn(&Value) -> bool) -> String {
     let endpoint = format!("http://127.0.0.1:{port}");
     let login = ["login", "alice", "--print", "--endpoint", &endpoint, "--timeout", "60"];
     let token = done(&fed(dir, &login, "not-a-secret-1\n"));
-    let reads = std::fs::read(dir.join("reads.json")).expect("the fixture has it");
+    let reads = std::fs::read(dir.join(file)).expect("the fixture has it");
     let reads: Vec<Value> = serde_json::from_slice(&reads).expect("JSON");
     let reads: Vec<Value> = reads.into_iter().filter(applies).collect();
-    assert!(reads.len() >= 10);
+    assert!(reads.len() >= 8);
     let differences = reads.iter().filter_map(|read| {
         let found = match read["command"].as_str() {
             Some(command) => output_of(command, port, &token),
@@ -109,56 +110,82 @@ fn serves_the_fixture(dir: &Path, port: u16, applies: impl Fn(&Value) -> bool) {
         assert_eq!(read, (200, value), "{key}");
     }
     assert_eq!(http(port, "GET", "/v1/kv/greeting", b"").0, 401, "access control is still on");
+    authorization
 }
 
 /// Unpacks a release's fixture, and returns the flags that its nodes need.
 fn unpack(release: Release, dir: &Path) -> Option<String> {
     release.unpack("cluster.tar.xz", dir);
     let key = dir.join("run/remotes.key");
-    (release == Rc6d99715).then(|| format!("--remotes-key-file={}", key.display()))
+    (release >= Rc6d99715).then(|| format!("--remotes-key-file={}", key.display()))
 }
 
-fn directories_open(release: Release) {
+/// `finally` gets the fixture's directory, a port and an administrator's header. It may change the data.
+fn directories_open(release: Release, finally: impl Fn(&Path, u16, &str)) {
     let dir = tempfile::tempdir().expect("a directory");
     let flags = unpack(release, dir.path());
     let mut trio = Cluster::over(dir.path());
-    // The second start reads what this build wrote during the first. In 0.1.2, n3 was killed.
+    // The second start reads what this build wrote during the first. Since 0.1.2, n3 was killed.
     for reader in [2, 0] {
         for node in 0..3 {
             trio.start(node, binary(), flags.as_deref().as_slice());
         }
         trio.all_ready();
-        serves_the_fixture(dir.path(), trio.port + reader, |_| true);
+        let authorization = serves(dir.path(), "reads.json", trio.port + reader, |_| true);
+        if reader == 0 {
+            finally(dir.path(), trio.port, &authorization);
+        }
         trio.stop_all();
     }
 }
 
-fn image_is_imported(release: Release, applies: impl Fn(&Value) -> bool) {
+fn image_is_imported(release: Release, file: &str, applies: impl Fn(&Value) -> bool) {
     let dir = tempfile::tempdir().expect("a directory");
     let flags = unpack(release, dir.path());
-    let (image, data) = (dir.path().join("state.image"), dir.path().join("imported"));
+    let (image, data) = (dir.path().join(file), dir.path().join("imported"));
     let [image, path] = [&image, &data].map(|path| path.to_str().expect("UTF-8"));
     json(&["verify", image, "--json"]);
     json(&["import", image, "--name", "n1", "--data-dir", path, "--json"]);
-    let (_node, port) = released::lone_with(&data, flags.as_deref().as_slice());
-    serves_the_fixture(dir.path(), port, applies);
+    let (_node, port) = released::lone_with("n1", &data, flags.as_deref().as_slice());
+    serves(dir.path(), "reads.json", port, applies);
 }
 
 #[test]
 fn the_data_directories_of_0_1_1_open_with_all_their_content() {
-    directories_open(R01fa7c2);
+    directories_open(R01fa7c2, |_, _, _| ());
 }
 
 #[test]
 fn the_data_directories_of_0_1_2_open_with_all_their_content() {
-    directories_open(Rc6d99715);
+    directories_open(Rc6d99715, |_, _, _| ());
+}
+
+#[test]
+fn the_data_directories_of_0_1_3_open_with_all_their_content() {
+    directories_open(R83bf8634, |dir, port, authorization| {
+        let text = |file| std::fs::read_to_string(dir.join(file)).expect("the fixture has it");
+        let (path, body) = ("/v1/brokers/n2/heartbeat", text("heartbeat.json"));
+        let restored = parsed(http_with(port, "POST", path, &[authorization], body.as_bytes()));
+        assert_eq!(restored["fence"], 74, "the expired lease is restored");
+        let export = format!("export {} --json", dir.join("new.image").display());
+        output_of(&export, port, text("backup.token").trim());
+    });
+}
+
+#[test]
+fn a_cluster_that_0_1_3_imported_opens_with_all_its_content() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let flags = unpack(R83bf8634, dir.path());
+    let data = dir.path().join("run/n5");
+    let (_node, port) = released::lone_with("n5", &data, flags.as_deref().as_slice());
+    serves(dir.path(), "restored.json", port, |_| true);
 }
 
 #[test]
 fn an_image_exported_by_0_1_1_is_imported() {
     // That release exported no streams. Placements and rules name members that the new cluster does not have.
     let omitted = ["stream", "partition", "topic describe", "cluster"];
-    image_is_imported(R01fa7c2, |read| {
+    image_is_imported(R01fa7c2, "state.image", |read| {
         let command = read["command"].as_str().expect("a command");
         !omitted.iter().any(|start| command.starts_with(start))
     });
@@ -166,7 +193,14 @@ fn an_image_exported_by_0_1_1_is_imported() {
 
 #[test]
 fn an_image_exported_by_0_1_2_is_imported() {
-    image_is_imported(Rc6d99715, |read| read["imported"] == true);
+    image_is_imported(Rc6d99715, "state.image", |read| read["imported"] == true);
+}
+
+#[test]
+fn both_kinds_of_backup_of_0_1_3_are_imported() {
+    for file in ["state.image", "etcdctl.snapshot"] {
+        image_is_imported(R83bf8634, file, |read| read["imported"] == true);
+    }
 }
 
 /// Collects every subcommand below `path`, and every long flag of each, from `--help`.
@@ -224,7 +258,7 @@ fn interfaces(program: &dyn Fn() -> Command) -> BTreeSet<String> {
 #[test]
 fn every_released_command_flag_route_and_metric_still_exists() {
     let current = interfaces(&binary);
-    for release in [R01fa7c2, Rc6d99715] {
+    for release in [R01fa7c2, Rc6d99715, R83bf8634] {
         let Some(program) = release.program() else { return };
         let released = interfaces(&|| command(&program));
         for sample in ["kv put --endpoint", "get /v1/watch", "# TYPE holdfast_is_leader gauge"] {

@@ -17,8 +17,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
-/// A released version, by the commit that names its fixtures.
-#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+/// A released version, by the commit that names its fixtures. Older versions come first.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Release {
     /// 0.1.0
     R8d5372e,
@@ -26,6 +26,8 @@ pub(crate) enum Release {
     R01fa7c2,
     /// 0.1.2
     Rc6d99715,
+    /// 0.1.3
+    R83bf8634,
 }
 
 impl Release {
@@ -34,6 +36,7 @@ impl Release {
             Self::R8d5372e => "8d5372e",
             Self::R01fa7c2 => "01fa7c2",
             Self::Rc6d99715 => "c6d99715",
+            Self::R83bf8634 => "83bf8634",
         }
     }
 
@@ -48,7 +51,7 @@ impl Release {
     /// Its binary: the one that `.ci/released/build` made, or `shared/compat/COMMIT/holdfast.xz` beside the checkout,
     /// which needs `xz`. Without either, the test is [skipped or fails](prerequisite::missing).
     pub(crate) fn program(self) -> Option<PathBuf> {
-        static FOUND: [OnceLock<Option<PathBuf>>; 3] = [const { OnceLock::new() }; 3];
+        static FOUND: [OnceLock<Option<PathBuf>>; 4] = [const { OnceLock::new() }; 4];
         let found = FOUND[self as usize].get_or_init(|| self.find_program()).clone();
         if found.is_none() {
             let commit = self.commit();
@@ -89,13 +92,13 @@ pub(crate) fn unpack(archive: &str, into: &Path) {
 
 /// Starts the only voter of a cluster over its data, and waits until it is ready; with its HTTP port.
 pub(crate) fn lone(data: &Path) -> (Process, u16) {
-    lone_with(data, &[])
+    lone_with("n1", data, &[])
 }
 
-/// As [`lone`], with more flags.
-pub(crate) fn lone_with(data: &Path, more: &[&str]) -> (Process, u16) {
+/// As [`lone`], with a name and more flags.
+pub(crate) fn lone_with(name: &str, data: &Path, more: &[&str]) -> (Process, u16) {
     let port = free_ports(2);
-    let mut node = serve(binary(), "n1", data, port, &address(port + 1));
+    let mut node = serve(binary(), name, data, port, &address(port + 1));
     node.args(["--segment-bytes", "65536"]).args(more);
     let node = Process::start(node);
     eventually(&format!("{} is ready", data.display()), || {
