@@ -5,6 +5,7 @@ mod api;
 mod cluster;
 mod losses;
 mod moves;
+mod releases;
 #[path = "../src/wire.rs"]
 #[expect(dead_code, reason = "the tests are clients")]
 mod wire;

@@ -40,12 +40,13 @@ pub(crate) fn request(at: &str, method: &str, path: &str, body: &Value) -> Optio
 
 impl Cluster {
     pub(crate) fn new(guard: &'static str) -> Self {
-        let mut cluster = Self {
-            guard,
-            net: reserve_addresses(),
-            brokers: [None, None, None],
-            dir: tempfile::tempdir().expect("a directory"),
-        };
+        Self::over(tempfile::tempdir().expect("a directory"), guard)
+    }
+
+    /// Starts the brokers on the data in `dir`.
+    pub(crate) fn over(dir: TempDir, guard: &'static str) -> Self {
+        let mut cluster =
+            Self { guard, net: reserve_addresses(), brokers: [None, None, None], dir };
         NODES.into_iter().for_each(|node| cluster.start(node));
         NODES.into_iter().for_each(|node| cluster.await_ready(node));
         cluster

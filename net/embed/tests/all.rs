@@ -9,5 +9,6 @@ mod lab;
 mod members;
 mod processes;
 mod queue;
+mod releases;
 mod tutorial;
 mod upgrades;
