@@ -1,6 +1,6 @@
 //! Limits and exactness of schema checks, on a real node.
 
-use crate::common::{Dev, http, stderr};
+use crate::common::{Dev, eventually, http, stderr};
 use serde_json::{Map, Value, json};
 use tempfile::TempDir;
 
@@ -20,7 +20,10 @@ impl Topic {
 
     fn post(&self, path: &str, body: &str) -> (u16, Value) {
         let path = format!("/v1/topics/t/schemas{path}?timeout_ms=60000");
-        let (status, text) = http(self.dev.http, "POST", &path, body.as_bytes());
+        // On a busy machine, the node may give up on a worker that has not yet used its CPU time.
+        let (status, text) = eventually("the node is not busy", || {
+            Some(http(self.dev.http, "POST", &path, body.as_bytes())).filter(|it| it.0 != 429)
+        });
         (status, serde_json::from_str(&text).expect("JSON"))
     }
 

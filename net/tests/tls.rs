@@ -64,6 +64,20 @@ pub(crate) fn at(dir: &Path, name: &str) -> String {
     dir.join(name).to_str().expect("UTF-8").to_owned()
 }
 
+/// Returns the exit status and standard error of a command that retries until its timeout. The timeout starts short, and
+/// doubles while it is the cause of the failure, because a handshake can take seconds on a busy machine.
+fn outcome(args: &[&str]) -> (Option<i32>, String) {
+    let mut seconds = 1;
+    eventually("a response", || {
+        let output = holdfast(&[args, &["--timeout", &seconds.to_string()]].concat());
+        seconds *= 2;
+        let said = stderr(&output);
+        let late = ["nothing within", "no connection within", "timed out", "the deadline passed"];
+        let last = said.lines().last().unwrap_or_default();
+        (!late.iter().any(|it| last.contains(it))).then_some((output.status.code(), said))
+    })
+}
+
 /// Tells the nodes to reload their certificates, and waits until all have done so.
 fn reload(dev: &Dev, dir: &Path) {
     let taken = || {
@@ -172,21 +186,18 @@ fn tls_errors_name_their_cause_and_remedy() {
     let url = format!("https://127.0.0.1:{port}");
     let ask = |ca: &str, client: Option<&str>| {
         let mut words: Vec<String> =
-            ["kv", "put", "a", "b", "--timeout", "1", "--endpoint", &url].map(str::to_owned).into();
+            ["kv", "put", "a", "b", "--endpoint", &url].map(str::to_owned).into();
         words.extend(["--ca".to_owned(), at(dir, ca)]);
         if let Some(client) = client {
             words.extend(["--cert".to_owned(), at(dir, &format!("{client}.crt"))]);
             words.extend(["--key".to_owned(), at(dir, &format!("{client}.key"))]);
         }
-        let output = holdfast(&words.iter().map(String::as_str).collect::<Vec<_>>());
-        (output.status.code(), stderr(&output))
+        outcome(&words.iter().map(String::as_str).collect::<Vec<_>>())
     };
     let refused = |ca: &str, client: Option<&str>, parts: &[&str]| {
-        // A busy machine may take the whole second for one handshake.
-        let in_time = |(_, said): &(_, String)| !said.contains("nothing within");
-        let (status, said) = eventually("an answer", || Some(ask(ca, client)).filter(in_time));
+        let (status, said) = ask(ca, client);
         assert_eq!(status, Some(3), "{said}");
-        assert_eq!(said.lines().count(), 1, "{said}");
+        assert_eq!(said.lines().filter(|it| !it.contains("; trying for")).count(), 1, "{said}");
         for part in parts {
             assert!(said.contains(part), "{part}: {said}");
         }
@@ -267,8 +278,8 @@ async fn a_tls_and_plain_text_mismatch_is_reported() {
     let plain = tempfile::tempdir().expect("a directory");
     let dev = Dev::start(plain.path(), 1, &[]);
     let url = format!("https://127.0.0.1:{}", dev.http);
-    let output = holdfast(&["status", "--timeout", "1", "--endpoint", &url]);
-    assert!(stderr(&output).contains("speaks no TLS there: use http://"), "{}", stderr(&output));
+    let (_, said) = outcome(&["status", "--endpoint", &url]);
+    assert!(said.contains("speaks no TLS there: use http://"), "{said}");
     // The head of a handshake record.
     let mut stream = TcpStream::connect(("127.0.0.1", dev.http)).expect("it listens");
     stream.write_all(&[22, 3, 1, 0, 200]).expect("sent");
@@ -332,7 +343,7 @@ fn a_cluster_moves_to_tls_one_node_at_a_time() {
             written += 1;
             let value = written.to_string();
             let put = ["kv", "put", "step", &value, "--endpoint", &url, "--ca", &ca];
-            let output = holdfast(&put);
+            let output = holdfast(&[&put[..], &["--timeout", "60"]].concat());
             assert!(output.status.success(), "{url}: {}", stderr(&output));
             if plaintext == "accept" {
                 let until = metric(
