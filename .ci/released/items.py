@@ -2,8 +2,8 @@
 """Adds a release's public items to `items.rs`: every item that can be named without types of one's own.
 
 In a checkout of the release, for each library crate, internal ones included:
-  cargo +nightly rustdoc -p holdfast-consensus --lib -- -Z unstable-options --output-format json
-Then, with the names of the public crates only: items.py target/doc consensus disk log ...
+  cargo +nightly rustdoc -p holdfast-consensus --lib --all-features -- -Z unstable-options --output-format json
+Then, with the names of the public crates only: items.py target/doc holdfast consensus disk log ...
 
 An item of an internal crate is listed under the path by which a public crate re-exports it. Nothing is ever removed.
 """
@@ -113,10 +113,10 @@ def listed():
 
 
 def main(folder, names):
-    crates, public = listed(), {f"holdfast_{name}" for name in names}
-    for name in names:
-        crate = Crate(folder, f"holdfast_{name}", public, crates.setdefault(name, set()))
-        crate.module(f"holdfast_{name}", crate.item(crate.document["root"])["inner"]["module"]["items"])
+    crates, public = listed(), [name if name == "holdfast" else f"holdfast_{name}" for name in names]
+    for name, library in zip(names, public):
+        crate = Crate(folder, library, public, crates.setdefault(name, set()))
+        crate.module(library, crate.item(crate.document["root"])["inner"]["module"]["items"])
     text = ["//! Every public item of every release that can be named without types of one's own, by `items.py`."]
     text.append("#![allow(warnings)]")
     for name, lines in crates.items():

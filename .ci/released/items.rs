@@ -26,6 +26,7 @@ mod consensus {
     use holdfast_consensus::Ticket as _;
     use holdfast_consensus::TransferId as _;
     use holdfast_consensus::bootstrap as _;
+    use holdfast_consensus::bootstrap::Bootstrap as _;
     use holdfast_consensus::bootstrap::Forming as _;
     use holdfast_consensus::bootstrap::Step as _;
     use holdfast_consensus::bootstrap::Step::Adopt as _;
@@ -68,6 +69,7 @@ mod consensus {
     use holdfast_consensus::comparison as _;
     use holdfast_consensus::comparison::Compared as _;
     use holdfast_consensus::comparison::Difference as _;
+    use holdfast_consensus::comparison::DigestReport as _;
     use holdfast_consensus::comparison::Finding as _;
     use holdfast_consensus::comparison::Finding::Confirmed as _;
     use holdfast_consensus::comparison::Finding::Contradicted as _;
@@ -96,6 +98,7 @@ mod consensus {
     use holdfast_consensus::damage::Hole as _;
     use holdfast_consensus::damage::Identity as _;
     use holdfast_consensus::damage::allows as _;
+    use holdfast_consensus::damage::corrupt_at as _;
     use holdfast_consensus::damage::entry_crc as _;
     use holdfast_consensus::damage::hole_at as _;
     use holdfast_consensus::damage::recall as _;
@@ -165,6 +168,9 @@ mod consensus {
     use holdfast_consensus::duty::probation as _;
     use holdfast_consensus::duty::probation::LISTEN_ALONE as _;
     use holdfast_consensus::duty::probation::Probation as _;
+    use holdfast_consensus::duty::rollback as _;
+    use holdfast_consensus::duty::rollback::LISTEN_ALONE as _;
+    use holdfast_consensus::duty::rollback::RollbackCheck as _;
     use holdfast_consensus::entries as _;
     use holdfast_consensus::entries::Entries as _;
     use holdfast_consensus::event as _;
@@ -439,6 +445,7 @@ mod consensus {
     use holdfast_consensus::replica::ReplicaEffect as _;
     use holdfast_consensus::replica::ReplicaInput as _;
     use holdfast_consensus::replica::ReplicaStatus as _;
+    use holdfast_consensus::replica::SnapshotPolicy as _;
     use holdfast_consensus::replica::Weights as _;
     use holdfast_consensus::replica::refuse_alone as _;
     use holdfast_consensus::rng as _;
@@ -448,6 +455,7 @@ mod consensus {
     use holdfast_consensus::testimony::Past as _;
     use holdfast_consensus::testimony::PeerRecord as _;
     use holdfast_consensus::testimony::PeerRecords as _;
+    use holdfast_consensus::testimony::StateAtOpen as _;
     use holdfast_consensus::testimony::Testimony as _;
     use holdfast_consensus::testimony::Witness as _;
     use holdfast_consensus::testimony::acknowledged as _;
@@ -455,6 +463,7 @@ mod consensus {
     use holdfast_consensus::traits::Applied as _;
     use holdfast_consensus::traits::Contact as _;
     use holdfast_consensus::traits::LogReader as _;
+    use holdfast_consensus::traits::LogSpace as _;
     use holdfast_consensus::traits::LogStore as _;
     use holdfast_consensus::traits::SNAPSHOT_CHUNK_MAX as _;
     use holdfast_consensus::traits::SnapshotSink as _;
@@ -544,6 +553,7 @@ mod consensus {
         let _ = holdfast_consensus::Membership::name_of;
         let _ = holdfast_consensus::Recovered::begins_behind;
         let _ = holdfast_consensus::Recovered::may_hold;
+        let _ = holdfast_consensus::Recovered::needs_reset_to;
         let _ = holdfast_consensus::Recovered::recall;
         let _ = holdfast_consensus::Recovered::reconcile;
         let _ = holdfast_consensus::Recovered::term_at;
@@ -551,6 +561,12 @@ mod consensus {
         let _ = holdfast_consensus::Term::next;
         let _ = holdfast_consensus::Ticket::next;
         let _ = holdfast_consensus::TransferId::next;
+        let _ = holdfast_consensus::bootstrap::Bootstrap::advertised;
+        let _ = holdfast_consensus::bootstrap::Bootstrap::first_configuration;
+        let _ = holdfast_consensus::bootstrap::Bootstrap::gone;
+        let _ = holdfast_consensus::bootstrap::Bootstrap::hello;
+        let _ = holdfast_consensus::bootstrap::Bootstrap::new;
+        let _ = holdfast_consensus::bootstrap::Bootstrap::step;
         let _ = holdfast_consensus::bootstrap::Forming::advertised;
         let _ = holdfast_consensus::bootstrap::Forming::first_configuration;
         let _ = holdfast_consensus::bootstrap::Forming::gone;
@@ -573,6 +589,8 @@ mod consensus {
         let _ = holdfast_consensus::change::steps;
         let _ = holdfast_consensus::comparison::Difference::evidence;
         let _ = holdfast_consensus::comparison::Difference::told;
+        let _ = holdfast_consensus::comparison::DigestReport::into_message;
+        let _ = holdfast_consensus::comparison::DigestReport::of;
         let _ = holdfast_consensus::comparison::Told::into_message;
         let _ = holdfast_consensus::comparison::Told::of;
         let _ = holdfast_consensus::comparison::judge;
@@ -584,8 +602,10 @@ mod consensus {
         let _ = holdfast_consensus::core::Core::commit;
         let _ = holdfast_consensus::core::Core::committed_own_term;
         let _ = holdfast_consensus::core::Core::contact;
+        let _ = holdfast_consensus::core::Core::corrupt_entries;
         let _ = holdfast_consensus::core::Core::durable;
         let _ = holdfast_consensus::core::Core::durable_commit;
+        let _ = holdfast_consensus::core::Core::durable_last;
         let _ = holdfast_consensus::core::Core::durable_term;
         let _ = holdfast_consensus::core::Core::fingerprint;
         let _ = holdfast_consensus::core::Core::fingerprint_without_counts;
@@ -605,13 +625,16 @@ mod consensus {
         let _ = holdfast_consensus::core::Core::peers;
         let _ = holdfast_consensus::core::Core::promise;
         let _ = holdfast_consensus::core::Core::proved;
+        let _ = holdfast_consensus::core::Core::restore_lease_grant;
         let _ = holdfast_consensus::core::Core::role;
+        let _ = holdfast_consensus::core::Core::set_lease_duration;
         let _ = holdfast_consensus::core::Core::step;
         let _ = holdfast_consensus::core::Core::successor;
         let _ = holdfast_consensus::core::Core::term_at;
         let _ = holdfast_consensus::core::Core::wants_snapshot;
         let _ = holdfast_consensus::core::Core::weights;
         let _ = holdfast_consensus::damage::Identity::of_term;
+        let _ = holdfast_consensus::damage::corrupt_at;
         let _ = holdfast_consensus::damage::entry_crc;
         let _ = holdfast_consensus::damage::hole_at;
         let _ = holdfast_consensus::damage::recall;
@@ -654,6 +677,10 @@ mod consensus {
         let _ = holdfast_consensus::duty::probation::Probation::remaining;
         let _ = holdfast_consensus::duty::probation::Probation::start;
         let _ = holdfast_consensus::duty::probation::Probation::verdict;
+        let _ = holdfast_consensus::duty::rollback::RollbackCheck::heard;
+        let _ = holdfast_consensus::duty::rollback::RollbackCheck::remaining;
+        let _ = holdfast_consensus::duty::rollback::RollbackCheck::start;
+        let _ = holdfast_consensus::duty::rollback::RollbackCheck::verdict;
         let _ = holdfast_consensus::entries::Entries::as_slice;
         let _ = holdfast_consensus::entries::Entries::empty;
         let _ = holdfast_consensus::entries::Entries::first;
@@ -706,6 +733,7 @@ mod consensus {
         let _ = holdfast_consensus::message::Message::is_call;
         let _ = holdfast_consensus::quorum::majority;
         let _ = holdfast_consensus::replica::ReplicaConfig::new;
+        let _ = holdfast_consensus::replica::SnapshotPolicy::for_counts;
         let _ = holdfast_consensus::replica::refuse_alone;
         let _ = holdfast_consensus::rng::SplitMix64::between;
         let _ = holdfast_consensus::rng::SplitMix64::chance;
@@ -721,6 +749,9 @@ mod consensus {
         let _ = holdfast_consensus::testimony::PeerRecords::learn;
         let _ = holdfast_consensus::testimony::PeerRecords::met;
         let _ = holdfast_consensus::testimony::PeerRecords::presented;
+        let _ = holdfast_consensus::testimony::StateAtOpen::forgotten;
+        let _ = holdfast_consensus::testimony::StateAtOpen::forgotten_since;
+        let _ = holdfast_consensus::testimony::StateAtOpen::of;
         let _ = holdfast_consensus::testimony::Testimony::forgotten;
         let _ = holdfast_consensus::testimony::Witness::all;
         let _ = holdfast_consensus::testimony::Witness::heard;
@@ -744,6 +775,7 @@ mod consensus {
         let _ = holdfast_consensus::types::Membership::name_of;
         let _ = holdfast_consensus::types::Recovered::begins_behind;
         let _ = holdfast_consensus::types::Recovered::may_hold;
+        let _ = holdfast_consensus::types::Recovered::needs_reset_to;
         let _ = holdfast_consensus::types::Recovered::recall;
         let _ = holdfast_consensus::types::Recovered::reconcile;
         let _ = holdfast_consensus::types::Recovered::term_at;
@@ -820,6 +852,8 @@ mod consensus {
         let _ = |v: &holdfast_consensus::comparison::Difference| drop(&raw const v.at);
         let _ = |v: &holdfast_consensus::comparison::Difference| drop(&raw const v.mine);
         let _ = |v: &holdfast_consensus::comparison::Difference| drop(&raw const v.theirs);
+        let _ = |v: &holdfast_consensus::comparison::DigestReport| drop(&raw const v.asks);
+        let _ = |v: &holdfast_consensus::comparison::DigestReport| drop(&raw const v.states);
         let _ = |v: &holdfast_consensus::comparison::StateAt| drop(&raw const v.digest);
         let _ = |v: &holdfast_consensus::comparison::StateAt| drop(&raw const v.index);
         let _ = |v: &holdfast_consensus::comparison::Told| drop(&raw const v.asks);
@@ -945,6 +979,10 @@ mod consensus {
         let _ = |v: &holdfast_consensus::replica::ReplicaStatus| drop(&raw const v.proved);
         let _ = |v: &holdfast_consensus::replica::ReplicaStatus| drop(&raw const v.role);
         let _ = |v: &holdfast_consensus::replica::ReplicaStatus| drop(&raw const v.snapshot);
+        let _ = |v: &holdfast_consensus::replica::SnapshotPolicy| drop(&raw const v.fixed_kept_entries);
+        let _ = |v: &holdfast_consensus::replica::SnapshotPolicy| drop(&raw const v.fixed_snapshot_entries);
+        let _ = |v: &holdfast_consensus::replica::SnapshotPolicy| drop(&raw const v.max_log_entries);
+        let _ = |v: &holdfast_consensus::replica::SnapshotPolicy| drop(&raw const v.min_log_bytes);
         let _ = |v: &holdfast_consensus::replica::Weights| drop(&raw const v.cached);
         let _ = |v: &holdfast_consensus::replica::Weights| drop(&raw const v.flight_bytes);
         let _ = |v: &holdfast_consensus::replica::Weights| drop(&raw const v.flight_messages);
@@ -958,6 +996,7 @@ mod consensus {
         let _ = |v: &holdfast_consensus::testimony::PeerRecord| drop(&raw const v.of);
         let _ = |v: &holdfast_consensus::testimony::PeerRecord| drop(&raw const v.term);
         let _ = |v: &holdfast_consensus::testimony::PeerRecord| drop(&raw const v.voted_for);
+        let _ = |v: &holdfast_consensus::testimony::StateAtOpen| drop(&raw const v.boot);
         let _ = |v: &holdfast_consensus::testimony::Testimony| drop(&raw const v.acked);
         let _ = |v: &holdfast_consensus::testimony::Testimony| drop(&raw const v.boot);
         let _ = |v: &holdfast_consensus::testimony::Testimony| drop(&raw const v.of);
@@ -972,6 +1011,8 @@ mod consensus {
         let _ = |v: &holdfast_consensus::traits::Contact| drop(&raw const v.leader);
         let _ = |v: &holdfast_consensus::traits::Contact| drop(&raw const v.own_term);
         let _ = |v: &holdfast_consensus::traits::Contact| drop(&raw const v.term);
+        let _ = |v: &holdfast_consensus::traits::LogSpace| drop(&raw const v.available);
+        let _ = |v: &holdfast_consensus::traits::LogSpace| drop(&raw const v.segments);
         let _ = |v: &holdfast_consensus::types::Entry| drop(&raw const v.body);
         let _ = |v: &holdfast_consensus::types::Entry| drop(&raw const v.id);
         let _ = |v: &holdfast_consensus::types::Entry| drop(&raw const v.time);
@@ -1096,6 +1137,7 @@ mod disk {
         let _ = holdfast_disk::MemDisk::clear_failures;
         let _ = holdfast_disk::MemDisk::counts;
         let _ = holdfast_disk::MemDisk::crash;
+        let _ = holdfast_disk::MemDisk::fail_after;
         let _ = holdfast_disk::MemDisk::fail_next;
         let _ = holdfast_disk::MemDisk::files;
         let _ = holdfast_disk::MemDisk::flip_bit;
@@ -1130,6 +1172,7 @@ mod disk {
         let _ = holdfast_disk::mem_disk::MemDisk::clear_failures;
         let _ = holdfast_disk::mem_disk::MemDisk::counts;
         let _ = holdfast_disk::mem_disk::MemDisk::crash;
+        let _ = holdfast_disk::mem_disk::MemDisk::fail_after;
         let _ = holdfast_disk::mem_disk::MemDisk::fail_next;
         let _ = holdfast_disk::mem_disk::MemDisk::files;
         let _ = holdfast_disk::mem_disk::MemDisk::flip_bit;
@@ -1183,6 +1226,7 @@ mod disk {
 
 mod log {
     use holdfast_log::Admit as _;
+    use holdfast_log::DataDir as _;
     use holdfast_log::Disk as _;
     use holdfast_log::DiskFile as _;
     use holdfast_log::Finding as _;
@@ -1292,6 +1336,7 @@ mod log {
     use holdfast_log::fuzz_recover as _;
     use holdfast_log::home as _;
     use holdfast_log::home::Admit as _;
+    use holdfast_log::home::DataDir as _;
     use holdfast_log::home::Home as _;
     use holdfast_log::home::HomeError as _;
     use holdfast_log::home::HomeError::Disk as _;
@@ -1299,6 +1344,7 @@ mod log {
     use holdfast_log::home::HomeError::Log as _;
     use holdfast_log::home::HomeError::Refused as _;
     use holdfast_log::home::HomeOptions as _;
+    use holdfast_log::home::fence as _;
     use holdfast_log::home::group_dir as _;
     use holdfast_log::home::hold as _;
     use holdfast_log::inspect as _;
@@ -1808,6 +1854,7 @@ mod command {
     use holdfast_command::command::kind::ASSIGN_PARTITION as _;
     use holdfast_command::command::kind::ASSIGN_TO_MEMBER as _;
     use holdfast_command::command::kind::ATTACH_CHILD as _;
+    use holdfast_command::command::kind::CHECKED_TOPIC as _;
     use holdfast_command::command::kind::CLOSE_SESSION as _;
     use holdfast_command::command::kind::COMPLETE_MOVE as _;
     use holdfast_command::command::kind::CREATE_CHILD as _;
@@ -1829,6 +1876,7 @@ mod command {
     use holdfast_command::command::kind::REGISTER_SESSION as _;
     use holdfast_command::command::kind::SET_TARGET as _;
     use holdfast_command::command::kind::STREAM as _;
+    use holdfast_command::command::kind::STREAM_SETTING as _;
     use holdfast_command::command::kind::TRANSACTION as _;
     use holdfast_command::command::stamped as _;
     use holdfast_command::expire as _;
@@ -1850,6 +1898,14 @@ mod command {
     use holdfast_command::once::OnceAnswer::Full as _;
     use holdfast_command::once::OnceAnswer::OtherRequest as _;
     use holdfast_command::once::Ticket as _;
+    use holdfast_command::policy as _;
+    use holdfast_command::policy::Compatibility as _;
+    use holdfast_command::policy::Compatibility::Backward as _;
+    use holdfast_command::policy::Compatibility::Forward as _;
+    use holdfast_command::policy::Compatibility::Full as _;
+    use holdfast_command::policy::Compatibility::None as _;
+    use holdfast_command::policy::PolicyChange as _;
+    use holdfast_command::policy::TopicPolicy as _;
     use holdfast_command::reap as _;
     use holdfast_command::reap::PATIENCE_MS as _;
     use holdfast_command::reap::REAPED_MAX as _;
@@ -1925,6 +1981,7 @@ mod command {
     use holdfast_command::streams::StreamOperation::Append as _;
     use holdfast_command::streams::StreamOperation::Delete as _;
     use holdfast_command::streams::StreamOperation::Forget as _;
+    use holdfast_command::streams::StreamRequest as _;
     use holdfast_command::streams::StreamRule as _;
     use holdfast_command::streams::StreamRule::Ack as _;
     use holdfast_command::streams::StreamRule::Bytes as _;
@@ -1954,6 +2011,7 @@ mod command {
     use holdfast_command::topics::TopicAnswer::Invalid as _;
     use holdfast_command::topics::TopicAnswer::NotFound as _;
     use holdfast_command::topics::TopicAnswer::SchemaAdded as _;
+    use holdfast_command::topics::TopicAnswer::Unchecked as _;
     use holdfast_command::topics::TopicAnswer::Undecodable as _;
     use holdfast_command::topics::TopicAnswer::WrongIncarnation as _;
     use holdfast_command::topics::TopicAnswer::WrongTails as _;
@@ -1975,6 +2033,7 @@ mod command {
     use holdfast_command::topics::TopicRule::SchemaVersions as _;
     use holdfast_command::topics::TopicRule::SchemasTotal as _;
     use holdfast_command::topics::TopicRule::Topic as _;
+    use holdfast_command::topics::TopicRule::VisibilityTimeout as _;
     use holdfast_command::topics::USER_MAX as _;
     use holdfast_command::topics::Visibility as _;
     use holdfast_command::topics::Visibility::Private as _;
@@ -1987,6 +2046,7 @@ mod command {
     use holdfast_command::transaction::Compare::Modified as _;
     use holdfast_command::transaction::Compare::Topic as _;
     use holdfast_command::transaction::Compare::Value as _;
+    use holdfast_command::transaction::IdempotencyTicket as _;
     use holdfast_command::transaction::Operation as _;
     use holdfast_command::transaction::Operation::Delete as _;
     use holdfast_command::transaction::Operation::Get as _;
@@ -2067,6 +2127,8 @@ mod command {
         let _ = holdfast_command::once::Once::open;
         let _ = holdfast_command::once::OnceAnswer::decode;
         let _ = holdfast_command::once::OnceAnswer::encode;
+        let _ = holdfast_command::policy::TopicPolicy::changed;
+        let _ = holdfast_command::policy::TopicPolicy::checks_schemas;
         let _ = holdfast_command::reap::Reap::encode;
         let _ = holdfast_command::reap::Reap::open;
         let _ = holdfast_command::reap::report;
@@ -2086,6 +2148,8 @@ mod command {
         let _ = holdfast_command::streams::StreamCommand::frees;
         let _ = holdfast_command::streams::StreamCommand::open;
         let _ = holdfast_command::streams::StreamCommand::validate;
+        let _ = holdfast_command::streams::StreamRequest::encode;
+        let _ = holdfast_command::streams::StreamRequest::open;
         let _ = holdfast_command::streams::name;
         let _ = holdfast_command::topics::TopicAnswer::decode;
         let _ = holdfast_command::topics::TopicAnswer::encode;
@@ -2182,6 +2246,10 @@ mod command {
         let _ = |v: &holdfast_command::once::Once| drop(&raw const v.ticket);
         let _ = |v: &holdfast_command::once::Ticket| drop(&raw const v.key);
         let _ = |v: &holdfast_command::once::Ticket| drop(&raw const v.request);
+        let _ = |v: &holdfast_command::policy::PolicyChange| drop(&raw const v.compatibility);
+        let _ = |v: &holdfast_command::policy::PolicyChange| drop(&raw const v.visibility_timeout_ms);
+        let _ = |v: &holdfast_command::policy::TopicPolicy| drop(&raw const v.compatibility);
+        let _ = |v: &holdfast_command::policy::TopicPolicy| drop(&raw const v.visibility_timeout_ms);
         let _ = |v: &holdfast_command::reap::Reap| drop(&raw const v.keep_ms);
         let _ = |v: &holdfast_command::reap::Reap| drop(&raw const v.stamps);
         let _ = |v: &holdfast_command::streams::Append| drop(&raw const v.ack);
@@ -2194,6 +2262,8 @@ mod command {
         let _ = |v: &holdfast_command::streams::Settings| drop(&raw const v.min_ack);
         let _ = |v: &holdfast_command::streams::Settings| drop(&raw const v.retention_bytes);
         let _ = |v: &holdfast_command::streams::Settings| drop(&raw const v.retention_ms);
+        let _ = |v: &holdfast_command::streams::StreamRequest| drop(&raw const v.command);
+        let _ = |v: &holdfast_command::streams::StreamRequest| drop(&raw const v.delete_acknowledged);
         let _ = |v: &holdfast_command::topics::AddSchema| drop(&raw const v.document);
         let _ = |v: &holdfast_command::topics::AddSchema| drop(&raw const v.incarnation);
         let _ = |v: &holdfast_command::topics::AddSchema| drop(&raw const v.name);
@@ -2212,6 +2282,8 @@ mod command {
         let _ = |v: &holdfast_command::topics::TopicChange| drop(&raw const v.visibility);
         let _ = |v: &holdfast_command::topics::TopicOwner| drop(&raw const v.id);
         let _ = |v: &holdfast_command::topics::TopicOwner| drop(&raw const v.name);
+        let _ = |v: &holdfast_command::transaction::IdempotencyTicket| drop(&raw const v.keeps_misses);
+        let _ = |v: &holdfast_command::transaction::IdempotencyTicket| drop(&raw const v.ticket);
         let _ = |v: &holdfast_command::transaction::Repeated| drop(&raw const v.keeps_misses);
         let _ = |v: &holdfast_command::transaction::Repeated| drop(&raw const v.ticket);
         let _ = |v: &holdfast_command::transaction::Transaction| drop(&raw const v.compare);
@@ -2289,6 +2361,7 @@ mod partitions {
     use holdfast_partitions::guard::Verdict::Unknown as _;
     use holdfast_partitions::guard::inquiry as _;
     use holdfast_partitions::guard::inquiry::Inquiry as _;
+    use holdfast_partitions::guard::inquiry::LeaderResponse as _;
     use holdfast_partitions::guard::inquiry::Question as _;
     use holdfast_partitions::guard::inquiry::Reply as _;
     use holdfast_partitions::guard::inquiry::Told as _;
@@ -2315,6 +2388,7 @@ mod partitions {
     use holdfast_partitions::keeper::PassError::Metadata as _;
     use holdfast_partitions::keeper::PassError::Plane as _;
     use holdfast_partitions::keeper::Reconciler as _;
+    use holdfast_partitions::keeper::Waiter as _;
     use holdfast_partitions::metadata as _;
     use holdfast_partitions::metadata::Deletion as _;
     use holdfast_partitions::metadata::Evidence as _;
@@ -2343,6 +2417,7 @@ mod partitions {
     use holdfast_partitions::plane::Entered as _;
     use holdfast_partitions::plane::Found as _;
     use holdfast_partitions::plane::Lease as _;
+    use holdfast_partitions::plane::PartitionStorage as _;
     use holdfast_partitions::plane::Place as _;
     use holdfast_partitions::plane::Plane as _;
     use holdfast_partitions::plane::PlaneError as _;
@@ -2629,6 +2704,7 @@ mod fsm {
     use holdfast_fsm::OpenError::OtherCluster as _;
     use holdfast_fsm::OpenError::OtherEpoch as _;
     use holdfast_fsm::OpenError::Untrusted as _;
+    use holdfast_fsm::PartitionStorage as _;
     use holdfast_fsm::Plan as _;
     use holdfast_fsm::Plan::Fresh as _;
     use holdfast_fsm::Plan::Install as _;
@@ -2737,6 +2813,7 @@ mod fsm {
     use holdfast_fsm::backup::IMPORT as _;
     use holdfast_fsm::backup::LastState as _;
     use holdfast_fsm::backup::RECOVERY as _;
+    use holdfast_fsm::backup::RestoredIdentity as _;
     use holdfast_fsm::backup::Row as _;
     use holdfast_fsm::backup::Rows as _;
     use holdfast_fsm::backup::StreamContents as _;
@@ -2915,6 +2992,7 @@ mod fsm {
     use holdfast_fsm::plane::Entered as _;
     use holdfast_fsm::plane::Found as _;
     use holdfast_fsm::plane::Lease as _;
+    use holdfast_fsm::plane::PartitionStorage as _;
     use holdfast_fsm::plane::Place as _;
     use holdfast_fsm::plane::Plane as _;
     use holdfast_fsm::plane::PlaneError as _;
@@ -2929,6 +3007,7 @@ mod fsm {
     use holdfast_fsm::plane::Sweep as _;
     use holdfast_fsm::plane::Trashed as _;
     use holdfast_fsm::plane::Volume as _;
+    use holdfast_fsm::policy as _;
     use holdfast_fsm::reap as _;
     use holdfast_fsm::records as _;
     use holdfast_fsm::records::Assignment as _;
@@ -3106,6 +3185,7 @@ mod fsm {
     use holdfast_fsm::view::Consumed as _;
     use holdfast_fsm::view::DigestWalk as _;
     use holdfast_fsm::view::Events as _;
+    use holdfast_fsm::view::ExpiringKeys as _;
     use holdfast_fsm::view::Family as _;
     use holdfast_fsm::view::Family::Keys as _;
     use holdfast_fsm::view::Family::Links as _;
@@ -3131,6 +3211,7 @@ mod fsm {
     use holdfast_fsm::view::Trust::Rebuilt as _;
     use holdfast_fsm::view::Trust::Unwalked as _;
     use holdfast_fsm::view::Trust::Walked as _;
+    use holdfast_fsm::view::ValueWithTtl as _;
     use holdfast_fsm::view::View as _;
     use holdfast_fsm::view::WalkStep as _;
     use holdfast_fsm::view::WalkStep::More as _;
@@ -3166,10 +3247,12 @@ mod fsm {
         let _ = holdfast_fsm::View::held;
         let _ = holdfast_fsm::View::idle;
         let _ = holdfast_fsm::View::image;
+        let _ = holdfast_fsm::View::kv_expiring;
         let _ = holdfast_fsm::View::kv_get;
         let _ = holdfast_fsm::View::kv_going;
         let _ = holdfast_fsm::View::kv_living;
         let _ = holdfast_fsm::View::kv_scan;
+        let _ = holdfast_fsm::View::kv_with_ttl;
         let _ = holdfast_fsm::View::link;
         let _ = holdfast_fsm::View::links;
         let _ = holdfast_fsm::View::member;
@@ -3187,6 +3270,8 @@ mod fsm {
         let _ = holdfast_fsm::View::streams;
         let _ = holdfast_fsm::View::tombstone;
         let _ = holdfast_fsm::View::topic;
+        let _ = holdfast_fsm::View::topic_policies;
+        let _ = holdfast_fsm::View::topic_policy;
         let _ = holdfast_fsm::View::topics;
         let _ = holdfast_fsm::View::trim_due;
         let _ = holdfast_fsm::View::trust;
@@ -3306,10 +3391,12 @@ mod fsm {
         let _ = holdfast_fsm::view::View::held;
         let _ = holdfast_fsm::view::View::idle;
         let _ = holdfast_fsm::view::View::image;
+        let _ = holdfast_fsm::view::View::kv_expiring;
         let _ = holdfast_fsm::view::View::kv_get;
         let _ = holdfast_fsm::view::View::kv_going;
         let _ = holdfast_fsm::view::View::kv_living;
         let _ = holdfast_fsm::view::View::kv_scan;
+        let _ = holdfast_fsm::view::View::kv_with_ttl;
         let _ = holdfast_fsm::view::View::link;
         let _ = holdfast_fsm::view::View::links;
         let _ = holdfast_fsm::view::View::member;
@@ -3327,6 +3414,8 @@ mod fsm {
         let _ = holdfast_fsm::view::View::streams;
         let _ = holdfast_fsm::view::View::tombstone;
         let _ = holdfast_fsm::view::View::topic;
+        let _ = holdfast_fsm::view::View::topic_policies;
+        let _ = holdfast_fsm::view::View::topic_policy;
         let _ = holdfast_fsm::view::View::topics;
         let _ = holdfast_fsm::view::View::trim_due;
         let _ = holdfast_fsm::view::View::trust;
@@ -3386,6 +3475,9 @@ mod fsm {
         let _ = |v: &holdfast_fsm::backup::Contents| drop(&raw const v.metadata);
         let _ = |v: &holdfast_fsm::backup::Contents| drop(&raw const v.stream_group);
         let _ = |v: &holdfast_fsm::backup::Contents| drop(&raw const v.streams);
+        let _ = |v: &holdfast_fsm::backup::RestoredIdentity| drop(&raw const v.cluster);
+        let _ = |v: &holdfast_fsm::backup::RestoredIdentity| drop(&raw const v.epoch);
+        let _ = |v: &holdfast_fsm::backup::RestoredIdentity| drop(&raw const v.state_epoch);
         let _ = |v: &holdfast_fsm::backup::StreamContents| drop(&raw const v.consumers);
         let _ = |v: &holdfast_fsm::backup::StreamContents| drop(&raw const v.events);
         let _ = |v: &holdfast_fsm::backup::StreamContents| drop(&raw const v.header);
@@ -3544,6 +3636,7 @@ mod fsm {
         let _ = |v: &holdfast_fsm::records::Stamp| drop(&raw const v.incarnation);
         let _ = |v: &holdfast_fsm::records::Stamp| drop(&raw const v.kind);
         let _ = |v: &holdfast_fsm::records::Stamp| drop(&raw const v.name);
+        let _ = |v: &holdfast_fsm::records::Stream| drop(&raw const v.acknowledged);
         let _ = |v: &holdfast_fsm::records::Stream| drop(&raw const v.bytes);
         let _ = |v: &holdfast_fsm::records::Stream| drop(&raw const v.consumers);
         let _ = |v: &holdfast_fsm::records::Stream| drop(&raw const v.incarnation);
@@ -3592,6 +3685,8 @@ mod fsm {
         let _ = |v: &holdfast_fsm::view::Events| drop(&raw const v.after);
         let _ = |v: &holdfast_fsm::view::Events| drop(&raw const v.events);
         let _ = |v: &holdfast_fsm::view::Events| drop(&raw const v.stream);
+        let _ = |v: &holdfast_fsm::view::ExpiringKeys| drop(&raw const v.keys);
+        let _ = |v: &holdfast_fsm::view::ExpiringKeys| drop(&raw const v.now);
         let _ = |v: &holdfast_fsm::view::Going| drop(&raw const v.keys);
         let _ = |v: &holdfast_fsm::view::Going| drop(&raw const v.now);
         let _ = |v: &holdfast_fsm::view::Held| drop(&raw const v.cluster);
@@ -3624,6 +3719,9 @@ mod fsm {
         let _ = |v: &holdfast_fsm::view::StateSummary| drop(&raw const v.newest_type);
         let _ = |v: &holdfast_fsm::view::StateSummary| drop(&raw const v.state_epoch);
         let _ = |v: &holdfast_fsm::view::StateSummary| drop(&raw const v.time);
+        let _ = |v: &holdfast_fsm::view::ValueWithTtl| drop(&raw const v.held);
+        let _ = |v: &holdfast_fsm::view::ValueWithTtl| drop(&raw const v.now);
+        let _ = |v: &holdfast_fsm::view::ValueWithTtl| drop(&raw const v.over_at);
         let _ = |v: &holdfast_fsm::view::WholeTopic| drop(&raw const v.details);
         let _ = |v: &holdfast_fsm::view::WholeTopic| drop(&raw const v.schemas);
         let _ = |v: &holdfast_fsm::view::WholeTopic| drop(&raw const v.topic);
@@ -3718,6 +3816,16 @@ mod client {
     use holdfast_client::protocol::Refused as _;
     use holdfast_client::protocol::Reply as _;
     use holdfast_client::protocol::Request as _;
+    use holdfast_client::protocol::RequestBody as _;
+    use holdfast_client::protocol::RequestBody::Read as _;
+    use holdfast_client::protocol::RequestBody::Unknown as _;
+    use holdfast_client::protocol::RequestBody::Write as _;
+    use holdfast_client::protocol::ResponseBody as _;
+    use holdfast_client::protocol::ResponseBody::Found as _;
+    use holdfast_client::protocol::ResponseBody::Leader as _;
+    use holdfast_client::protocol::ResponseBody::Leaving as _;
+    use holdfast_client::protocol::ResponseBody::Refused as _;
+    use holdfast_client::protocol::ResponseBody::Written as _;
     use holdfast_client::protocol::Said as _;
     use holdfast_client::protocol::Said::Found as _;
     use holdfast_client::protocol::Said::Leader as _;
@@ -3929,6 +4037,7 @@ mod net {
     use holdfast_net::config::LogFormat::Json as _;
     use holdfast_net::config::LogFormat::Text as _;
     use holdfast_net::config::MemberEntry as _;
+    use holdfast_net::config::MemoryTable as _;
     use holdfast_net::config::Plaintext as _;
     use holdfast_net::config::Plaintext::Accept as _;
     use holdfast_net::config::Plaintext::Refuse as _;
@@ -4180,10 +4289,12 @@ mod net {
         let _ = holdfast_net::node::Node::stop;
         let _ = holdfast_net::node::Node::transfer;
         let _ = holdfast_net::node::Node::view;
+        let _ = holdfast_net::node::NodeBuilder::memory_budget;
         let _ = holdfast_net::node::NodeBuilder::newest_entry_type;
         let _ = holdfast_net::node::NodeBuilder::ready_lag;
         let _ = holdfast_net::node::NodeBuilder::remote_key_file;
         let _ = holdfast_net::node::NodeBuilder::security;
+        let _ = holdfast_net::node::NodeBuilder::snapshot_policy;
         let _ = holdfast_net::node::NodeBuilder::start;
         let _ = holdfast_net::node::Partitions::close;
         let _ = holdfast_net::node::Partitions::copy_of;
@@ -4263,6 +4374,7 @@ mod net {
         let _ = |v: &holdfast_net::config::MemberEntry| drop(&raw const v.http);
         let _ = |v: &holdfast_net::config::MemberEntry| drop(&raw const v.name);
         let _ = |v: &holdfast_net::config::MemberEntry| drop(&raw const v.peer);
+        let _ = |v: &holdfast_net::config::MemoryTable| drop(&raw const v.budget);
         let _ = |v: &holdfast_net::config::ReadyTable| drop(&raw const v.lag_entries);
         let _ = |v: &holdfast_net::config::ReadyTable| drop(&raw const v.lag_ms);
         let _ = |v: &holdfast_net::config::RemotesTable| drop(&raw const v.key_file);
@@ -4535,6 +4647,7 @@ mod sim {
     use holdfast_sim::check::Verdict as _;
     use holdfast_sim::check::Violation as _;
     use holdfast_sim::check::calls as _;
+    use holdfast_sim::check::calls::CallOrder as _;
     use holdfast_sim::check::calls::Calls as _;
     use holdfast_sim::check::commit_rule as _;
     use holdfast_sim::check::commit_rule::Claim as _;
@@ -4572,6 +4685,8 @@ mod sim {
     use holdfast_sim::check::election_safety::PROPERTY as _;
     use holdfast_sim::check::ground as _;
     use holdfast_sim::check::ground::Ground as _;
+    use holdfast_sim::check::ground_truth as _;
+    use holdfast_sim::check::ground_truth::GroundTruth as _;
     use holdfast_sim::check::leader_completeness as _;
     use holdfast_sim::check::leader_completeness::PROPERTY as _;
     use holdfast_sim::check::leader_completeness::on_leader as _;
@@ -4669,6 +4784,13 @@ mod sim {
     use holdfast_sim::damage::Change::Flip as _;
     use holdfast_sim::damage::Change::Lose as _;
     use holdfast_sim::damage::Change::Zero as _;
+    use holdfast_sim::damage::Corruption as _;
+    use holdfast_sim::damage::Corruption::Cut as _;
+    use holdfast_sim::damage::Corruption::Entry as _;
+    use holdfast_sim::damage::Corruption::Flip as _;
+    use holdfast_sim::damage::Corruption::Lose as _;
+    use holdfast_sim::damage::Corruption::Random as _;
+    use holdfast_sim::damage::Corruption::Zero as _;
     use holdfast_sim::damage::DamageError as _;
     use holdfast_sim::damage::DamageError::Disk as _;
     use holdfast_sim::damage::DamageError::Log as _;
@@ -4782,6 +4904,7 @@ mod sim {
     use holdfast_sim::lab::Random as _;
     use holdfast_sim::lab::Report as _;
     use holdfast_sim::lab::Simulation as _;
+    use holdfast_sim::lab::Workload as _;
     use holdfast_sim::marks as _;
     use holdfast_sim::marks::EVENTS as _;
     use holdfast_sim::marks::NOT_REQUIRED as _;
@@ -4914,6 +5037,10 @@ mod sim {
     use holdfast_sim::queue::Queue as _;
     use holdfast_sim::scenario as _;
     use holdfast_sim::scenario::ALL as _;
+    use holdfast_sim::scenario::Cause as _;
+    use holdfast_sim::scenario::Cause::DiskFull as _;
+    use holdfast_sim::scenario::Cause::SnapshotRestore as _;
+    use holdfast_sim::scenario::Cause::StaleLeader as _;
     use holdfast_sim::scenario::Report as _;
     use holdfast_sim::scenario::Scenario as _;
     use holdfast_sim::scenario::driver as _;
@@ -5026,6 +5153,8 @@ mod sim {
     use holdfast_sim::world::clocks::TRUE_RATE as _;
     use holdfast_sim::world::refused_start as _;
     use holdfast_sim::world::refused_start::Misfit as _;
+    use holdfast_sim::world::rejected_start as _;
+    use holdfast_sim::world::rejected_start::Misfit as _;
     use holdfast_sim::world::restored_cluster as _;
     use holdfast_sim::world::restored_cluster::ClusterBackup as _;
     use holdfast_sim::world::script as _;
@@ -5156,6 +5285,23 @@ mod sim {
         let _ = holdfast_sim::check::ground::Ground::proved;
         let _ = holdfast_sim::check::ground::Ground::writes;
         let _ = holdfast_sim::check::ground::Ground::written;
+        let _ = holdfast_sim::check::ground_truth::GroundTruth::acknowledged;
+        let _ = holdfast_sim::check::ground_truth::GroundTruth::acknowledges;
+        let _ = holdfast_sim::check::ground_truth::GroundTruth::anchors;
+        let _ = holdfast_sim::check::ground_truth::GroundTruth::base;
+        let _ = holdfast_sim::check::ground_truth::GroundTruth::counts;
+        let _ = holdfast_sim::check::ground_truth::GroundTruth::gone;
+        let _ = holdfast_sim::check::ground_truth::GroundTruth::hard;
+        let _ = holdfast_sim::check::ground_truth::GroundTruth::holds;
+        let _ = holdfast_sim::check::ground_truth::GroundTruth::holes;
+        let _ = holdfast_sim::check::ground_truth::GroundTruth::is_held;
+        let _ = holdfast_sim::check::ground_truth::GroundTruth::last;
+        let _ = holdfast_sim::check::ground_truth::GroundTruth::log;
+        let _ = holdfast_sim::check::ground_truth::GroundTruth::may_acknowledge;
+        let _ = holdfast_sim::check::ground_truth::GroundTruth::not_written;
+        let _ = holdfast_sim::check::ground_truth::GroundTruth::proved;
+        let _ = holdfast_sim::check::ground_truth::GroundTruth::writes;
+        let _ = holdfast_sim::check::ground_truth::GroundTruth::written;
         let _ = holdfast_sim::check::leader_completeness::on_leader;
         let _ = holdfast_sim::check::linearizable::plain;
         let _ = holdfast_sim::check::linearizable::searched;
@@ -5310,9 +5456,12 @@ mod sim {
         let _ = holdfast_sim::profile::Trigger::name;
         let _ = holdfast_sim::profile::Workload::reads;
         let _ = holdfast_sim::profile::Workload::weights;
+        let _ = holdfast_sim::scenario::Cause::ALL;
+        let _ = holdfast_sim::scenario::Cause::name;
         let _ = holdfast_sim::scenario::Report::broken;
         let _ = holdfast_sim::scenario::Report::is_good;
         let _ = holdfast_sim::scenario::Report::verdict;
+        let _ = holdfast_sim::scenario::Scenario::caused_by;
         let _ = holdfast_sim::scenario::driver::ScenarioDriver::attach;
         let _ = holdfast_sim::scenario::driver::ScenarioDriver::attachment;
         let _ = holdfast_sim::scenario::driver::ScenarioDriver::begin_move;
@@ -5591,6 +5740,7 @@ mod sim {
         let _ = |v: &holdfast_sim::check::durability::Held| drop(&raw const v.kv);
         let _ = |v: &holdfast_sim::check::durability::Held| drop(&raw const v.topics);
         let _ = |v: &holdfast_sim::check::ground::Ground| drop(&raw const v.leads);
+        let _ = |v: &holdfast_sim::check::ground_truth::GroundTruth| drop(&raw const v.leads);
         let _ = |v: &holdfast_sim::check::placement::Attached| drop(&raw const v.incarnation);
         let _ = |v: &holdfast_sim::check::placement::Attached| drop(&raw const v.parent);
         let _ = |v: &holdfast_sim::check::placement::Placed| drop(&raw const v.owner);
@@ -5652,6 +5802,7 @@ mod sim {
         let _ = |v: &holdfast_sim::history::search::Failure| drop(&raw const v.operation);
         let _ = |v: &holdfast_sim::history::search::Failure| drop(&raw const v.position);
         let _ = |v: &holdfast_sim::history::search::Failure| drop(&raw const v.possible);
+        let _ = |v: &holdfast_sim::lab::Failure| drop(&raw const v.commands);
         let _ = |v: &holdfast_sim::lab::Failure| drop(&raw const v.events);
         let _ = |v: &holdfast_sim::lab::Failure| drop(&raw const v.files);
         let _ = |v: &holdfast_sim::lab::Failure| drop(&raw const v.seed);
@@ -5659,9 +5810,12 @@ mod sim {
         let _ = |v: &holdfast_sim::lab::Report| drop(&raw const v.commands);
         let _ = |v: &holdfast_sim::lab::Report| drop(&raw const v.crashes);
         let _ = |v: &holdfast_sim::lab::Report| drop(&raw const v.hash);
+        let _ = |v: &holdfast_sim::lab::Report| drop(&raw const v.held_back);
         let _ = |v: &holdfast_sim::lab::Report| drop(&raw const v.reads);
+        let _ = |v: &holdfast_sim::lab::Report| drop(&raw const v.retries);
         let _ = |v: &holdfast_sim::lab::Report| drop(&raw const v.seeds);
         let _ = |v: &holdfast_sim::lab::Report| drop(&raw const v.snapshots);
+        let _ = |v: &holdfast_sim::lab::Report| drop(&raw const v.upgrades);
         let _ = |v: &holdfast_sim::mutants::Mutant| drop(&raw const v.detect);
         let _ = |v: &holdfast_sim::mutants::Mutant| drop(&raw const v.name);
         let _ = |v: &holdfast_sim::mutants::Mutant| drop(&raw const v.patch);
@@ -5851,6 +6005,10 @@ mod sim {
         let _ = |v: &holdfast_sim::world::refused_start::Misfit| drop(&raw const v.files);
         let _ = |v: &holdfast_sim::world::refused_start::Misfit| drop(&raw const v.what);
         let _ = |v: &holdfast_sim::world::refused_start::Misfit| drop(&raw const v.why);
+        let _ = |v: &holdfast_sim::world::rejected_start::Misfit| drop(&raw const v.by);
+        let _ = |v: &holdfast_sim::world::rejected_start::Misfit| drop(&raw const v.files);
+        let _ = |v: &holdfast_sim::world::rejected_start::Misfit| drop(&raw const v.what);
+        let _ = |v: &holdfast_sim::world::rejected_start::Misfit| drop(&raw const v.why);
     }
 }
 
@@ -5862,12 +6020,20 @@ mod durable {
     use holdfast_durable::Poisoned as _;
     use holdfast_durable::Restore as _;
     use holdfast_durable::View as _;
+    use holdfast_durable::application as _;
+    use holdfast_durable::application::Application as _;
+    use holdfast_durable::application::Context as _;
+    use holdfast_durable::application::RequestId as _;
     use holdfast_durable::decode_reply as _;
     use holdfast_durable::encode as _;
     use holdfast_durable::registry as _;
     use holdfast_durable::registry::replace as _;
     use holdfast_durable::registry::was_replaced as _;
     fn uses() {
+        let _ = holdfast_durable::application::Context::index;
+        let _ = holdfast_durable::application::Context::new;
+        let _ = holdfast_durable::application::Context::time;
+        let _ = holdfast_durable::application::RequestId::new;
         let _ = holdfast_durable::registry::replace;
         let _ = holdfast_durable::registry::was_replaced;
     }
@@ -5942,8 +6108,11 @@ mod host {
     use holdfast_host::Builder as _;
     use holdfast_host::CallError as _;
     use holdfast_host::CallError::Command as _;
+    use holdfast_host::CallError::OlderMember as _;
     use holdfast_host::CallError::Rejected as _;
     use holdfast_host::CallError::Reply as _;
+    use holdfast_host::CallError::RequestIdReused as _;
+    use holdfast_host::CallError::TooManyRequests as _;
     use holdfast_host::CallError::Unknown as _;
     use holdfast_host::Group as _;
     use holdfast_host::GroupError as _;
@@ -6074,6 +6243,7 @@ mod host {
     use holdfast_host::peer::envelope::WireLane::Bulk as _;
     use holdfast_host::peer::envelope::WireLane::Urgent as _;
     use holdfast_host::peer::fault as _;
+    use holdfast_host::peer::fault::LogLimiter as _;
     use holdfast_host::peer::fault::PeerFault as _;
     use holdfast_host::peer::fault::PeerFault::Closed as _;
     use holdfast_host::peer::fault::PeerFault::Codec as _;
@@ -6101,6 +6271,7 @@ mod host {
     use holdfast_host::peer::is_loopback as _;
     use holdfast_host::peer::pace as _;
     use holdfast_host::peer::pace::Pace as _;
+    use holdfast_host::peer::pace::PeerTimeouts as _;
     use holdfast_host::peer::queue as _;
     use holdfast_host::peer::queue::Outbox as _;
     use holdfast_host::peer::queue::Pushed as _;
@@ -6112,6 +6283,7 @@ mod host {
     use holdfast_host::tls::Security as _;
     fn uses() {
         let _ = holdfast_host::Builder::bootstrap;
+        let _ = holdfast_host::Builder::compare_states;
         let _ = holdfast_host::Builder::insecure_peers;
         let _ = holdfast_host::Builder::peer_token;
         let _ = holdfast_host::Builder::snapshot_entries;
@@ -6163,6 +6335,7 @@ mod host {
         let _ = holdfast_host::peer::auth::fresh_nonce;
         let _ = holdfast_host::peer::auth::prove;
         let _ = holdfast_host::peer::auth::verify;
+        let _ = holdfast_host::peer::fault::LogLimiter::is_news;
         let _ = holdfast_host::peer::fault::PeerFault::is_refused;
         let _ = holdfast_host::peer::fault::PeerFault::reason;
         let _ = holdfast_host::peer::fault::PeerFault::remedy;
@@ -6170,6 +6343,7 @@ mod host {
         let _ = holdfast_host::peer::fault::Said::is_news;
         let _ = holdfast_host::peer::is_loopback;
         let _ = holdfast_host::peer::pace::Pace::new;
+        let _ = holdfast_host::peer::pace::PeerTimeouts::new;
         let _ = holdfast_host::peer::queue::Outbox::bytes;
         let _ = holdfast_host::peer::queue::Outbox::new;
         let _ = holdfast_host::peer::queue::Outbox::push;
@@ -6235,6 +6409,146 @@ mod host {
         let _ = |v: &holdfast_host::peer::pace::Pace| drop(&raw const v.handshake);
         let _ = |v: &holdfast_host::peer::pace::Pace| drop(&raw const v.retry);
         let _ = |v: &holdfast_host::peer::pace::Pace| drop(&raw const v.silent);
+        let _ = |v: &holdfast_host::peer::pace::PeerTimeouts| drop(&raw const v.connect);
+        let _ = |v: &holdfast_host::peer::pace::PeerTimeouts| drop(&raw const v.handshake);
+        let _ = |v: &holdfast_host::peer::pace::PeerTimeouts| drop(&raw const v.retry);
+        let _ = |v: &holdfast_host::peer::pace::PeerTimeouts| drop(&raw const v.silent);
+    }
+}
+
+mod holdfast {
+    use holdfast::App as _;
+    use holdfast::Applied as _;
+    use holdfast::Builder as _;
+    use holdfast::Context as _;
+    use holdfast::Error as _;
+    use holdfast::ErrorKind as _;
+    use holdfast::ErrorKind::Conflict as _;
+    use holdfast::ErrorKind::Diverged as _;
+    use holdfast::ErrorKind::Invalid as _;
+    use holdfast::ErrorKind::Kept as _;
+    use holdfast::ErrorKind::Lagged as _;
+    use holdfast::ErrorKind::LeadershipLost as _;
+    use holdfast::ErrorKind::NotFound as _;
+    use holdfast::ErrorKind::OlderMember as _;
+    use holdfast::ErrorKind::Reply as _;
+    use holdfast::ErrorKind::Stopped as _;
+    use holdfast::ErrorKind::Storage as _;
+    use holdfast::ErrorKind::Unavailable as _;
+    use holdfast::ErrorKind::Unknown as _;
+    use holdfast::Host as _;
+    use holdfast::Leadership as _;
+    use holdfast::LogPosition as _;
+    use holdfast::Member as _;
+    use holdfast::RequestId as _;
+    use holdfast::Role as _;
+    use holdfast::Role::Follower as _;
+    use holdfast::Role::Leader as _;
+    use holdfast::Role::Learner as _;
+    use holdfast::Status as _;
+    use holdfast::Subscription as _;
+    use holdfast::broker as _;
+    use holdfast::broker::Batch as _;
+    use holdfast::broker::Builder as _;
+    use holdfast::broker::Event as _;
+    use holdfast::broker::Events as _;
+    use holdfast::broker::Link as _;
+    use holdfast::broker::Metadata as _;
+    use holdfast::broker::Node as _;
+    use holdfast::broker::Partition as _;
+    use holdfast::broker::Records as _;
+    use holdfast::broker::Schemas as _;
+    use holdfast::broker::State as _;
+    use holdfast::broker::State::Arriving as _;
+    use holdfast::broker::State::Gone as _;
+    use holdfast::broker::State::Leaving as _;
+    use holdfast::broker::State::Open as _;
+    use holdfast::broker::State::Paused as _;
+    use holdfast::broker::Topic as _;
+    use holdfast::broker::TopicId as _;
+    use holdfast::broker::TopicSettings as _;
+    use holdfast::broker::schema_worker as _;
+    use holdfast::sim as _;
+    use holdfast::sim::AppHarness as _;
+    use holdfast::sim::Failure as _;
+    use holdfast::sim::Random as _;
+    use holdfast::sim::Report as _;
+    use holdfast::sim::Simulation as _;
+    use holdfast::sim::Violation as _;
+    use holdfast::sim::Workload as _;
+    fn uses() {
+        let _ = holdfast::Builder::bootstrap;
+        let _ = holdfast::Builder::compare_states;
+        let _ = holdfast::Builder::insecure_peers;
+        let _ = holdfast::Builder::peer_token;
+        let _ = holdfast::Builder::snapshot_entries;
+        let _ = holdfast::Builder::timeout;
+        let _ = holdfast::Builder::timing;
+        let _ = holdfast::Error::is_safe_to_retry;
+        let _ = holdfast::Error::kind;
+        let _ = holdfast::Status::is_ready;
+        let _ = holdfast::broker::Builder::bootstrap;
+        let _ = holdfast::broker::Builder::peer_token;
+        let _ = holdfast::broker::Builder::timeout;
+        let _ = holdfast::broker::Events::next;
+        let _ = holdfast::broker::Link::attachment;
+        let _ = holdfast::broker::Metadata::children;
+        let _ = holdfast::broker::Metadata::owner;
+        let _ = holdfast::broker::Metadata::topic;
+        let _ = holdfast::broker::Metadata::topics;
+        let _ = holdfast::broker::Node::alter_topic;
+        let _ = holdfast::broker::Node::attach;
+        let _ = holdfast::broker::Node::create_topic;
+        let _ = holdfast::broker::Node::delete_topic;
+        let _ = holdfast::broker::Node::detach;
+        let _ = holdfast::broker::Node::discard;
+        let _ = holdfast::broker::Node::events;
+        let _ = holdfast::broker::Node::http_url;
+        let _ = holdfast::broker::Node::move_partition;
+        let _ = holdfast::broker::Node::name;
+        let _ = holdfast::broker::Node::partition;
+        let _ = holdfast::broker::Node::partitions;
+        let _ = holdfast::broker::Node::read;
+        let _ = holdfast::broker::Node::read_stale;
+        let _ = holdfast::broker::Node::ready;
+        let _ = holdfast::broker::Node::status;
+        let _ = holdfast::broker::Node::stop;
+        let _ = holdfast::broker::Node::stopped;
+        let _ = holdfast::broker::Partition::advance;
+        let _ = holdfast::broker::Partition::cursor;
+        let _ = holdfast::broker::Partition::directory;
+        let _ = holdfast::broker::Partition::number;
+        let _ = holdfast::broker::Partition::state;
+        let _ = holdfast::broker::Partition::topic;
+        let _ = holdfast::broker::State::is_writable;
+        let _ = holdfast::broker::TopicId::incarnation;
+        let _ = holdfast::broker::TopicId::name;
+        let _ = holdfast::broker::TopicSettings::new;
+        let _ = |v: &holdfast::LogPosition| drop(&raw const v.index);
+        let _ = |v: &holdfast::LogPosition| drop(&raw const v.term);
+        let _ = |v: &holdfast::Member| drop(&raw const v.name);
+        let _ = |v: &holdfast::Member| drop(&raw const v.role);
+        let _ = |v: &holdfast::Member| drop(&raw const v.version);
+        let _ = |v: &holdfast::Status| drop(&raw const v.applied_index);
+        let _ = |v: &holdfast::Status| drop(&raw const v.commit_index);
+        let _ = |v: &holdfast::Status| drop(&raw const v.leader);
+        let _ = |v: &holdfast::Status| drop(&raw const v.members);
+        let _ = |v: &holdfast::Status| drop(&raw const v.not_ready);
+        let _ = |v: &holdfast::Status| drop(&raw const v.term);
+        let _ = |v: &holdfast::broker::Batch| drop(&raw const v.directory);
+        let _ = |v: &holdfast::broker::Batch| drop(&raw const v.records);
+        let _ = |v: &holdfast::broker::Batch| drop(&raw const v.ticket);
+        let _ = |v: &holdfast::broker::Batch| drop(&raw const v.to);
+        let _ = |v: &holdfast::broker::Event| drop(&raw const v.partition);
+        let _ = |v: &holdfast::broker::Event| drop(&raw const v.state);
+        let _ = |v: &holdfast::broker::Link| drop(&raw const v.child);
+        let _ = |v: &holdfast::broker::Link| drop(&raw const v.delay);
+        let _ = |v: &holdfast::broker::TopicSettings| drop(&raw const v.max_record_bytes);
+        let _ = |v: &holdfast::broker::TopicSettings| drop(&raw const v.partitions);
+        let _ = |v: &holdfast::broker::TopicSettings| drop(&raw const v.retention);
+        let _ = |v: &holdfast::broker::TopicSettings| drop(&raw const v.visibility_timeout);
+        let _ = |v: &holdfast::broker::Topic| drop(&raw const v.id);
+        let _ = |v: &holdfast::broker::Topic| drop(&raw const v.settings);
     }
 }
 
