@@ -133,6 +133,11 @@ pub trait SpareWork: Send + 'static {
     /// # Errors
     /// [`LogFault::Full`] if there is no space (nothing is left behind), or another fault.
     fn step(&mut self) -> Result<bool, LogFault>;
+    /// True if it reuses a compacted segment, so that it can be prepared on a full disk.
+    #[doc(hidden)]
+    fn is_recycled(&self) -> bool {
+        false
+    }
 }
 
 /// The snapshot files of a replica.
@@ -197,6 +202,24 @@ pub struct Applied {
     pub digest: u128,
     /// The number of already applied entries that were skipped since open.
     pub skipped: u64,
+}
+
+/// What a state machine with a disk budget asks of the driver.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct DiskPlan {
+    /// The log's share of the budget, in bytes.
+    pub log_share: u64,
+    /// The size to which the log should shrink, unless the configuration retains more.
+    pub log_target: u64,
+    /// The estimated bytes that a checkpoint would write.
+    pub checkpoint_bytes: u64,
+    /// Call [`StateMachine::begin_checkpoint`] now, even if every entry is durable.
+    pub wants_checkpoint: bool,
+    /// The newest snapshot takes much more space than a new one would.
+    pub wants_snapshot: bool,
+    /// Entries should wait until a checkpoint or a snapshot has advanced.
+    pub wants_pause: bool,
 }
 
 /// A deterministic state machine. Owned by the apply lane.
@@ -320,6 +343,22 @@ pub trait StateMachine: Send + 'static {
     fn frees_in(view: &Self::View, command: &Bytes) -> bool {
         let _ = view;
         Self::frees(command)
+    }
+
+    /// True if the leader must reject a command because the state has reached its quota. `pending`
+    /// bytes of other calls are not applied yet. It must be quick.
+    #[doc(hidden)]
+    fn exceeds_quota(view: &Self::View, command: &Bytes, pending: u64) -> bool {
+        let _ = (view, command, pending);
+        false
+    }
+
+    /// A machine that returns a plan gets a call of [`Self::make_room`] every second. The driver's
+    /// thread calls this often, so it must not block.
+    #[doc(hidden)]
+    fn disk_plan(view: &Self::View) -> Option<DiskPlan> {
+        let _ = view;
+        None
     }
 
     /// Answers a query for [`crate::replica::Call::Confirm`]. Returns the response and the applied

@@ -1,7 +1,7 @@
 //! Handles a store whose state has diverged from the majority's, and builds such a store for tests.
 
-use crate::corruption_marker::distrust;
 use crate::metastore::Metastore;
+use crate::storage::corruption_marker::distrust;
 use crate::store::{STORE_DIR, STORE_FILE, StoreOptions, disk_fault};
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;

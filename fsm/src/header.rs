@@ -3,6 +3,7 @@
 
 use crate::command::kind;
 use crate::records::Counts;
+pub(crate) use crate::storage::HEADER_KEY;
 use holdfast_consensus::codec;
 use holdfast_consensus::{ClusterId, Index, LogId, Membership, Micros, SnapshotMeta};
 use serde::{Deserialize, Serialize};
@@ -12,8 +13,6 @@ use thiserror::Error;
 pub const STORE_MAGIC: [u8; 4] = *b"HFST";
 /// Version of the store's records and header.
 pub const STORE_VERSION: u16 = 2;
-/// The key of the header row. It sorts before every table.
-pub(crate) const HEADER_KEY: [u8; 1] = [0];
 
 /// The header of a state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

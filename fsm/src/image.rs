@@ -1,12 +1,15 @@
 //! A pinned image of the state, streamed while new entries are applied.
+//!
+//! Invariant: the footer follows only records that match the digest, and no reader accepts a stream without it.
 
 use crate::digest::record_hash;
 use crate::header::{HEADER_KEY, Header};
-use crate::reader::{Flow, Reader};
+use crate::reader::{Flow, Reader, Tally};
 use crate::records::details::read;
 use crate::records::streams::group_key;
 use crate::records::{self, KvValue, Record, TableId};
 use crate::snapshot::{RecordFrame, footer_frame, header_frame, split_chunk};
+use crate::storage::pace::Pace;
 use crate::store::Store;
 use bytes::Bytes;
 use holdfast_consensus::LogId;
@@ -20,9 +23,14 @@ use std::sync::Arc;
 pub struct Image {
     reader: Arc<Reader>,
     /// Keeps the store open; it is sealed, not dropped, when it is replaced.
-    store: Arc<Store>,
+    pub(crate) store: Arc<Store>,
     /// Bytes of records so far.
     bytes: u64,
+    tally: Box<Tally>,
+    /// Present while the image is read as fast as the disk allows, so that writes can wait for it.
+    pace: Option<Arc<Pace>>,
+    /// Measure the density of the pages too, while they are cached.
+    pub(crate) measures_density: bool,
     stage: Stage,
     /// The header of the state, with the edits.
     header: Box<Header>,
@@ -44,7 +52,18 @@ impl Image {
     pub(crate) fn new(store: Arc<Store>) -> Self {
         let reader = store.read();
         let (header, edits) = (Box::new(reader.header.clone()), BTreeMap::new());
-        Self { reader, store, bytes: 0, stage: Stage::Header, header, edits, rest: Bytes::new() }
+        let ((bytes, tally, pace, measures_density, rest), stage) =
+            (Default::default(), Stage::Header);
+        Self { reader, store, bytes, tally, pace, measures_density, stage, header, edits, rest }
+    }
+
+    /// About the bytes that are left to read.
+    pub(crate) fn remaining(&self) -> u64 {
+        self.reader.state_bytes().saturating_sub(self.bytes)
+    }
+
+    pub(crate) fn pace_writes(&mut self) {
+        self.pace = Some(self.store.pacer.begin_scan(self.remaining()));
     }
 
     pub(crate) fn reader(&self) -> &Reader {
@@ -101,12 +120,13 @@ impl Image {
         Ok(Some(value))
     }
 
-    fn records(&self, after: &[u8]) -> Result<(Option<Bytes>, Option<Vec<u8>>), StoreFault> {
+    fn records(&mut self, after: &[u8]) -> Result<(Option<Bytes>, Option<Vec<u8>>), StoreFault> {
         let mut frame = RecordFrame::default();
         let mut last = None;
         self.reader.scan_from(after, |key, value| {
             let value = self.edits.get(key).map_or(Some(value), Option::as_deref);
             let Some(value) = value.filter(|_| key != after) else { return Ok(Flow::Continue) };
+            self.tally.add(key, value)?;
             if frame.push(key, value) {
                 last = Some(key.to_vec());
                 return Ok(Flow::Stop);
@@ -120,7 +140,12 @@ impl Image {
 impl SnapshotSource for Image {
     fn next_chunk(&mut self) -> Result<Option<Bytes>, StoreFault> {
         if self.rest.is_empty() {
-            self.rest = self.next_frame()?.unwrap_or_default();
+            let frame = self.next_frame();
+            if let Err(fault @ StoreFault::Untrusted(_)) = &frame {
+                self.store.gate().fail(fault.clone());
+            }
+            self.rest = frame?.unwrap_or_default();
+            self.pace.iter().for_each(|pace| pace.set_remaining(self.remaining()));
         }
         Ok(split_chunk(&mut self.rest))
     }
@@ -138,7 +163,7 @@ impl Image {
                     return Ok(Some(chunk));
                 }
                 Stage::Records(after) => {
-                    let (chunk, last) = self.records(after)?;
+                    let (chunk, last) = self.records(&after.clone())?;
                     self.stage = last.map_or(Stage::Footer, Stage::Records);
                     if let Some(chunk) = chunk {
                         self.bytes += chunk.len() as u64;
@@ -147,9 +172,12 @@ impl Image {
                 }
                 Stage::Footer => {
                     let header = &self.header;
+                    self.tally.check(header)?;
+                    if self.measures_density {
+                        self.store.measure_density(&self.reader.base)?;
+                    }
                     let chunk = footer_frame(header.digest, &header.counts);
                     self.stage = Stage::End;
-                    self.store.record_image_bytes(self.bytes);
                     return Ok(Some(chunk));
                 }
                 Stage::End => return Ok(None),

@@ -49,13 +49,11 @@
 #![forbid(unsafe_code)]
 
 mod apply;
-mod backend;
 pub mod backup;
-mod compaction;
-mod corruption_marker;
 pub mod digest;
 mod divergence;
 mod effects;
+mod export;
 pub mod header;
 mod idle;
 mod image;
@@ -66,22 +64,21 @@ pub mod mvcc;
 mod notes;
 mod notice;
 mod once;
-mod overlay;
-mod panic_guard;
 mod partitions;
 mod reader;
 pub mod records;
-mod reserve;
 mod restore;
 mod rows;
 mod session;
 pub mod snapshot;
 pub mod startup;
+mod storage;
 pub mod store;
 mod tombstones;
 mod ttl;
 mod versions;
 pub mod view;
+mod writeback;
 
 /// The startup decision for a data directory.
 pub mod start {
@@ -91,10 +88,10 @@ pub mod start {
 pub use startup::explain;
 pub use startup::preflight as entrance;
 
-pub use compaction::Compaction;
-pub use corruption_marker::{DISTRUST_FILE, distrust};
 pub use divergence::{Contradicted, altered_store, contradicted};
 pub use effects::Effects;
+#[doc(hidden)]
+pub use export::Export;
 #[doc(hidden)]
 pub use holdfast_command::checked;
 pub use holdfast_command::{
@@ -109,7 +106,6 @@ pub use memory::MemoryShares;
 pub use metastore::Metastore;
 pub use notice::Notice;
 pub use once::{ANSWERS_MAX, KEPT_AT_LEAST, KEPT_AT_MOST};
-pub use panic_guard::panic_is_contained;
 pub use partitions::{guard, plane};
 #[doc(hidden)]
 #[expect(deprecated, reason = "the released name stays public")]
@@ -119,9 +115,14 @@ pub use restore::Restore;
 pub use session::{SESSION_TTL, SESSIONS_MAX};
 pub use startup::decision::Plan;
 pub use startup::open::{StartError, Started, start};
-pub use store::flush::Writeback;
+#[doc(hidden)]
+pub use storage::budget::{DiskBudget, DiskUsage};
+pub use storage::compaction::Compaction;
+pub use storage::corruption_marker::{DISTRUST_FILE, distrust};
+pub use storage::panic_guard::panic_is_contained;
 pub use store::{OpenError, StoreOptions};
 #[doc(hidden)]
 #[expect(deprecated, reason = "the former name stays public")]
 pub use view::Held;
 pub use view::{At, DigestWalk, ReadError, StateSummary, Trust, View, WalkStep};
+pub use writeback::Writeback;

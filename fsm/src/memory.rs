@@ -2,8 +2,7 @@
 
 /// The largest [`MemoryShares::unit`].
 pub(crate) const UNIT_MAX: usize = 64 << 20;
-/// A shutdown waits until the whole overlay is written, and so can applying on a disk that is nearly full. A larger
-/// overlay saves few pages.
+/// A restart replays the whole overlay, and a larger one saves few pages.
 const OVERLAY_MAX: usize = 256 << 20;
 /// The log's index takes this many bytes for each entry.
 const LOG_ENTRY_BYTES: u64 = 48;

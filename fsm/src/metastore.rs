@@ -1,31 +1,39 @@
 //! The metadata state machine, which applies entries to an overlay in memory and checkpoints it to one redb file.
 
+mod admission;
 mod batch;
 mod checkpointing;
 mod compacting;
-mod freeing;
+mod rebuilding;
+mod reserving;
 
-use crate::backend::Gate;
 use crate::command::{Envelope, EnvelopeFault, kind};
-use crate::corruption_marker::{DISTRUST_FILE, distrust, read_marker};
 use crate::header::Header;
 use crate::image::Image;
+use crate::mvcc::Head;
+use crate::mvcc::source::Source;
 use crate::notice::{Notice, Observer};
 use crate::records::Counts;
-use crate::reserve::{PROBE_FILE, Reserve, SpareSpace};
 use crate::restore::Restore;
-use crate::store::{NEW_FILE, OpenError, STORE_DIR, STORE_FILE, Store, StoreOptions, disk_fault};
+use crate::storage::backend::Gate;
+use crate::storage::corruption_marker::{DISTRUST_FILE, distrust, read_marker};
+use crate::storage::space::{SPOOL_PREFIX, Space};
+use crate::store::{
+    NEW_FILE, OpenError, STORE_DIR, STORE_FILE, Store, StoreOptions, Written, disk_fault,
+};
 use crate::view::{Slot, View};
-use batch::{Cost, apply_batch};
+use batch::apply_batch;
 use bytes::Bytes;
 use checkpointing::CheckpointState;
 use compacting::CompactionState;
 use holdfast_consensus::fault::StoreFault;
-use holdfast_consensus::traits::{Applied, StateMachine};
+use holdfast_consensus::traits::{Applied, DiskPlan, StateMachine};
 use holdfast_consensus::{Body, Entries, Index, LogId, SnapshotMeta};
 use holdfast_log::disk::Disk;
 use std::sync::Arc;
 
+/// Release 0.1.3 may have left this file.
+const PROBE_FILE: &str = "store/probe";
 const RESTORE_PREFIX: &str = "restore-";
 /// The maximum page cache of a store that is being restored, in bytes. Rows arrive in key order, so
 /// no page is needed twice.
@@ -39,6 +47,7 @@ pub struct Metastore<D: Disk> {
     options: StoreOptions,
     slot: Arc<Slot>,
     header: Header,
+    history: Head,
     /// Last entry covered by a completed checkpoint of the file in use.
     durable: LogId,
     checkpointing: CheckpointState,
@@ -52,8 +61,12 @@ pub struct Metastore<D: Disk> {
     /// failed sync the kernel may drop the pages and report success the next time, so the content
     /// must never be used again.
     must_recreate: bool,
-    /// Space for the file's next growth, if the options ask for it.
-    reserve: Option<Arc<Reserve<D>>>,
+    /// Present if the options ask for a reserve.
+    space: Option<Space<D>>,
+    /// A snapshot is using the ballast.
+    is_ballast_lent: bool,
+    /// A corrupt store was already set aside in this run.
+    has_rebuilt: bool,
     /// The reason why the file was found corrupt. The file is marked and is not used again.
     corruption: Option<String>,
     /// The last error occurred before the store was modified, so the store need not be reopened.
@@ -95,30 +108,50 @@ impl<D: Disk> Metastore<D> {
             disk.make_dir(STORE_DIR).map_err(|e| disk_fault("make the store's directory", &e))?;
             disk.sync_dir("").map_err(|e| disk_fault("sync the data directory", &e))?;
         }
-        let reserve = options.reserve.then(|| Arc::new(Reserve::open(disk.clone())));
-        let mut machine = Self {
-            reserve,
-            can_skip_reopen: false,
+        let space = options.reserve.then(|| Space::new(disk.clone(), options.group));
+        let mut machine = Self::closed(disk, options);
+        (machine.space, machine.must_recreate) = (space, !present);
+        machine.corruption = read_marker(&machine.disk)?;
+        machine.open_file(None)?;
+        // Clean up last, so that a rejected directory stays unmodified.
+        remove_leftovers(&machine.disk, &[RESTORE_PREFIX, SPOOL_PREFIX])?;
+        machine.configure_space(|_| {});
+        Ok(machine)
+    }
+
+    fn closed(disk: D, options: StoreOptions) -> Self {
+        Self {
+            disk,
             options,
-            slot: Arc::new(Slot::default()),
+            slot: Arc::default(),
             header: Header::default(),
+            history: Head::default(),
             durable: LogId::default(),
             checkpointing: CheckpointState::default(),
             compacting: CompactionState::default(),
             skipped: 0,
             restores: 0,
             restoring: None,
-            must_recreate: !present,
-            corruption: read_marker(&disk)?,
-            disk,
+            must_recreate: false,
+            space: None,
+            is_ballast_lent: false,
+            has_rebuilt: false,
+            corruption: None,
+            can_skip_reopen: false,
             newest_type: kind::NEWEST,
             observer: None,
             on_revision: None,
-        };
-        machine.open_file()?;
-        // Clean up last, so that a rejected directory stays unmodified.
-        remove_leftovers(&machine.disk)?;
-        Ok(machine)
+        }
+    }
+
+    /// Makes a store that was just opened the live one.
+    fn install(&mut self, store: Store, header: Header) {
+        (self.durable, self.header) = (header.last, header);
+        let store = Arc::new(store);
+        self.checkpointing.set_store(&store);
+        self.compacting.on_opened(&store);
+        self.space.iter_mut().for_each(Space::invalidate);
+        self.slot.install(store);
     }
 
     /// Opens a fenced member's store read-only. Nothing is written to it or next to it. If there is
@@ -139,30 +172,9 @@ impl<D: Disk> Metastore<D> {
             None | Some(Err(OpenError::Untrusted(_))) => Store::in_memory(&options)?,
             Some(Err(error)) => return Err(error),
         };
-        let (store, slot, mut checkpointing) =
-            (Arc::new(store), Arc::new(Slot::default()), CheckpointState::default());
-        checkpointing.set_store(&store);
-        slot.install(store);
-        let durable = header.last;
-        Ok(Self {
-            disk,
-            options,
-            slot,
-            header,
-            durable,
-            checkpointing,
-            compacting: CompactionState::default(),
-            skipped: 0,
-            restores: 0,
-            restoring: None,
-            must_recreate: false,
-            corruption: None,
-            reserve: None,
-            can_skip_reopen: false,
-            newest_type: kind::NEWEST,
-            observer: None,
-            on_revision: None,
-        })
+        let mut machine = Self::closed(disk, options);
+        machine.install(store, header);
+        Ok(machine)
     }
 
     /// Describes the store, if there is one, without writing. Used for the startup decision and for
@@ -222,7 +234,7 @@ impl<D: Disk> Metastore<D> {
     }
 
     /// Opens the file, after recreating it if necessary, and makes it the live store.
-    fn open_file(&mut self) -> Result<(), OpenError> {
+    fn open_file(&mut self, written: Option<Written>) -> Result<(), OpenError> {
         self.abandon();
         self.abandon_compaction()?;
         if self.must_recreate {
@@ -231,16 +243,14 @@ impl<D: Disk> Metastore<D> {
         if let Some(why) = &self.corruption {
             return Err(OpenError::Untrusted(why.clone()));
         }
-        let spare = self.reserve.clone().map(|reserve| reserve as Arc<dyn SpareSpace>);
+        self.compact_in_place()?;
+        let (disk, spare) = (&self.disk, self.ballast());
         let (store, header) =
-            Store::open(&self.disk, STORE_FILE, &self.options, spare, &mut self.must_recreate)?;
+            Store::open(disk, STORE_FILE, &self.options, spare, written, &mut self.must_recreate)?;
         // Otherwise a crash could lose the directory entry, and with it a completed checkpoint.
         sync_dir(&self.disk)?;
-        self.durable = header.last;
-        self.header = header;
-        let store = Arc::new(store);
-        self.checkpointing.set_store(&store);
-        self.slot.install(store);
+        self.history = Source::of(&store.read()).head(&header)?.unwrap_or_default();
+        self.install(store, header);
         Ok(())
     }
 
@@ -332,33 +342,25 @@ impl<D: Disk> Metastore<D> {
         Ok(unapplied)
     }
 
-    /// Returns the reserved space to the file system, for a snapshot or for the store that replaces this one.
-    fn release_reserve(&mut self) {
-        if let Some(reserve) = self.reserve.clone() {
-            // The overlay relies on the reserve. A fault closes the store, which reports it on its next use.
-            let store =
-                self.with_store(|this, store| this.spill(store).map(|()| Arc::clone(store))).ok();
-            reserve.suspend(store.as_ref().and_then(|store| store.growable()));
-        }
-    }
-
     /// Applies as many entries as fit into one transaction. The transaction becomes visible only
     /// once the overlay has room for it.
     fn apply_entries(&mut self, entries: &Entries) -> Result<Vec<(Index, Bytes)>, StoreFault> {
         let is_copying = self.compacting.is_copying();
+        let has_driver = self.space.as_ref().is_some_and(|space| space.log.is_some());
         let (batch, prepared) = self.with_store(|_, store| {
+            let cost_max = if has_driver { store.pacer.batch_cost() } else { u64::MAX };
             store.prepare(|rows, header| {
                 rows.journal = is_copying.then(Vec::new);
-                apply_batch(rows, header, entries.as_slice())
+                apply_batch(rows, header, entries.as_slice(), cost_max)
             })
         })?;
-        let cost = batch.cost.unwrap_or_else(|| Cost::of(entries));
+        let bytes = batch.bytes.unwrap_or_else(|| entries.weight());
         let header = self.with_store(|this, store| {
-            if !this.throttle(store, cost)? {
+            if !this.throttle(store, bytes)? {
                 return Ok(None);
             }
             let header = store.publish(prepared);
-            let rows = header.counts.total().saturating_sub(batch.history_rows);
+            let rows = header.counts.total().saturating_sub(batch.history.rows);
             this.schedule_checkpoint(store, header.last, rows);
             Ok(Some(header))
         })?;
@@ -370,8 +372,10 @@ impl<D: Disk> Metastore<D> {
         self.slot.versions.increment(batch.touched);
         self.slot.growth.fetch_add(batch.growth, std::sync::atomic::Ordering::Release);
         self.compacting.record_changes(batch.growth, batch.journal);
-        self.header = header;
-        self.on_revision.iter().filter(|_| batch.cost.is_some()).for_each(|wake| wake());
+        // A store that applies entries is not waiting to be replaced.
+        (self.header, self.history, self.restoring) = (header, batch.history, None);
+        self.maintain(|_, _| Ok(()));
+        self.on_revision.iter().filter(|_| batch.bytes.is_some()).for_each(|wake| wake());
         if let Some(observer) = &self.observer {
             batch.notices.into_iter().for_each(|(at, notice)| observer(at, notice));
         }
@@ -424,11 +428,19 @@ impl<D: Disk> StateMachine for Metastore<D> {
     }
 
     fn frees(command: &Bytes) -> bool {
-        freeing::frees(command)
+        admission::frees(command)
     }
 
     fn frees_in(view: &View, command: &Bytes) -> bool {
-        freeing::frees_in(view, command)
+        admission::frees_in(view, command)
+    }
+
+    fn exceeds_quota(view: &View, command: &Bytes, pending: u64) -> bool {
+        admission::exceeds_quota(view, command, pending)
+    }
+
+    fn disk_plan(view: &View) -> Option<DiskPlan> {
+        view.disk_plan()
     }
 
     fn confirm(view: &View, question: &Bytes) -> Option<(Index, Bytes)> {
@@ -459,8 +471,10 @@ impl<D: Disk> StateMachine for Metastore<D> {
     }
 
     fn pin(&mut self) -> Result<(SnapshotMeta, Image), StoreFault> {
-        self.with_store(|_, store| {
-            let image = Image::new(Arc::clone(store));
+        self.with_store(|this, store| {
+            let mut image = Image::new(Arc::clone(store));
+            image.measures_density = this.space.as_ref().is_some_and(|it| it.status.needs_density);
+            image.pace_writes();
             Ok((image.reader().header.label(), image))
         })
     }
@@ -479,16 +493,15 @@ impl<D: Disk> StateMachine for Metastore<D> {
             )));
         }
         self.abandon_compaction()?;
-        remove_leftovers(&self.disk)?;
-        self.release_reserve();
+        remove_leftovers(&self.disk, &[RESTORE_PREFIX])?;
         self.restores += 1;
         let path = format!("{STORE_DIR}/{RESTORE_PREFIX}{}.redb", self.restores);
         // The header of the unfinished file marks it as empty, in case it is ever opened.
         let header = Header::default();
-        // Reserve the size that the last attempt failed to reach. An attempt that cannot succeed
-        // then writes nothing.
-        let failed_len = self.restoring.as_ref().map_or(0, |gate| gate.failed_len());
-        let bytes = meta.bytes.max(failed_len);
+        // Ask for more than the last attempt has found. An attempt that cannot succeed then writes nothing.
+        let full_at = self.restoring.as_ref().map_or(0, |gate| gate.full_at());
+        let bytes = meta.bytes.max(full_at + full_at / 8);
+        self.make_room_for_restore(meta, bytes)?;
         let cache_bytes = self.options.cache_bytes.min(RESTORE_CACHE);
         let options = StoreOptions { cache_bytes, ..self.options.clone() };
         let store = Store::create(&self.disk, &path, &options, &header, bytes);
@@ -510,7 +523,7 @@ impl<D: Disk> StateMachine for Metastore<D> {
                 "the stream ended before its footer: nothing was installed".to_owned(),
             ));
         }
-        drop(restored);
+        let written = restored.into_written();
         let cause = StoreFault::Poisoned { detail: "it is being replaced".to_owned() };
         self.slot.close(self.header.last.index, cause);
         self.abandon();
@@ -521,47 +534,48 @@ impl<D: Disk> StateMachine for Metastore<D> {
         self.restoring = None;
         self.clear_corruption_marker()?;
         self.slot.set_rebuilt(false);
-        self.open_file()?;
-        if let Some(reserve) = &self.reserve {
-            reserve.resume();
-        }
+        self.open_file(Some(written))?;
+        self.is_ballast_lent = false;
+        self.with_store(|this, store| this.update_space(store))?;
         Ok(self.status())
     }
 
     fn low(&self) -> bool {
-        self.reserve.as_ref().is_some_and(|reserve| reserve.low())
+        self.space.as_ref().is_some_and(|space| space.low.is_some())
     }
 
     fn lacks(&self) -> Option<String> {
-        self.reserve.as_ref()?.low_reason()
+        self.space.as_ref()?.low.clone()
     }
 
     fn make_room(&mut self) {
-        if let (Some(reserve), Ok(store)) = (&self.reserve, self.slot.store())
-            && let Some(file) = store.growable()
-        {
-            if self.restoring.is_none() {
-                reserve.resume();
-            }
-            // The driver retries soon. Until then, `low` reports the failure.
-            reserve.fill(file).ok();
-        }
+        self.is_ballast_lent = false;
+        self.compacting.count_down();
+        self.maintain(|this, store| {
+            this.space.iter_mut().for_each(|space| space.tick(store.pacer.churn()));
+            this.release_stale_stores()?;
+            this.unblock(store)?;
+            this.close_if_oversized()
+        });
     }
 
     fn give_room(&mut self) {
-        self.release_reserve();
-        self.reserve.iter().for_each(|reserve| reserve.on_lent_to_snapshot());
+        self.is_ballast_lent = true;
+        self.maintain(|this, _| {
+            this.set_low("a snapshot is using its reserved space");
+            this.space.iter().try_for_each(Space::release_ballast)
+        });
     }
 
     fn reopen(&mut self) -> Result<Applied, StoreFault> {
         // It may be the restore's file, and not the live one, that ran out of space.
-        let restore_lacked_space =
-            self.restoring.as_ref().is_some_and(|gate| gate.failed_len() > 0);
+        let restore_lacked_space = self.restoring.as_ref().is_some_and(|gate| gate.full_at() > 0);
         if restore_lacked_space {
             self.abandon_compaction()?;
-            remove_leftovers(&self.disk)?;
+            remove_leftovers(&self.disk, &[RESTORE_PREFIX])?;
         }
         if (std::mem::take(&mut self.can_skip_reopen) || restore_lacked_space)
+            && !self.must_recreate
             && self.slot.store().is_ok()
         {
             // A store that rejects entries gets no space until it notices that its checkpoint has
@@ -571,7 +585,7 @@ impl<D: Disk> StateMachine for Metastore<D> {
         }
         let cause = StoreFault::Poisoned { detail: "it is being reopened".to_owned() };
         self.slot.close(self.header.last.index, cause);
-        self.open_file()?;
+        self.reopen_or_rebuild()?;
         Ok(self.status())
     }
 }
@@ -588,10 +602,11 @@ fn store_exists<D: Disk>(disk: &D) -> Result<bool, StoreFault> {
     Ok(list_store_dir(disk)?.iter().any(|name| STORE_FILE.ends_with(&format!("/{name}"))))
 }
 
-fn remove_leftovers<D: Disk>(disk: &D) -> Result<(), StoreFault> {
+fn remove_leftovers<D: Disk>(disk: &D, prefixes: &[&str]) -> Result<(), StoreFault> {
     for name in list_store_dir(disk)? {
         let path = format!("{STORE_DIR}/{name}");
-        if name.starts_with(RESTORE_PREFIX) || path == NEW_FILE || path == PROBE_FILE {
+        if prefixes.iter().any(|it| name.starts_with(it)) || path == NEW_FILE || path == PROBE_FILE
+        {
             remove(disk, &path)?;
         }
     }

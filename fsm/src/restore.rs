@@ -3,7 +3,7 @@
 use crate::header::Header;
 use crate::records;
 use crate::snapshot::{Parser, Part};
-use crate::store::Store;
+use crate::store::{Store, Written};
 use holdfast_consensus::SnapshotMeta;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::SnapshotSink;
@@ -60,6 +60,10 @@ impl Restore {
 
     pub(crate) fn label(&self) -> &SnapshotMeta {
         &self.0.label
+    }
+
+    pub(crate) fn into_written(self) -> Written {
+        self.0.store.into_written()
     }
 
     /// True once everything has been verified and is durable.

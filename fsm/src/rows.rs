@@ -3,15 +3,15 @@
 use crate::digest::record_hash;
 use crate::effects::Effects;
 use crate::header::Header;
-use crate::mvcc::layout::Version;
+use crate::mvcc::layout::{Version, is_marker};
 use crate::mvcc::recorder::Recorder;
 use crate::mvcc::source::Source;
 use crate::notes::Note;
 use crate::notice::Notice;
-use crate::overlay::{Gaps, Layer, Order, Row};
 use crate::reader::{Flow, Reader, decode};
 use crate::records::{Counts, Record, TableId};
 use crate::rules::{KV_LIFETIMES, KV_RESERVED};
+use crate::storage::overlay::{Gaps, Layer, Order, Row};
 use crate::versions::{Family, Touched};
 use holdfast_consensus::Index;
 use holdfast_consensus::fault::StoreFault;
@@ -25,6 +25,8 @@ const GAP_REMOVALS: usize = 4;
 pub(crate) struct Changes {
     pub(crate) layer: Layer,
     pub(crate) gaps: Gaps,
+    pub(crate) growth: i64,
+    pub(crate) marker_growth: i64,
 }
 
 /// The records, open for writing.
@@ -55,8 +57,8 @@ pub(crate) struct Rows<'txn> {
     pub(crate) history: Recorder,
     /// Whether a key may have a TTL, once that is known.
     pub(crate) has_ttls: Option<bool>,
-    /// The number of changed rows, except those of the history that are adjacent to each other.
-    pub(crate) scattered: usize,
+    /// The part of `growth` that is deletion markers.
+    marker_growth: i64,
 }
 
 impl<'txn> Rows<'txn> {
@@ -76,7 +78,7 @@ impl<'txn> Rows<'txn> {
             notice: None,
             history: Recorder::default(),
             has_ttls: None,
-            scattered: 0,
+            marker_growth: 0,
         }
     }
 
@@ -174,7 +176,7 @@ impl<'txn> Rows<'txn> {
     /// Writes a row of the `kv` table whose current content the caller has read. This saves a search.
     pub(crate) fn replace(&mut self, key: &[u8], old: Option<&[u8]>, new: &[u8]) {
         self.update_flags(key);
-        self.scattered += usize::from(self.insert(TableId::Kv, key, new).is_none());
+        self.insert(TableId::Kv, key, new);
         old.into_iter().for_each(|old| self.subtract(TableId::Kv, measure(TableId::Kv, key, old)));
         self.count_change(TableId::Kv, key);
     }
@@ -188,7 +190,6 @@ impl<'txn> Rows<'txn> {
     fn write(&mut self, table: TableId, key: &[u8], value: &[u8]) -> Result<bool, StoreFault> {
         let replaced = self.insert(table, key, value);
         let old = self.measure_old(table, key, replaced.as_ref())?;
-        self.scattered += usize::from(replaced.is_none());
         old.into_iter().for_each(|old| self.subtract(table, old));
         Ok(old.is_none())
     }
@@ -206,7 +207,9 @@ impl<'txn> Rows<'txn> {
 
     /// Writes a row of the revision history, which does not count as a change of any key.
     pub(crate) fn put_internal(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreFault> {
+        let before = self.growth;
         self.history.head.rows += u64::from(self.write(TableId::Kv, key, value)?);
+        self.marker_growth += i64::from(is_marker(key)) * (self.growth - before);
         Ok(())
     }
 
@@ -217,7 +220,9 @@ impl<'txn> Rows<'txn> {
     }
 
     pub(crate) fn remove_internal(&mut self, key: &[u8]) -> Result<(), StoreFault> {
+        let before = self.growth;
         self.history.head.rows -= u64::from(self.erase(TableId::Kv, key)?);
+        self.marker_growth += i64::from(is_marker(key)) * (self.growth - before);
         Ok(())
     }
 
@@ -241,7 +246,6 @@ impl<'txn> Rows<'txn> {
         let existed = self.erase(table, key)?;
         if existed {
             self.count_change(table, key);
-            self.scattered += 1;
         }
         Ok(existed)
     }
@@ -374,7 +378,12 @@ impl<'txn> Rows<'txn> {
     pub(crate) fn finish(self, header: &mut Header) -> Changes {
         header.digest = self.digest;
         header.counts = self.counts;
-        Changes { layer: self.written, gaps: self.gaps.into_inner() }
+        Changes {
+            layer: self.written,
+            gaps: self.gaps.into_inner(),
+            growth: self.growth,
+            marker_growth: self.marker_growth,
+        }
     }
 }
 
@@ -390,7 +399,7 @@ pub(crate) fn measure(table: TableId, key: &[u8], value: &[u8]) -> (u128, i64) {
     (record_hash(table as u8, &key[1..], value), size(key, value))
 }
 
-const fn size(key: &[u8], value: &[u8]) -> i64 {
+pub(crate) const fn size(key: &[u8], value: &[u8]) -> i64 {
     (key.len() + value.len()) as i64
 }
 

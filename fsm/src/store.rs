@@ -1,44 +1,37 @@
-//! One open store: its file, and the overlay of changes that are not in the file yet.
+//! Opens the store's file, and runs transactions on its records.
 
-pub(crate) mod cache;
-mod file;
-pub(crate) mod flush;
 pub(crate) mod index;
-mod records;
 
-pub(crate) use file::{NoteRows, Transaction};
+pub use crate::storage::STORE_DIR;
+pub(crate) use crate::storage::disk_fault;
 
-use crate::backend::{Gate, StoreFile};
 use crate::header::{HEADER_KEY, Header, HeaderFault};
 use crate::memory::{MemoryShares, UNIT_MAX};
-use crate::overlay::{Gaps, Limits};
-use crate::reader::Reader;
-use crate::reserve::{GrowableFile, SpareSpace};
-use crate::rows::{Changes, Rows};
-use cache::RowCache;
-use file::File;
-use flush::Flush;
+use crate::mvcc::layout::Section;
+use crate::reader::Flow;
+use crate::rows::{Changes, Rows, after_prefix, size};
+use crate::storage::backend::Checksums;
+use crate::storage::ballast::SpareSpace;
+use crate::storage::file::File;
+use crate::storage::overlay::{Limits, Row};
+use crate::storage::{Density, Engine, Meta, ROW_BYTES};
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{ClusterId, LogId};
-use holdfast_log::disk::{Disk, DiskFile, Mode, is_full};
+use holdfast_log::MemDisk;
+use holdfast_log::disk::{Disk, DiskFile, Mode};
 use index::KeyIndex;
-use redb::{TableDefinition, Value};
-use std::io;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError};
 use thiserror::Error;
 
-/// Directory of the store, below the root of the disk.
-pub const STORE_DIR: &str = "store";
 /// The live store. It is always complete, because a new or restored store is built in another file
 /// and then renamed.
 pub const STORE_FILE: &str = "store/meta.redb";
 /// A store under construction.
 pub(crate) const NEW_FILE: &str = "store/new.redb";
 
-/// A store up to this length has the checksum of every page verified before it is used. That
-/// includes redb's internal pages, whose corruption can abort the process instead of returning a
-/// fault. A larger store that crashes this way is marked, and is set aside at the next start.
-const VERIFY_AT_OPEN_BYTES: u64 = 16 << 20;
+/// An inspection verifies every page of a store up to this length. Opening a store for writing does
+/// so at any length.
+const INSPECTED_BYTES_MAX: u64 = 16 << 20;
 
 /// How a store is opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,8 +44,7 @@ pub struct StoreOptions {
     pub group: u64,
     /// Memory for cached pages, in bytes. Changes that wait for a checkpoint may take three quarters as much again.
     pub cache_bytes: usize,
-    /// Preallocate blocks for the file's next growth. A full disk is then detected before pages are
-    /// written, and reads do not wait while the file grows.
+    /// Hold the disk space for the next checkpoint and snapshot, and keep serving on a full disk.
     pub reserve: bool,
 }
 
@@ -126,49 +118,48 @@ impl From<StoreFault> for OpenError {
     }
 }
 
-/// Turns an error of the disk into a fault.
-pub(crate) fn disk_fault(what: &str, error: &io::Error) -> StoreFault {
-    let detail = format!("{what}: {error}");
-    if is_full(error) { StoreFault::Full { detail } } else { StoreFault::Poisoned { detail } }
-}
-
 /// One open store.
-#[derive(Debug)]
-pub(crate) struct Store {
-    /// The newest state. The lock is never held during I/O.
-    state: RwLock<Arc<Reader>>,
-    gaps: Mutex<Gaps>,
-    flush: Flush,
+pub(crate) type Store = Engine<Model>;
+
+/// What a state has beside its rows.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Model {
+    pub(crate) header: Header,
+    pub(crate) index: Arc<KeyIndex>,
     /// Held while a range is being indexed.
-    indexing: Mutex<()>,
-    limits: Mutex<Limits>,
-    file: File,
-    /// Size of the first complete image that was read from it.
-    image_bytes: OnceLock<u64>,
+    indexing: Arc<Mutex<()>>,
+    /// The bytes of all keys and values. It is not measured in a store that is opened read-only.
+    pub(crate) bytes: u64,
+    /// The part of it that is deletion markers.
+    pub(crate) marker_bytes: u64,
 }
 
-/// The size of the overlay.
-#[derive(Copy, Clone, Debug)]
-pub(crate) struct Backlog {
-    /// Bytes of changes since the newest checkpoint began.
-    pub(crate) active: usize,
-    /// The removals among those changes.
-    pub(crate) removals: usize,
-    /// Bytes that the checkpoint in progress has yet to write.
-    pub(crate) frozen: usize,
-    /// Rows in both layers.
-    pub(crate) rows: usize,
-}
-
-impl Backlog {
-    pub(crate) const fn bytes(self) -> usize {
-        self.active + self.frozen
+impl Model {
+    /// The size of the state, which is about that of its snapshot.
+    pub(crate) fn state_bytes(&self) -> u64 {
+        self.bytes + ROW_BYTES * self.header.counts.total()
     }
+}
+
+impl Meta for Model {
+    fn header_row(&self) -> Row {
+        Row::new(&HEADER_KEY, Some(&self.header.encode()))
+    }
+
+    fn digest(&self) -> u128 {
+        self.header.digest
+    }
+}
+
+/// What is known of a file that this process has just written, so that opening it needs no scan.
+pub(crate) struct Written {
+    checksums: Checksums,
+    bytes: u64,
 }
 
 impl Store {
     /// Creates a store at `path` with this header. The file is synced, but its directory entry is
-    /// not. Nothing is written if the preallocation of `bytes` fails.
+    /// not. Nothing is written unless `bytes` of disk space are free.
     pub(crate) fn create<D: Disk>(
         disk: &D,
         path: &str,
@@ -181,21 +172,25 @@ impl Store {
             .map_err(|e| disk_fault(&format!("create {path}"), &e))?;
         if options.reserve
             && bytes > 0
-            && let Err(e) = file.reserve(bytes)
+            && let Err(e) = file.reserve(bytes).and_then(|_| file.set_len(0))
         {
             // A leftover that cannot be removed now is removed before the next attempt.
             disk.unlink(path).ok();
             return Err(disk_fault(&format!("reserve {bytes} bytes for {path}"), &e));
         }
-        Self::initialize(File::open(file, options, None, false)?.0, options, header)
-    }
-
-    fn initialize(file: File, options: &StoreOptions, header: &Header) -> Result<Self, StoreFault> {
+        let file =
+            File::open(Box::new(file), options.cache_bytes, None, Some(Checksums::default()))?;
+        file.io.flush_buffered().map_err(|e| disk_fault(&format!("create {path}"), &e))?;
         file.write(true, |txn| {
-            txn.write_header(header)?;
+            txn.write_rows(&[Row::new(&HEADER_KEY, Some(&header.encode()))])?;
             txn.create_idle_table(header.last.index.next())
         })?;
         Ok(Self::from_file(file, options)?)
+    }
+
+    /// Closes a store whose state is durable.
+    pub(crate) fn into_written(self) -> Written {
+        Written { checksums: self.checksums(), bytes: self.read().bytes }
     }
 
     /// Checks the store at `path` for consistency and against the options, and opens it for
@@ -208,11 +203,30 @@ impl Store {
         path: &str,
         options: &StoreOptions,
         spare: Option<Arc<dyn SpareSpace>>,
+        written: Option<Written>,
         must_recreate: &mut bool,
     ) -> Result<(Self, Header), OpenError> {
-        let (file, buffered) = Self::open_buffered(disk, path, options, spare, Mode::Write)?;
+        let (checksums, bytes) = written.map(|it| (it.checksums, it.bytes)).unzip();
+        let file = open_existing(disk, path, Mode::Write)?.0;
+        let file = File::open(file, options.cache_bytes, spare, checksums)?;
+        let io = Arc::clone(&file.io);
         let (store, header) = Self::checked(file, options)?;
-        if let Err(e) = buffered.flush_buffered() {
+        let framing = ROW_BYTES * header.counts.total();
+        match bytes {
+            Some(bytes) => {
+                store.set_density(Density { bytes: bytes + framing, pages: store.allocated()? })
+            }
+            None => store.measure_density(&store.read().base)?,
+        }
+        let header_bytes = size(&HEADER_KEY, &header.encode()).cast_unsigned() + ROW_BYTES;
+        let bytes = bytes.unwrap_or(store.density().bytes.saturating_sub(framing + header_bytes));
+        let (markers, mut marker_bytes) = (Section::Deleted.prefix(), 0);
+        store.read().scan_range((&markers, &after_prefix(&markers)), |key, value| {
+            marker_bytes += size(key, value).cast_unsigned();
+            Ok(Flow::Continue)
+        })?;
+        store.update(|it| (it.meta.bytes, it.meta.marker_bytes) = (bytes, marker_bytes));
+        if let Err(e) = io.flush_buffered().and_then(|()| io.make_sparse()) {
             *must_recreate |= store.gate().sync_failed();
             return Err(disk_fault("open the store", &e).into());
         }
@@ -235,11 +249,9 @@ impl Store {
         path: &str,
         options: &StoreOptions,
     ) -> Result<(Self, Header), OpenError> {
-        let (mut file, _) = Self::open_buffered(disk, path, options, None, Mode::Read)?;
-        if file.gate.len() <= VERIFY_AT_OPEN_BYTES && !file.has_valid_pages()? {
-            return Err(OpenError::Untrusted("its page checksums do not match".to_owned()));
-        }
-        Self::checked(file, options)
+        let (file, len) = open_existing(disk, path, Mode::Read)?;
+        let checksums = (len > INSPECTED_BYTES_MAX).then(Checksums::default);
+        Self::checked(File::open(file, options.cache_bytes, None, checksums)?, options)
     }
 
     /// An empty store without a file.
@@ -250,48 +262,16 @@ impl Store {
             group: options.group,
             ..Header::default()
         };
-        Ok((Self::initialize(File::in_memory(options)?, options, &header)?, header))
-    }
-
-    /// Opens the store's file with all writes buffered in memory.
-    #[expect(clippy::type_complexity, reason = "this return type is used only once")]
-    fn open_buffered<D: Disk>(
-        disk: &D,
-        path: &str,
-        options: &StoreOptions,
-        spare: Option<Arc<dyn SpareSpace>>,
-        mode: Mode,
-    ) -> Result<(File, Arc<StoreFile<D::File>>), OpenError> {
-        let file = disk.open(path, mode).map_err(|e| disk_fault(&format!("open {path}"), &e))?;
-        let empty = file.is_empty().map_err(|e| disk_fault(&format!("length of {path}"), &e))?;
-        if empty {
-            // redb would initialize an empty file as a new database.
-            return Err(OpenError::Untrusted("it has no content".to_owned()));
-        }
-        Ok(File::open(file, options, spare, true)?)
+        Ok((Self::create(&MemDisk::new(), "empty.redb", options, &header, 0)?, header))
     }
 
     fn from_file(file: File, options: &StoreOptions) -> Result<Self, OpenError> {
-        let base = file.read()?;
-        let header = base.get(&HEADER_KEY, Header::decode)?;
+        let header = file.read()?.get(&HEADER_KEY, Header::decode)?;
         let header =
             header.ok_or_else(|| OpenError::Untrusted("it has no header".to_owned()))??;
-        let notes_from = (!base.has_idle_table()?).then(|| header.last.index.next());
-        let (active, frozen, index, cache, number, gaps, flush, indexing, image_bytes) =
-            Default::default();
-        let state = Reader {
-            header,
-            active,
-            frozen,
-            base: Arc::new(base),
-            index,
-            cache,
-            number,
-            notes_from,
-        };
-        let limits = Mutex::new(Limits::of(MemoryShares::beside_cache(options.cache_bytes), 0));
-        let state = RwLock::new(Arc::new(state));
-        Ok(Self { state, gaps, flush, indexing, limits, file, image_bytes })
+        let limits = Limits::of(MemoryShares::beside_cache(options.cache_bytes), 0);
+        let next = header.last.index.next();
+        Ok(Self::new(file, Model { header, ..Model::default() }, next, limits)?)
     }
 
     fn checked(file: File, options: &StoreOptions) -> Result<(Self, Header), OpenError> {
@@ -300,49 +280,6 @@ impl Store {
         reader.header.check(options)?;
         reader.quick_check()?;
         Ok((store, reader.header.clone()))
-    }
-
-    pub(crate) fn limits(&self) -> Limits {
-        *self.limits.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn set_limits(&self, limits: Limits) {
-        *self.limits.lock().unwrap_or_else(PoisonError::into_inner) = limits;
-    }
-
-    pub(crate) fn gate(&self) -> &Arc<Gate> {
-        &self.file.gate
-    }
-
-    /// The file's interface for reserving space. `None` for a store in memory.
-    pub(crate) fn growable(&self) -> Option<&dyn GrowableFile> {
-        self.file.growable.as_deref()
-    }
-
-    /// Bytes of the file's free pages. It scans the whole map.
-    pub(crate) fn free_bytes(&self) -> Result<u64, StoreFault> {
-        self.file.free_bytes()
-    }
-
-    /// The newest state. It does not change while the caller holds it.
-    pub(crate) fn read(&self) -> Arc<Reader> {
-        Arc::clone(&self.state.read().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    pub(crate) fn backlog(&self) -> Backlog {
-        let Reader { active, frozen, .. } =
-            &**self.state.read().unwrap_or_else(PoisonError::into_inner);
-        Backlog {
-            active: active.bytes(),
-            removals: active.removals(),
-            frozen: frozen.bytes(),
-            rows: active.rows() + frozen.rows(),
-        }
-    }
-
-    /// Changes the newest state atomically. Only the parts that a reader holds are copied.
-    fn update<T>(&self, change: impl FnOnce(&mut Reader) -> T) -> T {
-        change(Arc::make_mut(&mut self.state.write().unwrap_or_else(PoisonError::into_inner)))
     }
 
     /// Runs a transaction on the overlay. Readers see all of its changes together with the new header, or none if it
@@ -368,44 +305,30 @@ impl Store {
     }
 
     /// Makes a prepared transaction visible.
-    pub(crate) fn publish(&self, (Changes { layer, gaps }, header): (Changes, Header)) -> Header {
-        *self.gaps.lock().unwrap_or_else(PoisonError::into_inner) = gaps;
-        let limits = self.limits();
-        let (mut cache, number) = {
-            let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
-            (Arc::clone(&state.cache), state.number + 1)
-        };
-        if cache.max_bytes() != limits.cached {
-            cache = Arc::new(RowCache::new(limits.cached));
-        }
-        cache.apply(&layer, number);
-        self.update(|state| {
-            // A replaced cache may be large, so it is dropped after the lock is released.
-            std::mem::swap(&mut state.cache, &mut cache);
-            state.number = number;
-            KeyIndex::apply(&mut state.index, &layer, limits.index);
-            Arc::make_mut(&mut state.active).absorb(layer);
-            state.header.clone_from(&header);
+    pub(crate) fn publish(&self, (changes, header): (Changes, Header)) -> Header {
+        *self.gaps.lock().unwrap_or_else(PoisonError::into_inner) = changes.gaps;
+        let index_bytes = self.limits().index;
+        self.write_layer(changes.layer, |model, layer| {
+            KeyIndex::apply(&mut model.index, layer, index_bytes);
+            model.header.clone_from(&header);
+            model.bytes = model.bytes.saturating_add_signed(changes.growth);
+            model.marker_bytes = model.marker_bytes.saturating_add_signed(changes.marker_growth);
         });
         header
     }
+}
 
-    /// All rows of a table of per-entry notes, including those that were in the overlay.
-    pub(crate) fn notes<V: Value + 'static>(
-        &self,
-        table: TableDefinition<'static, u64, V>,
-    ) -> Result<NoteRows, StoreFault> {
-        self.drain()?;
-        self.file.notes(table)
-    }
-
-    /// Size of the first complete image that was read from this file since it was opened.
-    pub(crate) fn image_bytes(&self) -> Option<u64> {
-        self.image_bytes.get().copied()
-    }
-
-    pub(crate) fn record_image_bytes(&self, bytes: u64) {
-        self.image_bytes.get_or_init(|| bytes);
+/// Opens the file of a store, and returns it with its length.
+pub(crate) fn open_existing<D: Disk>(
+    disk: &D,
+    path: &str,
+    mode: Mode,
+) -> Result<(Box<dyn DiskFile>, u64), OpenError> {
+    let file = disk.open(path, mode).map_err(|e| disk_fault(&format!("open {path}"), &e))?;
+    match file.len().map_err(|e| disk_fault(&format!("length of {path}"), &e))? {
+        // redb would initialize an empty file as a new database.
+        0 => Err(OpenError::Untrusted("it has no content".to_owned())),
+        len => Ok((Box::new(file), len)),
     }
 }
 

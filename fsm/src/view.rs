@@ -8,13 +8,13 @@ mod cache;
 mod evidence;
 mod mvcc;
 mod placement;
+mod space;
 mod streams;
 mod tombstones;
 mod topics;
 mod trust;
 mod ttl;
 
-use crate::compaction::{Compaction, CompactionStatus};
 use crate::header::Header;
 use crate::image::Image;
 use crate::once;
@@ -23,6 +23,7 @@ use crate::records::{
     self, Counts, KvValue, Member, Record, Stamp, TableId, Tombstone, Topic, tombstone_key,
 };
 use crate::rows::after_prefix;
+use crate::storage::compaction::{Compaction, CompactionStatus};
 use crate::store::Store;
 pub use crate::versions::Family;
 use crate::versions::Versions;
@@ -134,6 +135,8 @@ pub(crate) struct Slot {
     pub(crate) compaction: CompactionStatus,
     /// The net bytes that entries have added to the records since the store was first opened.
     pub(crate) growth: AtomicI64,
+    /// `None` if the store manages no disk space.
+    space: RwLock<Option<space::Published>>,
 }
 
 #[derive(Debug, Default)]
@@ -291,15 +294,7 @@ impl View {
         self.open_store().map(|(_, _, store, _)| store.gate().len())
     }
 
-    /// The same without the records that were deleted since the file was opened or compacted, and whose space was not
-    /// reused.
-    #[doc(hidden)]
-    pub fn file_bytes_in_use(&self) -> Result<u64, ReadError> {
-        Ok(self.file_bytes()?.saturating_sub(self.slot.compaction.deleted.load(Ordering::Relaxed)))
-    }
-
-    /// Requests a compaction of the store's file, and returns the cell that receives its outcome. A compaction advances
-    /// with checkpoints, so only while entries are applied.
+    /// Requests a compaction of the store's file, and returns the cell that receives its outcome.
     #[doc(hidden)]
     #[must_use]
     pub fn request_compaction(&self) -> Arc<OnceLock<Compaction>> {

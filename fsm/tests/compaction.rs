@@ -160,14 +160,13 @@ fn failed_compaction_is_reported_and_retried() {
 }
 
 #[test]
-fn snapshot_detects_deletes_from_before_restart() {
+fn opening_detects_deletes_from_before_restart() {
     let (disk, all) = (MemDisk::new(), history());
     let (mut machine, _reports) = emptied(&disk, &all);
     // The first slice does not complete the copy.
     machine.checkpoint().unwrap();
     let before = file_bytes(&machine);
     let mut machine = open(&disk.kill());
-    snapshot(&mut machine);
     finish(&mut machine, &all);
     assert!(file_bytes(&machine) <= before / 2, "{before} to {}", file_bytes(&machine));
 }

@@ -86,11 +86,9 @@ fn full_store_rejects_entries_stays_open_and_recovers() {
         let disk = MemDisk::new();
         disk.set_full_kind(kind);
         check_rejects_and_recovers(disk.clone(), &disk);
-        assert!(!disk.files().contains_key("store/reserve"), "no ballast file is needed");
         let disk = MemDisk::new();
         disk.set_full_kind(kind);
         check_rejects_and_recovers(NoPreallocDisk(disk.clone()), &disk);
-        assert!(disk.files().contains_key("store/reserve"), "a ballast file holds the space");
     }
 }
 
@@ -280,4 +278,41 @@ fn restore_uses_reserve_and_skips_hopeless_attempts() {
     disk.set_budget(None);
     machine.make_room();
     assert!(!machine.low(), "the reserve is refilled after the restore");
+}
+
+/// The disk fills up at each point of a checkpoint, including its commit.
+#[test]
+fn checkpoint_that_waits_for_space_is_not_durable() {
+    let mut waited = 0;
+    for (blocks, resumes) in (0..70).flat_map(|it| [(it, false), (it, true)]) {
+        let disk = MemDisk::new();
+        let mut machine = open(&disk);
+        (1..=100).for_each(|index| _ = apply(&mut machine, index).expect("there is space"));
+        machine.give_room();
+        disk.set_budget(Some(disk.used() + blocks * 4096));
+        let mut durable = machine.begin_checkpoint().expect("it stays open").durable;
+        waited += u32::from(durable.index == Index(0));
+        machine.view().verify_digest().expect("every row is readable");
+        disk.set_budget(None);
+        if resumes {
+            durable = machine.checkpoint().expect("it continues").durable;
+        }
+        let reopened = open(&disk.crash(&mut holdfast_log::mem_disk::LoseAll));
+        assert!(reopened.applied().last >= durable, "with {blocks} blocks");
+    }
+    assert!((20..140).contains(&waited), "{waited} checkpoints have waited");
+}
+
+#[test]
+fn opening_releases_blocks_that_were_never_written() {
+    let disk = MemDisk::new();
+    let mut machine = open(&disk);
+    (1..=3500).for_each(|index| _ = apply(&mut machine, index).expect("there is space"));
+    let applied = machine.checkpoint().expect("there is space");
+    let written = machine.view().disk_usage().expect("it has a reserve").state * 2;
+    let dense = MemDisk::from_files(disk.files());
+    let file = dense.open("store/meta.redb", Mode::Write).expect("it exists");
+    holdfast_log::DiskFile::reserve(&file, 4 * written).expect("there is space");
+    assert_eq!(open(&dense).applied().digest, applied.digest);
+    assert!(dense.used() < written, "{} bytes", dense.used());
 }

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// An operation on more bytes than this is slow.
-const SLOW_BYTES: u64 = 2 << 20;
+const SLOW_BYTES: u64 = 512 << 10;
 
 /// A disk on which each slow operation blocks until another thread has read from the store.
 #[derive(Clone, Debug)]
@@ -114,6 +114,4 @@ fn reads_continue_while_file_grows() {
     assert!(busy.reads.load(Ordering::Relaxed) > 0, "the disk was never busy");
     *busy.channels.lock().expect("unpoisoned") = None;
     reader.join().expect("every read was answered");
-    let files = Disk::list(&disk, "store").expect("listed");
-    assert!(!files.contains(&"reserve".to_owned()), "no ballast file is needed");
 }

@@ -258,8 +258,9 @@ fn extra_reserve_is_released_after_checkpoint() {
     let reserved = disk.used();
     disk.set_budget(Some(reserved));
     machine.checkpoint().expect("the reserve holds the whole overlay");
-    let file = machine.view().file_bytes().expect("open");
-    assert!(disk.used() <= 2 * file && 2 * file < reserved, "{} for {file}", disk.used());
+    (0..2).for_each(|_| machine.make_room());
+    let file = machine.view().disk_usage().expect("it has a reserve").file;
+    assert!(disk.used() <= file + (2 << 20), "{} for {file}", disk.used());
 }
 
 #[test]

@@ -5,7 +5,7 @@
 use crate::common::*;
 use holdfast_consensus::Entries;
 use holdfast_consensus::fault::StoreFault;
-use holdfast_consensus::traits::StateMachine;
+use holdfast_consensus::traits::{SnapshotSource, StateMachine};
 use holdfast_fsm::start::{StoreFacts, facts};
 use holdfast_fsm::{DISTRUST_FILE, Metastore, OpenError, ReadError, StoreOptions};
 use holdfast_log::MemDisk;
@@ -195,4 +195,27 @@ fn corruption_found_in_use_marks_file_permanently() {
     assert!(!disk.files().contains_key(DISTRUST_FILE));
     feed(&mut machine, &all, 20);
     assert_eq!(machine.applied().digest, digests(&all)[1]);
+}
+
+#[test]
+fn flipped_value_is_neither_served_nor_copied() {
+    for is_copied in [false, true] {
+        let (disk, uncached) = (MemDisk::new(), StoreOptions { cache_bytes: 0, ..options() });
+        let mut machine = Metastore::open(disk.clone(), uncached).expect("opens");
+        for key in 0..50 {
+            apply_one(&mut machine, None, &put(&format!("k{key}"), &"v".repeat(1000)));
+        }
+        machine.checkpoint().expect("checkpoints");
+        flip_values(&disk);
+        let found = if is_copied {
+            let mut image = machine.pin().expect("pins").1;
+            std::iter::from_fn(|| image.next_chunk().transpose())
+                .find_map(Result::err)
+                .map(ReadError::Store)
+        } else {
+            machine.view().kv_get(b"k25").err()
+        };
+        assert!(matches!(found, Some(ReadError::Store(StoreFault::Untrusted(_)))), "{found:?}");
+        assert!(untrusted(machine.begin_checkpoint(), "an idle checkpoint").is_err());
+    }
 }

@@ -215,3 +215,23 @@ fn fenced_member_starts_without_usable_store() {
         assert_eq!(disk.files(), files, "not a byte has changed");
     }
 }
+
+/// Neither the inspection nor the digest at open covers a store of this size.
+#[test]
+fn large_store_with_a_flipped_value_is_set_aside() {
+    let disk = formed();
+    let mut started = try_start(&disk).expect("starts");
+    let all = history(5000);
+    persist(&mut started, &all.starting_at(Index(2)));
+    feed(&mut started.store, &all.take(4700), 500);
+    for key in 0..300 {
+        apply_one(&mut started.store, None, &put(&format!("{key}"), &"w".repeat(60_000)));
+    }
+    started.store.checkpoint().expect("checkpoints");
+    let file = &disk.files()["store/meta.redb"];
+    for (block, _) in (0..).zip(file.chunks(4096)).filter(|it| it.1 == [b'w'; 4096]) {
+        disk.flip_bit("store/meta.redb", block * 4096, 0).expect("it exists");
+    }
+    let plan = try_start(&disk.kill()).expect("starts").plan;
+    assert!(matches!(plan, Plan::SetAside { .. }), "{plan:?}");
+}

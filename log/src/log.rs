@@ -28,11 +28,9 @@ use std::sync::{Arc, PoisonError};
 /// a node restart on a full disk.
 pub(crate) const RESERVED_SPARES: usize = 1;
 
-/// Compacted segments that are kept for reuse. Under heavy load one compaction frees about this many.
+/// Compacted segments that are kept for reuse. Under heavy load one compaction frees about this many. On a
+/// full disk they keep the log going, because another process could take the space of a deleted one.
 const RETIRED_MAX: usize = 2;
-
-/// With less free space than this many segments, none is kept for reuse: the store or a snapshot may need the space.
-const RETIRE_HEADROOM: u64 = 4;
 
 /// The space assumed for a batch of small commands, in bytes.
 const SMALL_BATCH_BYTES: u64 = 4 * BLOCK;
@@ -277,12 +275,6 @@ impl<D: Disk> Log<D> {
 
     fn try_compact(&mut self, through: Index) -> Result<Index, LogFault> {
         let through = through.min(self.state.last.index);
-        let headroom = RETIRE_HEADROOM.saturating_mul(self.options.segment_bytes);
-        let may_retire = self.disk.available().is_none_or(|bytes| bytes >= headroom);
-        while let Some(number) = self.retired.pop_if(|_| !may_retire) {
-            (self.disk.unlink(&Name::Unfinished { number }.path()))
-                .map_err(|e| poison("remove a compacted segment", e))?;
-        }
         while let Some((&oldest, segment)) = self.segments.first_key_value() {
             // Keep the segment with the durable position, because a reopen requires it.
             if oldest == self.active.header.unique || oldest == self.durable.segment {
@@ -313,7 +305,7 @@ impl<D: Disk> Log<D> {
                 .compact(self.state.first(), oldest);
             // If the removal fails, a reopen must list the directory again.
             self.dirty = true;
-            self.release_segment(segment, may_retire)?;
+            self.release_segment(segment)?;
             self.dirty = false;
         }
         self.measure_disk();
@@ -323,14 +315,10 @@ impl<D: Disk> Log<D> {
     /// Removes a compacted segment, or keeps its file for reuse as a spare. Zero-filling a new file
     /// for every segment would double the bytes written. A file that a reader may still reference
     /// is never reused.
-    fn release_segment(
-        &mut self,
-        segment: Arc<Segment<D::File>>,
-        may_retire: bool,
-    ) -> Result<(), LogFault> {
+    fn release_segment(&mut self, segment: Arc<Segment<D::File>>) -> Result<(), LogFault> {
         let path = segment.path.clone();
         let usual = segment.header.bytes == self.options.segment_bytes;
-        let wanted = may_retire && usual && self.retired.len() < RETIRED_MAX;
+        let wanted = usual && self.retired.len() < RETIRED_MAX;
         let owned = wanted.then(|| Arc::into_inner(segment)).flatten();
         let mut recycle = owned.is_some_and(|segment| !segment.file.is_shared());
         let released = if recycle {

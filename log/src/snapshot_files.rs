@@ -6,6 +6,8 @@
 //! footer  0 u32, CRC u32 over the rest of the footer, total u64, chunks u64, CRC of all content u32
 //! ```
 
+mod space;
+
 use crate::disk::{Disk, DiskFile, Mode};
 use crate::fault::{is_full, poison};
 use bytes::Bytes;
@@ -13,6 +15,7 @@ use holdfast_consensus::SnapshotMeta;
 use holdfast_consensus::codec;
 use holdfast_consensus::fault::{LogFault, StoreFault};
 use holdfast_consensus::traits::{SNAPSHOT_CHUNK_MAX, SnapshotSink, SnapshotSource, SnapshotStore};
+use space::{InUse, Space};
 use std::fmt::Display;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -26,7 +29,7 @@ const LABEL_MAX: usize = 1 << 20;
 const CHUNK_HEAD: usize = 16;
 const FOOTER: usize = 28;
 /// The file is synced whenever this many bytes are unsynced. The log shares the disk, and waits for each such sync.
-const UNSYNCED_MAX: u64 = 512 << 10;
+const UNSYNCED_MAX: u64 = 1 << 20;
 /// Published snapshots that are kept.
 const KEPT: usize = 2;
 
@@ -36,11 +39,17 @@ pub struct SnapshotFiles<D: Disk> {
     disk: D,
     /// Published, oldest first. The newest was verified in this process.
     published: Arc<Mutex<Vec<SnapshotMeta>>>,
+    /// Held while files are opened, renamed or removed.
+    space: Arc<Mutex<Space>>,
 }
 
 impl<D: Disk> Clone for SnapshotFiles<D> {
     fn clone(&self) -> Self {
-        Self { disk: self.disk.clone(), published: Arc::clone(&self.published) }
+        Self {
+            disk: self.disk.clone(),
+            published: Arc::clone(&self.published),
+            space: Arc::clone(&self.space),
+        }
     }
 }
 
@@ -88,7 +97,8 @@ impl<D: Disk> SnapshotFiles<D> {
         disk.sync_dir(DIR).map_err(|e| poison("open the snapshots", e))?;
         let published = found.map_or_else(|| Self::find(&disk), Ok)?;
         let keep = published.clone();
-        let store = Self { disk, published: Arc::new(Mutex::new(published)) };
+        let store =
+            Self { disk, published: Arc::new(Mutex::new(published)), space: Arc::default() };
         // Remove abandoned partial files. If that fails, the next snapshot removes them.
         store.prune(&keep, false).and_then(|()| store.prune_unfinished()).ok();
         Ok(store)
@@ -97,7 +107,7 @@ impl<D: Disk> SnapshotFiles<D> {
     /// Opens the directory of a fenced member without modifying it.
     pub(crate) fn open_read_only(disk: D) -> Result<Self, LogFault> {
         let published = Arc::new(Mutex::new(Self::find(&disk)?));
-        Ok(Self { disk, published })
+        Ok(Self { disk, published, space: Arc::default() })
     }
 
     /// Removes all partial files but the newest, whose transfer may resume. Each crash during a
@@ -158,26 +168,25 @@ impl<D: Disk> SnapshotFiles<D> {
         if removed { self.disk.sync_dir(DIR) } else { Ok(()) }
     }
 
-    fn try_publish(&self, writer: &SnapshotWriter<D>) -> Result<SnapshotMeta, StoreFault> {
+    /// Completes the file, and verifies it.
+    fn finish(&self, writer: &SnapshotWriter<D>) -> Result<SnapshotMeta, StoreFault> {
         if writer.announced != 0 && writer.announced != writer.offset {
             return Err(snapshot_fault(format!(
                 "{} holds {} bytes where {} were announced",
                 writer.path, writer.offset, writer.announced
             )));
         }
-        let footer = writer.footer();
+        let (footer, len) = (writer.footer(), writer.end + FOOTER as u64);
         (writer.file.write_at(writer.end, &footer))
-            .and_then(|()| writer.file.set_len(writer.end + FOOTER as u64))
+            .and_then(|()| writer.file.len())
+            // Setting the same length would release the preallocated blocks.
+            .and_then(|found| if found == len { Ok(()) } else { writer.file.set_len(len) })
             .and_then(|()| writer.file.sync())
             .map_err(|e| write_fault(&writer.path, &e))?;
         let meta = ChunkReader::open(&self.disk, &writer.path, Mode::Read)?.verify()?;
         if meta != (SnapshotMeta { bytes: writer.offset, ..writer.label.clone() }) {
             return Err(snapshot_fault(format!("{} reads back differently", writer.path)));
         }
-        self.disk
-            .rename(&writer.path, &published_path(&meta))
-            .and_then(|()| self.disk.sync_dir(DIR))
-            .map_err(|e| write_fault(&writer.path, &e))?;
         Ok(meta)
     }
 }
@@ -188,13 +197,15 @@ impl<D: Disk> SnapshotStore for SnapshotFiles<D> {
 
     fn create(&self, meta: &SnapshotMeta) -> Result<Self::Writer, StoreFault> {
         let (label, path) = (label(meta), partial_path(meta));
+        let resumed = self.space().use_file(&path);
         if let Ok(content) = ChunkReader::open(&self.disk, &path, Mode::Write)
             && content.meta == label
-            && let Ok(writer) = content.resume(&self.disk, path.clone(), meta.bytes)
+            && let Ok(writer) =
+                content.resume(&self.disk, path.clone(), meta.bytes, InUse::clone(&resumed))
         {
             return Ok(writer);
         }
-        let head = encode_label(&label)?;
+        let (head, mut space) = (encode_label(&label)?, self.space());
         let begin = || -> io::Result<D::File> {
             match self.disk.unlink(&path) {
                 Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
@@ -211,22 +222,40 @@ impl<D: Disk> SnapshotStore for SnapshotFiles<D> {
             }
             Ok(file)
         };
-        let file = begin().map_err(|e| write_fault(&path, &e))?;
-        let end = head.len() as u64;
+        let reuse = |spare: String| {
+            let file = self.disk.open(&spare, Mode::Write)?;
+            file.write_at(0, &head).map(|()| (file, spare))
+        };
+        let (file, path) = (self.make_way(&space, meta.bytes))
+            .and_then(|spare| spare.map_or_else(|| Ok((begin()?, path.clone())), reuse))
+            .map_err(|e| write_fault(&path, &e))?;
+        let (end, _in_use) = (head.len() as u64, space.use_file(&path));
         let (disk, announced) = (self.disk.clone(), meta.bytes);
         let (synced, offset, chunks, crc) = (0, 0, 0, 0);
-        Ok(SnapshotWriter { disk, file, path, label, announced, end, synced, offset, chunks, crc })
+        Ok(SnapshotWriter {
+            disk,
+            file,
+            path,
+            label,
+            announced,
+            end,
+            synced,
+            offset,
+            chunks,
+            crc,
+            _in_use,
+        })
     }
 
     fn publish(&self, writer: Self::Writer) -> Result<SnapshotMeta, StoreFault> {
-        let result = self.try_publish(&writer);
-        if let Err(fault) = result {
-            // Never resume this file. After a failed sync, its bytes may be readable but not
-            // durable.
-            writer.discard();
-            return Err(fault);
-        }
-        let meta = result?;
+        // Never resume a file that failed. After a failed sync, its bytes may be readable but not
+        // durable.
+        let meta = self.finish(&writer).inspect_err(|_| writer.discard())?;
+        let _space = self.space();
+        (self.disk.rename(&writer.path, &published_path(&meta)))
+            .and_then(|()| self.disk.sync_dir(DIR))
+            .map_err(|e| write_fault(&writer.path, &e))
+            .inspect_err(|_| writer.discard())?;
         let mut published = self.published();
         published.retain(|m| m.last != meta.last);
         published.push(meta.clone());
@@ -245,6 +274,7 @@ impl<D: Disk> SnapshotStore for SnapshotFiles<D> {
     }
 
     fn open(&self, meta: &SnapshotMeta, offset: u64) -> Result<Self::Reader, StoreFault> {
+        let _in_use = self.space().use_file(&published_path(meta));
         let known = self.published().iter().find(|m| label(m) == label(meta)).cloned();
         let Some(known) = known else {
             return Err(snapshot_fault(format!("there is no snapshot at {}", meta.last)));
@@ -265,7 +295,7 @@ impl<D: Disk> SnapshotStore for SnapshotFiles<D> {
             let path = content.path;
             return Err(snapshot_fault(format!("{path}: no chunk begins at offset {offset}")));
         }
-        Ok(SnapshotReader { content, failed: false })
+        Ok(SnapshotReader { content, failed: false, _in_use })
     }
 }
 
@@ -430,6 +460,7 @@ impl<F: DiskFile> ChunkReader<F> {
         disk: &D,
         path: String,
         announced: u64,
+        _in_use: InUse,
     ) -> Result<SnapshotWriter<D>, StoreFault> {
         loop {
             match self.next() {
@@ -442,7 +473,19 @@ impl<F: DiskFile> ChunkReader<F> {
         let Self { file, meta: label, at: end, offset, chunks, crc, .. } = self;
         file.set_len(end).map_err(|e| write_fault(&path, &e))?;
         let (disk, synced) = (disk.clone(), end);
-        Ok(SnapshotWriter { disk, file, path, label, announced, end, synced, offset, chunks, crc })
+        Ok(SnapshotWriter {
+            disk,
+            file,
+            path,
+            label,
+            announced,
+            end,
+            synced,
+            offset,
+            chunks,
+            crc,
+            _in_use,
+        })
     }
 }
 
@@ -473,6 +516,7 @@ pub struct SnapshotWriter<D: Disk> {
     offset: u64,
     chunks: u64,
     crc: u32,
+    _in_use: InUse,
 }
 
 impl<D: Disk> SnapshotWriter<D> {
@@ -481,10 +525,12 @@ impl<D: Disk> SnapshotWriter<D> {
     }
 
     /// Empties and removes the file. Emptying it prevents a resume even if the removal fails, which
-    /// matters because its bytes may not be durable.
+    /// matters because its bytes may not be durable. A spare is never resumed, and keeps its space.
     fn discard(&self) {
-        self.file.set_len(0).ok();
-        self.disk.unlink(&self.path).ok();
+        if !self.path.ends_with(space::SPARE) {
+            self.file.set_len(0).ok();
+            self.disk.unlink(&self.path).ok();
+        }
     }
 }
 
@@ -539,6 +585,7 @@ impl<D: Disk> SnapshotSink for SnapshotWriter<D> {
 pub struct SnapshotReader<D: Disk> {
     content: ChunkReader<D::File>,
     failed: bool,
+    _in_use: InUse,
 }
 
 impl<D: Disk> SnapshotSource for SnapshotReader<D> {

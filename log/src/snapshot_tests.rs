@@ -205,3 +205,41 @@ fn fenced_member_keeps_partial_snapshots() {
     assert!(open().recovered().held.is_some());
     assert!(disk.files() == before, "{:?}", disk.files().keys());
 }
+
+fn reserved(disk: &MemDisk) -> SnapshotFiles<MemDisk> {
+    let store = SnapshotFiles::open(disk.clone(), None).unwrap();
+    store.reserve_space(10_000, &mut 20_000).unwrap();
+    store
+}
+
+#[test]
+fn reserved_snapshots_need_no_free_space() {
+    let disk = MemDisk::new();
+    let store = reserved(&disk);
+    for index in 1..6 {
+        // Only a new name fits.
+        disk.set_budget(Some(disk.used() + 512));
+        let meta = publish(&store, index, &[7; 9000]).unwrap();
+        assert_eq!(SnapshotFiles::find(&disk.synced(&["snap/"])).unwrap().pop(), Some(meta));
+    }
+    assert_eq!(disk.used(), 20_000);
+}
+
+#[test]
+fn open_snapshot_is_not_overwritten() {
+    let store = reserved(&MemDisk::new());
+    let mut reader = store.open(&publish(&store, 1, b"first").unwrap(), 0).unwrap();
+    (2..5).for_each(|index| drop(publish(&store, index, b"later").unwrap()));
+    assert_eq!(reader.next_chunk().unwrap().unwrap(), &b"first"[..]);
+}
+
+#[test]
+fn interrupted_overwrite_keeps_the_newest_and_is_not_resumed() {
+    let disk = MemDisk::new();
+    let store = reserved(&disk);
+    let [_, newest] = [1, 2].map(|index| publish(&store, index, b"stale").unwrap());
+    drop(store.create(&label_of(3)).unwrap());
+    let store = reserved(&disk.kill());
+    assert_eq!(store.newest(), Some(newest));
+    assert_eq!(store.create(&label_of(3)).unwrap().offset(), 0);
+}

@@ -50,6 +50,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} is out of disk space.'
+      - alert: HoldfastQuotaNear
+        expr: holdfast_live_bytes > 0.8 * holdfast_quota_bytes
+        labels: {severity: warning}
+        annotations:
+          summary: 'The live data on {{ $labels.instance }} exceeds 80% of its quota, at which growth is rejected.'
       - alert: HoldfastHeld
         expr: holdfast_held == 1
         labels: {severity: critical}

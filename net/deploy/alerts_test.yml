@@ -101,6 +101,16 @@ tests:
       - {eval_time: 5m, alertname: HoldfastDiskFull, exp_alerts: [
           {exp_labels: {severity: critical, instance: n1},
            exp_annotations: {summary: 'n1 is out of disk space.'}}]}
+  - name: HoldfastQuotaNear
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_live_bytes{instance="n1"}', values: '76+1x10'}
+      - {series: 'holdfast_quota_bytes{instance="n1"}', values: '100x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: HoldfastQuotaNear, exp_alerts: []}
+      - {eval_time: 5m, alertname: HoldfastQuotaNear, exp_alerts: [
+          {exp_labels: {severity: warning, instance: n1},
+           exp_annotations: {summary: 'The live data on n1 exceeds 80% of its quota, at which growth is rejected.'}}]}
   - name: HoldfastHeld
     interval: 1m
     input_series:

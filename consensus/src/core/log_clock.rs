@@ -17,7 +17,8 @@ use crate::types::{Index, LogId, Micros};
 /// heartbeats if that is longer. It does not follow the election timeout, which may exceed a TTL.
 const SILENCE_MAX: Micros = 250_000;
 /// The clock also stops when entries have waited this long without any commit. Contact is not
-/// enough, because members with stalled disks still reply to heartbeats.
+/// enough, because members with stalled disks still reply to heartbeats. It stops as well when a
+/// committed entry has waited this long to be applied, because a client renews only after its last response.
 const COMMIT_WAIT_MAX: Micros = 1_000_000;
 
 /// One member's log time.
@@ -32,13 +33,25 @@ pub(crate) struct LogClock {
     runs_until: Micros,
     /// While entries are uncommitted: the commit index, and since when they have waited for it to rise.
     waiting: Option<(Index, Micros)>,
+    /// The last applied entry, once the host has reported one.
+    pub(super) applied: Option<Index>,
+    /// A committed entry that is not applied, and since when it has waited.
+    unapplied: Option<(Index, Micros)>,
 }
 
 impl LogClock {
     /// Creates a clock that is stopped at the time of the last entry.
     pub(crate) const fn new(log: &LogView, now: Micros) -> Self {
         let time = log.last_time();
-        Self { end: (log.last(), time), time, updated_at: now, runs_until: now, waiting: None }
+        Self {
+            end: (log.last(), time),
+            time,
+            updated_at: now,
+            runs_until: now,
+            waiting: None,
+            applied: None,
+            unapplied: None,
+        }
     }
 
     /// The log time of an entry that is appended now. It is never before that of the last entry.
@@ -71,8 +84,12 @@ impl Core {
         let clock = &mut shared.log_clock;
         clock.waiting = (commit < shared.log.last().index)
             .then(|| clock.waiting.filter(|(index, _)| *index == commit).unwrap_or((commit, now)));
+        clock.unapplied = clock.applied.filter(|applied| *applied < commit).map(|applied| {
+            clock.unapplied.filter(|(index, _)| *index > applied).unwrap_or((commit, now))
+        });
+        let since = clock.waiting.iter().chain(&clock.unapplied).map(|(_, since)| *since).min();
         let commits_until =
-            clock.waiting.map_or(Micros::MAX, |(_, since)| since.saturating_add(COMMIT_WAIT_MAX));
+            since.map_or(Micros::MAX, |since| since.saturating_add(COMMIT_WAIT_MAX));
         // A log without any space rejects renewals too.
         clock.runs_until = match contact_at.filter(|_| !shared.disk_full) {
             Some(at) => at.saturating_add(silence).min(commits_until),

@@ -219,9 +219,9 @@ impl Core {
             Input::Fetched { fetch, ref mut entries } => {
                 self.on_fetched(fetch, replace(entries, Ok(Entries::empty())))
             }
-            // The driver reads evicted entries from the log, so the core need not track
+            // The driver reads evicted entries from the log, so only the log clock needs
             // `lastApplied`.
-            Input::Applied { .. } => {}
+            Input::Applied { through } => self.shared.log_clock.applied = Some(through),
             Input::Snapshotted { ref mut meta } => self.shared.log.record_snapshot(take(meta)),
             Input::Compacted { first } => self.on_compacted(first),
             Input::TransferEnded { transfer, ok } => self.on_snapshot_transfer_ended(transfer, ok),

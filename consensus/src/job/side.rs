@@ -199,7 +199,11 @@ impl<L: LogStore, M: StateMachine> SideJob<L, M> {
                     let at = at + chunk.len() as u64;
                     SideDone::More(Self::Build { image, at, writer, snapshots })
                 }
-                None => SideDone::Published(snapshots.publish(writer)?),
+                None => {
+                    // Publishing reads the whole file, and the store should not be pinned meanwhile.
+                    drop(image);
+                    SideDone::Published(snapshots.publish(writer)?)
+                }
             },
             Self::ShipBegin { meta, offset, snapshots } => {
                 let reader = snapshots.open(&meta, offset)?;

@@ -14,7 +14,7 @@ use crate::event::Event;
 use crate::fault::{StopReason, StoreFault};
 use crate::io::Input;
 use crate::job::{ApplyDone, ApplyJob, Job};
-use crate::traits::{Applied, LogStore, StateMachine};
+use crate::traits::{Applied, DiskPlan, LogStore, StateMachine};
 use crate::types::{Index, Micros};
 
 /// The maximum weight of the entries in one apply transaction.
@@ -32,6 +32,11 @@ const RETRY_FULL: Micros = 1_000_000;
 const EARLY_CHECKPOINT_DELAY: Micros = 100_000;
 /// Poll a running checkpoint after this long without an apply job that reports its progress.
 const CHECKPOINT_POLL_INTERVAL: Micros = 20_000;
+/// The [`DiskPlan`] is read this often while it pauses entries. Its checkpoints are this far apart,
+/// so that entries are applied in between.
+const PLAN_INTERVAL: Micros = 5_000;
+/// After this pause, the state machine may apply a few entries, because reads and renewals wait for them.
+const PAUSE_MAX: Micros = 500_000;
 
 /// The kind of job in flight on the apply lane.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -95,9 +100,16 @@ pub(super) struct ApplyLane {
     /// serves no reads until it has reached this one again.
     pub(super) floor: Index,
     failure: Option<StoreFailure>,
-    /// When the state machine should next try to reserve space, or `None` if it is not low on
-    /// space.
+    /// When the state machine should next try to reserve space, or `None` if it has no plan and
+    /// is not low on space.
     reserve_at: Option<Micros>,
+    is_low: bool,
+    /// As of the last time that the lane was idle.
+    pub(super) plan: Option<DiskPlan>,
+    /// The earliest time for a checkpoint that the plan asks for.
+    planned_checkpoint_at: Micros,
+    /// Since when the plan has paused the next batch.
+    paused_since: Option<Micros>,
     /// The operating system's error from the failed attempt to reserve space.
     pub(super) space_error: Option<String>,
     /// Weight applied since the last checkpoint.
@@ -118,6 +130,10 @@ impl ApplyLane {
             floor: applied.last.index,
             failure: None,
             reserve_at: None,
+            is_low: false,
+            plan: None,
+            planned_checkpoint_at: 0,
+            paused_since: None,
             space_error: None,
             dirty_bytes: 0,
             dirty_since: None,
@@ -131,13 +147,19 @@ impl ApplyLane {
         self.applied.last.index >= index.max(self.floor)
     }
 
+    /// When the checkpoint that the plan asks for may start.
+    pub(super) fn planned_checkpoint(&self) -> Option<Micros> {
+        let is_wanted = self.plan?.wants_checkpoint && self.checkpoint.is_none();
+        is_wanted.then_some(self.planned_checkpoint_at)
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         self.in_flight.is_none()
     }
 
     /// True if the store is out of disk space, or may be soon.
     pub(super) fn is_low_on_disk(&self) -> bool {
-        self.reserve_at.is_some() || self.is_full()
+        self.is_low || self.is_full()
     }
 
     /// True if the store failed because the disk is full.
@@ -165,13 +187,19 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let due = poll_at.or(due);
         let due =
             due.filter(|_| is_log_durable && self.apply.applied.durable < self.apply.applied.last);
-        [due, self.apply.reserve_at].into_iter().flatten().min()
+        let planned = self.apply.planned_checkpoint().filter(|_| is_log_durable);
+        let resume_at = self.apply.paused_since.map(|_| self.now + PLAN_INTERVAL);
+        [due, planned, resume_at, self.apply.reserve_at].into_iter().flatten().min()
     }
 
     /// Starts the most urgent apply job if the lane is idle.
     pub(super) fn pump_apply(&mut self) {
         if !self.apply.is_idle() {
             return;
+        }
+        self.apply.plan = M::disk_plan(&self.view);
+        if self.apply.plan.is_some() {
+            self.apply.reserve_at.get_or_insert(self.now);
         }
         if let Some(failure) = &mut self.apply.failure {
             match failure.retry_at {
@@ -248,12 +276,13 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             >= self.config.checkpoint_bytes.max(M::checkpoint_bytes(&self.view))
             || lane.dirty_since.is_some_and(|at| at + self.checkpoint_interval() <= self.now);
         let is_due = over_threshold || lane.checkpoint_wanted || is_retry;
-        is_dirty
-            && lane.checkpoint.map_or(is_due, |checkpoint| checkpoint.poll_at <= self.now)
+        let is_due = lane.checkpoint.map_or(is_due, |checkpoint| checkpoint.poll_at <= self.now);
+        (is_dirty && is_due || lane.planned_checkpoint().is_some_and(|at| at <= self.now))
             && self.core.durable_last().index >= lane.applied.last.index
     }
 
     fn pump_entries(&mut self) {
+        let paused_since = self.apply.paused_since.take().unwrap_or(self.now);
         let mut from = self.apply.applied.last.index.next();
         let (first, commit) = (self.core.first(), self.core.commit());
         // The next entry precedes the log, so a snapshot must be installed first.
@@ -276,6 +305,11 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             if self.apply.failure.as_ref().is_some_and(has_recovered) {
                 self.apply.failure = None;
             }
+            return;
+        }
+        let may_pause = self.apply.failure.is_none() && self.now < paused_since + PAUSE_MAX;
+        if may_pause && self.apply.plan.is_some_and(|plan| plan.wants_pause) {
+            self.apply.paused_since = Some(paused_since);
             return;
         }
         let to = commit.min(batch_end);
@@ -303,7 +337,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         self.apply.applied = done.applied;
         let through = done.applied.last;
         self.apply.space_error = done.lacks;
-        self.apply.reserve_at = match (done.low, self.apply.reserve_at) {
+        self.apply.is_low = done.low;
+        self.apply.reserve_at = match (done.low || self.apply.plan.is_some(), self.apply.reserve_at)
+        {
             (true, None) => Some(self.now + RETRY_FULL),
             (true, at) => at,
             (false, _) => None,
@@ -314,13 +350,14 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 self.snapshot_no_space = None;
                 self.apply.dirty_bytes += weight;
                 self.build.applied_weight += weight;
-                // The store can reuse freed pages only after a checkpoint.
-                self.apply.checkpoint_wanted |= done.low;
+                // The store can reuse freed pages only after a checkpoint. A plan says when.
+                self.apply.checkpoint_wanted |= done.low && self.apply.plan.is_none();
                 let since = *self.apply.dirty_since.get_or_insert(self.now);
                 self.apply.checkpoint_wanted |=
                     since + EARLY_CHECKPOINT_DELAY <= self.now && M::wants_checkpoint(&self.view);
             }
             JobKind::Checkpoint if self.apply.checkpoint.is_none() => {
+                self.apply.planned_checkpoint_at = self.now + PLAN_INTERVAL;
                 self.apply.dirty_bytes = 0;
                 self.apply.dirty_since = None;
                 self.apply.checkpoint = Some(RunningCheckpoint {
@@ -333,7 +370,11 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             JobKind::Restore => self.on_staging_store_created(done.restore),
             JobKind::Adopt => self.on_adopted(through),
             JobKind::Reopen => self.on_reopened(before, done.applied),
-            JobKind::Checkpoint | JobKind::MakeRoom | JobKind::GiveRoom => {}
+            // Count from the end of the job, or a slow one would leave no time for entries.
+            JobKind::MakeRoom => {
+                self.apply.reserve_at.iter_mut().for_each(|at| *at = self.now + RETRY_FULL)
+            }
+            JobKind::Checkpoint | JobKind::GiveRoom => {}
         }
         if kind == JobKind::Reopen || before.last.index < self.snapshot_index() {
             self.retention.discard_growth(M::growth(&self.view));

@@ -438,6 +438,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             CallState::AwaitsLeader(command) if is_leader => {
                 self.calls.advance(id, CallState::Proposed(command.clone()));
                 let frees = M::frees_in(&self.view, &command);
+                let pending = self.calls.bytes().saturating_sub(command.len()) as u64;
+                if !frees && M::exceeds_quota(&self.view, &command, pending) {
+                    return self.on_rejected(ticket(id), Refusal::DiskFull);
+                }
                 let batch = vec![(ticket(id), command)];
                 self.feed(if frees { Input::Free { batch } } else { Input::Propose { batch } });
             }

@@ -14,7 +14,7 @@ use crate::event::Event;
 use crate::fault::{LogFault, StopReason, StoreFault};
 use crate::io::{Input, Persist};
 use crate::job::{Job, Lane, LogDone, LogJob, LogResult, SideDone, SideJob};
-use crate::traits::{LogStore, StateMachine};
+use crate::traits::{LogStore, SpareWork, StateMachine};
 use crate::types::{Entry, Index, LogId, Micros, Recovered, Seq, SnapshotMeta};
 use std::collections::VecDeque;
 
@@ -315,7 +315,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let job_kind = self.log.in_flight.take();
         match result {
             Ok(done) => {
-                if done.spare.is_some() && self.log.spare_retry_at.is_none() {
+                let is_due = |it: &L::Spare| self.log.spare_retry_at.is_none() || it.is_recycled();
+                if done.spare.as_ref().is_some_and(is_due) {
                     self.log.pending_spare = done.spare;
                 }
                 let full = done.again.is_some() || self.log.blocked.is_some();

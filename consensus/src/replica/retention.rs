@@ -2,9 +2,9 @@
 //! (Raft dissertation 5.1.2).
 //!
 //! The **limit** is the size of the state, or [`SnapshotPolicy::min_log_bytes`] if that is larger. A
-//! snapshot is due once it would release that much log, and that much stays before it for lagging
-//! followers. The log therefore holds about twice the limit, and snapshots write no more than the
-//! log does. Sizes are those of whole segments, because padding can far exceed small entries.
+//! snapshot is due once it would release that much log, so snapshots write no more than the log
+//! does. That much of the newest log stays for lagging followers. A disk budget can lower the limit.
+//! Sizes are those of whole segments, because padding can far exceed small entries.
 
 use super::{Replica, ReplicaConfig};
 use crate::traits::{LogReader, LogSpace, LogStore, StateMachine};
@@ -162,7 +162,22 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     fn log_limit(&self) -> u64 {
-        self.state_bytes().max(self.retention.policy.min_log_bytes)
+        self.limit_for(self.state_bytes())
+    }
+
+    fn limit_for(&self, state_bytes: u64) -> u64 {
+        let target = self.apply.plan.map_or(u64::MAX, |plan| plan.log_target);
+        state_bytes.min(target).max(self.retention.policy.min_log_bytes).min(self.log_share())
+    }
+
+    fn log_share(&self) -> u64 {
+        self.apply.plan.map_or(u64::MAX, |plan| plan.log_share.max(1))
+    }
+
+    /// True if the log can continue only in its own segments. With a plan, the space for the
+    /// snapshot that releases them is reserved.
+    fn must_reuse_segments(&self) -> bool {
+        self.log.low_disk && self.apply.plan.is_some()
     }
 
     /// The bytes that only a new snapshot can release.
@@ -175,7 +190,11 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let retention = &self.retention;
         let available = retention.space.as_ref().and_then(|space| space.available);
         let is_filling = |bytes| bytes < self.log_limit().saturating_mul(HEADROOM_FACTOR);
-        if retention.bytes_through(self.apply.applied.last.index) < retention.negligible_bytes() {
+        if self.must_reuse_segments() {
+            Pressure::Full
+        } else if retention.bytes_through(self.apply.applied.last.index)
+            < retention.negligible_bytes()
+        {
             Pressure::None
         } else if self.is_low_on_disk() {
             Pressure::Full
@@ -188,12 +207,13 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
 
     /// True if the log is so large that a snapshot is due, however few entries it holds.
     pub(super) fn log_needs_snapshot(&self) -> bool {
-        let (since, minimum) = (self.bytes_since_snapshot(), self.retention.policy.min_log_bytes);
-        since >= self.retention.negligible_bytes()
-            && match self.pressure() {
-                Pressure::None => since >= self.staggered(self.state_bytes()).max(minimum),
-                Pressure::Filling | Pressure::Full => since >= self.state_bytes() / EARLY_SHARE,
-            }
+        let (since, state) = (self.bytes_since_snapshot(), self.state_bytes());
+        let early = match self.pressure() {
+            Pressure::None => u64::MAX,
+            Pressure::Full if self.must_reuse_segments() => 0,
+            _ => (state / EARLY_SHARE).max(self.retention.negligible_bytes()),
+        };
+        since > 0 && since >= early.min(self.limit_for(self.staggered(state)))
     }
 
     pub(super) fn log_index_is_full(&self) -> bool {
@@ -211,14 +231,20 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
 
     /// Returns the index through which the log exceeds its size limit, at most `snapshot`.
     pub(super) fn excess_through(&self, snapshot: Index) -> Index {
-        let limit = self.log_limit();
+        let (limit, since) = (self.log_limit(), self.bytes_since_snapshot());
         let (usual, catching_up) = match self.pressure() {
-            Pressure::None if self.retention.policy.fixed_kept_entries => return Index(0),
-            Pressure::None => (limit, limit.saturating_mul(CATCH_UP_FACTOR)),
+            Pressure::None if self.retention.policy.fixed_kept_entries => (u64::MAX, u64::MAX),
+            Pressure::None => (
+                limit.saturating_sub(since).max(self.limit_for(0)),
+                limit.saturating_mul(CATCH_UP_FACTOR),
+            ),
             // Watches read the log too, so the newest segment stays while writes continue.
             Pressure::Filling => (self.retention.negligible_bytes(), limit),
             Pressure::Full => (0, 0),
         };
+        // Segments are retained whole, so at least one stays.
+        let share = self.log_share().saturating_sub(since).max(1);
+        let (usual, catching_up) = (usual.min(share), catching_up.min(self.log_share()));
         let wanted = self.retention.bound_retaining(usual, snapshot);
         if wanted == Index(0) {
             return wanted;

@@ -94,6 +94,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             && !self.state_outweighs_log()
             || self.log_needs_snapshot()
             || self.build.is_requested
+            || self.apply.plan.is_some_and(|plan| plan.wants_snapshot)
+                && self.entries_since_snapshot() > 0
             || self.build.unreadable && self.apply.applied.last.index >= self.snapshot_index()
             || self.snapshot_index() < base
                 && base <= self.apply.applied.last.index
@@ -114,13 +116,14 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     /// Returns how far to apply. A snapshot can start only while the log holds all applied entries durably, so one that
-    /// the size of the log requires must not be postponed by applying ahead of a slow or full disk.
+    /// the size of the log requires must not be postponed by applying ahead of a slow or full disk. The same
+    /// holds for a checkpoint that the disk budget requires.
     pub(super) fn apply_bound(&self, commit: Index) -> Index {
         let can_start =
             !self.build.busy && self.now >= self.build.not_before && !self.is_disputed();
         let is_required =
             || self.log_needs_snapshot() || self.log_index_is_full() && self.snapshot_wanted();
-        match can_start && is_required() {
+        match can_start && is_required() || self.apply.planned_checkpoint().is_some() {
             true => commit.min(self.core.durable_last().index),
             false => commit,
         }

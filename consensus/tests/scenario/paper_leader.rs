@@ -407,6 +407,16 @@ fn log_time_pauses_while_commits_stall() {
 }
 
 #[test]
+fn log_time_pauses_while_applying_stalls() {
+    let (mut rig, before) = leader_with_long_timeout();
+    for applied in [2, 3] {
+        rig.step(Input::Applied { through: Index(applied) });
+        ack_heartbeats(&mut rig);
+    }
+    assert_eq!(first_log_time(&rig.propose(2..3)) - before, SECOND + 10 * SECOND);
+}
+
+#[test]
 fn log_time_pauses_while_log_is_full() {
     let (mut rig, before) = leader_with_long_timeout();
     rig.step(Input::Room { has: false });

@@ -68,7 +68,7 @@ fn expiries(cx: &Context<'_>) -> Result<Vec<MvccCommand>, ReadError> {
 }
 
 fn trims(cx: &mut Context<'_>, head: &Head) -> Result<Vec<MvccCommand>, ReadError> {
-    let keep = Rules::load(cx)?.retention();
+    let keep = Rules::load(cx)?.retention_in(cx.view);
     if cx.view.is_trim_due(keep, cx.observed.log_time.saturating_sub(SLACK))?.value != Ok(true) {
         return Ok(Vec::new());
     }

@@ -1,49 +1,30 @@
 //! Applies several entries in one transaction of the overlay.
 
 use crate::header::Header;
-use crate::mvcc::recorder;
+use crate::mvcc::{Head, recorder};
 use crate::notes::Note;
 use crate::notice::Notice;
 use crate::rows::Rows;
 use crate::versions::Touched;
-use crate::{apply, effects, idle};
+use crate::{apply, idle};
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
-use holdfast_consensus::{Entries, Entry, Index};
+use holdfast_consensus::{Entry, Index};
 
 /// With history on, a transaction takes no further entry after it has written this many bytes.
 const WRITTEN_MAX: usize = 8 << 20;
 
-/// The space that a transaction needs.
-#[derive(Copy, Clone, Debug)]
-pub(super) struct Cost {
-    /// Rows that may each be on a page of their own.
-    pub(super) rows: usize,
-    pub(super) bytes: usize,
-}
-
-impl Cost {
-    /// Estimates it from the size of the entries.
-    pub(super) fn of(entries: &Entries) -> Self {
-        Self { rows: entries.iter().map(effects::rows_written).sum(), bytes: entries.weight() }
-    }
-
-    fn measured(rows: &Rows<'_>) -> Self {
-        Self { rows: rows.scattered, bytes: rows.source().newer.bytes() }
-    }
-}
-
 /// The results of one transaction.
 pub(super) struct Batch {
-    /// Set if history is on. A short entry can then change many keys, and copies their old values.
-    pub(super) cost: Option<Cost>,
+    /// The bytes that it writes, if history is on. A short entry can then change many keys, and copies their old values.
+    pub(super) bytes: Option<usize>,
     pub(super) replies: Vec<(Index, Bytes)>,
     pub(super) notices: Vec<(Index, Notice)>,
     pub(super) changed_reserved: bool,
     pub(super) touched: Touched,
     pub(super) growth: i64,
-    /// The number of rows of the revision history afterwards.
-    pub(super) history_rows: u64,
+    /// The revision history afterwards.
+    pub(super) history: Head,
     pub(super) journal: Vec<Vec<u8>>,
 }
 
@@ -51,13 +32,17 @@ pub(super) fn apply_batch(
     rows: &mut Rows<'_>,
     header: &mut Header,
     entries: &[Entry],
+    cost_max: u64,
 ) -> Result<Batch, StoreFault> {
     let (mut replies, mut response_bytes) = (Vec::with_capacity(entries.len()), 0);
     let (mut notices, mut changes) = (Vec::new(), 0);
     recorder::begin_batch(rows, header)?;
     for entry in entries {
         let is_large = rows.history.is_on() && rows.source().newer.bytes() >= WRITTEN_MAX;
-        if response_bytes >= RESPONSE_BYTES_MAX || is_large {
+        if response_bytes >= RESPONSE_BYTES_MAX
+            || is_large
+            || rows.source().newer.cost() >= cost_max
+        {
             break;
         }
         if let Some(answer) = apply::entry(rows, header, entry)? {
@@ -75,13 +60,13 @@ pub(super) fn apply_batch(
     }
     recorder::end_batch(rows)?;
     Ok(Batch {
-        cost: rows.history.is_on().then(|| Cost::measured(rows)),
+        bytes: rows.history.is_on().then(|| rows.source().newer.bytes()),
         replies,
         notices,
         changed_reserved: rows.changed_reserved(),
         touched: std::mem::take(&mut rows.touched),
         growth: rows.growth,
-        history_rows: rows.history.head.rows,
+        history: rows.history.head,
         journal: rows.journal.take().unwrap_or_default(),
     })
 }

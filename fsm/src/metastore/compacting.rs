@@ -1,17 +1,18 @@
-//! Decides when to compact the store's file, and replaces it with the [copy](crate::compaction).
+//! Decides when to compact the store's file, and replaces it with the [copy](crate::storage::compaction).
 //!
 //! Invariant: the copy replaces the live file only in place of a checkpoint, so the log already holds every entry in
 //! it durably. A crash before the rename leaves the old file, and a leftover that the next start removes.
 
 use super::{Metastore, RESTORE_CACHE, remove, sync_dir};
-use crate::compaction::{Compaction, Slice, StoreCopy};
 use crate::header::Header;
-use crate::reserve::SpareSpace;
-use crate::store::{NEW_FILE, STORE_FILE, Store, StoreOptions, disk_fault};
+use crate::storage::compaction::{Compaction, Slice, StoreCopy};
+use crate::storage::file::File;
+use crate::storage::space::{Borrowed, Space};
+use crate::store::{Model, NEW_FILE, STORE_FILE, Store, StoreOptions, disk_fault, open_existing};
 use holdfast_consensus::fault::StoreFault;
-use holdfast_log::disk::Disk;
+use holdfast_consensus::traits::StateMachine;
+use holdfast_log::disk::{Disk, Mode};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// Compaction starts once the records have shrunk by this fraction of the file. A file is two to four times its
 /// records, so the work is proportional to what was deleted.
@@ -20,9 +21,9 @@ const FILE_SHARE: u64 = 8;
 const UNIT_SHARE: u64 = 16;
 /// Each checkpoint copies this fraction of the memory unit: 1 MiB on a real node.
 const SLICE_SHARE: usize = 64;
-/// The same while an operator waits for the compaction: 8 MiB.
-const REQUESTED_SLICE_SHARE: usize = 8;
-/// Checkpoints between a failed attempt and the next one.
+/// The same while the compaction may hurry: 8 MiB.
+const HURRIED_SLICE_SHARE: usize = 8;
+/// Checkpoints or seconds between a failed attempt and the next one.
 const RETRY_AFTER: u32 = 64;
 
 type Report = Box<dyn Fn(Compaction) + Send + Sync>;
@@ -33,16 +34,17 @@ pub(super) struct CompactionState {
     /// How far the size of the records is below its peak since the last compaction started, in
     /// bytes.
     vacated: u64,
-    /// The same since this file has been in use. Unlike `vacated`, it is never set to force a compaction.
-    deleted: u64,
     /// A request was pending at the last checkpoint.
     was_requested: bool,
-    /// The file's length was compared with the size of its first snapshot. This detects deletes
-    /// from before the file was opened.
-    measured: bool,
+    /// The copy may use the reserve.
+    borrows_reserve: bool,
+    /// The copy only shrinks a store at rest, so it ends if writes resume.
+    is_optional: bool,
+    /// The store was closed in order to compact its file in place.
+    is_closed: bool,
     /// The number of checkpoints until a failed compaction is retried.
     retry_in: u32,
-    copy: Option<StoreCopy>,
+    copy: Option<StoreCopy<Model>>,
     report: Option<Report>,
 }
 
@@ -55,22 +57,25 @@ impl CompactionState {
     /// A transaction changed these keys, and the total size of the records by `growth` bytes.
     pub(super) fn record_changes(&mut self, growth: i64, keys: Vec<Vec<u8>>) {
         self.vacated = self.vacated.saturating_add_signed(-growth);
-        self.deleted = self.deleted.saturating_add_signed(-growth);
         if let Some(copy) = &mut self.copy {
             copy.record_changes(keys);
         }
     }
 
-    fn is_due(&mut self, store: &Store) -> bool {
-        let (file, minimum) = (store.gate().len(), store.limits().unit as u64 / UNIT_SHARE);
-        if let Some(live) = store.image_bytes().filter(|_| !self.measured) {
-            self.measured = true;
-            if file > live.saturating_add(minimum).saturating_mul(FILE_SHARE) {
-                self.vacated = file;
-            }
-        }
+    /// Detects deletes from before the file was opened.
+    pub(super) fn on_opened(&mut self, store: &Store) {
+        let needed = store.read().state_bytes() + store.limits().unit as u64 / UNIT_SHARE;
+        let file = store.gate().len();
+        self.vacated = if file / FILE_SHARE > needed { file } else { 0 };
+    }
+
+    pub(super) const fn count_down(&mut self) {
         self.retry_in = self.retry_in.saturating_sub(1);
-        self.retry_in == 0 && self.is_wanted(store)
+    }
+
+    pub(super) fn borrowed(&self) -> Result<Borrowed, StoreFault> {
+        let copy = self.copy.as_ref().map_or(Ok(0), |copy| copy.target.allocated())?;
+        Ok(Borrowed { copy, reserve: self.is_copying() && self.borrows_reserve })
     }
 
     /// True if a compaction starts at the next checkpoint, or at a later one after a failure.
@@ -96,28 +101,22 @@ impl<D: Disk> Metastore<D> {
     /// Runs before a checkpoint, and copies one slice if a compaction is due or in progress. Returns true if the copy
     /// replaced the live file: everything that was applied is then durable.
     pub(super) fn compact(&mut self, live: &Arc<Store>) -> Result<bool, StoreFault> {
-        self.slot.compaction.deleted.store(self.compacting.deleted, Ordering::Relaxed);
         let is_requested = self.slot.compaction.is_requested();
         if !std::mem::replace(&mut self.compacting.was_requested, is_requested) && is_requested {
             // A copy that started before the request may include records that were deleted since.
             self.compacting.copy = None;
         }
-        let mut copy = match self.compacting.copy.take() {
-            Some(copy) => copy,
-            None if !self.compacting.is_due(live) && !is_requested => {
-                return Ok(false);
-            }
-            None => match self.create_copy() {
-                Ok(copy) => copy,
-                Err(fault) => {
-                    self.postpone(live, fault);
-                    return Ok(false);
-                }
-            },
-        };
-        let share = if is_requested { REQUESTED_SLICE_SHARE } else { SLICE_SHARE };
+        self.compacting.count_down();
+        if self.compacting.copy.is_none()
+            && (is_requested || self.is_compaction_due(live))
+            && let Err(fault) = self.create_copy(live, is_requested)
+        {
+            self.postpone(live, fault);
+        }
+        let Some(mut copy) = self.compacting.copy.take() else { return Ok(false) };
+        let share = if self.may_hurry() { HURRIED_SLICE_SHARE } else { SLICE_SHARE };
         let slice = copy.read(live, (live.limits().unit / share).max(1))?;
-        match self.advance(copy, slice) {
+        match self.advance(copy, &slice) {
             Ok(None) => Ok(false),
             Ok(Some(compact)) => self.switch(live, compact).map(|()| true),
             Err(fault) => {
@@ -129,41 +128,107 @@ impl<D: Disk> Metastore<D> {
 
     /// Abandons the copy, if there is one.
     pub(super) fn abandon_compaction(&mut self) -> Result<(), StoreFault> {
-        self.compacting.measured = false;
-        self.reset_deleted();
         match self.compacting.copy.take() {
             Some(_) => remove(&self.disk, NEW_FILE),
             None => Ok(()),
         }
     }
 
-    /// The store has no space for its overlay. No checkpoint will advance the copy, so its space is returned.
-    pub(super) fn release_copy(&mut self, live: &Store, fault: &StoreFault) {
-        if self.compacting.copy.take().is_some() {
-            self.postpone(live, fault.clone());
-        }
+    fn is_compaction_due(&self, live: &Store) -> bool {
+        let space = self.space.as_ref();
+        (self.compacting.is_wanted(live) || space.is_some_and(Space::wants_compaction))
+            && self.compacting.retry_in == 0
+            && !live.is_blocked()
+            && space.is_none_or(|it| it.compaction_fits(false).is_some())
     }
 
-    fn create_copy(&mut self) -> Result<StoreCopy, StoreFault> {
+    /// True if an operator waits for the compaction, or few writes would wait for it.
+    fn may_hurry(&self) -> bool {
+        self.slot.compaction.is_requested()
+            || self.low()
+            || self.space.as_ref().is_some_and(Space::is_at_rest)
+    }
+
+    /// Ends a compaction that is in the way of writes. Returns true if one should advance without waiting for entries.
+    pub(super) fn review_compaction(&mut self, live: &Store) -> Result<bool, StoreFault> {
+        let lacks_space = live.is_blocked() || self.low() && !self.compacting.borrows_reserve;
+        let is_hopeless = live.is_blocked() && self.slot.compaction.is_requested();
+        if lacks_space && self.compacting.copy.take().is_some() || is_hopeless {
+            self.postpone(live, StoreFault::Full { detail: self.lacks().unwrap_or_default() });
+        }
+        if self.compacting.is_optional && !self.may_hurry() {
+            self.abandon_compaction()?;
+        }
+        let is_started = self.compacting.is_copying() || self.slot.compaction.is_requested();
+        Ok(self.may_hurry()
+            && self.restoring.is_none()
+            && (is_started || self.is_compaction_due(live)))
+    }
+
+    /// The last resort for a file that has outgrown its share so far that no copy fits. The error closes the store.
+    pub(super) fn close_if_oversized(&mut self) -> Result<(), StoreFault> {
+        let is_idle = !self.compacting.is_copying() && self.restoring.is_none();
+        if is_idle
+            && self.compacting.retry_in == 0
+            && self.space.as_ref().is_some_and(Space::is_oversized)
+        {
+            (self.compacting.is_closed, self.compacting.retry_in) = (true, RETRY_AFTER);
+            return Err(StoreFault::Full {
+                detail: "its file is being compacted in place".to_owned(),
+            });
+        }
+        Ok(())
+    }
+
+    /// Runs before the file is reopened. redb commits each step, so an interruption loses nothing.
+    pub(super) fn compact_in_place(&mut self) -> Result<(), StoreFault> {
+        if !std::mem::take(&mut self.compacting.is_closed) {
+            return Ok(());
+        }
+        self.space
+            .iter()
+            .try_for_each(|it| it.release_ballast().and_then(|()| it.release_spare()))?;
+        let (file, before) = open_existing(&self.disk, STORE_FILE, Mode::Write)?;
+        let mut file = File::open(file, self.options.cache_bytes, None, None)?;
+        let compacted = file.compact();
+        self.must_recreate |= file.io.gate.sync_failed();
+        compacted.map(|()| {
+            self.finish_compaction(Compaction::Done { before, after: file.io.gate.len() })
+        })
+    }
+
+    fn create_copy(&mut self, live: &Store, is_requested: bool) -> Result<(), StoreFault> {
         remove(&self.disk, NEW_FILE)?;
+        self.compacting.is_optional = !self.compacting.is_wanted(live) && !self.low();
+        if let Some(space) = &self.space {
+            let full = || StoreFault::Full { detail: "a copy of its file does not fit".to_owned() };
+            self.compacting.borrows_reserve =
+                space.compaction_fits(is_requested).ok_or_else(full)?;
+            if self.compacting.borrows_reserve {
+                space.release_spare()?;
+            }
+        }
         let cache_bytes = self.options.cache_bytes.min(RESTORE_CACHE);
         let options = StoreOptions { cache_bytes, ..self.options.clone() };
         let target = Store::create(&self.disk, NEW_FILE, &options, &Header::default(), 0)?;
-        self.compacting.vacated = 0;
-        Ok(StoreCopy::new(target))
+        (self.compacting.vacated, self.compacting.copy) = (0, Some(StoreCopy::new(target)));
+        Ok(())
     }
 
-    /// Writes a slice. A complete copy is opened as every store is, with all checks, and returned.
-    fn advance(&mut self, mut copy: StoreCopy, slice: Slice) -> Result<Option<Store>, StoreFault> {
+    /// Writes a slice. A complete copy is opened as a store, and returned.
+    fn advance(
+        &mut self,
+        mut copy: StoreCopy<Model>,
+        slice: &Slice<Model>,
+    ) -> Result<Option<Store>, StoreFault> {
         if !copy.write(slice)? {
             self.compacting.copy = Some(copy);
             return Ok(None);
         }
-        drop(copy);
-        let spare = self.reserve.clone().map(|reserve| reserve as Arc<dyn SpareSpace>);
+        let written = Some(copy.target.into_written());
         // A copy whose sync fails is removed, so the flag is not needed.
         let (compact, header) =
-            Store::open(&self.disk, NEW_FILE, &self.options, spare, &mut false)?;
+            Store::open(&self.disk, NEW_FILE, &self.options, self.ballast(), written, &mut false)?;
         assert_eq!(header, self.header, "the compact file holds exactly the applied state");
         Ok(Some(compact))
     }
@@ -179,19 +244,11 @@ impl<D: Disk> Metastore<D> {
         let compact = Arc::new(compact);
         self.checkpointing.set_store(&compact);
         self.slot.exchange(compact);
-        if let Some(reserve) = &self.reserve {
-            // It was sized for the old file.
-            reserve.release();
-            reserve.invalidate_free_count();
-        }
-        self.reset_deleted();
+        // An export that still reads the old file keeps all of it on the disk.
+        live.pacer.add(before);
+        self.space.iter_mut().for_each(Space::invalidate);
         self.finish_compaction(Compaction::Done { before, after });
         Ok(())
-    }
-
-    fn reset_deleted(&mut self) {
-        self.compacting.deleted = 0;
-        self.slot.compaction.deleted.store(0, Ordering::Relaxed);
     }
 
     fn finish_compaction(&self, outcome: Compaction) {

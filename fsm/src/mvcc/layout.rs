@@ -16,7 +16,7 @@ const ROW_HEAD: usize = 16;
 /// The bytes after the value of a key that was written with history on.
 pub(crate) const TAIL: usize = 28;
 /// The start of the full key of every change.
-pub(crate) const CHANGES: &[u8] = b"\x05_holdfast/mvcc/change/";
+pub(crate) const CHANGES: &[u8] = crate::storage::QUEUE;
 
 /// A kind of row.
 #[derive(Copy, Clone)]
@@ -56,9 +56,9 @@ impl Section {
     }
 }
 
-/// True for the full key of a change. These rows form a queue, and no scan starts before its front.
-pub(crate) fn is_change(key: &[u8]) -> bool {
-    key.starts_with(CHANGES)
+/// True for the full key of a deletion marker.
+pub(crate) fn is_marker(key: &[u8]) -> bool {
+    key[1..].strip_prefix(PREFIX).is_some_and(|rest| rest.starts_with(b"deleted/"))
 }
 
 /// The extent of the history.

@@ -57,23 +57,31 @@ pub fn start<D: Disk>(
 /// Like [`start`], for a store that was already inspected. The directory has been locked since
 /// then, so `facts` is current.
 pub(super) fn open_store<D: Disk>(
-    home: DataDir<D>,
+    mut home: DataDir<D>,
     disk: D,
     options: StoreOptions,
     facts: &StoreFacts,
 ) -> Result<Started<D>, StartError> {
-    let (lock, identity, mut log) = home.into_parts();
-    let plan = decide(&log.recovered(), facts);
+    let plan = decide(&home.log().recovered(), facts);
     match &plan {
         Plan::Refuse(why) => return Err(why.clone().into()),
         Plan::Look { .. } => {
             let store = Metastore::look(disk, options)?;
+            let (lock, identity, log) = home.into_parts();
             return Ok(Started { lock, identity, log, store, plan });
         }
         Plan::SetAside { .. } => set_aside(&disk).map_err(OpenError::from)?,
         Plan::Fresh | Plan::Replay { .. } | Plan::Install { .. } => {}
     }
-    let mut store = Metastore::open(disk, options)?;
+    let mut store = match Metastore::open(disk.clone(), options.clone()) {
+        // The inspection does not verify the pages of a large store.
+        Err(why @ OpenError::Untrusted(_)) if !matches!(facts, StoreFacts::Untrusted(_)) => {
+            return open_store(home, disk, options, &StoreFacts::Untrusted(why.to_string()));
+        }
+        opened => opened?,
+    };
+    let (lock, identity, mut log) = home.into_parts();
+    store.attach_log(&log);
     if matches!(plan, Plan::SetAside { .. }) {
         store.mark_rebuilt();
     }
@@ -97,7 +105,7 @@ pub fn facts<D: Disk>(disk: &D, options: &StoreOptions) -> Result<StoreFacts, Op
 }
 
 /// Renames the store to the first free `stale-N.redb`. The file is kept for inspection.
-fn set_aside<D: Disk>(disk: &D) -> Result<(), StoreFault> {
+pub(crate) fn set_aside<D: Disk>(disk: &D) -> Result<(), StoreFault> {
     let names = disk.list(STORE_DIR).map_err(|e| disk_fault("list the store", &e))?;
     let free = (1u32..)
         .map(|n| format!("stale-{n}.redb"))

@@ -17,7 +17,7 @@ use super::{Partitions, StoreSettings};
 use crate::backup::{IMPORT, RECOVERY};
 use crate::metastore::Metastore;
 use crate::plane::{DATA_DIRS, PartitionStorage};
-use crate::reserve;
+use crate::storage::ballast;
 use crate::store::{OpenError, STORE_DIR, STORE_FILE, StoreOptions};
 use holdfast_consensus::fault::{NEVER_OLDER, REPLACEMENT, StoreFault};
 use holdfast_consensus::replica::refuse_alone;
@@ -136,7 +136,7 @@ impl<D: Disk> Admit<D> for Preflight {
                 check_file(disk, &format!("log/{name}"))?;
             }
         }
-        check_file(disk, reserve::BALLAST_FILE)?;
+        check_file(disk, ballast::BALLAST_FILE)?;
         check_file(disk, STORE_FILE)
     }
 

@@ -10,11 +10,11 @@ use super::Store;
 use crate::mvcc::layout::Version;
 use crate::mvcc::source::{Budget, Source};
 use crate::mvcc::{Abort, KeyRange, RangeEnd};
-use crate::overlay::{Layer, Row};
 use crate::reader::{Flow, Reader};
 use crate::records::{self, TableId};
 use crate::rows::after_prefix;
 use crate::rules::KV_RESERVED;
+use crate::storage::overlay::{Layer, Row};
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use std::sync::{Arc, PoisonError};
@@ -186,20 +186,23 @@ impl Store {
         if is_indexed() || !self.is_large(keys)? {
             return Ok(());
         }
-        let _guard = self.indexing.lock().unwrap_or_else(PoisonError::into_inner);
+        let indexing = Arc::clone(&self.read().indexing);
+        let _guard = indexing.lock().unwrap_or_else(PoisonError::into_inner);
         if is_indexed() {
             return Ok(());
         }
         let mut span = Span { from, end, is_partial: false, rows: Arc::default() };
         let reader = self.update(|state| {
-            Arc::make_mut(&mut state.index).building = Some(span.clone());
+            Arc::make_mut(&mut state.meta.index).building = Some(span.clone());
             state.clone()
         });
         // The span needs room to grow, or the next write would evict it.
         if let Err(Abort::Fault(fault)) = span.fill(&reader, keys, self.limits().index / 4 * 3) {
             return Err(fault);
         }
-        self.update(|state| Arc::make_mut(&mut state.index).complete(span, self.limits().index));
+        self.update(|state| {
+            Arc::make_mut(&mut state.meta.index).complete(span, self.limits().index)
+        });
         Ok(())
     }
 

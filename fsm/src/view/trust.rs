@@ -1,10 +1,9 @@
 //! The full scan that verifies a store against its digest.
 
 use super::{ReadError, Slot, View};
-use crate::digest::record_hash;
 use crate::header::HEADER_KEY;
-use crate::reader::{Flow, Reader};
-use crate::records::{Counts, TableId};
+use crate::reader::{Flow, Reader, Tally};
+use crate::storage::pace::Pace;
 use crate::store::Store;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_partitions::metadata::Trust;
@@ -31,8 +30,9 @@ pub struct DigestWalk {
     generation: u64,
     /// The last key that was scanned.
     cursor: Vec<u8>,
-    digest: u128,
-    counts: Counts,
+    tally: Tally,
+    pace: Arc<Pace>,
+    unscanned: u64,
 }
 
 impl DigestWalk {
@@ -59,7 +59,7 @@ impl DigestWalk {
     /// Scans up to `rows` records. Returns true at the end.
     fn scan(&mut self, rows: usize) -> Result<bool, StoreFault> {
         let (mut left, mut last) = (rows, None);
-        let (digest, counts, cursor) = (&mut self.digest, &mut self.counts, &self.cursor);
+        let (tally, cursor) = (&mut self.tally, &self.cursor);
         self.reader.scan_from(cursor, |key, value| {
             if key == HEADER_KEY || key == cursor {
                 return Ok(Flow::Continue);
@@ -68,27 +68,17 @@ impl DigestWalk {
                 return Ok(Flow::Stop);
             }
             left -= 1;
-            let table = key.first().copied().and_then(TableId::from_number);
-            let table = table.ok_or_else(|| {
-                StoreFault::Untrusted(format!("it has a record with the unknown key {key:?}"))
-            })?;
-            *digest = digest.wrapping_add(record_hash(table as u8, &key[1..], value));
-            counts.0[table.position()] += 1;
+            tally.add(key, value)?;
             last = Some(key.to_vec());
             Ok(Flow::Continue)
         })?;
         if left == 0 {
+            self.unscanned = self.unscanned.saturating_sub(rows as u64);
+            self.pace.set_remaining(self.unscanned);
             self.cursor = last.unwrap_or_default();
             return Ok(false);
         }
-        let header = &self.reader.header;
-        if (self.digest, self.counts) == (header.digest, header.counts) {
-            return Ok(true);
-        }
-        Err(StoreFault::Untrusted(format!(
-            "at entry {} its header has digest {:032x} and rows {:?}, but its records have {:032x} and {:?}",
-            header.last, header.digest, header.counts.0, self.digest, self.counts.0,
-        )))
+        self.tally.check(&self.reader.header).map(|()| true)
     }
 }
 
@@ -106,21 +96,23 @@ impl Slot {
 }
 
 impl View {
-    /// Starts a full scan of the open store. redb does not verify checksums on ordinary reads, so
-    /// only a full scan shows that no page is corrupt.
+    /// Starts a full scan of the open store. Checksums show only that the pages are as redb wrote
+    /// them. The scan shows that they hold the records of the header.
     ///
     /// # Errors
     /// [`ReadError`].
     pub fn walk(&self) -> Result<DigestWalk, ReadError> {
         let (generation, _, store, _) = self.open_store()?;
+        let unscanned = store.read().header.counts.total();
         Ok(DigestWalk {
             view: self.clone(),
             reader: store.read(),
+            pace: store.pacer.begin_scan(unscanned),
             _store: store,
             generation,
             cursor: Vec::new(),
-            digest: 0,
-            counts: Counts::default(),
+            tally: Tally::default(),
+            unscanned,
         })
     }
 

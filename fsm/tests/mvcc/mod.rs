@@ -5,6 +5,7 @@ mod history;
 mod limits;
 mod pages;
 pub(crate) mod samples;
+mod space;
 mod watches;
 
 use crate::common::{bytes, fresh, run};

@@ -72,6 +72,10 @@ pub trait Disk: Clone + Send + Sync + Debug + 'static {
     fn available(&self) -> Option<u64> {
         None
     }
+    /// Returns the number of bytes that the volume can hold, or `None` if that is unknown or unlimited.
+    fn capacity(&self) -> Option<u64> {
+        None
+    }
     /// Locks a file against other processes until the returned value is dropped. Creates the file
     /// if needed.
     ///
@@ -119,6 +123,21 @@ pub trait DiskFile: Send + Sync + Debug + 'static {
     /// `StorageFull`, or another I/O error.
     fn reserve(&self, _end: u64) -> io::Result<bool> {
         Ok(false)
+    }
+    /// The disk space that the file uses. Preallocated blocks count, and holes do not.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    fn allocated(&self) -> io::Result<u64> {
+        self.len()
+    }
+    /// Releases the blocks of a range that contains only zeros, if the disk supports holes. The
+    /// length and content do not change.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    fn punch_hole(&self, _offset: u64, _len: u64) -> io::Result<()> {
+        Ok(())
     }
     /// Reads exactly `into.len()` bytes at `offset`.
     ///

@@ -95,6 +95,10 @@ pub trait DiskLayer: Clone + Send + Sync + Debug + 'static {
     fn available(&self) -> Option<u64> {
         self.below().available()
     }
+    /// As [`Disk::capacity`].
+    fn capacity(&self) -> Option<u64> {
+        self.below().capacity()
+    }
     /// As [`Disk::lock`].
     fn lock(&self, path: &str) -> io::Result<Box<dyn Send + Sync>> {
         self.below().lock(path)
@@ -140,6 +144,9 @@ impl<L: DiskLayer> Disk for L {
     fn available(&self) -> Option<u64> {
         DiskLayer::available(self)
     }
+    fn capacity(&self) -> Option<u64> {
+        DiskLayer::capacity(self)
+    }
     fn lock(&self, path: &str) -> io::Result<Box<dyn Send + Sync>> {
         DiskLayer::lock(self, path)
     }
@@ -168,6 +175,14 @@ pub trait FileLayer: Send + Sync + Debug + 'static {
     /// As [`DiskFile::reserve`].
     fn reserve(&self, end: u64) -> io::Result<bool> {
         self.below().reserve(end)
+    }
+    /// As [`DiskFile::allocated`].
+    fn allocated(&self) -> io::Result<u64> {
+        self.below().allocated()
+    }
+    /// As [`DiskFile::punch_hole`].
+    fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.below().punch_hole(offset, len)
     }
     /// As [`DiskFile::read_at`].
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
@@ -209,6 +224,12 @@ impl<L: FileLayer> DiskFile for L {
     }
     fn reserve(&self, end: u64) -> io::Result<bool> {
         FileLayer::reserve(self, end)
+    }
+    fn allocated(&self) -> io::Result<u64> {
+        FileLayer::allocated(self)
+    }
+    fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        FileLayer::punch_hole(self, offset, len)
     }
     #[inline]
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {

@@ -48,4 +48,4 @@ pub use overlay::Overlay;
 #[cfg(unix)]
 pub use real::{RealDisk, RealFile, Watch};
 pub use remedy::remedy;
-pub use space::is_full;
+pub use space::{grow_within, is_full, shrink_to};

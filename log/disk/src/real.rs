@@ -336,6 +336,10 @@ impl Disk for RealDisk {
         }
     }
 
+    fn capacity(&self) -> Option<u64> {
+        self.memory.as_ref().map_or_else(|| space::capacity(&self.root), Disk::capacity)
+    }
+
     fn lock(&self, path: &str) -> io::Result<Box<dyn Send + Sync>> {
         if let Some(memory) = &self.memory {
             return memory.lock(path);
@@ -424,6 +428,15 @@ impl DiskFile for SystemFile {
 
     fn reserve(&self, end: u64) -> io::Result<bool> {
         self.with_context("reserve space for", space::reserve(&self.file, end))
+    }
+
+    fn allocated(&self) -> io::Result<u64> {
+        self.with_context("stat", Inode::of(&self.file)).map(Inode::allocated)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.with_context("release space of", space::punch_hole(&self.file, offset, len))
     }
 
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {

@@ -143,6 +143,10 @@ impl<D: Disk> SpareWork for Spare<D> {
     fn step(&mut self) -> Result<bool, LogFault> {
         self.advance(FILL_STEP)
     }
+
+    fn is_recycled(&self) -> bool {
+        self.used
+    }
 }
 
 impl<D: Disk> Drop for Spare<D> {

@@ -160,9 +160,9 @@ impl Error {
             Refusal::DiskFull => (
                 Kind::DiskFull,
                 "disk_full",
-                "the disk of the leader, or of a majority of the members, is full, and \
-                 nothing was written: free some space (`holdfast status` names the members), \
-                 then try again; deletes of single keys are still accepted while there is room for them"
+                "the live data has reached its quota, or the disk of the leader or of a majority \
+                 is full, and nothing was written. `holdfast status` shows which. Delete data that \
+                 you no longer need, or add disk space, then try again"
                     .to_owned(),
             ),
             Refusal::TooLarge => (

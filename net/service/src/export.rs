@@ -9,7 +9,8 @@ use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::SnapshotSource;
 use holdfast_env as env;
 use holdfast_env::timeout;
-use holdfast_fsm::Image;
+use holdfast_fsm::{Export, Image};
+use holdfast_host::clock;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::auth::records::{STATE_KEY, State};
 use holdfast_node::auth::token::random_hex;
@@ -18,6 +19,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
+
+/// While a client takes no chunk, its images are checked this often for whether they must be spooled.
+const CHECK_EVERY: Duration = Duration::from_millis(20);
 
 impl Service {
     /// Returns the chunks of an image, which includes the streams if `with_streams` is set. The export ends if the client
@@ -43,10 +47,10 @@ impl Service {
                 replace_secret(&mut image).map_err(|e| Error::internal(e.to_string()))?;
             }
             let group = image.stream_group().map_err(|e| Error::internal(e.to_string()))?;
-            Ok::<_, Error>((image, group))
+            Ok::<_, Error>((image.applied().index, Export::new(view, image), group))
         });
-        let (image, group) = pinned.await.map_err(|e| Error::internal(e.to_string()))??;
-        let applied = image.applied().index;
+        let (applied, image, group) =
+            pinned.await.map_err(|e| Error::internal(e.to_string()))??;
         let mut images = Vec::new();
         if let Some(group) = group.filter(|_| with_streams) {
             let pinned = streams::image(node, group, consistency, deadline.left_ms()).await;
@@ -85,35 +89,55 @@ fn replace_secret(image: &mut Image) -> Result<(), StoreFault> {
 /// Sends the images to a client, then `None`. If the client stops reading, the images and the
 /// export permit are released.
 async fn feed(
-    images: Vec<Image>,
+    mut images: Vec<Export>,
     _place: OwnedSemaphorePermit,
     parts: mpsc::Sender<Option<Bytes>>,
     stall_timeout: Duration,
 ) {
-    let send = |part| timeout(stall_timeout, parts.send(part));
-    for mut image in images {
-        loop {
-            let (next, read) = match part(image).await {
-                Ok((next, Some(read))) => (next, read),
-                Ok((_, None)) => break,
-                Err(e) => return tracing::warn!("an export failed: {e}"),
-            };
-            if !matches!(send(Some(read)).await, Ok(Ok(()))) {
-                return;
+    let (mut taken_at, mut pause) = (clock::instant(), CHECK_EVERY);
+    while clock::since(taken_at) < stall_timeout {
+        let slot = match timeout(pause, parts.reserve()).await {
+            Ok(Ok(slot)) => Some(slot),
+            Ok(Err(_)) => return tracing::debug!("a client left before the end of its export"),
+            Err(_) if images.iter().any(Export::must_spool) => None,
+            Err(_) => {
+                pause = CHECK_EVERY;
+                continue;
             }
-            image = next;
+        };
+        let wants_chunk = slot.is_some();
+        let step = env::blocking(move || advance(&mut images, wants_chunk).map(|it| (images, it)));
+        let (chunk, is_spooling);
+        (images, (chunk, is_spooling)) = match step.await {
+            Ok(Ok(done)) => done,
+            Ok(Err(e)) => return tracing::warn!("an export failed: {e}"),
+            Err(e) => return tracing::warn!("an export was interrupted: {e}"),
+        };
+        pause = if is_spooling { Duration::ZERO } else { CHECK_EVERY };
+        if let Some(slot) = slot {
+            slot.send(chunk);
+            taken_at = clock::instant();
         }
-    }
-    if !matches!(send(None).await, Ok(Ok(()))) {
-        tracing::debug!("a client left before the end of its export");
+        if images.is_empty() {
+            return;
+        }
     }
 }
 
-/// Reads the next part from disk, on a blocking thread.
-async fn part(mut image: Image) -> io::Result<(Image, Option<Bytes>)> {
-    let reading = env::blocking(move || {
-        let part = image.next_chunk();
-        part.map(|part| (image, part))
-    });
-    reading.await.map_err(|e| io::Error::other(e.to_string()))?.map_err(io::Error::other)
+/// Spools a part of each image that needs it. Returns the next chunk if one is wanted, and whether anything was spooled.
+fn advance(
+    images: &mut Vec<Export>,
+    wants_chunk: bool,
+) -> Result<(Option<Bytes>, bool), StoreFault> {
+    let mut is_spooling = false;
+    for image in images.iter_mut().filter(|image| image.must_spool()) {
+        is_spooling |= image.spool()?;
+    }
+    while let Some(image) = images.first_mut().filter(|_| wants_chunk) {
+        match image.next_chunk()? {
+            None => drop(images.remove(0)),
+            chunk => return Ok((chunk, is_spooling)),
+        }
+    }
+    Ok((None, is_spooling))
 }

@@ -6,16 +6,12 @@ use super::Service;
 use super::health::{self, METADATA, Replica, STOPPED};
 use super::status::HistoryReport;
 use holdfast_consensus::event::RoleKind;
-use holdfast_env as env;
+use holdfast_fsm::View;
 use holdfast_host::AsHost;
 use holdfast_host::internal::gauge;
 use holdfast_host::tls::Expiry;
 use holdfast_node::node::{Node, Phase};
 use std::collections::BTreeMap;
-use std::time::Duration;
-
-/// A scrape must get a response even when the file system gives none.
-const FILE_SYSTEM_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Service {
     /// Why the node is not ready, or else its alarm, if it has one. A node with an alarm still votes, serves reads and
@@ -65,8 +61,19 @@ impl Service {
             text.push_str(&node.metrics().render_group(group.group, &group.name));
         }
         text.push_str(&cluster_gauges(node, &groups));
-        if let Some(bytes) = node.view().and_then(|view| view.file_bytes().ok()) {
-            gauge(&mut text, "holdfast_store_bytes", bytes);
+        if let Some(usage) = node.view().and_then(View::disk_usage) {
+            for (name, bytes) in [
+                ("holdfast_store_bytes", usage.file),
+                ("holdfast_disk_budget_bytes", usage.budget),
+                ("holdfast_live_bytes", usage.live),
+                ("holdfast_quota_bytes", usage.quota),
+                // etcd's alerts compare these with each other.
+                ("etcd_mvcc_db_total_size_in_bytes", usage.live),
+                ("etcd_mvcc_db_total_size_in_use_in_bytes", usage.live),
+                ("etcd_server_quota_backend_bytes", usage.quota),
+            ] {
+                gauge(&mut text, name, bytes);
+            }
         }
         gauge(&mut text, "holdfast_memory_budget_bytes", node.memory_budget);
         let history = HistoryReport::of(node).unwrap_or_default();
@@ -91,7 +98,7 @@ impl Service {
         }
         text.push_str(&node.metrics().render());
         text.push_str(&process::metrics());
-        text.push_str(&etcd_metrics(node).await);
+        text.push_str(&etcd_metrics(node));
         if history.revision > 0 {
             text.push_str(&node.metrics().render_rpcs());
         }
@@ -100,7 +107,7 @@ impl Service {
 }
 
 /// The metrics that etcd's alerts read, apart from those of its API.
-async fn etcd_metrics(node: &Node) -> String {
+fn etcd_metrics(node: &Node) -> String {
     let published = node.published();
     let replica = published.replica.as_ref();
     let mut peers = Vec::from_iter(replica.iter().flat_map(|it| it.membership.members()));
@@ -116,17 +123,6 @@ async fn etcd_metrics(node: &Node) -> String {
         ("etcd_server_proposals_applied_total", replica.applied.last.index.0),
     ] {
         gauge(&mut out, name, value);
-    }
-    let sizes = node.view().and_then(|it| it.file_bytes().ok().zip(it.file_bytes_in_use().ok()));
-    let Some((size, in_use)) = sizes else { return out };
-    gauge(&mut out, "etcd_mvcc_db_total_size_in_bytes", size);
-    gauge(&mut out, "etcd_mvcc_db_total_size_in_use_in_bytes", in_use);
-    // There is no quota: the store can grow until the disk is full.
-    let directory = node.config().data_dir.clone();
-    let space = env::blocking(move || rustix::fs::statvfs(&directory));
-    if let Ok(Ok(Ok(space))) = env::timeout(FILE_SYSTEM_TIMEOUT, space).await {
-        let free = space.f_bavail.saturating_mul(space.f_frsize);
-        gauge(&mut out, "etcd_server_quota_backend_bytes", size.saturating_add(free));
     }
     out
 }

@@ -6,6 +6,7 @@ use super::{Context, Need, Service};
 use holdfast_consensus::MemberId;
 use holdfast_consensus::replica::{DamageStatus, PeerStatus, ReplicaStatus};
 use holdfast_env as env;
+use holdfast_fsm::DiskUsage;
 use holdfast_fsm::mvcc::Head;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::client;
@@ -56,6 +57,9 @@ pub struct ClusterReport {
     /// The responding node's revision history. Absent unless etcd's API is enabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     history: Option<HistoryReport>,
+    /// The responding node's data and quota. Absent while it is starting or fenced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    disk: Option<DiskReport>,
 }
 
 #[derive(Default, Serialize, JsonSchema)]
@@ -79,6 +83,30 @@ impl HistoryReport {
 }
 
 #[derive(Serialize, JsonSchema)]
+struct DiskReport {
+    /// The disk space that the node may use.
+    budget_bytes: u64,
+    /// The size of the metadata and the streams, without revision history.
+    live_bytes: u64,
+    /// The leader rejects growth once the live data reaches its quota.
+    quota_bytes: u64,
+    /// The most revision history that the disk allows now.
+    history_limit_bytes: u64,
+}
+
+impl DiskReport {
+    fn of(node: &Node) -> Option<Self> {
+        let DiskUsage { budget, live, quota, history_limit, .. } = node.view()?.disk_usage()?;
+        Some(Self {
+            budget_bytes: budget,
+            live_bytes: live,
+            quota_bytes: quota,
+            history_limit_bytes: history_limit,
+        })
+    }
+}
+
+#[derive(Serialize, JsonSchema)]
 struct MemberReport {
     #[serde(flatten)]
     status: MemberStatus,
@@ -97,6 +125,9 @@ pub struct NodeReport {
     /// The responding node's revision history. Absent unless etcd's API is enabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     history: Option<HistoryReport>,
+    /// The responding node's data and quota. Absent while it is starting or fenced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    disk: Option<DiskReport>,
 }
 
 /// The whole cluster, or with `scope=local` one node.
@@ -123,6 +154,7 @@ impl Service {
             newest_type,
             entry_types: node.entry_types(),
             history: HistoryReport::of(node),
+            disk: DiskReport::of(node),
         })))
     }
 }
@@ -257,6 +289,7 @@ async fn cluster(node: &Arc<Node>, groups: Vec<Replica>) -> ClusterReport {
         groups,
         raft_groups,
         history: HistoryReport::of(node),
+        disk: DiskReport::of(node),
     }
 }
 

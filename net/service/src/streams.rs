@@ -12,7 +12,7 @@ use holdfast_fsm::records::Stream;
 use holdfast_fsm::streams::{
     self, Ack, Append, Change, Settings, StreamCommand, StreamOperation, StreamRequest,
 };
-use holdfast_fsm::{Image, Ticket, View};
+use holdfast_fsm::{Export, Ticket, View};
 use holdfast_host::clock;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::{Error, Kind};
@@ -179,14 +179,14 @@ pub(super) async fn image(
     number: u64,
     level: Consistency,
     timeout_ms: Option<u64>,
-) -> Result<Option<Image>, Error> {
+) -> Result<Option<Export>, Error> {
     if !is_bootstrapped(node, number).await {
         return Ok(None);
     }
     let group_request = GroupRequest::new(node, timeout_ms);
     let group = group_request.running(number).await?;
     group_request.fresh(&group, level).await?;
-    Ok(Some(reading(group.view(), View::image).await??))
+    Ok(Some(Export::new(group.view().clone(), reading(group.view(), View::image).await??)))
 }
 
 impl Service {

@@ -119,7 +119,7 @@ async fn serve(
     let mut stop = signals::asked_to_stop(stop_with_stdin);
     let name = checked.config().name.clone();
     let (traced, keys) = (checked.tables.traces.clone(), checked.tables.remotes.key_file.clone());
-    let memory_budget = checked.tables.memory.budget;
+    let (memory_budget, disk_budget) = (checked.tables.memory.budget, checked.tables.disk.budget);
     let starting = {
         let supervisor = supervisor.clone();
         tokio::spawn(async move { supervisor.starting().await })
@@ -145,6 +145,7 @@ async fn serve(
         .snapshot_policy(snapshot_policy)
         .remote_key_file(keys)
         .memory_budget(memory_budget)
+        .disk_budget(disk_budget)
         .start(peer)
         .map_err(|e| Failure::environment(e.to_string()))?;
     starting.abort();

@@ -47,6 +47,7 @@ pub(super) async fn status(args: ClientArgs) -> Result<(), Failure> {
         let all: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         let groups = super::health::render(&super::health::groups_of(&answer.body)?, false);
         print_line(&format!("{}{}\n\n{groups}", render(&status, &all), held_back(&all)));
+        all.get("disk").and_then(data_line).iter().for_each(|line| print_line(line));
         if let Some(history) = all.get("history") {
             print_line(&format!(
                 "etcd API: revision {}, history from revision {} ({} bytes), leases {}",
@@ -55,6 +56,17 @@ pub(super) async fn status(args: ClientArgs) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+fn data_line(disk: &Value) -> Option<String> {
+    let (live, quota) = (disk["live_bytes"].as_u64()?, disk["quota_bytes"].as_u64()?);
+    let budget = disk["budget_bytes"].as_u64()?;
+    let percent = live.saturating_mul(100).checked_div(quota)?;
+    let effect = if live >= quota { "; growth is rejected until data is deleted" } else { "" };
+    let [live, quota, budget] = [live, quota, budget].map(|bytes| bytes >> 20);
+    Some(format!(
+        "live data: {live} MiB, {percent}% of the quota of {quota} MiB (disk budget {budget} MiB){effect}"
+    ))
 }
 
 /// Names the members whose builds block new features.

@@ -116,6 +116,13 @@ impl Rules {
         Retention { age, bytes, grace: WATCHER_GRACE.min(age) }
     }
 
+    /// Like [`Rules::retention`], but within the disk budget of this replica.
+    #[must_use]
+    pub fn retention_in(&self, view: &View) -> Retention {
+        let (keep, usage) = (self.retention(), view.disk_usage());
+        Retention { bytes: usage.map_or(keep.bytes, |it| it.history_limit.min(keep.bytes)), ..keep }
+    }
+
     /// Returns the silence after which a member is replaced, or `None` if that is not allowed.
     #[must_use]
     pub fn replace_after(&self) -> Option<Micros> {

@@ -195,6 +195,7 @@ fn survive_file(path: &str, file: &mut File, loss: &mut dyn PowerLoss) {
     }
     file.middle.clear();
     file.now.clone_from(&after);
+    file.truncate_holes();
     file.durable = after;
 }
 

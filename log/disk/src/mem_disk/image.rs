@@ -9,6 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
+/// The unit in which the holes of a sparse file are allocated.
+const BLOCK: usize = 4096;
+
 /// An inode number. It identifies a file across renames.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Ino(pub(super) u64);
@@ -46,6 +49,8 @@ pub(super) struct File {
     pub(super) middle: BTreeMap<usize, [u8; SECTOR]>,
     /// The end of the preallocated space. It has no effect unless it exceeds the file's length.
     reserved: u64,
+    /// The blocks that use no space. Only files of the store are sparse.
+    holes: BTreeSet<usize>,
     /// True for files of the store.
     store: bool,
     /// Hash of the path it was created under.
@@ -56,8 +61,17 @@ pub(super) struct File {
 
 impl File {
     /// The disk space that the file uses.
-    fn allocated(&self) -> u64 {
+    pub(super) fn allocated(&self) -> u64 {
+        self.end() - (self.holes.len() * BLOCK) as u64
+    }
+
+    fn end(&self) -> u64 {
         (self.now.len() as u64).max(self.reserved)
+    }
+
+    /// Forgets the holes beyond the file's length.
+    pub(super) fn truncate_holes(&mut self) {
+        self.holes.split_off(&(self.now.len() / BLOCK));
     }
 
     fn touch(&mut self, first: usize, last: usize) {
@@ -174,6 +188,11 @@ pub(super) struct Image {
 
 fn is_store(path: &str) -> bool {
     path.contains("store") || path.ends_with(".redb")
+}
+
+fn whole_blocks(start: u64, end: u64) -> std::ops::Range<usize> {
+    let [start, end] = [start, end].map(|at| usize::try_from(at).unwrap_or(usize::MAX));
+    start.div_ceil(BLOCK)..end / BLOCK
 }
 
 fn not_found(path: &str) -> io::Error {
@@ -365,6 +384,14 @@ impl Image {
         Ok(())
     }
 
+    /// Allocates the holes in `start..end`, and the space to grow the file to `end`.
+    fn allocate(&mut self, ino: Ino, start: usize, end: usize) -> io::Result<()> {
+        let file = self.get(ino)?;
+        let holes = Vec::from_iter(file.holes.range(start / BLOCK..end.div_ceil(BLOCK)).copied());
+        self.grow(file.end(), file.end().max(end as u64) + (holes.len() * BLOCK) as u64)?;
+        holes.iter().try_for_each(|hole| self.get_mut(ino).map(|it| _ = it.holes.remove(hole)))
+    }
+
     fn check_dir(&self, dir: &str) -> io::Result<()> {
         let exists = dir.is_empty() || self.names.get(dir) == Some(&Node::Dir);
         if exists { Ok(()) } else { Err(not_found(dir)) }
@@ -384,7 +411,7 @@ impl Image {
         found.map_or_else(|| "(unlinked)".to_owned(), |(path, _)| path.clone())
     }
 
-    fn get(&self, ino: Ino) -> io::Result<&File> {
+    pub(super) fn get(&self, ino: Ino) -> io::Result<&File> {
         self.inodes.get(&ino).map(Arc::as_ref).ok_or_else(|| io_error("the disk is gone"))
     }
 
@@ -621,10 +648,9 @@ impl Image {
         }
         let file = self.get(ino)?;
         let (len, store, path_hash) = (file.now.len(), file.store, file.path_hash);
-        let allocated = file.allocated();
         let start = usize::try_from(offset).map_err(|_| io_error("offset beyond memory"))?;
         let end = start.checked_add(data.len()).ok_or_else(|| io_error("offset beyond memory"))?;
-        self.grow(allocated, end as u64)?;
+        self.allocate(ino, start, end)?;
         let what = mix(mix(path_hash, offset), u64::from(crc32c::crc32c(data)));
         self.mutate(Op::Write, |image| image.path_of(ino), mix(what, data.len() as u64))?;
         let counts = self.counts_of(store);
@@ -667,7 +693,9 @@ impl Image {
         self.check_alive()?;
         let (old, allocated) = (self.get(ino)?.now.len(), self.get(ino)?.allocated());
         let new = usize::try_from(len).map_err(|_| io_error("length beyond memory"))?;
-        self.grow(allocated, len)?;
+        let (end, is_sparse) = (self.get(ino)?.end(), self.get(ino)?.store);
+        let holes = if is_sparse { whole_blocks(end, len) } else { 0..0 };
+        self.grow(end, len - (holes.len() * BLOCK) as u64)?;
         let what = mix(self.get(ino)?.path_hash, len);
         self.mutate(Op::SetLen, |image| image.path_of(ino), what)?;
         let file = self.get_mut(ino)?;
@@ -676,6 +704,8 @@ impl Image {
             file.touch(low / SECTOR, (high - 1) / SECTOR);
         }
         file.now.resize(new, 0);
+        file.holes.extend(holes);
+        file.truncate_holes();
         if new <= old {
             file.reserved = 0;
         }
@@ -686,11 +716,27 @@ impl Image {
 
     pub(super) fn reserve(&mut self, ino: Ino, end: u64) -> io::Result<()> {
         self.check_alive()?;
-        let allocated = self.get(ino)?.allocated();
-        if end > allocated {
-            self.grow(allocated, end)?;
+        self.allocate(ino, 0, usize::try_from(end).unwrap_or(usize::MAX))?;
+        if end > self.get(ino)?.end() {
             self.get_mut(ino)?.reserved = end;
         }
+        Ok(())
+    }
+
+    pub(super) fn punch_hole(&mut self, ino: Ino, offset: u64, len: u64) -> io::Result<()> {
+        let end = (offset + len).min(self.len(ino)?);
+        let file = self.get_mut(ino)?;
+        let before = file.allocated();
+        for block in whole_blocks(offset, end) {
+            assert_eq!(
+                file.now[block * BLOCK..][..BLOCK],
+                [0; BLOCK],
+                "a hole replaces only zeros"
+            );
+            file.holes.insert(block);
+        }
+        let released = before - file.allocated();
+        self.used = self.used.saturating_sub(released);
         Ok(())
     }
 

@@ -20,7 +20,8 @@
 //! - **Full disk** ([`MemDisk::set_budget`]). An operation that would take the total file length
 //!   over the budget returns `StorageFull`. With less than a sector left, so does creating or
 //!   renaming a file or directory. Raising the budget restores space. A quota behaves the same with
-//!   a different error ([`MemDisk::set_full_kind`]).
+//!   a different error ([`MemDisk::set_full_kind`]). The files of the [store](DiskCounts::store) are
+//!   sparse: extending one takes no space, and writing into the hole does.
 //!
 //! # Faults that are not injected
 //!
@@ -404,6 +405,15 @@ impl DiskFile for MemFile {
         self.check_writable()?;
         self.disk.image().reserve(self.ino, end)?;
         Ok(true)
+    }
+
+    fn allocated(&self) -> io::Result<u64> {
+        Ok(self.disk.image().get(self.ino)?.allocated())
+    }
+
+    fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.check_writable()?;
+        self.disk.image().punch_hole(self.ino, offset, len)
     }
 
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {

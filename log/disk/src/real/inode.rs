@@ -7,28 +7,43 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 
-/// The length and link count of an open file.
+/// The length, link count and blocks of an open file.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(super) struct Inode {
     pub(super) bytes: u64,
     pub(super) links: u64,
+    blocks: u64,
 }
 
 impl Inode {
+    /// `st_blocks` always counts units of 512 bytes.
+    pub(super) const fn allocated(self) -> u64 {
+        self.blocks * 512
+    }
+
     /// Falls back to `fstat` if `statx` is unavailable or forbidden.
     pub(super) fn of(file: &File) -> io::Result<Self> {
-        let with_times =
-            || file.metadata().map(|meta| Self { bytes: meta.len(), links: meta.nlink() });
+        let with_times = || {
+            file.metadata().map(|meta| Self {
+                bytes: meta.len(),
+                links: meta.nlink(),
+                blocks: meta.blocks(),
+            })
+        };
         Self::without_times(file).map_or_else(with_times, Ok)
     }
 
     #[cfg(target_os = "linux")]
     fn without_times(file: &File) -> Option<Self> {
         use rustix::fs::{AtFlags, StatxFlags, statx};
-        let wanted = StatxFlags::SIZE | StatxFlags::NLINK;
+        let wanted = StatxFlags::SIZE | StatxFlags::NLINK | StatxFlags::BLOCKS;
         let stat = statx(file, c"", AtFlags::EMPTY_PATH, wanted).ok()?;
         let is_complete = StatxFlags::from_bits_retain(stat.stx_mask).contains(wanted);
-        is_complete.then_some(Self { bytes: stat.stx_size, links: stat.stx_nlink.into() })
+        is_complete.then_some(Self {
+            bytes: stat.stx_size,
+            links: stat.stx_nlink.into(),
+            blocks: stat.stx_blocks,
+        })
     }
 
     #[cfg(not(target_os = "linux"))]
@@ -45,8 +60,14 @@ mod tests {
     fn statx_returns_length_and_link_count() {
         let named = tempfile::NamedTempFile::new().unwrap();
         named.as_file().set_len(5000).unwrap();
-        assert_eq!(Inode::without_times(named.as_file()), Some(Inode { bytes: 5000, links: 1 }));
+        assert!(matches!(
+            Inode::without_times(named.as_file()),
+            Some(Inode { bytes: 5000, links: 1, .. })
+        ));
         let nameless = named.into_file();
-        assert_eq!(Inode::without_times(&nameless), Some(Inode { bytes: 5000, links: 0 }));
+        assert!(matches!(
+            Inode::without_times(&nameless),
+            Some(Inode { bytes: 5000, links: 0, .. })
+        ));
     }
 }

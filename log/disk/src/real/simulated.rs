@@ -110,6 +110,8 @@ impl DiskFile for RealFile {
         fn is_empty() -> io::Result<bool>;
         fn set_len(len: u64) -> io::Result<()>;
         fn reserve(end: u64) -> io::Result<bool>;
+        fn allocated() -> io::Result<u64>;
+        fn punch_hole(offset: u64, len: u64) -> io::Result<()>;
         fn read_at(offset: u64, into: &mut [u8]) -> io::Result<()>;
         fn write_at(offset: u64, data: &[u8]) -> io::Result<()>;
         fn sync() -> io::Result<()>;

@@ -27,16 +27,31 @@ pub(super) fn reserve(file: &File, end: u64) -> io::Result<bool> {
     if exceeds_size_limit(end) {
         return Err(Errno::FBIG.into());
     }
-    if exceeds_free_space(file, end) {
+    let allocated = super::Inode::of(file)?.allocated().min(end);
+    if exceeds_free_space(file, end - allocated) {
         return Err(Errno::NOSPC.into());
     }
-    loop {
-        match fallocate(file, FallocateFlags::KEEP_SIZE, 0, end) {
-            Ok(()) => return Ok(true),
+    let mut from = 0;
+    while from < end {
+        match fallocate(file, FallocateFlags::KEEP_SIZE, from, end - from) {
+            Ok(()) => break,
             Err(Errno::INTR) => {}
+            // XFS wants free space for the whole range, including the part that is allocated.
+            Err(Errno::NOSPC | Errno::DQUOT) if from < allocated => from = allocated,
             Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => return Ok(false),
             Err(e) => return Err(e.into()),
         }
+    }
+    Ok(true)
+}
+
+#[cfg(target_os = "linux")]
+pub(super) fn punch_hole(file: &File, offset: u64, len: u64) -> io::Result<()> {
+    use rustix::fs::{FallocateFlags as Flags, fallocate};
+    use rustix::io::{Errno, retry_on_intr};
+    match retry_on_intr(|| fallocate(file, Flags::PUNCH_HOLE | Flags::KEEP_SIZE, offset, len)) {
+        Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => Ok(()),
+        result => Ok(result?),
     }
 }
 
@@ -49,13 +64,8 @@ fn exceeds_size_limit(end: u64) -> bool {
 
 /// Checked first, because some file systems allocate all free blocks before they fail.
 #[cfg(target_os = "linux")]
-fn exceeds_free_space(file: &File, end: u64) -> bool {
-    use std::os::unix::fs::MetadataExt;
-    let (Ok(system), Ok(meta)) = (rustix::fs::fstatvfs(file), file.metadata()) else {
-        return false;
-    };
-    // `st_blocks` always counts units of 512 bytes.
-    let missing = end.saturating_sub(meta.blocks() * 512);
+fn exceeds_free_space(file: &File, missing: u64) -> bool {
+    let Ok(system) = rustix::fs::fstatvfs(file) else { return false };
     system.f_blocks > 0 && missing > system.f_bavail.saturating_mul(system.f_frsize)
 }
 
@@ -84,6 +94,13 @@ fn number(kind: impl Into<i64>) -> u32 {
 pub(super) fn available(path: &Path) -> Option<u64> {
     let system = rustix::fs::statvfs(path).ok().filter(|system| system.f_blocks > 0)?;
     Some(system.f_bavail.saturating_mul(system.f_frsize))
+}
+
+/// The size of the file system at `path`, without the blocks that it reserves for root.
+pub(super) fn capacity(path: &Path) -> Option<u64> {
+    let system = rustix::fs::statvfs(path).ok().filter(|system| system.f_blocks > 0)?;
+    let blocks = system.f_blocks.saturating_sub(system.f_bfree).saturating_add(system.f_bavail);
+    Some(blocks.saturating_mul(system.f_frsize))
 }
 
 /// Explains an out-of-space error. `ENOSPC` does not distinguish blocks from inodes.

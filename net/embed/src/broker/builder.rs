@@ -132,6 +132,7 @@ impl Builder {
             .newest_entry_type(checked.newest_type)
             .ready_lag(checked.lag)
             .memory_budget(checked.tables.memory.budget)
+            .disk_budget(checked.tables.disk.budget)
             .remote_key_file(checked.tables.remotes.key_file)
             .start(peers)
             .map_err(|why| Error::new(ErrorKind::Storage, why))?;

@@ -17,6 +17,9 @@ use holdfast_log::RealDisk;
 use holdfast_log::home::fence;
 use std::fmt::Arguments;
 
+/// A stop skips a checkpoint that would write more than this. The log holds its entries.
+const CHECKPOINT_BYTES_MAX: u64 = 16 << 20;
+
 impl<M: StateMachine> Runner<M> {
     pub(super) const fn is_stopping(&self) -> bool {
         self.handover.is_some() || self.stopped.is_some()
@@ -180,7 +183,7 @@ impl<M: StateMachine> Stopped<M> {
     }
 }
 
-/// Makes the state machine durable and records the commit index, so that the next start replays nothing.
+/// Records the commit index. Makes the state machine durable if that is quick, so that the next start replays nothing.
 ///
 /// Invariant: the state machine is never durable beyond the log.
 fn checkpoint<M: StateMachine>(
@@ -189,7 +192,9 @@ fn checkpoint<M: StateMachine>(
     (durable, commit): (LogId, Index),
 ) -> Result<(), HostError> {
     let applied = machine.applied();
-    if applied.last.index <= durable.index && applied.durable != applied.last {
+    let is_quick =
+        M::disk_plan(&machine.view()).is_none_or(|it| it.checkpoint_bytes <= CHECKPOINT_BYTES_MAX);
+    if is_quick && applied.last.index <= durable.index && applied.durable != applied.last {
         match machine.checkpoint() {
             Ok(applied) => tracing::info!("the store is durable through {}", applied.last),
             // The next start replays the log instead.

@@ -6,6 +6,7 @@
 
 mod advertise;
 mod check;
+mod disk;
 #[doc(hidden)]
 pub mod duration;
 #[doc(hidden)]
@@ -22,6 +23,7 @@ pub mod tables;
 
 #[doc(hidden)]
 pub use check::Checked;
+pub use disk::DiskTable;
 #[doc(hidden)]
 pub use file::File;
 pub use holdfast_host::config::{ClientCerts, ConfigError, Plaintext, Ports, Timing, TlsTable};

@@ -6,7 +6,7 @@
 //! `tables!`.
 
 use super::limits::at_least;
-use super::{ConfigError, MemoryTable, TlsTable, duration, path, wrong};
+use super::{ConfigError, DiskTable, MemoryTable, TlsTable, duration, path, wrong};
 use crate::seal::Keys;
 pub use crate::traces::TracesTable;
 use holdfast_consensus::replica::Lag;
@@ -46,6 +46,10 @@ pub struct Tables {
     #[cfg_attr(feature = "clap", command(flatten))]
     #[serde(skip_serializing_if = "MemoryTable::is_empty")]
     pub memory: MemoryTable,
+    /// The disk budget.
+    #[cfg_attr(feature = "clap", command(flatten))]
+    #[serde(skip_serializing_if = "DiskTable::is_empty")]
+    pub disk: DiskTable,
 }
 
 /// `[remotes]`.
@@ -221,6 +225,7 @@ tables!(
     ready: lag_entries lag_ms;
     remotes: key_file;
     memory: budget;
+    disk: budget;
 );
 
 /// Splits a flat name, such as `tls_cert`, into its table and key.

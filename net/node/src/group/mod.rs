@@ -31,7 +31,7 @@ pub(crate) async fn open_store(
     node: &Arc<Node>,
     group: u64,
 ) -> Result<Group<RealStore>, GroupError> {
-    let metrics = Arc::clone(node.metrics());
+    let (metrics, budget) = (Arc::clone(node.metrics()), Arc::clone(&node.disk_budget));
     // Streams are written in key order, so they gain nothing from a large cache or overlay.
     let cache_bytes = MemoryShares::of(node.memory_budget.min(MemoryShares::LARGE_BUDGET)).unit;
     let open = move |home: DataDir<RealDisk>, disk: &RealDisk| {
@@ -40,6 +40,7 @@ pub(crate) async fn open_store(
         let started = holdfast_fsm::start(home, disk.clone(), options);
         let Started { lock, log, mut store, plan, .. } = started.map_err(|e| e.to_string())?;
         tracing::info!(group, "group {group}: {}", plan_text(&plan));
+        store.share_disk(budget);
         prepare_store(&mut store, group, &metrics)
             .map_err(|e| format!("cannot start a thread: {e}"))?;
         Ok::<_, String>((lock, log, store))

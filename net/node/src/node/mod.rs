@@ -47,7 +47,7 @@ use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::types::MemberId;
 use holdfast_controller::passes::Passes;
-use holdfast_fsm::{Metastore, View};
+use holdfast_fsm::{DiskBudget, Metastore, View};
 use holdfast_host::AsHost;
 use holdfast_host::clock::Moment;
 use holdfast_host::internal::{Groups, Handle, HostCore, describe};
@@ -96,6 +96,7 @@ pub struct Node {
     /// In bytes.
     #[doc(hidden)]
     pub memory_budget: u64,
+    pub(crate) disk_budget: Arc<DiskBudget>,
     read_age: age::ReadAge,
     pub(crate) log_clock: log_time::LogClock,
     /// Notified when the node is asked to stop.
@@ -139,8 +140,10 @@ impl Node {
         auth: Auth,
         remote_keys: Option<PathBuf>,
         memory_budget: u64,
+        disk_budget: Option<u64>,
     ) -> Self {
         Self {
+            disk_budget: Arc::new(DiskBudget::new(disk_budget, config.segment_bytes)),
             config,
             memory_budget,
             auth,

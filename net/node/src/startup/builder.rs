@@ -35,6 +35,7 @@ pub struct NodeBuilder {
     snapshot_policy: SnapshotPolicy,
     remote_keys: Option<PathBuf>,
     memory_budget: Option<u64>,
+    disk_budget: Option<u64>,
     reload_on_sighup: bool,
 }
 
@@ -52,6 +53,7 @@ impl Node {
             snapshot_policy,
             remote_keys: None,
             memory_budget: None,
+            disk_budget: None,
             reload_on_sighup: true,
         }
     }
@@ -89,6 +91,12 @@ impl NodeBuilder {
     /// limit, up to 4 GiB. Less than 128 MiB counts as that much.
     pub fn memory_budget(self, memory_budget: Option<u64>) -> Self {
         Self { memory_budget, ..self }
+    }
+
+    /// The bytes of disk space for the metadata and the streams, from which their quota follows. The default is the
+    /// size of the volume.
+    pub fn disk_budget(self, disk_budget: Option<u64>) -> Self {
+        Self { disk_budget, ..self }
     }
 
     /// Leaves SIGHUP to the program. Certificates are still reloaded when their files change.
@@ -130,6 +138,7 @@ impl NodeBuilder {
             auth,
             self.remote_keys,
             budget,
+            self.disk_budget,
         ));
         node.host.set_registry(StoreRegistry(Arc::downgrade(&node)));
         tasks::spawn(&node, startup.disk.clone());

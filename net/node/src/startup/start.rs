@@ -103,6 +103,7 @@ async fn run_replica(
     // The lock keeps other processes out until this function returns.
     let Member { lock: _lock, log, mut store, replica, .. } = member;
     store.act_as(node.levels.newest);
+    store.share_disk(Arc::clone(&node.disk_budget));
     warn_of_new_volume(&storage, log.recovered().last);
     let (scanner, view) = (walk::start(store.view()), node.view.get_or_init(|| store.view()));
     let state = Arc::clone(&node.host.primary.state);

@@ -60,11 +60,14 @@ impl Service {
         let (view, published) = (open_view(&self.node, false)?, self.node.published());
         let replica = published.replica.as_ref();
         let replica = replica.ok_or_else(|| Error::not_ready("the replica is not running"))?;
+        let length = view.file_bytes().map_err(|e| Error::not_ready(e.to_string()))?;
+        let (file, state) = view.disk_usage().map_or((length, length), |it| (it.file, it.state));
         Ok(ReplicaSummary {
             commit: replica.commit.0,
             applied: replica.applied.last.index.0,
-            store_bytes: view.file_bytes().map_err(|e| Error::not_ready(e.to_string()))?,
-            store_bytes_in_use: view.file_bytes_in_use()?,
+            // The newest changes are not in the file yet.
+            store_bytes: file.max(state),
+            store_bytes_in_use: state,
             is_learner: replica.membership.learners.contains(&replica.member),
             problem: published.not_ready().or_else(|| published.disk_full()),
         })

@@ -1,18 +1,17 @@
 //! Compacts this node's store file at an operator's request. Reads and writes continue meanwhile.
 
-use super::{Failure, MvccCommand};
+use super::Failure;
 use crate::{Context, Need, Service};
 use holdfast_consensus::fault::StoreFault;
 use holdfast_env as env;
 use holdfast_fsm::{Compaction, View};
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::Node;
-use holdfast_node::store::{open_view, submit};
+use holdfast_node::store::{open_view, require_serving};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The pause between two entries that advance the compaction.
-const ADVANCE_EVERY: Duration = Duration::from_millis(50);
+const POLL_EVERY: Duration = Duration::from_millis(50);
 /// The leader trims the history ten times per second. If nothing was trimmed for this long, nothing more is due.
 const TRIM_PAUSE_MAX: Duration = Duration::from_millis(400);
 
@@ -21,7 +20,6 @@ impl Service {
     pub async fn defragment(&self, mut cx: Context) -> Result<u64, Failure> {
         let record = self.audit_request(&mut cx, "defragment".to_owned());
         let allowed = cx.client(Need::LocalRead).and_then(|_| cx.operator(Need::Current));
-        // The entries below must not be the first of their type, so history has to be on.
         let allowed = allowed.map_err(Failure::from).and_then(|()| self.history(&cx));
         let floor = match allowed {
             Ok(head) => head.floor,
@@ -49,7 +47,7 @@ impl Service {
 async fn compact_file(node: &Node, floor: u64) -> Result<String, Error> {
     let view = open_view(node, true)?;
     wait_for_trim(&view, floor).await?;
-    require_space(node)?;
+    require_serving(node)?;
     let outcome = view.request_compaction();
     loop {
         match outcome.get() {
@@ -63,19 +61,11 @@ async fn compact_file(node: &Node, floor: u64) -> Result<String, Error> {
             Some(other) => {
                 return Err(Error::internal(format!("the store was not compacted: {other:?}")));
             }
-            None => require_space(node)?,
+            // This fails once the store is closed.
+            None => drop(view.applied()?),
         }
-        // An idle store takes no checkpoints, so it needs entries. No history is older than revision 0.
-        let no_op = MvccCommand::Compact(0).encode(node.request_id());
-        submit(node, no_op.map_err(|e| Error::internal(e.to_string()))?, None).await?;
-        env::sleep(ADVANCE_EVERY).await;
+        env::sleep(POLL_EVERY).await;
     }
-}
-
-/// A store without space puts its checkpoints off, so a compaction would never end.
-fn require_space(node: &Node) -> Result<(), Error> {
-    let full = node.published().disk_full();
-    full.map_or(Ok(()), |why| Err(Error::new(Kind::DiskFull, "disk_full", why)))
 }
 
 /// Operators compact the history first, and its rows are removed in the background. Waits while that makes progress.

@@ -82,7 +82,8 @@ fn out_of_memory() -> Error {
 impl Session {
     fn open(service: &Service, cx: Context) -> Result<Self, Failure> {
         cx.client(Need::LocalRead)?;
-        let retention = Rules::read(&open_view(&service.node, false)?)?.retention();
+        let view = open_view(&service.node, false)?;
+        let retention = Rules::read(&view)?.retention_in(&view);
         let history = service.node.history().cloned();
         let history = history.ok_or_else(|| Error::not_ready("the store is not open"))?;
         let memory = history.reserve(STREAM_BYTES).ok_or_else(out_of_memory)?;
@@ -217,7 +218,8 @@ impl Session {
         if confirm_current(&self.service.node).await.is_ok() {
             self.watchers.tick(&self.head);
         }
-        self.retention = Rules::read(&open_view(&self.service.node, true)?)?.retention();
+        let view = open_view(&self.service.node, true)?;
+        self.retention = Rules::read(&view)?.retention_in(&view);
         // A stream that is never up to date gets here, too.
         self.keep_resumable();
         self.next_tick = clock::instant() + PROGRESS_EVERY;

@@ -8,12 +8,12 @@
 //!   reach the file only while no checkpoint is in progress.
 //! - A row leaves the overlay at the same instant at which readers get a transaction that contains it.
 
-use super::{Store, Transaction, disk_fault};
-use crate::header::HEADER_KEY;
-use crate::overlay::{Layer, Row};
-use crate::reader::Reader;
+use super::file::Transaction;
+use super::overlay::Layer;
+use super::pace::Pace;
+use super::{Engine, Meta, disk_fault, reader};
 use holdfast_consensus::fault::StoreFault;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 /// Coordinates the threads that run the steps of a checkpoint.
 #[derive(Debug, Default)]
@@ -24,7 +24,8 @@ pub(super) struct Flush {
 
 #[derive(Debug, Default)]
 struct State {
-    is_checkpointing: bool,
+    /// Present while a checkpoint is in progress.
+    checkpoint: Option<Arc<Pace>>,
     is_stepping: bool,
     /// The number of steps that have ended.
     steps: u64,
@@ -48,18 +49,18 @@ impl Flush {
 }
 
 /// A step in progress. Dropping it publishes the outcome, even if the step panicked.
-struct Step<'a> {
-    store: &'a Store,
+struct Step<'a, M: Meta> {
+    store: &'a Engine<M>,
     /// Whether the checkpoint is complete; `None` until the step returns.
     outcome: Option<Result<bool, StoreFault>>,
 }
 
-impl Drop for Step<'_> {
+impl<M: Meta> Drop for Step<'_, M> {
     fn drop(&mut self) {
         let panicked = || Err(StoreFault::Poisoned { detail: "a checkpoint panicked".to_owned() });
         let mut state = self.store.flush.lock();
         match self.outcome.take().unwrap_or_else(panicked) {
-            Ok(true) => state.is_checkpointing = false,
+            Ok(true) => state.checkpoint = None,
             Ok(false) => {}
             Err(fault) => self.store.gate().fail(fault),
         }
@@ -68,36 +69,37 @@ impl Drop for Step<'_> {
     }
 }
 
-impl Store {
+impl<M: Meta> Engine<M> {
     /// Starts a checkpoint of the current state.
     pub(crate) fn freeze(&self) {
         assert!(!self.is_checkpointing(), "only one checkpoint is in progress at a time");
         self.stage_header();
         self.update(|state| state.frozen = std::mem::take(&mut state.active));
-        self.flush.lock().is_checkpointing = true;
+        let pace = self.pacer.begin_checkpoint(self.backlog().cost);
+        self.flush.lock().checkpoint = Some(pace);
     }
 
     /// Adds the current header to the changes, as the row under which the file stores it.
     fn stage_header(&self) {
         self.update(|state| {
-            let row = Row::new(&HEADER_KEY, Some(&state.header.encode()));
+            let row = state.meta.header_row();
             Arc::make_mut(&mut state.active).insert(row);
         });
     }
 
     /// True from [`Self::freeze`] until that checkpoint is durable.
     pub(crate) fn is_checkpointing(&self) -> bool {
-        self.flush.lock().is_checkpointing
+        self.flush.lock().checkpoint.is_some()
     }
 
     /// Runs one step of the checkpoint, or waits for the one that another thread is running. Returns false if no
-    /// checkpoint is in progress.
+    /// checkpoint is in progress, or if it [waits for space](Self::is_blocked).
     pub(crate) fn step(&self) -> Result<bool, StoreFault> {
         let mut state = self.flush.lock();
         self.gate().check()?;
-        if !state.is_checkpointing {
+        let Some(pace) = state.checkpoint.clone().filter(|_| !self.is_blocked()) else {
             return Ok(false);
-        }
+        };
         if state.is_stepping {
             drop(self.flush.wait(state));
             return Ok(true);
@@ -107,13 +109,30 @@ impl Store {
         let mut step = Step { store: self, outcome: None };
         let outcome = match self.gate().check_open() {
             Err(e) => Err(disk_fault("write a checkpoint", &e)),
-            Ok(()) if self.backlog().frozen == 0 => self.commit(|_| Ok(())).map(|()| true),
+            // A commit that waits for space is not durable. It is repeated once there is some.
+            Ok(()) if self.backlog().frozen == 0 => {
+                self.commit(|_| Ok(())).map(|()| !self.is_blocked())
+            }
             Ok(()) => {
                 self.write_slice(self.limits().slice, |state| &mut state.frozen).map(|()| false)
             }
         };
+        pace.set_remaining(self.read().frozen.cost());
         step.outcome = Some(outcome.clone());
         outcome.map(|_| true)
+    }
+
+    /// True while writes wait in memory because the disk is full. No more rows should be written.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.file.io.is_buffering()
+    }
+
+    /// Retries those writes. Returns the system's error if they still do not fit.
+    pub(crate) fn unblock(&self) -> Result<Option<std::io::Error>, StoreFault> {
+        match self.file.io.flush_buffered() {
+            Err(e) if !self.file.io.can_wait(&e) => Err(disk_fault("write the store back", &e)),
+            result => Ok(result.err()),
+        }
     }
 
     /// Shrinks the overlay by a slice. Only the thread that applies entries may call it, while no checkpoint is in
@@ -122,10 +141,10 @@ impl Store {
         self.write_slice(self.limits().slice, |state| &mut state.active)
     }
 
-    /// Completes the checkpoint in progress, and writes all later changes to the file without making them durable.
+    /// Writes all changes to the file without making them durable.
     /// Only the thread that applies entries may call it.
     pub(crate) fn drain(&self) -> Result<(), StoreFault> {
-        while self.step()? {}
+        assert!(!self.is_checkpointing(), "no later change reaches the file during a checkpoint");
         self.write_slice(usize::MAX, |state| &mut state.active)
     }
 
@@ -139,15 +158,15 @@ impl Store {
         self.commit(extra)
     }
 
-    /// Frees the pages that a finished reader had pinned, and returns true if there were any. This
+    /// Frees the pages that a finished reader had pinned. This
     /// needs a commit, so it is skipped if the commit would make any row durable. No checkpoint may
     /// be in progress.
-    pub(crate) fn free_pinned_pages(&self) -> Result<bool, StoreFault> {
+    pub(crate) fn free_pinned_pages(&self) -> Result<(), StoreFault> {
         let State { has_pinned_pages, has_new_rows, .. } = *self.flush.lock();
-        if !has_pinned_pages || has_new_rows || self.file.readers() > 1 {
-            return Ok(false);
+        if !has_pinned_pages || has_new_rows || self.file.readers() > 1 || self.is_blocked() {
+            return Ok(());
         }
-        self.commit(|_| Ok(())).map(|()| true)
+        self.commit(|_| Ok(()))
     }
 
     /// Seals the file and waits for the step in progress. No checkpoint continues afterwards.
@@ -160,11 +179,11 @@ impl Store {
     fn write_slice(
         &self,
         bytes: usize,
-        layer: fn(&mut Reader) -> &mut Arc<Layer>,
+        layer: fn(&mut reader::State<M>) -> &mut Arc<Layer>,
     ) -> Result<(), StoreFault> {
         // Keeping the reader would make the apply thread copy each leaf that it changes.
         let (rows, notes_from) = {
-            let mut state = Reader::clone(&self.read());
+            let mut state = reader::State::clone(&self.read());
             (layer(&mut state).front(bytes), state.notes_from)
         };
         if rows.is_empty() && notes_from.is_none() {
@@ -178,8 +197,7 @@ impl Store {
                 Arc::make_mut(layer(state)).drop_front(&rows);
             },
         )?;
-        let synced = self.growable().map_or(Ok(()), |file| file.sync_if_due());
-        synced.map_err(|e| disk_fault("write the store back", &e))
+        self.file.io.sync_if_due().map_err(|e| disk_fault("write the store back", &e))
     }
 
     /// Makes the rows in the file durable. The rows are not part of this transaction,
@@ -199,7 +217,7 @@ impl Store {
         &self,
         durable: bool,
         change: impl FnOnce(&Transaction<'_>) -> Result<(), StoreFault>,
-        then: impl FnOnce(&mut Reader),
+        then: impl FnOnce(&mut reader::State<M>),
     ) -> Result<(), StoreFault> {
         let notes_from = self.read().notes_from;
         self.file.write(durable, |txn| {
@@ -215,37 +233,5 @@ impl Store {
         // Ending a read transaction takes redb's locks, so it must not happen under ours.
         drop(replaced);
         Ok(())
-    }
-}
-
-/// A store's pending checkpoint. Call [`Writeback::step`] until it returns false, on a thread that may block.
-#[derive(Clone, Debug)]
-pub struct Writeback(Weak<Store>);
-
-impl Writeback {
-    pub(crate) fn of(store: &Arc<Store>) -> Self {
-        Self(Arc::downgrade(store))
-    }
-
-    /// Writes a part of the checkpoint or syncs it, and returns true if there may be more. The store reports any
-    /// failure on its next use.
-    #[must_use]
-    pub fn step(&self) -> bool {
-        self.0.upgrade().is_some_and(|store| store.step().unwrap_or(false))
-    }
-
-    /// True if the store's memory is filling up. Otherwise the next step can wait, for example to leave the disk to the
-    /// log.
-    #[must_use]
-    pub fn is_urgent(&self) -> bool {
-        self.0.upgrade().is_some_and(|store| {
-            let backlog = store.backlog();
-            store.limits().is_urgent(backlog.active, backlog.frozen)
-        })
-    }
-
-    /// Runs all remaining steps.
-    pub fn finish(self) {
-        while self.step() {}
     }
 }

@@ -1,9 +1,9 @@
 //! Writes records to redb's map. Adjacent new records are written in bulk, which builds each page once and fills it.
 
-use crate::backend::Gate;
-use crate::mvcc::layout::is_change;
-use crate::overlay::Row;
-use crate::panic_guard::Contained;
+use crate::storage::backend::Gate;
+use crate::storage::is_queued;
+use crate::storage::overlay::Row;
+use crate::storage::panic_guard::Contained;
 use holdfast_consensus::fault::StoreFault;
 use redb::CursorError;
 use std::ops::Bound;
@@ -18,12 +18,12 @@ type Table<'txn> = redb::Table<'txn, &'static [u8], &'static [u8]>;
 /// The rows must be in key order.
 pub(super) fn write(table: &mut Table<'_>, gate: &Gate, rows: &[Row]) -> Result<(), StoreFault> {
     let is_alike = |a: &Row, b: &Row| {
-        is_change(a.key()) == is_change(b.key()) && a.is_removed() == b.is_removed()
+        is_queued(a.key()) == is_queued(b.key()) && a.is_removed() == b.is_removed()
     };
     for run in rows.chunk_by(is_alike) {
         match run {
             [first, ..] if !first.is_removed() => insert(table, gate, run)?,
-            [first, .., last] if is_change(first.key()) => {
+            [first, .., last] if is_queued(first.key()) => {
                 let stays =
                     |key: &[u8], _: &[u8]| run.binary_search_by_key(&key, Row::key).is_err();
                 gate.run(WHAT, || table.retain_in(first.key()..=last.key(), stays))?;
@@ -37,8 +37,8 @@ pub(super) fn write(table: &mut Table<'_>, gate: &Gate, rows: &[Row]) -> Result<
 }
 
 fn insert(table: &mut Table<'_>, gate: &Gate, mut rows: &[Row]) -> Result<(), StoreFault> {
-    // Changes of the revision history are always appended.
-    let mut streak = if rows.len() > 1 && is_change(rows[0].key()) { STREAK } else { 0 };
+    // Rows of the queue are always appended.
+    let mut streak = if rows.len() > 1 && is_queued(rows[0].key()) { STREAK } else { 0 };
     while let [row, rest @ ..] = rows {
         if streak >= STREAK {
             (rows, streak) = (&rows[append(table, gate, rows)?..], 0);

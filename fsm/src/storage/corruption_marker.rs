@@ -7,7 +7,7 @@
 //! Code that detects corruption must call [`distrust`]. If the marker cannot be written, the next
 //! start has to detect the corruption again.
 
-use crate::store::{STORE_DIR, disk_fault};
+use super::{STORE_DIR, disk_fault};
 use holdfast_consensus::fault::StoreFault;
 use holdfast_log::disk::{Disk, DiskFile, Mode};
 use std::io;

@@ -3,7 +3,7 @@
 //! Applying an entry is mostly a search here, with cold caches. Each level therefore keeps the leading bytes of its keys
 //! as integers side by side, and a search reads a whole key only to break a tie.
 
-use crate::mvcc::layout::{CHANGES, is_change};
+use crate::storage::{QUEUE, is_queued};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
@@ -61,8 +61,12 @@ impl Row {
         self.is_removed
     }
 
+    fn is_scattered(&self) -> bool {
+        !is_queued(self.key()) && !self.key().starts_with(&[super::NOTES])
+    }
+
     fn slows_scans(&self) -> bool {
-        self.is_removed && !is_change(self.key())
+        self.is_removed && !is_queued(self.key())
     }
 
     pub(crate) fn weight(&self) -> usize {
@@ -80,10 +84,10 @@ fn head(key: &[u8]) -> u64 {
 
 /// The same for the first 16 bytes. All changes of the history share those, so their revision replaces the last eight.
 fn long_head(key: &[u8]) -> u128 {
-    let (first, shared) = (head(key), key.len().min(CHANGES.len()));
-    let second = match first == head(CHANGES) {
+    let (first, shared) = (head(key), key.len().min(QUEUE.len()));
+    let second = match first == head(QUEUE) {
         false => key.get(8..).map_or(0, head),
-        true => match key[..shared].cmp(CHANGES) {
+        true => match key[..shared].cmp(QUEUE) {
             Ordering::Less => 0,
             Ordering::Equal => head(&key[shared..]),
             Ordering::Greater => u64::MAX,
@@ -198,26 +202,32 @@ pub(crate) struct Layer {
 struct Totals {
     rows: usize,
     removals: usize,
+    /// The rows that may each be on a page of their own.
+    scattered: usize,
     bytes: usize,
 }
 
 impl Totals {
     fn add(&mut self, row: &Row) {
         self.rows += 1;
+        self.scattered += usize::from(row.is_scattered());
         self.removals += usize::from(row.slows_scans());
         self.bytes += row.weight();
     }
 
     fn subtract(&mut self, row: &Row) {
         self.rows -= 1;
+        self.scattered -= usize::from(row.is_scattered());
         self.removals -= usize::from(row.slows_scans());
         self.bytes -= row.weight();
     }
 }
 
 impl Layer {
-    pub(crate) const EMPTY: &Self =
-        &Self { root: Branch::EMPTY, totals: Totals { rows: 0, removals: 0, bytes: 0 } };
+    pub(crate) const EMPTY: &Self = &Self {
+        root: Branch::EMPTY,
+        totals: Totals { rows: 0, removals: 0, scattered: 0, bytes: 0 },
+    };
 
     /// The number of rows, including removals.
     pub(crate) const fn rows(&self) -> usize {
@@ -232,6 +242,11 @@ impl Layer {
     /// An estimate of the memory that the rows take.
     pub(crate) const fn bytes(&self) -> usize {
         self.totals.bytes
+    }
+
+    /// An estimate of the pages that writing the rows allocates, in bytes. A page can be half empty.
+    pub(crate) const fn cost(&self) -> u64 {
+        (self.totals.scattered * super::PAGE_BYTES + 2 * self.totals.bytes) as u64
     }
 
     fn leaf(&self, (section, leaf): (usize, usize)) -> &Leaf {
@@ -374,7 +389,7 @@ impl Layer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::overlay::{Order, merged};
+    use crate::storage::overlay::{Order, merged};
     use holdfast_consensus::rng::SplitMix64;
     use std::collections::BTreeMap;
 
@@ -382,7 +397,7 @@ mod tests {
 
     /// Includes keys that differ only after their heads, or only in trailing zeros.
     fn key(rng: &mut SplitMix64) -> Vec<u8> {
-        let changes = str::from_utf8(CHANGES).unwrap();
+        let changes = str::from_utf8(QUEUE).unwrap();
         let prefixes =
             ["", "a/long/prefix/that/many/share/", changes, &changes[..9], &changes[..15]];
         let prefix = prefixes[usize::try_from(rng.between(0, 5)).unwrap()];

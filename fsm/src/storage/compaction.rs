@@ -4,17 +4,16 @@
 //! So after large deletes the records are copied into a new file, which then replaces the old one.
 //!
 //! Invariant: a record at or below the cursor is equal in both files, unless its key is in `changed`. The copy is
-//! complete only if its own digest and counts equal those of the live store.
+//! complete only if its own digest equals that of the live store.
 
-use crate::effects::EFFECTS;
-use crate::header::{HEADER_KEY, Header};
-use crate::idle::IDLE;
-use crate::reader::{Flow, Reader};
-use crate::records::TableId;
-use crate::store::{NoteRows, Store};
+use super::file::NoteRows;
+use super::notes::{EFFECTS, IDLE};
+use super::overlay::{Layer, Row};
+use super::reader::{Flow, State};
+use super::{Engine, HEADER_KEY, Meta};
+use crate::digest::record_hash;
 use holdfast_consensus::fault::StoreFault;
 use std::collections::BTreeSet;
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// The fixed cost of copying a record, in bytes.
@@ -40,9 +39,6 @@ pub enum Compaction {
 pub(crate) struct CompactionStatus {
     /// Receives the outcome of the compaction that was requested.
     request: Mutex<Option<Arc<OnceLock<Compaction>>>>,
-    /// How far the size of the records was below its peak in this file at the last checkpoint, in
-    /// bytes.
-    pub(crate) deleted: AtomicU64,
 }
 
 impl CompactionStatus {
@@ -67,33 +63,34 @@ impl CompactionStatus {
 }
 
 /// Records that were read from the live store for one step.
-pub(crate) struct Slice {
+pub(crate) struct Slice<M> {
     /// Full keys with their values; `None` for a record that was removed.
     records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     /// Present in the last slice.
-    trailer: Option<Trailer>,
+    trailer: Option<Trailer<M>>,
 }
 
 /// The store's header and per-entry notes, which are copied last.
-struct Trailer {
-    header: Header,
+struct Trailer<M> {
+    meta: M,
     idle: NoteRows,
     effects: NoteRows,
 }
 
 /// The copy under construction. Until it is complete, its header marks it as empty.
-pub(crate) struct StoreCopy {
-    target: Store,
+pub(crate) struct StoreCopy<M> {
+    pub(crate) target: Engine<M>,
+    digest: u128,
     /// The last key that was copied.
     cursor: Vec<u8>,
     changed: BTreeSet<Vec<u8>>,
 }
 
-impl StoreCopy {
+impl<M: Meta> StoreCopy<M> {
     /// Starts a copy into an empty store.
-    pub(crate) fn new(target: Store) -> Self {
+    pub(crate) fn new(target: Engine<M>) -> Self {
         let (cursor, changed) = (HEADER_KEY.to_vec(), BTreeSet::new());
-        Self { target, cursor, changed }
+        Self { target, digest: 0, cursor, changed }
     }
 
     /// Records keys that were written or removed in the live store, so that they are copied again.
@@ -103,7 +100,7 @@ impl StoreCopy {
 
     /// Reads the changed records, and about `bytes` of those after the cursor. An error is a fault
     /// of the live store.
-    pub(crate) fn read(&mut self, live: &Store, bytes: usize) -> Result<Slice, StoreFault> {
+    pub(crate) fn read(&mut self, live: &Engine<M>, bytes: usize) -> Result<Slice<M>, StoreFault> {
         let reader = live.read();
         let mut records = Vec::new();
         for key in std::mem::take(&mut self.changed) {
@@ -113,7 +110,7 @@ impl StoreCopy {
         let trailer = match self.read_after_cursor(&reader, bytes, &mut records)? {
             Flow::Stop => None,
             Flow::Continue => Some(Trailer {
-                header: reader.header.clone(),
+                meta: reader.meta.clone(),
                 idle: live.notes(IDLE)?,
                 effects: live.notes(EFFECTS)?,
             }),
@@ -124,7 +121,7 @@ impl StoreCopy {
     /// Moves the cursor. Returns [`Flow::Stop`] if it stopped before the end.
     fn read_after_cursor(
         &mut self,
-        reader: &Reader,
+        reader: &State<M>,
         mut bytes: usize,
         records: &mut Vec<(Vec<u8>, Option<Vec<u8>>)>,
     ) -> Result<Flow, StoreFault> {
@@ -144,31 +141,24 @@ impl StoreCopy {
 
     /// Writes a slice durably. Returns true once the copy is complete. An error affects only the
     /// copy.
-    pub(crate) fn write(&mut self, slice: Slice) -> Result<bool, StoreFault> {
-        let ((), written) = self.target.change(|rows, header| {
-            for (key, value) in &slice.records {
-                let table = key.first().copied().and_then(TableId::from_number);
-                let unknown =
-                    || StoreFault::Untrusted(format!("a record has the unknown key {key:?}"));
-                let table = table.ok_or_else(unknown)?;
-                match value {
-                    Some(value) => rows.put_raw(table, key, value)?,
-                    None => drop(rows.remove_raw(table, key)?),
-                }
-            }
-            if let Some(trailer) = &slice.trailer {
-                header.clone_from(&trailer.header);
-            }
-            Ok(())
-        })?;
+    pub(crate) fn write(&mut self, slice: &Slice<M>) -> Result<bool, StoreFault> {
+        let mut layer = Layer::default();
+        for (key, value) in &slice.records {
+            let hash = |value: &[u8]| record_hash(key[0], &key[1..], value);
+            let old = self.target.read().with(key, hash)?.unwrap_or(0);
+            let new = value.as_deref().map_or(0, hash);
+            self.digest = self.digest.wrapping_sub(old).wrapping_add(new);
+            layer.insert(Row::new(key, value.as_deref()));
+        }
+        self.target.write_layer(layer, |_, _| {});
         let Some(trailer) = &slice.trailer else {
             return self.target.save_with(|_| Ok(())).map(|()| false);
         };
-        // The header now has the copy's own digest and counts.
-        if written != trailer.header {
+        if self.digest != trailer.meta.digest() {
             let why = "the copied records do not match the store's digest";
             return Err(StoreFault::Untrusted(why.to_owned()));
         }
+        self.target.update(|state| state.meta = trailer.meta.clone());
         self.target.save_with(|txn| {
             txn.write_notes(IDLE, &trailer.idle)?;
             txn.write_notes(EFFECTS, &trailer.effects)

@@ -1,18 +1,14 @@
 //! The redb database in a store's file.
 
-use super::StoreOptions;
-use crate::backend::{Backend, Gate, StoreFile};
-use crate::header::{HEADER_KEY, Header};
-use crate::idle;
-use crate::notes;
-use crate::overlay::{NOTES, Row};
-use crate::panic_guard::Contained;
-use crate::reader::{Base, ROWS};
-use crate::reserve::{GrowableFile, SpareSpace};
+use super::backend::{Backend, Checksums, Gate, StoreFile};
+use super::ballast::SpareSpace;
+use super::overlay::{NOTES, Row};
+use super::panic_guard::Contained;
+use super::reader::{Base, ROWS};
+use super::{disk_fault, notes};
 use holdfast_consensus::Index;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_log::disk::DiskFile;
-use redb::backends::InMemoryBackend;
 use redb::{
     Builder, Database, Durability, ReadableDatabase, ReadableTable, StorageError, TableDefinition,
     TableError, Value, WriteTransaction,
@@ -22,13 +18,12 @@ use std::sync::Arc;
 /// The encoded rows of a table of per-entry notes.
 pub(crate) type NoteRows = Vec<(u64, Vec<u8>)>;
 
-/// An open database. It is sealed before it closes (see [`crate::backend`]).
+/// An open database. It is sealed before it closes (see [`crate::storage::backend`]).
 #[derive(Debug)]
 pub(crate) struct File {
     db: Contained<Database>,
     pub(super) gate: Arc<Gate>,
-    /// `None` for a database in memory.
-    pub(super) growable: Option<Arc<dyn GrowableFile>>,
+    pub(crate) io: Arc<StoreFile>,
     /// Each read transaction holds a clone.
     readers: Arc<()>,
 }
@@ -41,41 +36,38 @@ impl Drop for File {
 }
 
 impl File {
-    /// Opens the database in a file. If `buffered`, writes stay in memory until [`StoreFile::flush_buffered`].
-    pub(super) fn open<F: DiskFile>(
-        file: F,
-        options: &StoreOptions,
+    /// Opens the database in a file, or creates it in an empty one. Writes stay in memory until
+    /// [`StoreFile::flush_buffered`]. Without the `checksums` from writing it, every page is verified.
+    pub(crate) fn open(
+        file: Box<dyn DiskFile>,
+        cache_bytes: usize,
         spare: Option<Arc<dyn SpareSpace>>,
-        buffered: bool,
-    ) -> Result<(Self, Arc<StoreFile<F>>), StoreFault> {
-        let gate = Arc::new(Gate::default());
-        let file =
-            Arc::new(StoreFile::new(file, Arc::clone(&gate), options.reserve, spare, buffered));
+        checksums: Option<Checksums>,
+    ) -> Result<Self, StoreFault> {
+        let is_verified = checksums.is_some();
+        let io = checksums
+            .map_or_else(|| Checksums::of(&*file), Ok)
+            .and_then(|checksums| StoreFile::new(file, spare, checksums))
+            .map_err(|e| disk_fault("open the store", &e))?;
+        let (gate, io) = (Arc::clone(&io.gate), Arc::new(io));
         let db = gate.run("open the store", || {
-            Builder::new()
-                .set_cache_size(options.cache_bytes)
-                .create_with_backend(Backend(Arc::clone(&file)))
+            Builder::new().set_cache_size(cache_bytes).create_with_backend(Backend(Arc::clone(&io)))
         })?;
-        let growable = Some(Arc::clone(&file) as Arc<dyn GrowableFile>);
-        Ok((Self { db: Contained::new(db), gate, growable, readers: Arc::default() }, file))
+        let mut file = Self { db: Contained::new(db), gate, io, readers: Arc::default() };
+        if !is_verified && !file.gate.run("check the pages", || file.db.check_integrity())? {
+            return Err(StoreFault::Untrusted("its page checksums do not match".to_owned()));
+        }
+        Ok(file)
     }
 
-    pub(super) fn in_memory(options: &StoreOptions) -> Result<Self, StoreFault> {
-        let gate = Arc::new(Gate::default());
-        let db = gate.run("make a store in memory", || {
-            Builder::new()
-                .set_cache_size(options.cache_bytes)
-                .create_with_backend(InMemoryBackend::new())
-        })?;
-        Ok(Self { db: Contained::new(db), gate, growable: None, readers: Arc::default() })
+    /// Moves the pages to the front of the file, and truncates it. It needs almost no space, but no reader may exist.
+    pub(crate) fn compact(&mut self) -> Result<(), StoreFault> {
+        self.io.flush_buffered().map_err(|e| disk_fault("open the store", &e))?;
+        self.gate.run("compact the store", || self.db.compact())?;
+        self.write(true, |_| Ok(()))
     }
 
-    /// True if the checksums of all pages match.
-    pub(super) fn has_valid_pages(&mut self) -> Result<bool, StoreFault> {
-        self.gate.run("check the pages", || self.db.check_integrity())
-    }
-
-    pub(super) fn read(&self) -> Result<Base, StoreFault> {
+    pub(crate) fn read(&self) -> Result<Base, StoreFault> {
         Base::begin(&self.db, &self.gate, &self.readers)
     }
 
@@ -85,7 +77,7 @@ impl File {
     }
 
     /// Runs a write transaction. Unless it is `durable`, a crash rolls it back.
-    pub(super) fn write(
+    pub(crate) fn write(
         &self,
         durable: bool,
         change: impl FnOnce(&Transaction<'_>) -> Result<(), StoreFault>,
@@ -107,14 +99,6 @@ impl File {
             self.gate.run("begin a transaction", || txn.set_durability(Durability::None))?;
         }
         Ok(txn)
-    }
-
-    /// Bytes of free pages. It scans the whole map.
-    pub(super) fn free_bytes(&self) -> Result<u64, StoreFault> {
-        let txn = self.begin(false)?;
-        let stats = self.gate.run("count the pages", || txn.stats())?;
-        let taken = stats.allocated_pages() * stats.page_size() as u64;
-        Ok(self.gate.len().saturating_sub(taken))
     }
 
     /// All rows of a table of per-entry notes.
@@ -145,7 +129,7 @@ pub(crate) struct Transaction<'a> {
 
 impl Transaction<'_> {
     /// Writes rows of the overlay: records, removals and notes.
-    pub(super) fn write_rows(&self, rows: &[Row]) -> Result<(), StoreFault> {
+    pub(crate) fn write_rows(&self, rows: &[Row]) -> Result<(), StoreFault> {
         let (records, notes) = rows.split_at(rows.partition_point(|row| *row.key() < [NOTES][..]));
         let table = self.gate.run("open the store's map", || self.txn.open_table(ROWS))?;
         let mut table = Contained::new(table);
@@ -153,13 +137,9 @@ impl Transaction<'_> {
         notes::write(&self.txn, self.gate, notes)
     }
 
-    pub(super) fn write_header(&self, header: &Header) -> Result<(), StoreFault> {
-        self.write_rows(&[Row::new(&HEADER_KEY, Some(&header.encode()))])
-    }
-
     /// Records that the notes of idle entries are complete from `first` on.
     pub(crate) fn create_idle_table(&self, first: Index) -> Result<(), StoreFault> {
-        idle::create_table(&self.txn, self.gate, first)
+        notes::create_idle_table(&self.txn, self.gate, first)
     }
 
     /// Writes the notes that were read from another store.

@@ -13,7 +13,7 @@ pub(crate) use layer::{Layer, Row};
 use crate::memory::MemoryShares;
 use std::cmp::Ordering;
 
-/// The first byte of the keys under which a layer holds [notes](crate::notes). It sorts after every table.
+/// The first byte of the keys under which a layer holds [notes](super::notes). It sorts after every table.
 pub(crate) const NOTES: u8 = 0xff;
 
 /// The overlay of a large state may take this many bytes for each of the state's rows. Each page of the file then has
@@ -46,11 +46,11 @@ pub(crate) struct Limits {
     pub(crate) removals: usize,
     /// The bytes that one step of a checkpoint writes.
     pub(crate) slice: usize,
-    /// The size of the [index of keys](crate::store::index).
+    /// The size of the index of keys.
     pub(crate) index: usize,
     /// A range is not indexed if it has at most this many keys, where each full KiB counts as another.
     pub(crate) unindexed: usize,
-    /// The size of the [cache of rows](crate::store::cache).
+    /// The size of the [cache of rows](crate::storage::cache).
     pub(crate) cached: usize,
     /// See [`MemoryShares::unit`].
     pub(crate) unit: usize,

@@ -7,8 +7,8 @@
 //! is therefore updated before a state is published.
 
 use crate::digest::record_hash;
-use crate::mvcc::layout::is_change;
-use crate::overlay::{Layer, NOTES, Row};
+use crate::storage::is_queued;
+use crate::storage::overlay::{Layer, NOTES, Row};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Each shard has its own lock and limit. A search reads the whole shard, which takes fewer cache misses than a tree.
@@ -66,7 +66,7 @@ impl RowCache {
     /// The shard and the hash of a key, unless it is never cached.
     #[expect(clippy::cast_possible_truncation, reason = "each half of the hash is a hash")]
     fn locate(&self, key: &[u8]) -> Option<(MutexGuard<'_, Shard>, u64)> {
-        if self.shards.is_empty() || is_change(key) {
+        if self.shards.is_empty() || is_queued(key) {
             return None;
         }
         let hash = record_hash(0, key, &[]);

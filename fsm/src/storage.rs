@@ -1,0 +1,214 @@
+//! Ordered rows in one redb file, with their checkpoints and disk space. Nothing here imports the data model.
+//!
+//! | modules | purpose |
+//! |---|---|
+//! | `overlay`, `cache`, `reader` | changes in memory, and reads on top of the file |
+//! | `flush`, `pace` | checkpoints, and how far writes may run ahead of them |
+//! | `file`, `records`, `notes`, `backend`, `panic_guard` | redb and its file |
+//! | `budget`, `space`, `ballast`, `compaction` | dividing, holding and returning disk space |
+//! | `corruption_marker` | remembering that the file is corrupt |
+
+pub(crate) mod backend;
+pub(crate) mod ballast;
+pub(crate) mod budget;
+mod cache;
+pub(crate) mod compaction;
+pub(crate) mod corruption_marker;
+pub(crate) mod file;
+mod flush;
+pub(crate) mod notes;
+pub(crate) mod overlay;
+pub(crate) mod pace;
+pub(crate) mod panic_guard;
+pub(crate) mod reader;
+mod records;
+pub(crate) mod space;
+
+use backend::{Checksums, Gate};
+use cache::RowCache;
+use file::{File, NoteRows};
+use flush::Flush;
+use holdfast_consensus::Index;
+use holdfast_consensus::fault::StoreFault;
+use holdfast_log::disk::is_full;
+use overlay::{Gaps, Layer, Limits, Row};
+use pace::Pacer;
+use reader::{Base, State};
+use redb::{TableDefinition, Value};
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+
+/// Directory of the store, below the root of the disk.
+pub const STORE_DIR: &str = "store";
+/// The key of the header row. It sorts before every other key.
+pub(crate) const HEADER_KEY: [u8; 1] = [0];
+/// The rows with this prefix form a queue: they are appended, and removed from the front. No scan starts before that.
+pub(crate) const QUEUE: &[u8] = b"\x05_holdfast/mvcc/change/";
+/// The size of a row is that of its key and value, plus this many bytes. A snapshot stores their lengths in them.
+pub(crate) const ROW_BYTES: u64 = 16;
+
+fn is_queued(key: &[u8]) -> bool {
+    key.starts_with(QUEUE)
+}
+
+/// Turns an error of the disk into a fault.
+pub(crate) fn disk_fault(what: &str, error: &io::Error) -> StoreFault {
+    let detail = format!("{what}: {error}");
+    if is_full(error) { StoreFault::Full { detail } } else { StoreFault::Poisoned { detail } }
+}
+
+/// What the owner of the rows keeps with each state.
+pub(crate) trait Meta: Clone {
+    /// The row under [`HEADER_KEY`] that each checkpoint writes.
+    fn header_row(&self) -> Row;
+    /// The sum of the [hashes](crate::digest) of all other rows.
+    fn digest(&self) -> u128;
+}
+
+/// The size of a file's rows at one time, and of the pages that held them.
+#[derive(Copy, Clone, Debug, Default)]
+pub(crate) struct Density {
+    pub(crate) bytes: u64,
+    pub(crate) pages: u64,
+}
+
+/// One open file, and the overlay of changes that are not in it yet.
+#[derive(Debug)]
+pub(crate) struct Engine<M> {
+    /// The newest state. The lock is never held during I/O.
+    state: RwLock<Arc<State<M>>>,
+    pub(crate) gaps: Mutex<Gaps>,
+    flush: Flush,
+    pub(crate) pacer: Pacer,
+    limits: Mutex<Limits>,
+    density: Mutex<Density>,
+    file: File,
+}
+
+/// The size of the overlay.
+#[derive(Copy, Clone, Debug)]
+pub(crate) struct Backlog {
+    /// Bytes of changes since the newest checkpoint began.
+    pub(crate) active: usize,
+    /// The removals among those changes.
+    pub(crate) removals: usize,
+    /// Bytes that the checkpoint in progress has yet to write.
+    pub(crate) frozen: usize,
+    /// Rows in both layers.
+    pub(crate) rows: usize,
+    /// The [cost](Layer::cost) of both layers.
+    pub(crate) cost: u64,
+}
+
+impl Backlog {
+    pub(crate) const fn bytes(self) -> usize {
+        self.active + self.frozen
+    }
+}
+
+impl<M: Meta> Engine<M> {
+    /// The state in `file` includes the entries before `next`.
+    pub(crate) fn new(
+        file: File,
+        meta: M,
+        next: Index,
+        limits: Limits,
+    ) -> Result<Self, StoreFault> {
+        let base = Arc::new(file.read()?);
+        let notes_from = (!base.has_idle_table()?).then_some(next);
+        let (active, frozen, cache, number, gaps, flush, pacer, density) = Default::default();
+        let state = State { meta, active, frozen, base, cache, number, notes_from };
+        let (state, limits) = (RwLock::new(Arc::new(state)), Mutex::new(limits));
+        Ok(Self { state, gaps, flush, pacer, limits, density, file })
+    }
+
+    /// The disk space that the file uses.
+    pub(crate) fn allocated(&self) -> Result<u64, StoreFault> {
+        self.file.io.allocated().map_err(|e| disk_fault("measure the store", &e))
+    }
+
+    pub(crate) fn checksums(&self) -> Checksums {
+        self.file.io.checksums.clone()
+    }
+
+    /// The last measurement.
+    pub(crate) fn density(&self) -> Density {
+        *self.density.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_density(&self, density: Density) {
+        *self.density.lock().unwrap_or_else(PoisonError::into_inner) = density;
+    }
+
+    /// Reads every page of a state of the file.
+    pub(crate) fn measure_density(&self, base: &Base) -> Result<(), StoreFault> {
+        base.density().map(|density| self.set_density(density))
+    }
+
+    pub(crate) fn limits(&self) -> Limits {
+        *self.limits.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_limits(&self, limits: Limits) {
+        *self.limits.lock().unwrap_or_else(PoisonError::into_inner) = limits;
+    }
+
+    pub(crate) fn gate(&self) -> &Arc<Gate> {
+        &self.file.gate
+    }
+
+    /// The newest state. It does not change while the caller holds it.
+    pub(crate) fn read(&self) -> Arc<State<M>> {
+        Arc::clone(&self.state.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(crate) fn backlog(&self) -> Backlog {
+        let State { active, frozen, .. } =
+            &**self.state.read().unwrap_or_else(PoisonError::into_inner);
+        Backlog {
+            active: active.bytes(),
+            removals: active.removals(),
+            frozen: frozen.bytes(),
+            rows: active.rows() + frozen.rows(),
+            cost: active.cost() + frozen.cost(),
+        }
+    }
+
+    /// Changes the newest state atomically. Only the parts that a reader holds are copied.
+    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut State<M>) -> T) -> T {
+        change(Arc::make_mut(&mut self.state.write().unwrap_or_else(PoisonError::into_inner)))
+    }
+
+    /// All rows of a table of per-entry notes, including those that were in the overlay.
+    fn notes<V: Value + 'static>(
+        &self,
+        table: TableDefinition<'static, u64, V>,
+    ) -> Result<NoteRows, StoreFault> {
+        self.drain()?;
+        self.file.notes(table)
+    }
+
+    /// Makes these changes visible, together with the effect of `then`. There must be only one writer.
+    pub(crate) fn write_layer(&self, layer: Layer, then: impl FnOnce(&mut M, &Layer)) {
+        let limits = self.limits();
+        let (mut cache, number) = {
+            let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
+            (Arc::clone(&state.cache), state.number + 1)
+        };
+        if cache.max_bytes() != limits.cached {
+            cache = Arc::new(RowCache::new(limits.cached));
+        }
+        cache.apply(&layer, number);
+        let churn = self.update(|state| {
+            // A replaced cache may be large, so it is dropped after the lock is released.
+            std::mem::swap(&mut state.cache, &mut cache);
+            state.number = number;
+            then(&mut state.meta, &layer);
+            let (before, bytes) = (state.active.cost(), layer.bytes() as u64);
+            Arc::make_mut(&mut state.active).absorb(layer);
+            // A row that changes again needs no further page, but it does take log.
+            state.active.cost().saturating_sub(before).max(bytes)
+        });
+        self.pacer.add(churn);
+    }
+}

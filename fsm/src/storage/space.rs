@@ -1,0 +1,312 @@
+//! Keeps one group within its [shares](super::budget), and holds the space that its maintenance needs.
+//!
+//! The *reserve* is the ballast for a checkpoint and the space for two snapshots. A group that cannot hold it, or whose
+//! disk is full, is *low*. It still applies entries, but its clients must not add data.
+
+mod spool;
+
+pub(crate) use spool::{SPOOL_PREFIX, Spooler};
+
+use super::ballast::Ballast;
+use super::budget::{DiskBudget, DiskUsage, Shares, Sizes, scaled, snapshot_bytes};
+use super::{Density, Engine, Meta, disk_fault};
+use holdfast_consensus::fault::StoreFault;
+use holdfast_consensus::traits::{LogReader, SnapshotStore};
+use holdfast_log::disk::{Disk, is_full};
+use holdfast_log::{Reader, SnapshotFiles};
+use std::io;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+
+/// The bounds of the smallest ballast, which is a 32nd of the state.
+const BALLAST_RANGE: (u64, u64) = (1 << 20, 32 << 20);
+/// A short disk does not trim the history below this size, which watchers need to keep up.
+const HISTORY_MIN: u64 = 8 << 20;
+/// The history leaves this much of a shared volume free.
+const HISTORY_MARGIN: u64 = 64 << 20;
+/// A measurement may fail for this long, for example for lack of file descriptors. The group is then low.
+const UNMEASURED_SECONDS_MAX: u64 = 30;
+/// A group is at rest after this many quiet seconds, plus one for each [`REST_BYTES`] of its state.
+const REST_SECONDS: u64 = 5;
+const REST_BYTES: u64 = 64 << 20;
+
+/// What the apply thread tells the driver and the clients.
+#[derive(Copy, Clone, Debug, Default)]
+pub(crate) struct Status {
+    pub(crate) usage: DiskUsage,
+    pub(crate) log_share: u64,
+    pub(crate) log_target: u64,
+    pub(crate) wants_snapshot: bool,
+    pub(crate) needs_density: bool,
+    /// The free space within the budget.
+    pub(crate) room: u64,
+    /// The space of the next snapshot, which can be borrowed.
+    pub(crate) spare: u64,
+    /// The size of the files of exports when `room` was measured.
+    exports: u64,
+    pub(crate) is_low: bool,
+    /// The log cannot grow.
+    pub(crate) is_exhausted: bool,
+    /// The most that a checkpoint could write.
+    pub(crate) headroom: u64,
+}
+
+pub(crate) struct Space<D: Disk> {
+    disk: D,
+    group: u64,
+    pub(crate) budget: Arc<DiskBudget>,
+    pub(crate) ballast: Arc<Ballast<D>>,
+    /// The group's other files.
+    pub(crate) log: Option<(Reader<D>, SnapshotFiles<D>)>,
+    /// The reason why the group is low.
+    pub(crate) low: Option<String>,
+    pub(crate) status: Status,
+    sizes: Sizes,
+    shares: Shares,
+    volume: Option<u64>,
+    /// The store's churn at the last measurement and the last tick.
+    measured_at: Option<u64>,
+    ticked_at: u64,
+    quiet_seconds: u64,
+    /// The seconds since the last successful measurement.
+    unmeasured_seconds: u64,
+    /// See [`MemoryShares::unit`](crate::MemoryShares::unit). Small simulated stores scale by it.
+    unit: u64,
+    /// The pages of a compact file would take about this much.
+    compact_bytes: u64,
+}
+
+/// What else uses the group's space.
+#[derive(Copy, Clone)]
+pub(crate) struct Borrowed {
+    /// The size of the copy that a compaction is writing.
+    pub(crate) copy: u64,
+    /// The reserve is released, and must not be refilled yet.
+    pub(crate) reserve: bool,
+}
+
+impl<D: Disk> Drop for Space<D> {
+    fn drop(&mut self) {
+        self.budget.leave(self.group);
+    }
+}
+
+impl<D: Disk> Space<D> {
+    pub(crate) fn new(disk: D, group: u64) -> Self {
+        let (budget, log, low, sizes, shares, measured_at) = Default::default();
+        let (ballast, volume) = (Arc::new(Ballast(Mutex::new(disk.clone()))), disk.capacity());
+        let (ticked_at, quiet_seconds, unit, compact_bytes) = (0, 0, 0, 0);
+        // Nothing is limited until the first measurement has succeeded.
+        let usage = DiskUsage { quota: u64::MAX, history_limit: u64::MAX, ..DiskUsage::default() };
+        let status =
+            Status { usage, log_share: u64::MAX, log_target: u64::MAX, ..Status::default() };
+        Self {
+            disk,
+            group,
+            budget,
+            ballast,
+            log,
+            low,
+            status,
+            sizes,
+            shares,
+            volume,
+            measured_at,
+            ticked_at,
+            quiet_seconds,
+            unmeasured_seconds: 0,
+            unit,
+            compact_bytes,
+        }
+    }
+
+    fn snapshots(&self) -> Option<&SnapshotFiles<D>> {
+        self.log.as_ref().map(|(_, snapshots)| snapshots)
+    }
+
+    fn ballast_min(&self) -> u64 {
+        (self.sizes.state / 32)
+            .clamp(BALLAST_RANGE.0, BALLAST_RANGE.1)
+            .min(self.shares.flexible / 96)
+    }
+
+    /// Call it once a second. The next update measures the disk.
+    pub(crate) fn tick(&mut self, churn: u64) {
+        let is_quiet = churn.saturating_sub(self.ticked_at) <= self.unit / 256;
+        self.quiet_seconds = if is_quiet { self.quiet_seconds + 1 } else { 0 };
+        (self.ticked_at, self.volume) = (churn, self.disk.capacity());
+        self.unmeasured_seconds += 1;
+        self.invalidate();
+    }
+
+    pub(crate) const fn invalidate(&mut self) {
+        self.measured_at = None;
+    }
+
+    pub(crate) const fn is_at_rest(&self) -> bool {
+        self.quiet_seconds >= REST_SECONDS + self.sizes.state / REST_BYTES
+    }
+
+    /// A group at rest shrinks to this size.
+    const fn resting_bytes(&self) -> u64 {
+        4 * self.sizes.state + self.unit / 2
+    }
+
+    const fn should_shrink(&self) -> bool {
+        self.low.is_some() || self.is_at_rest() && self.sizes.used > self.resting_bytes()
+    }
+
+    /// True if space should be returned, and a compaction would return some.
+    pub(crate) fn wants_compaction(&self) -> bool {
+        let enough = (self.compact_bytes / 8 * 9).max(self.sizes.state / 4 * 7) + self.unit / 4;
+        self.should_shrink() && self.sizes.file > enough
+    }
+
+    /// Returns `None` if a compaction does not fit, and otherwise whether it must borrow the reserve. It does so only if
+    /// it is requested or the file exceeds its share, because another program could take the released space.
+    pub(crate) fn compaction_fits(&self, is_requested: bool) -> Option<bool> {
+        // A copy has full pages, unless its rows are large. If it does not fit after all, it is postponed.
+        let needed = self.compact_bytes.min(self.sizes.state / 2 * 3) + self.ballast_min();
+        let may_borrow = is_requested || self.sizes.file > self.shares.store;
+        let Status { room, spare, .. } = self.status;
+        (needed <= room || may_borrow && needed <= room + spare)
+            .then_some(needed > room || self.low.is_some())
+    }
+
+    /// True if the group is low because of the free pages in its file, and no copy fits.
+    pub(crate) fn is_oversized(&self) -> bool {
+        self.low.is_some()
+            && self.sizes.file > self.shares.store
+            && self.wants_compaction()
+            && self.status.exports == 0
+            && self.status.room + self.status.spare < self.compact_bytes + self.ballast_min()
+    }
+
+    pub(crate) fn release_ballast(&self) -> Result<(), StoreFault> {
+        self.ballast.shrink(|_| 0).map(drop).map_err(|e| disk_fault("release reserved space", &e))
+    }
+
+    /// Gives up the older snapshot, or the space for the next one.
+    pub(crate) fn release_spare(&self) -> Result<(), StoreFault> {
+        let released = self.snapshots().map_or(Ok(()), SnapshotFiles::release_space);
+        released.map_err(|e| disk_fault("release the space of a snapshot", &e))
+    }
+
+    /// Records the size of the state, and measures the disk if enough was written since the last time.
+    pub(crate) fn update<M: Meta>(
+        &mut self,
+        store: &Engine<M>,
+        (state, live): (u64, u64),
+        borrowed: Borrowed,
+    ) -> Result<(), StoreFault> {
+        let (Density { bytes, pages }, churn) = (store.density(), store.pacer.churn());
+        let pages = (bytes >= state / 2).then(|| scaled(state, pages, bytes));
+        (self.unit, self.compact_bytes) =
+            (store.limits().unit as u64, pages.unwrap_or(state / 2 * 3));
+        self.sizes =
+            Sizes { state, live, pages: pages.unwrap_or(u64::MAX).min(2 * state), ..self.sizes };
+        self.shares = self.budget.divide(self.group, self.sizes, self.volume);
+        if self.measured_at.is_none_or(|at| churn.abs_diff(at) >= self.ballast_min()) {
+            self.sizes.file = store.allocated()?;
+            match self.measure(store, borrowed) {
+                Ok(()) => self.unmeasured_seconds = 0,
+                Err(_) if self.unmeasured_seconds < UNMEASURED_SECONDS_MAX => {}
+                Err(e) => self.low = Some(e.to_string()),
+            }
+            self.measured_at = Some(churn);
+        }
+        let history_limit = self.status.usage.history_limit.min(self.shares.usage.history_limit);
+        self.status.usage = DiskUsage { history_limit, ..self.shares.usage };
+        Ok(())
+    }
+
+    /// The free space within the budget, while no compaction runs.
+    pub(crate) fn room(&mut self) -> Result<u64, StoreFault> {
+        self.count(0).map(|_| self.status.room).map_err(|e| disk_fault("measure the disk", &e))
+    }
+
+    /// Counts the group's files. Returns the sizes of the ballast and the log.
+    fn count(&mut self, copy: u64) -> io::Result<(u64, u64)> {
+        let (ballast, _) = self.ballast.shrink(|bytes| bytes)?;
+        let log = self.log.as_ref().and_then(|(log, _)| log.space()).unwrap_or_default();
+        let log: u64 = log.segments.iter().map(|(_, bytes)| bytes).sum();
+        let (spare, snapshots) = self.snapshots().map_or(Ok((0, 0)), SnapshotFiles::allocated)?;
+        self.sizes.used = self.sizes.file
+            + copy
+            + ballast
+            + log.saturating_sub(2 * self.budget.segment_bytes)
+            + spare
+            + snapshots;
+        self.shares = self.budget.divide(self.group, self.sizes, self.volume);
+        self.status.room = self.shares.unused.min(self.disk.available().unwrap_or(u64::MAX));
+        self.status.spare = spare;
+        Ok((ballast, log))
+    }
+
+    fn measure<M: Meta>(&mut self, store: &Engine<M>, borrowed: Borrowed) -> io::Result<()> {
+        let (ballast, log) = self.count(borrowed.copy)?;
+        let Sizes { state, live, pages, file, used } = self.sizes;
+        let exports = self.budget.exports.load(Ordering::Relaxed);
+        let reusable = file.saturating_sub(pages);
+        let Status { mut room, spare, .. } = self.status;
+        let headroom = reusable + ballast + room + spare;
+        if !borrowed.reserve && !store.is_blocked() {
+            let cost = store.backlog().cost.min(pages).saturating_sub(reusable);
+            self.low = match self.refill(ballast, cost, &mut room) {
+                Err(e) if !is_full(&e) => return Err(e),
+                // An export may have borrowed the spare. That matters only once the log needs a snapshot.
+                Err(_) if exports > 0 && log <= self.shares.log && room > self.ballast_min() => {
+                    None
+                }
+                result => result.err().map(|e| e.to_string()),
+            };
+        }
+        // A scan can pin three allowances: those of the checkpoint in progress, of the next one, and its own.
+        let working = self.shares.store.saturating_sub(pages).min(reusable + ballast + room);
+        store.pacer.allow(working.max(self.ballast_min()) / 3, pages);
+        // Each byte of history takes up to five on disk.
+        let margin = HISTORY_MARGIN.min(self.shares.flexible / 32);
+        let history = (state - live + room / 5).saturating_sub(margin / 5);
+        let history_limit = if self.low.is_some() { 0 } else { history }.max(HISTORY_MIN);
+        let newest = self.snapshots().and_then(SnapshotStore::newest).map_or(0, |it| it.bytes);
+        let others = used - log.saturating_sub(2 * self.budget.segment_bytes);
+        let resting_log = self.resting_bytes().saturating_sub(others).max(state / 8);
+        self.status = Status {
+            usage: DiskUsage { history_limit, ..self.shares.usage },
+            log_share: self.shares.log,
+            log_target: if self.is_at_rest() { resting_log } else { u64::MAX },
+            wants_snapshot: self.should_shrink() && newest > state / 8 * 9 + self.unit / 4,
+            needs_density: self.shares.needs_density,
+            room,
+            spare,
+            exports,
+            is_low: self.low.is_some(),
+            is_exhausted: room < self.budget.segment_bytes && log > 2 * self.shares.log,
+            headroom: if store.is_blocked() { 0 } else { headroom },
+        };
+        Ok(())
+    }
+
+    /// Holds the reserve for a checkpoint that needs `cost` new bytes. Only the smallest ballast is required.
+    fn refill(&self, ballast: u64, cost: u64, room: &mut u64) -> io::Result<()> {
+        let (least, Sizes { state, file, .. }) = (self.ballast_min(), self.sizes);
+        let most = (state / 2 * 7).min(self.shares.store).saturating_sub(file);
+        let wanted = cost.next_power_of_two().min(most).max(least);
+        if ballast > most + 2 * least || self.quiet_seconds > 0 && ballast > 2 * wanted {
+            self.ballast.shrink(|_| wanted)?;
+        }
+        let required = if ballast < least { self.ballast.grow(least, room) } else { Ok(()) };
+        // The size advances in steps, so that most calls allocate nothing.
+        let snapshot =
+            (snapshot_bytes(state) + 1).next_multiple_of(least.next_power_of_two().div_ceil(4));
+        required.and(self.snapshots().map_or(Ok(()), |it| it.reserve_space(snapshot, room)))?;
+        if *room < least / 4 {
+            return Err(io::Error::new(
+                io::ErrorKind::StorageFull,
+                format!("{room} bytes are free"),
+            ));
+        }
+        let more = wanted.saturating_sub(ballast.max(least));
+        if more >= least && more <= *room / 4 { self.ballast.grow(wanted, room) } else { Ok(()) }
+    }
+}

@@ -1,0 +1,160 @@
+//! Keeps snapshots within the space of two files.
+//!
+//! The next snapshot overwrites the older one, or a preallocated *spare* while there is none. It
+//! therefore needs no free space, and the log can be compacted on a disk that stays full.
+//!
+//! Invariant: neither the newest snapshot nor an open file is overwritten or removed here. A spare
+//! is never resumed, because the chunks of its earlier content would verify.
+
+use super::{DIR, KEPT, SnapshotFiles, published_path};
+use crate::disk::{Disk, DiskFile, Mode, grow_within, is_full, shrink_to};
+use holdfast_consensus::traits::SnapshotStore;
+use std::io;
+use std::sync::{Arc, MutexGuard, PoisonError, Weak};
+
+pub(super) const SPARE: &str = ".spare";
+
+/// The path of an open file, which is protected until this is dropped.
+pub(super) type InUse = Arc<str>;
+
+#[derive(Debug, Default)]
+pub(super) struct Space {
+    open: Vec<Weak<str>>,
+    /// The size of a snapshot and the room, as of the last reservation. Without one, the older
+    /// snapshot stays for as long as the disk has space.
+    reserved: Option<(u64, u64)>,
+}
+
+impl Space {
+    pub(super) fn use_file(&mut self, path: &str) -> InUse {
+        let path = InUse::from(path);
+        self.open.retain(|it| it.strong_count() > 0);
+        self.open.push(Arc::downgrade(&path));
+        path
+    }
+
+    fn is_open(&self, path: &str) -> bool {
+        self.open.iter().filter_map(Weak::upgrade).any(|it| *it == *path)
+    }
+}
+
+impl<D: Disk> SnapshotFiles<D> {
+    pub(super) fn space(&self) -> MutexGuard<'_, Space> {
+        self.space.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The files that may be overwritten, with spares last, and those that are needed. A snapshot
+    /// that did not verify is in neither list, because it is evidence.
+    fn files(&self, space: &Space) -> io::Result<(Vec<String>, Vec<String>)> {
+        let known = Vec::from_iter(self.published().iter().map(published_path));
+        let paths = self.disk.list(DIR)?.into_iter().map(|name| format!("{DIR}/{name}"));
+        Ok(paths
+            .filter(|it| it.ends_with(SPARE) || it.ends_with(".partial") || known.contains(it))
+            .partition(|it| known.last() != Some(it) && !space.is_open(it)))
+    }
+
+    fn unused_spare(&self) -> io::Result<String> {
+        let names = self.disk.list(DIR)?;
+        let name = (1u32..).map(|n| format!("next-{n}{SPARE}")).find(|it| !names.contains(it));
+        Ok(format!("{DIR}/{}", name.expect("a directory holds fewer than 2^32 names")))
+    }
+
+    /// Turns a file into a spare. The new name is durable before the content changes.
+    fn recycle(&self, path: &str) -> io::Result<String> {
+        let spare = if path.ends_with(SPARE) { path.to_owned() } else { self.unused_spare()? };
+        if spare != path {
+            match self.disk.rename(path, &spare) {
+                // A new name can need space. A removal needs none.
+                Err(e) if is_full(&e) => {
+                    self.remove(path)?;
+                    self.disk.open(&spare, Mode::CreateNew)?;
+                }
+                renamed => renamed?,
+            }
+            self.published().retain(|meta| published_path(meta) != path);
+        }
+        self.disk.sync_dir(DIR).map(|()| spare)
+    }
+
+    fn remove(&self, path: &str) -> io::Result<()> {
+        self.disk.unlink(path)?;
+        self.published().retain(|meta| published_path(meta) != path);
+        Ok(())
+    }
+
+    /// Returns the spare for a local snapshot, if there is one. A transfer, which has `announced`
+    /// its size, must be resumable. It gets only the space of such files.
+    pub(super) fn make_way(&self, space: &Space, announced: u64) -> io::Result<Option<String>> {
+        let expected = self.newest().map_or(0, |meta| meta.bytes).max(announced);
+        let free = self.disk.available().unwrap_or(u64::MAX);
+        if space.reserved.is_none() && free / 2 >= expected {
+            return Ok(None);
+        }
+        if announced > 0 {
+            return self.release_idle(space).map(|()| None);
+        }
+        let idle = self.files(space)?.0.pop();
+        // The spare may be in use, or its space lent. A hopeless attempt must not fill the disk.
+        if let Some((bytes, room)) = space.reserved
+            && self.total(idle.as_slice())?.saturating_add(room.min(free))
+                < expected.min(bytes / 16 * 15)
+        {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        idle.map(|path| self.recycle(&path)).transpose()
+    }
+
+    fn total(&self, paths: &[String]) -> io::Result<u64> {
+        paths.iter().map(|path| self.disk.open(path, Mode::Read)?.allocated()).sum()
+    }
+
+    fn release_idle(&self, space: &Space) -> io::Result<()> {
+        self.files(space)?.0.iter().try_for_each(|path| self.remove(path))?;
+        let Some(newest) = self.newest() else { return Ok(()) };
+        match self.disk.open(&published_path(&newest), Mode::Write) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+            file => file.and_then(|file| file.set_len(file.len()?)),
+        }
+    }
+
+    /// Releases all space but that of the newest snapshot and of open files.
+    #[doc(hidden)]
+    pub fn release_space(&self) -> io::Result<()> {
+        self.release_idle(&self.space())
+    }
+
+    /// Holds the space for two snapshots of this size, and deducts what that takes from `room`.
+    #[doc(hidden)]
+    pub fn reserve_space(&self, bytes: u64, room: &mut u64) -> io::Result<()> {
+        let mut space = self.space();
+        space.reserved = Some((bytes, *room));
+        let (mut idle, needed) = self.files(&space)?;
+        let wanted = KEPT.saturating_sub(needed.len());
+        // An interrupted transfer may resume, so its file is left as it is.
+        let is_partial = |path: &str| path.ends_with(".partial");
+        idle.sort_by_key(|path| !is_partial(path));
+        idle.drain(wanted.min(idle.len())..).try_for_each(|path| self.remove(&path))?;
+        while idle.len() < wanted {
+            let spare = self.unused_spare()?;
+            self.disk.open(&spare, Mode::CreateNew)?;
+            idle.push(spare);
+        }
+        for path in idle.iter().chain(&needed) {
+            let file = self.disk.open(path, Mode::Write)?;
+            if file.allocated()? > bytes + bytes / 8 && idle.contains(path) && !is_partial(path) {
+                self.recycle(path)?;
+                shrink_to(&file, bytes)?;
+            }
+            grow_within(&file, bytes, room)?;
+        }
+        Ok(())
+    }
+
+    /// The disk space of the files that may be overwritten, and of those that are needed.
+    #[doc(hidden)]
+    pub fn allocated(&self) -> io::Result<(u64, u64)> {
+        let space = self.space();
+        let (idle, needed) = self.files(&space)?;
+        Ok((self.total(&idle)?, self.total(&needed)?))
+    }
+}
