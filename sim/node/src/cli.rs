@@ -46,10 +46,12 @@ impl Campaign {
     pub(crate) fn execute(self) -> Result<bool, String> {
         let (begun, mut failures) = (Instant::now(), BTreeMap::new());
         let mut marks = BTreeMap::from_iter(MARKS.iter().map(|mark| (*mark, 0)));
+        let mut seeds_by_mark = marks.clone();
         let (mut count, mut micros, mut hash) = (0, 0, 0_u64);
         let collect = |(seed, run): (u64, Run)| {
             (count, micros, hash) = (count + 1, micros + run.micros, hash.wrapping_add(run.hash));
             run.marks.iter().for_each(|(mark, count)| *marks.entry(mark).or_default() += count);
+            run.marks.keys().for_each(|mark| *seeds_by_mark.entry(*mark).or_default() += 1);
             if let Some(violation) = run.violation {
                 eprintln!("seed {seed} failed: {violation}");
                 failures.insert(seed, violation);
@@ -64,7 +66,7 @@ impl Campaign {
             let failures: Vec<_> = failures.iter().map(failure).collect();
             println!(
                 "{}",
-                serde_json::json!({ "seeds": count, "failures": failures, "trace_hash": format!("{hash:016x}"), "marks": marks })
+                serde_json::json!({ "seeds": count, "failures": failures, "trace_hash": format!("{hash:016x}"), "marks": marks, "seeds_by_mark": seeds_by_mark })
             );
         } else {
             let (seconds, failed) = (begun.elapsed().as_secs_f64(), failures.len());

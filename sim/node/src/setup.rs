@@ -56,11 +56,19 @@ pub(crate) struct Setup {
     pub(crate) has_corruption: bool,
     /// A sixteenth of the memory budget. It limits the overlay of a small store, and sets its threshold for compaction.
     pub(crate) cache_kib: u64,
+    /// A budget so small that a drill can fill it.
+    pub(crate) disk_budget: Option<u64>,
 }
 
 impl Setup {
     pub(crate) fn draw(choices: &mut Choices) -> Self {
         choices.enter_at(Stream::Setup, Actor::World, 0);
+        let setup = Self::draw_cluster(choices).draw_disk(choices);
+        choices.leave();
+        setup
+    }
+
+    fn draw_cluster(choices: &mut Choices) -> Self {
         let nodes = choices.choose("nodes", (1, 5), &[3, 3, 3, 3, 3, 3, 1, 2, 4, 5]);
         let nodes = usize::try_from(nodes).expect("it is at most five");
         let actors = choices.choose("actors", (0, 1000), &[1000, 400, 400, 150, 150]);
@@ -79,7 +87,7 @@ impl Setup {
             if segment_kib < 1024 { &[65_536, 256, 256, 512, 2048] } else { &[65_536] };
         let is_spread = nodes >= 3 && choices.chance("spread", 120);
         let distances: &[_] = if is_spread { &[40_000, 110_000, 110_000] } else { &[0] };
-        let setup = Self {
+        Self {
             seed: choices.bits("seed"),
             nodes,
             machines: nodes.max(3) + 1,
@@ -125,9 +133,22 @@ impl Setup {
             is_doomed: choices.chance("doomed", 200),
             has_corruption: choices.chance("corruption", 250) && nodes >= 3,
             cache_kib: choices.choose("cache-kib", (256, 65_536), caches),
-        };
-        choices.leave();
-        setup
+            disk_budget: None,
+        }
+    }
+
+    /// Scales the segments and the caches down with the disk. No budget covers the corrupt files that a node keeps.
+    fn draw_disk(self, choices: &mut Choices) -> Self {
+        let fits = self.segment_bytes < 1 << 20 && !self.is_large && !self.has_corruption;
+        if !fits || !choices.chance("small-disk", 650) {
+            return self;
+        }
+        Self {
+            disk_budget: Some(5 << 20),
+            segment_bytes: 64 << 10,
+            cache_kib: self.cache_kib.min(512),
+            ..self
+        }
     }
 
     /// The longest time for which a follower waits for its leader.

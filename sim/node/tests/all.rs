@@ -71,6 +71,20 @@ fn ttls_and_leases_keep_their_meaning_on_full_disks_and_through_an_outage() {
     }
 }
 
+#[test]
+fn a_cluster_survives_its_quota_and_bit_flips_in_an_open_store() {
+    for (drill, marks) in [
+        ("3: kind=budget variant=2", &["quota-without-history", "space-returned"][..]),
+        ("3: kind=volume variant=1", &["quota-with-history", "export-spooled"]),
+        ("4: kind=flip-and-read", &["rebuilt-while-running"]),
+    ] {
+        let text = format!("holdfast-tape 1\nsetup: seconds=2 small-disk\nact {drill}\n");
+        let run = run(&Source::Tape(Tape::parse(&text).expect("a tape")));
+        assert_eq!(run.violation, None, "{text}");
+        assert!(marks.iter().all(|it| run.marks.contains_key(it)), "{text}{:?}", run.marks);
+    }
+}
+
 /// Random seeds rarely link two topics that have schemas, so this tape fills every slot with such calls.
 #[test]
 fn links_between_topics_with_schemas_hold_every_property() {

@@ -14,7 +14,7 @@ use holdfast_fsm::Command;
 /// The free space of a nearly full disk: enough for records, but not for the store to grow.
 const FREE_BYTES: u64 = 32 << 10;
 /// The number and size of values that together exceed the store's free pages and its reserve.
-const VALUES: (usize, usize) = (8, 60_000);
+const VALUES: (usize, usize) = (48, 60_000);
 
 /// The way in which R's metadata is reverted.
 #[derive(Copy, Clone, PartialEq, Eq)]
@@ -41,9 +41,9 @@ impl Rollback {
     pub(super) fn open(self, driver: &mut ScenarioDriver) -> Verdict {
         if self == Self::DiskFull {
             driver.world.reserve_store_space();
-            // The log has room for the whole run, and a burst of writes shares one checkpoint.
-            driver.world.set_segments(1 << 20);
-            driver.world.set_checkpoints(u64::MAX, 500 * MILLI);
+            // The log has room for the whole run.
+            driver.world.set_segments(4 << 20);
+            driver.world.set_checkpoints(u64::MAX, 100 * MILLI);
         }
         driver.open()
     }
@@ -127,19 +127,29 @@ fn take_snapshot(driver: &mut ScenarioDriver) -> Verdict {
     Ok(())
 }
 
-/// Fills R's disk almost completely, and writes values for which its store would have to grow.
+/// Fills R's disk almost completely, and writes values until its store has used up its reserve.
 fn block_checkpoints(driver: &mut ScenarioDriver) -> Verdict {
     driver.lead(L)?;
     driver.until_current(R)?;
     driver.world.run_for(SECOND)?;
     let disk = driver.world.disk(R);
-    disk.set_budget(Some(disk.used() + FREE_BYTES));
+    let is_durable = |world: &World| {
+        world.status(R).is_some_and(|n1| n1.applied.durable.index >= world.committed_index())
+    };
+    let mut is_blocked = false;
     for n in 0..VALUES.0 {
-        let (key, value) = (format!("large-{n}").into(), "v".repeat(VALUES.1).into());
-        driver.commit(L, &Command::KvPut { key, value })?;
+        let budget = disk.used() + FREE_BYTES;
+        disk.set_budget(Some(budget));
+        if !is_blocked {
+            let (key, value) = (format!("large-{n}").into(), "v".repeat(VALUES.1).into());
+            driver.commit(L, &Command::KvPut { key, value })?;
+        }
+        is_blocked = !driver.world.run_until_true(is_durable, driver.world.now() + 2 * SECOND)?;
+        // The store takes any space that its next page fits into, so it must wait at a large one.
+        if is_blocked && disk.used() + FREE_BYTES <= budget {
+            break;
+        }
     }
-    // Let R acknowledge the values, so that they do not occupy its replication window.
-    driver.world.run_for(200 * MILLI)?;
     driver.until("n1 reports that its disk is full", 5 * SECOND, |world| {
         world.status(R).is_some_and(|status| status.no_space.is_some())
     })?;

@@ -5,6 +5,7 @@ use super::placement::has_dead_broker;
 use super::quorum::{Truth, service_time, truth};
 use super::rights::{Caller, WRITE_GRACE};
 use crate::clients::request::Request;
+use crate::storage::space::may_be_at_quota;
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
@@ -72,6 +73,7 @@ fn has_other_reason(request: &Request, truth: &Truth, sent: Micros, error: &Erro
     };
     let mut peers = world.machines.iter().filter(|it| is_unfit(it));
     match error.details.get("reason").and_then(|it| it.as_str()) {
+        _ if error.kind == Kind::DiskFull && may_be_at_quota(request) => true,
         // The guard declines to decide.
         Some(reason) if error.code == "unknown" && reason != "no-answer" => true,
         _ if says("certificate has") => matches!(request.caller, Caller::Certificate(_, false)),

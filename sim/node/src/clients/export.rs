@@ -7,8 +7,10 @@ use super::request::{Request, is_verdict};
 use crate::check::ensure;
 use crate::check::rights::Right;
 use crate::slots::Slot;
+use crate::world::World;
 use futures_util::StreamExt;
 use holdfast_fsm::backup::{BackupError, Contents, Row, Rows, Verifier};
+use holdfast_fsm::header::Header;
 use holdfast_fsm::records::{KvValue, Record};
 use holdfast_node::error::Error;
 use holdfast_service::{Consistency, Context, Need, Read, Service};
@@ -25,7 +27,7 @@ pub(crate) struct Backup {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Export {
+pub(crate) struct Export {
     level: Consistency,
     with_streams: bool,
     stall_timeout: Duration,
@@ -103,10 +105,16 @@ impl Call for Export {
 
 /// Verifies an image, and returns the rows of its metadata.
 fn open(image: &[u8]) -> Result<(Contents, Vec<Row>), BackupError> {
-    let (mut verifier, mut rows) = (Verifier::default(), Rows::open(image)?);
+    let mut verifier = Verifier::default();
     image.chunks(1_000).try_for_each(|chunk| verifier.take(chunk))?;
-    let rows = std::iter::from_fn(|| rows.next_row().transpose()).collect::<Result<_, _>>()?;
-    Ok((verifier.finish()?, rows))
+    Ok((verifier.finish()?, rows_of(image)?.1))
+}
+
+/// The metadata in an image or a snapshot file.
+pub(crate) fn rows_of(file: &[u8]) -> Result<(Header, Vec<Row>), BackupError> {
+    let mut rows = Rows::open(file)?;
+    let all = std::iter::from_fn(|| rows.next_row().transpose()).collect::<Result<_, _>>()?;
+    Ok((rows.header().clone(), all))
 }
 
 /// Requires that exactly the administrators get the members' secret, and puts it back into the row of the others.
@@ -128,6 +136,17 @@ fn restore_secret(request: &Request, index: u64, (_, key, row): &mut Row) -> Res
 }
 
 impl Export {
+    pub(crate) fn with_pause(world: &World, pause_ms: u64) -> Self {
+        Self {
+            level: Consistency::Linearizable,
+            with_streams: true,
+            stall_timeout: Duration::from_secs(5),
+            pause: Duration::from_millis(pause_ms),
+            floor: world.ledger.borrow().streams.end(),
+            image: Rc::default(),
+        }
+    }
+
     /// Returns the last index of the streams in an image, or zero.
     fn check_streams(&self, request: &Request, contents: &Contents) -> Result<u64, String> {
         let (ledger, group) = (request.world.ledger.borrow(), contents.stream_group.unwrap_or(0));

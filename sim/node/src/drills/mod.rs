@@ -106,6 +106,7 @@ pub(crate) async fn run(world: &Rc<World>) {
         return storage::run(world).await;
     }
     storage::space::run(world).await;
+    storage::flips::run(world).await;
     for number in 1..=2 {
         let Some(mut drill) = Drill::draw(world, number, DRILLS) else { continue };
         // Most drills take a voter away.

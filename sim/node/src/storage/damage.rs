@@ -79,7 +79,7 @@ impl Victim<'_> {
                 if slot.kind != "snapshot" {
                     spoil(STORE_FILE, slot.pick("part", &[512, u64::MAX, u64::MAX]), 5)?;
                 }
-                let newest = files.keys().rfind(|it| it.starts_with("snap/"));
+                let newest = files.keys().rfind(|it| it.ends_with(".snap"));
                 if let Some(file) = newest.filter(|_| slot.kind != "store") {
                     spoil(file, u64::MAX, 5)?;
                     return Ok(Promise::HealsOrStops);
@@ -129,7 +129,7 @@ impl Victim<'_> {
         self.apply(file, self.slot.pick(file, &all[..changes]))
     }
 
-    fn apply(&self, file: &str, change: Change) -> Result<(), Failure> {
+    pub(super) fn apply(&self, file: &str, change: Change) -> Result<(), Failure> {
         let step = Step { file: file.to_owned(), change, hits: None };
         tracing::info!("FAULT {} in group {}: {step}", self.machine.name, GROUPS[self.group]);
         self.machine

@@ -2,6 +2,8 @@
 
 mod damage;
 pub(crate) mod errors;
+mod filler;
+pub(crate) mod flips;
 pub(crate) mod space;
 
 use crate::check::ensure;
@@ -68,7 +70,7 @@ fn complaint(machine: &Machine, group: usize) -> Option<String> {
 impl Victim<'_> {
     async fn strike(&self, world: &Rc<World>) -> Result<(), Failure> {
         let (machine, slot, is_idle) = (self.machine, self.slot, !world.is_turbulent());
-        // The store verifies its pages only when it is opened.
+        // The module `flips` corrupts a store that is open.
         let is_live =
             slot.kind == "sealed-entry" || slot.kind == "snapshot" && slot.one_in("runs", 2);
         let is_scrubbed = is_idle && slot.kind == "sealed-entry" && world.setup.scrub_mib_per_s > 0;
@@ -95,9 +97,9 @@ impl Victim<'_> {
         // A snapshot that was taken before the divergence was detected has the wrong state too.
         let is_tainted = || {
             slot.kind == "diverged-store"
-                && machine
-                    .synced(self.group, &["snap/"])
-                    .is_ok_and(|it| it.files().keys().any(|it| !before.contains_key(it)))
+                && machine.synced(self.group, &["snap/"]).is_ok_and(|it| {
+                    it.files().keys().any(|it| it.ends_with(".snap") && !before.contains_key(it))
+                })
         };
         let is_lost = || {
             complaint(machine, self.group).is_some()
@@ -127,8 +129,8 @@ impl Victim<'_> {
             .synced(0, &["store/stale-", "snap/"])
             .map_err(|why| why.to_string())?
             .files();
-        let is_rebuilt = files.keys().all(|it| it.starts_with("store/"))
-            && files.keys().any(|it| !before.contains_key(it));
+        let is_rebuilt = !files.keys().any(|it| it.ends_with(".snap"))
+            && files.keys().any(|it| it.starts_with("store/") && !before.contains_key(it));
         let trust = self.machine.node().and_then(|it| it.view()?.trust().ok());
         ensure!(!is_rebuilt || trust == Some(Trust::Rebuilt), "its rebuilt store is {trust:?}");
         Ok(())

@@ -1,65 +1,124 @@
-//! Disk use follows the size of the state.
+//! The workload fills a small disk. The nodes stay within their budget, and the cluster needs no operator.
 
+use super::filler::{Filler, until_calm};
 use crate::check::ensure;
-use crate::check::finish::{self, WITHIN, eventually, members};
-use crate::check::rights::{Level, Right};
+use crate::check::finish::{WITHIN, eventually, members};
+use crate::clients::operator::{Command, rules};
 use crate::clients::request::Request;
+use crate::slots;
 use crate::world::machine::Machine;
-use crate::world::{SECOND, World, sleep};
-use holdfast_service::keys::{Condition, Put};
+use crate::world::{MILLISECOND, SECOND, World, sleep};
+use holdfast_fsm::store::STORE_FILE;
+use holdfast_log::{Disk, DiskFile, Mode};
+use holdfast_node::error::{Error, Kind};
 use holdfast_service::{Context, Need, Service};
+use holdfast_sim::choices::{Actor, Stream};
 use std::rc::Rc;
 
-/// The size of the cache, in the runs that check this. The state grows by half as much.
-pub(crate) const CACHE_KIB: u64 = 2048;
+/// A `budget` is only a setting. A `volume` also has no more space than that.
+const KINDS: &[(&str, u64)] = &[("none", 0), ("budget", 1), ("volume", 1)];
 
-/// The bytes of the store and of its temporary files.
-fn store_bytes(machine: &Machine) -> Result<usize, String> {
-    let files = machine.synced(0, &["store/"]).map_err(|why| why.to_string())?.files();
-    Ok(files.iter().filter(|it| !it.0.contains("stale-")).map(|it| it.1.len()).sum())
+/// True if the keys took so much of the budget that the quota, about a fifth of it, may reject a request.
+pub(crate) fn may_be_at_quota(request: &Request) -> bool {
+    let keys = request.world.ledger.borrow().metadata.scan("", request.floor);
+    let bytes: u64 = keys.iter().map(|(_, value)| value.len() as u64).sum();
+    request.world.setup.disk_budget.is_some_and(|budget| bytes >= budget / 8)
 }
 
-/// Grows the state and shrinks it again. Every store must then return half of the difference.
 pub(crate) async fn run(world: &Rc<World>) {
-    let setup = &world.setup;
-    let applies = setup.cache_kib == CACHE_KIB && !setup.has_history && !setup.is_large;
-    let Some(first) = members(world).next().filter(|_| applies) else { return };
-    let request = || Request::by_owner(world, first.number, Need::Recent);
-    let put = async |number: u64, length: usize| {
-        let (key, request) = (format!("~{number:02}"), request());
-        let value = world
-            .writes
-            .borrow_mut()
-            .begin(request.claim(Right::key(Level::Write, &key)), length + 6);
-        let put = Put { key, value, condition: Condition::None, ttl_ms: None };
-        let written =
-            request.send(async |service: &Service, cx: Context| service.put(&cx, put).await);
-        written.await.map(drop).map_err(|error| error.message)
+    let Some(budget) = world.setup.disk_budget else { return };
+    let Some(slot) = slots::draw(world, (Stream::Act, Actor::World), 3, KINDS) else { return };
+    let filler = Filler::new(world, slot).await;
+    for machine in members(world).filter(|_| slot.kind == "volume") {
+        machine.disk().set_budget(Some(budget));
+    }
+    let verdict = tokio::select! {
+        biased;
+        verdict = audit(world, budget) => verdict,
+        verdict = fill_and_delete(&filler, budget) => verdict,
     };
-    for number in 0..32 {
-        eventually(world, ("progress", WITHIN), async || put(number, 30_000).await).await;
+    world.check("disk-space", verdict);
+    members(world).for_each(|machine| machine.disk().set_budget(None));
+}
+
+async fn audit(world: &World, budget: u64) -> Result<(), String> {
+    loop {
+        for machine in members(world) {
+            let (name, used) = (&machine.name, machine.disk().used());
+            let files = || {
+                Vec::from_iter(
+                    machine.disk().files().into_keys().map(|it| (allocated(machine, &it), it)),
+                )
+            };
+            ensure!(used <= budget, "{name} uses {used} of {budget} bytes: {:?}", files());
+            let names = machine.disk().list(&format!("{}/store", Machine::directory(0)));
+            if names.iter().flatten().any(|it| it.starts_with("export-")) {
+                world.mark("export-spooled");
+            }
+        }
+        sleep(10 * MILLISECOND).await;
     }
-    sleep(6 * SECOND).await;
-    let peaks = Vec::from_iter(members(world).map(store_bytes));
+}
+
+fn allocated(machine: &Machine, path: &str) -> u64 {
+    machine.disk().open(path, Mode::Read).and_then(|it| it.allocated()).unwrap_or(0)
+}
+
+/// Beside a full history, the export borrows the space of a snapshot. The member may be low on space until it ends.
+async fn export_slowly(filler: &Filler<'_>, keys: u64, may_borrow: bool) -> Result<(), String> {
+    let Filler { world, machine, .. } = *filler;
+    if may_borrow {
+        machine.excused_until.set(world.now() + WITHIN);
+    }
+    let (exported, written) = tokio::join!(filler.export(200), filler.write(0..keys));
+    machine.excused_until.update(|it| it.min(world.now() + 2 * SECOND));
+    until_calm(world).await;
+    if may_borrow { exported } else { exported.and(written) }
+}
+
+async fn fill_and_delete(filler: &Filler<'_>, budget: u64) -> Result<(), String> {
+    let (world, keys) = (filler.world, filler.keys_in(budget));
+    if filler.slot.one_in("history", 3) {
+        let enable = async |service: &Service, cx: Context| {
+            service.enable_history(&cx).await.map_err(Error::from)
+        };
+        // Long keys can prevent it.
+        Request { need: Need::Current, ..filler.request() }.send(enable).await.ok();
+    }
+    let has_history = world.ledger.borrow().metadata.latest().revision().is_some();
+    // The history of these writes would not fit.
+    filler.write((0..keys / 4).map(|it| it % 4)).await?;
+    filler.write(0..keys / 10).await?;
+    export_slowly(filler, keys / 10, has_history).await?;
+
+    let mut count = keys / 10;
+    while !filler.put(count).await.is_err_and(|it| it.kind == Kind::DiskFull) {
+        count += 1;
+        ensure!(count < keys / 3, "no quota stops the keys at a third of the budget");
+    }
+    tracing::info!("DRILL the quota is reached at {count} keys");
+    world.mark(if has_history { "quota-with-history" } else { "quota-without-history" });
+    filler.write((0..count).map(|it| it * 7 % count)).await?;
+    let mut changed = rules(world);
+    changed["replace_after_s"] = 61.into();
+    Command::Rules(changed).repeat(world).await;
+    filler.export(0).await?;
+
+    let store = format!("{}/{STORE_FILE}", Machine::directory(0));
+    let peaks = Vec::from_iter(members(world).map(|it| (it, allocated(it, &store))));
     // The last value keeps redb from truncating the file.
-    for number in 0..31 {
-        eventually(world, ("progress", WITHIN), async || put(number, 0).await).await;
-    }
-    // A failed compaction is retried only after minutes.
-    for (machine, peak) in members(world).zip(peaks).filter(|it| it.0.excused_until.get() == 0) {
+    filler.delete(0..count - 1).await?;
+    filler.write(count..count + 4).await?;
+    for (machine, peak) in peaks.into_iter().filter(|_| !has_history) {
         let has_shrunk = async || {
-            // Compaction advances with the checkpoints, which need new entries.
-            finish::put(&request()).await?;
-            sleep(SECOND).await;
-            let (now, peak) = (store_bytes(machine)?, peak.clone()?);
-            ensure!(
-                now + (480 << 10) <= peak,
-                "the store of {} still has {now} of {peak} bytes",
-                machine.name
-            );
+            sleep(SECOND / 2).await;
+            let (name, now) = (&machine.name, allocated(machine, &store));
+            ensure!(now <= peak / 2, "the store of {name} still has {now} of {peak} bytes");
             Ok(())
         };
-        eventually(world, ("disk-space", 5 * WITHIN), has_shrunk).await;
+        // A failed compaction is retried after a minute.
+        eventually(world, ("disk-space", 3 * WITHIN), has_shrunk).await;
         world.mark("space-returned");
     }
+    Ok(())
 }

@@ -92,6 +92,7 @@ impl World {
             let builder = Node::builder(config)
                 .remote_key_file(Some("remote.keys".into()))
                 .memory_budget(Some(16 * (world.setup.cache_kib << 10)))
+                .disk_budget(world.setup.disk_budget)
                 .ready_lag(world.setup.ready_lag)
                 .snapshot_policy(world.setup.snapshot_policy);
             let end = match builder.newest_entry_type(newest).start_on(listener) {

@@ -70,7 +70,7 @@ pub(super) fn expected(world: &World, machine: &Machine, query: &Query) -> Optio
             it.applied.last.index,
             it.membership.learners.contains(&it.member),
             is_ready && has_space,
-            bytes,
+            node.view().and_then(|it| it.disk_usage()).map(|it| it.file.max(it.state)).or(bytes),
             true
         ]),
         ("exposition", Some(it)) if runs => gauges(&node, it, streams, serves),

@@ -1,0 +1,105 @@
+//! Bits flip in the store of a running member. No client, export or snapshot gets them, and the member heals itself.
+
+use super::damage::{Failure, Victim};
+use super::filler::{Filler, key};
+use crate::check::ensure;
+use crate::check::finish::{self, WITHIN};
+use crate::clients::export::rows_of;
+use crate::clients::request::is_verdict;
+use crate::slots;
+use crate::world::World;
+use holdfast_fsm::store::STORE_FILE;
+use holdfast_service::{Consistency, Context, Service};
+use holdfast_sim::choices::{Actor, Stream};
+use holdfast_sim::damage::Change;
+use std::rc::Rc;
+
+/// What meets the flipped bits first. Writes lead to checkpoints and snapshots.
+const KINDS: &[(&str, u64)] =
+    &[("none", 1), ("flip-and-read", 1), ("flip-and-export", 1), ("flip-and-write", 1)];
+/// The state must exceed the caches, or nothing would read the file.
+const STATE_KIB: u64 = 512;
+
+pub(crate) async fn run(world: &Rc<World>) {
+    if world.setup.cache_kib <= STATE_KIB
+        && let Some(slot) = slots::draw(world, (Stream::Act, Actor::World), 4, KINDS)
+    {
+        let filler = Filler::new(world, slot).await;
+        let describe = |why| format!("{} after `{}`: {why}", filler.machine.name, slot.kind);
+        world.check("corruption", strike(&filler).await.map_err(describe));
+        finish::settle(world).await;
+    }
+}
+
+async fn strike(filler: &Filler<'_>) -> Result<(), Failure> {
+    let Filler { world, machine, slot, .. } = *filler;
+    let (victim, keys) = (Victim { machine, group: 0, slot }, filler.keys_in(STATE_KIB << 10));
+    filler.write(0..keys).await?;
+    machine.may_fail.set(true);
+    machine.excused_until.set(world.now() + WITHIN);
+    let process = machine.process();
+    (0..keys).step_by(16).try_for_each(|number| flip(world, &victim, &key(number)))?;
+    // Any request may fail until the store is rebuilt.
+    for number in 0..keys {
+        match slot.kind {
+            "flip-and-read" => read(filler, key(number)).await?,
+            "flip-and-export" if number == 0 => drop(filler.export(0).await),
+            "flip-and-write" => drop(filler.put(1).await),
+            _ => {}
+        }
+    }
+    check_snapshots(world, &victim)?;
+    victim.until(world, || victim.is_healthy(world)).await?;
+    if machine.process() != process {
+        return Err(format!("it has stopped: {:?}", machine.last_error.borrow()).into());
+    }
+    if victim.directory()?.files().keys().any(|it| it.starts_with("store/stale-")) {
+        world.mark("rebuilt-while-running");
+    }
+    // The repair is durable, and a start finds the bits that a cache has hidden.
+    for _ in 0..2 {
+        world.kill(machine);
+        machine.excused_until.set(world.now());
+        victim.until(world, || victim.is_healthy(world)).await?;
+    }
+    machine.may_fail.set(false);
+    check_snapshots(world, &victim)
+}
+
+/// Flips one bit in each copy of a key's value, so that the record still decodes.
+fn flip(world: &World, victim: &Victim<'_>, key: &str) -> Result<(), Failure> {
+    let log = &world.ledger.borrow().metadata;
+    let (_, value) = log.value(key.as_bytes(), log.end()).ok_or("a written key is absent")?;
+    let file = victim.directory()?.files().remove(STORE_FILE).ok_or("it has no store")?;
+    let offset = victim.machine.random() % value.len() as u64;
+    let mut copies =
+        (0..).zip(file.windows(value.len())).filter(|(_, it)| it[0] == value[0] && it == value);
+    copies.try_for_each(|(at, _)| victim.apply(STORE_FILE, Change::Flip(at + offset, 0)))
+}
+
+async fn read(filler: &Filler<'_>, key: String) -> Result<(), String> {
+    let wanted = key.clone();
+    let get = async move |service: &Service, cx: Context| {
+        service.get(&cx, wanted.as_bytes(), Consistency::Linearizable).await
+    };
+    let found = match filler.request().send(get).await {
+        Err(error) if !is_verdict(&error) => return Ok(()),
+        result => result.ok().map(|it| it.value.value.value),
+    };
+    let log = &filler.world.ledger.borrow().metadata;
+    let expected = log.value(key.as_bytes(), log.end()).map(|it| it.1);
+    ensure!(found.as_ref() == expected, "it serves a wrong value of {key}");
+    Ok(())
+}
+
+fn check_snapshots(world: &World, victim: &Victim<'_>) -> Result<(), Failure> {
+    let files = victim.machine.synced(0, &["snap/"])?.files();
+    for (path, file) in files.iter().filter(|it| it.0.ends_with(".snap")) {
+        let (header, rows) =
+            rows_of(file).map_err(|why| format!("it has published {path}: {why}"))?;
+        let log = &world.ledger.borrow().metadata;
+        let compared = log.model(header.last.index.0).compare_image(header, rows);
+        compared.map_err(|why| format!("it has published {path}: {:.300}", why.to_string()))?;
+    }
+    Ok(())
+}
