@@ -53,6 +53,9 @@ pub(crate) async fn start(root: &Path) -> Result<Vec<Running>, Box<dyn Error>> {
             peer_addr: Some(member.peer.clone()),
             initial_members: Some(members.clone()),
             cluster_state: Some(ClusterState::New),
+            // `add` fails if the leader changes, so a busy machine must not cause an election.
+            election_min_ms: Some(1500),
+            election_max_ms: Some(3000),
             ..Settings::default()
         };
         Ok(node::Node::builder(settings.validate()?).start(listener)?)
