@@ -39,8 +39,7 @@ impl Export {
 
     /// True if the log has grown to the end of the disk, because the file has the space of the next snapshot.
     fn is_in_the_way(&self) -> bool {
-        self.file.is_some()
-            && self.view.space_status().is_some_and(|it| it.is_exhausted && it.is_low)
+        self.file.is_some() && self.view.space_status().is_some_and(|it| it.is_exhausted)
     }
 
     /// It does not block.

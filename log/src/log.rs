@@ -250,10 +250,21 @@ impl<D: Disk> Log<D> {
         self.table.write().unwrap_or_else(PoisonError::into_inner).available = available;
     }
 
+    pub(crate) fn exceeds_limit(&self) -> bool {
+        let sealed: u64 = self.segments.values().rev().skip(1).map(|it| it.header.bytes).sum();
+        self.table
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .limit
+            .is_some_and(|it| sealed > it)
+    }
+
     fn try_reset(&mut self, to: &SnapshotMeta) -> Result<LogId, LogFault> {
         if to.last.index <= self.state.base.index {
             return Ok(self.state.last);
         }
+        // A reset may need a segment, and then releases the others.
+        self.reader().limit_growth(None);
         let kept = self.state.keeps_suffix(to.last);
         let item = Item::base(to, kept).map_err(|e| LogFault::Refused(e.0))?;
         let mut planned = Planned::of(vec![item]);

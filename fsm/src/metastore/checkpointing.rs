@@ -87,7 +87,9 @@ impl<D: Disk> Metastore<D> {
 
     fn start_checkpoint(&mut self, store: &Arc<Store>, wait: bool) -> Result<(), StoreFault> {
         // The checkpoint can then reuse the pages that a snapshot had pinned, and redb does not revisit them at each step.
-        store.free_pinned_pages()?;
+        if store.limits().is_scaled || self.low() || store.pacer.is_urgent() {
+            store.free_pinned_pages()?;
+        }
         if !self.compact(store)? && self.durable != self.header.last {
             store.freeze();
             if !wait {

@@ -65,8 +65,8 @@ impl CompactionState {
     /// Detects deletes from before the file was opened.
     pub(super) fn on_opened(&mut self, store: &Store) {
         let needed = store.read().state_bytes() + store.limits().unit as u64 / UNIT_SHARE;
-        let file = store.gate().len();
-        self.vacated = if file / FILE_SHARE > needed { file } else { 0 };
+        let is_wasteful = store.allocated().is_ok_and(|file| file / FILE_SHARE > needed);
+        self.vacated = if is_wasteful { store.gate().len() } else { 0 };
     }
 
     pub(super) const fn count_down(&mut self) {
@@ -114,6 +114,7 @@ impl<D: Disk> Metastore<D> {
             self.postpone(live, fault);
         }
         let Some(mut copy) = self.compacting.copy.take() else { return Ok(false) };
+        self.space.iter_mut().for_each(Space::invalidate);
         let share = if self.may_hurry() { HURRIED_SLICE_SHARE } else { SLICE_SHARE };
         let slice = copy.read(live, (live.limits().unit / share).max(1))?;
         match self.advance(copy, &slice) {
@@ -151,10 +152,14 @@ impl<D: Disk> Metastore<D> {
 
     /// Ends a compaction that is in the way of writes. Returns true if one should advance without waiting for entries.
     pub(super) fn review_compaction(&mut self, live: &Store) -> Result<bool, StoreFault> {
-        let lacks_space = live.is_blocked() || self.low() && !self.compacting.borrows_reserve;
+        let is_tight = self.space.as_ref().is_some_and(Space::is_tight);
+        let lacks_space = live.is_blocked() || is_tight && !self.compacting.borrows_reserve;
         let is_hopeless = live.is_blocked() && self.slot.compaction.is_requested();
         if lacks_space && self.compacting.copy.take().is_some() || is_hopeless {
-            self.postpone(live, StoreFault::Full { detail: self.lacks().unwrap_or_default() });
+            self.postpone(
+                live,
+                StoreFault::Full { detail: "writes need the space of its copy".to_owned() },
+            );
         }
         if self.compacting.is_optional && !self.may_hurry() {
             self.abandon_compaction()?;
@@ -246,7 +251,6 @@ impl<D: Disk> Metastore<D> {
         self.slot.exchange(compact);
         // An export that still reads the old file keeps all of it on the disk.
         live.pacer.add(before);
-        self.space.iter_mut().for_each(Space::invalidate);
         self.finish_compaction(Compaction::Done { before, after });
         Ok(())
     }

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Each log has an active segment, two spares and two more that are sealed or kept for reuse.
-const FIXED_SEGMENTS: u64 = 5;
+/// Each log has an active segment, two spares and two more that are sealed or kept for reuse. Its share is rounded up.
+const FIXED_SEGMENTS: u64 = 6;
 /// Stands for a disk without a known size.
 const UNLIMITED: u64 = 1 << 50;
 
@@ -79,28 +79,33 @@ pub(super) fn scaled(bytes: u64, by: u64, per: u64) -> u64 {
 }
 
 impl Shares {
-    fn of(budget: u64, fixed: u64, groups: u64, own: Sizes, all: Sizes) -> Self {
+    fn of((budget, is_set): (u64, bool), fixed: u64, groups: u64, own: Sizes, all: Sizes) -> Self {
         let flexible = budget.saturating_sub(fixed).max(budget / 8);
+        let unused = if is_set { flexible.saturating_sub(all.used) } else { UNLIMITED };
+        // No file system enforces a setting, so an eighth stays unassigned for the bursts that exceed a share.
+        let flexible = if is_set { flexible / 8 * 7 } else { flexible };
         // The log and the checkpoints each keep this much beside the largest state.
         let working = flexible / 24;
         // In sixteenths of the state, two snapshots take 33. Pages take 32 if they are half empty.
         let fitting = |bytes: u64, sixteenths: u64| bytes / sixteenths * 16;
-        let needs_density = all.state > flexible / 8;
+        // A budget that the operator has set gives a fixed quota.
+        let needs_density = !is_set && all.state > flexible / 8;
         let pages = if needs_density { (16 * all.pages).div_ceil(all.state) } else { 32 };
         let largest = fitting(flexible - 2 * working, 33 + pages)
             .min(fitting((flexible - working).saturating_sub(all.file), 33))
             .max(fitting(flexible - 2 * working, 33 + 32));
         let quota = largest - largest / 32;
-        let history_limit = (largest - all.live.min(quota)).min(largest / 2);
+        // History leaves a third unused, so that an export fits without borrowing.
+        let history_limit = (largest / 3 * 2).saturating_sub(all.live).max(largest - quota);
         let stores = flexible - working - 2 * snapshot_bytes(largest);
         let Sizes { state, file, .. } = own;
         Self {
             usage: DiskUsage { budget, live: all.live, quota, history_limit, state, file },
             flexible,
-            // Until the state is that large, the log may use half of the space of its snapshots.
-            log: (working * 3 / 4 + largest.saturating_sub(all.state)) / groups,
+            // Until the state is that large, the log may use a quarter of the space of its snapshots.
+            log: (working * 3 / 4 + largest.saturating_sub(all.state) / 2) / groups,
             store: own.pages + stores.saturating_sub(all.pages) / groups,
-            unused: flexible.saturating_sub(all.used),
+            unused,
             needs_density,
         }
     }
@@ -131,9 +136,8 @@ impl DiskBudget {
         };
         let budget = self.setting.into_iter().chain(volume).fold(UNLIMITED, u64::min);
         let count = groups.len() as u64;
-        let shares =
-            Shares::of(budget, count * FIXED_SEGMENTS * self.segment_bytes, count, own, all);
-        Shares { unused: self.setting.map_or(UNLIMITED, |_| shares.unused), ..shares }
+        let fixed = count * FIXED_SEGMENTS * self.segment_bytes;
+        Shares::of((budget, self.setting.is_some()), fixed, count, own, all)
     }
 
     pub(super) fn leave(&self, group: u64) {
@@ -156,7 +160,7 @@ mod tests {
         for (budget, percent) in (27..42).flat_map(|it| [110, 135, 200].map(|by| (1 << it, by))) {
             for live in (0..budget).step_by(usize::try_from(budget / 999).unwrap()) {
                 let Shares { usage, log, store, .. } = shares(budget, live, percent);
-                let total = (80 << 20) + log + store + 2 * snapshot_bytes(live);
+                let total = (96 << 20) + log + store + 2 * snapshot_bytes(live);
                 assert!(live > usage.quota || total <= budget, "{total} of {budget} at {live}");
                 assert!(usage.quota >= shares(budget, 0, percent).usage.quota);
             }
@@ -166,7 +170,7 @@ mod tests {
     #[test]
     fn dense_pages_raise_the_quota() {
         let quota = |percent| shares(1 << 30, 200 << 20, percent).usage.quota >> 20;
-        assert_eq!([200, 135, 110].map(quota), [206, 243, 262]);
+        assert_eq!([200, 135, 110].map(quota), [202, 239, 258]);
     }
 
     #[test]

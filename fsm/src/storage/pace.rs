@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-const BATCH_COST_MIN: u64 = 256 << 10;
+const PAUSED_BATCH_COST: u64 = 256 << 10;
 
 /// A checkpoint or scan in progress. It ends when it is dropped.
 #[derive(Debug)]
@@ -107,7 +107,8 @@ impl Pacer {
     /// A transaction takes no further entry once it costs this much. The driver ends a long pause, and only a little may
     /// be written then.
     pub(crate) fn batch_cost(&self) -> u64 {
-        if self.wants_pause() { 0 } else { self.allowance() / 4 }.max(BATCH_COST_MIN)
+        (self.allowance() / 4)
+            .clamp(1, if self.wants_pause() { PAUSED_BATCH_COST } else { u64::MAX })
     }
 
     pub(crate) fn wants_pause(&self) -> bool {

@@ -45,7 +45,7 @@ pub(crate) struct Status {
     /// The size of the files of exports when `room` was measured.
     exports: u64,
     pub(crate) is_low: bool,
-    /// The log cannot grow.
+    /// The log has started its last segment, and no snapshot fits.
     pub(crate) is_exhausted: bool,
     /// The most that a checkpoint could write.
     pub(crate) headroom: u64,
@@ -67,6 +67,8 @@ pub(crate) struct Space<D: Disk> {
     /// The store's churn at the last measurement and the last tick.
     measured_at: Option<u64>,
     ticked_at: u64,
+    /// The size of the log when there ceased to be space for either a segment or a snapshot.
+    cornered_log: Option<u64>,
     quiet_seconds: u64,
     /// The seconds since the last successful measurement.
     unmeasured_seconds: u64,
@@ -115,6 +117,7 @@ impl<D: Disk> Space<D> {
             ticked_at,
             quiet_seconds,
             unmeasured_seconds: 0,
+            cornered_log: None,
             unit,
             compact_bytes,
         }
@@ -169,8 +172,17 @@ impl<D: Disk> Space<D> {
         let needed = self.compact_bytes.min(self.sizes.state / 2 * 3) + self.ballast_min();
         let may_borrow = is_requested || self.sizes.file > self.shares.store;
         let Status { room, spare, .. } = self.status;
-        (needed <= room || may_borrow && needed <= room + spare)
-            .then_some(needed > room || self.low.is_some())
+        let fits = needed + if self.low.is_some() { 0 } else { self.margin() } <= room;
+        (fits || may_borrow && needed <= room + spare).then_some(!fits || self.low.is_some())
+    }
+
+    /// The room that a compaction leaves to writes.
+    fn margin(&self) -> u64 {
+        2 * (self.budget.segment_bytes + self.ballast_min())
+    }
+
+    pub(crate) fn is_tight(&self) -> bool {
+        self.low.is_some() || self.status.room < self.margin()
     }
 
     /// True if the group is low because of the free pages in its file, and no copy fits.
@@ -234,7 +246,7 @@ impl<D: Disk> Space<D> {
         self.sizes.used = self.sizes.file
             + copy
             + ballast
-            + log.saturating_sub(2 * self.budget.segment_bytes)
+            + log.saturating_sub(self.budget.segment_bytes)
             + spare
             + snapshots;
         self.shares = self.budget.divide(self.group, self.sizes, self.volume);
@@ -247,6 +259,8 @@ impl<D: Disk> Space<D> {
         let (ballast, log) = self.count(borrowed.copy)?;
         let Sizes { state, live, pages, file, used } = self.sizes;
         let exports = self.budget.exports.load(Ordering::Relaxed);
+        let segment = self.budget.segment_bytes;
+        let is_exhausted = self.limit_log(log, exports + borrowed.copy);
         let reusable = file.saturating_sub(pages);
         let Status { mut room, spare, .. } = self.status;
         let headroom = reusable + ballast + room + spare;
@@ -254,8 +268,12 @@ impl<D: Disk> Space<D> {
             let cost = store.backlog().cost.min(pages).saturating_sub(reusable);
             self.low = match self.refill(ballast, cost, &mut room) {
                 Err(e) if !is_full(&e) => return Err(e),
-                // An export may have borrowed the spare. That matters only once the log needs a snapshot.
-                Err(_) if exports > 0 && log <= self.shares.log && room > self.ballast_min() => {
+                // An export may have borrowed the spare. That matters only once the log has grown into the rest.
+                Err(_)
+                    if exports > 0
+                        && room > self.ballast_min()
+                        && (log <= self.shares.log || room > 2 * segment) =>
+                {
                     None
                 }
                 result => result.err().map(|e| e.to_string()),
@@ -281,10 +299,23 @@ impl<D: Disk> Space<D> {
             spare,
             exports,
             is_low: self.low.is_some(),
-            is_exhausted: room < self.budget.segment_bytes && log > 2 * self.shares.log,
+            is_exhausted,
             headroom: if store.is_blocked() { 0 } else { headroom },
         };
         Ok(())
+    }
+
+    /// Keeps a lagging log from taking the space of the snapshot that would release it. If that snapshot cannot fit even
+    /// once the `lent` bytes return, only deletes help, and they need log. Returns [`Status::is_exhausted`].
+    fn limit_log(&mut self, log: u64, lent: u64) -> bool {
+        let (Status { room, spare, .. }, segment) = (self.status, self.budget.segment_bytes);
+        let limit = 2 * (self.shares.log + segment);
+        let can_snapshot = room + spare + lent >= self.sizes.state;
+        self.log.iter().for_each(|(log, _)| log.limit_growth(can_snapshot.then_some(limit)));
+        let lacks_spare = room + spare < self.sizes.state;
+        self.cornered_log =
+            (lacks_spare && room < segment).then(|| self.cornered_log.unwrap_or(log));
+        lacks_spare && log > self.cornered_log.unwrap_or(limit).min(limit)
     }
 
     /// Holds the reserve for a checkpoint that needs `cost` new bytes. Only the smallest ballast is required.
@@ -292,7 +323,8 @@ impl<D: Disk> Space<D> {
         let (least, Sizes { state, file, .. }) = (self.ballast_min(), self.sizes);
         let most = (state / 2 * 7).min(self.shares.store).saturating_sub(file);
         let wanted = cost.next_power_of_two().min(most).max(least);
-        if ballast > most + 2 * least || self.quiet_seconds > 0 && ballast > 2 * wanted {
+        let exceeds_share = ballast > most.max(least) + least / 4;
+        if exceeds_share || self.quiet_seconds > 0 && ballast > 2 * wanted {
             self.ballast.shrink(|_| wanted)?;
         }
         let required = if ballast < least { self.ballast.grow(least, room) } else { Ok(()) };

@@ -135,7 +135,7 @@ fn value_without_disk_space_does_not_block_later_entries() {
         assert_eq!(replica.read(None).unwrap().len(), 2, "{size}");
         disk.set_budget(None);
         replica.store.make_room();
-        let applied = replica.store.begin_checkpoint().unwrap();
+        let applied = replica.store.checkpoint().unwrap();
         assert!(!replica.store.low());
         drop(replica);
         let reopened = Metastore::open(disk.kill(), options).unwrap().applied();

@@ -105,7 +105,7 @@ fn oversized_file_is_compacted_in_place_on_a_full_disk() {
     (0..12).for_each(|_| replica.rewrite());
     drop(pinned);
     let applied = replica.store.applied();
-    disk.set_budget(Some(disk.used() + (64 << 10)));
+    disk.set_budget(Some(disk.used()));
     replica.store.make_room();
     assert!(replica.store.low() && replica.store.begin_checkpoint().is_err());
     assert_eq!(replica.store.reopen().unwrap(), applied);

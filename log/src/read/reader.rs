@@ -30,6 +30,8 @@ pub(crate) struct Table<F> {
     pub(crate) unknown: BTreeSet<Index>,
     /// The free bytes on the disk, if the writer has measured them.
     pub(crate) available: Option<u64>,
+    /// See [`Reader::limit_growth`].
+    pub(crate) limit: Option<u64>,
 }
 
 /// Changes to published entries, which readers see after the next sync. Appends need no tracking,
@@ -66,6 +68,7 @@ impl<F> Table<F> {
             segments: segments.clone(),
             unknown: unknown.collect(),
             available: None,
+            limit: None,
         }
     }
 
@@ -150,6 +153,12 @@ struct Run<F> {
 }
 
 impl<D: Disk> Reader<D> {
+    /// The log takes no more space while its sealed segments exceed `bytes`, as if its disk were full.
+    #[doc(hidden)]
+    pub fn limit_growth(&self, bytes: Option<u64>) {
+        self.table.write().unwrap_or_else(PoisonError::into_inner).limit = bytes;
+    }
+
     /// Looks up the entries' locations. The lock is released before any I/O.
     fn runs(
         &self,

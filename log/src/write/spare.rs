@@ -54,13 +54,25 @@ pub struct Spare<D: Disk> {
     done: bool,
     /// True for a recycled segment. Its file already exists under the unfinished name.
     used: bool,
+    /// The log may take no more space, so preparing it fails.
+    pub(crate) exceeds_limit: bool,
     spare_status: Arc<SpareStatus>,
 }
 
 impl<D: Disk> Spare<D> {
     pub(crate) fn new(disk: D, number: u64, bytes: u64, spare_status: Arc<SpareStatus>) -> Self {
         spare_status.busy.store(true, Ordering::Release);
-        Self { disk, number, bytes, file: None, filled: 0, done: false, used: false, spare_status }
+        Self {
+            disk,
+            number,
+            bytes,
+            file: None,
+            filled: 0,
+            done: false,
+            used: false,
+            exceeds_limit: false,
+            spare_status,
+        }
     }
 
     /// Prepares a compacted segment for reuse under this number.
@@ -111,6 +123,12 @@ impl<D: Disk> Spare<D> {
             fill(&file, len, self.bytes)?;
             file.sync()?;
             return self.name(&path);
+        }
+        if self.exceeds_limit {
+            return Err(io::Error::new(
+                io::ErrorKind::StorageFull,
+                "the log exceeds its share of the disk",
+            ));
         }
         let file = match &mut self.file {
             Some(file) => file,

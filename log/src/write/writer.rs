@@ -276,7 +276,9 @@ impl<D: Disk> Log<D> {
             return Spare::recycled(self.disk.clone(), number, usual, spare_status);
         }
         self.highest += 1;
-        Spare::new(self.disk.clone(), self.highest, usual.max(bytes), spare_status)
+        let mut spare = Spare::new(self.disk.clone(), self.highest, usual.max(bytes), spare_status);
+        spare.exceeds_limit = self.exceeds_limit();
+        spare
     }
 
     /// Creates a spare synchronously, and records whether that failed.

@@ -70,8 +70,7 @@ impl Settings {
         let (traces, remotes) = (traces::check(&tables.traces)?, tables.remotes.checked()?);
         let tables = Tables { traces, remotes, ..tables };
         let (newest_type, lag) = (tables.upgrade.newest_type()?, tables.ready.lag()?);
-        tables.memory.check()?;
-        tables.disk.check()?;
+        tables.memory.check().and(tables.disk.check())?;
         let given = self.clone();
         let name = self.name.ok_or_else(|| wrong("name", "is missing; name this node"))?;
         check_name("name", &name)?;

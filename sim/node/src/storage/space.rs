@@ -1,6 +1,6 @@
 //! The workload fills a small disk. The nodes stay within their budget, and the cluster needs no operator.
 
-use super::filler::{Filler, until_calm};
+use super::filler::Filler;
 use crate::check::ensure;
 use crate::check::finish::{WITHIN, eventually, members};
 use crate::clients::operator::{Command, rules};
@@ -64,18 +64,6 @@ fn allocated(machine: &Machine, path: &str) -> u64 {
     machine.disk().open(path, Mode::Read).and_then(|it| it.allocated()).unwrap_or(0)
 }
 
-/// Beside a full history, the export borrows the space of a snapshot. The member may be low on space until it ends.
-async fn export_slowly(filler: &Filler<'_>, keys: u64, may_borrow: bool) -> Result<(), String> {
-    let Filler { world, machine, .. } = *filler;
-    if may_borrow {
-        machine.excused_until.set(world.now() + WITHIN);
-    }
-    let (exported, written) = tokio::join!(filler.export(200), filler.write(0..keys));
-    machine.excused_until.update(|it| it.min(world.now() + 2 * SECOND));
-    until_calm(world).await;
-    if may_borrow { exported } else { exported.and(written) }
-}
-
 async fn fill_and_delete(filler: &Filler<'_>, budget: u64) -> Result<(), String> {
     let (world, keys) = (filler.world, filler.keys_in(budget));
     if filler.slot.one_in("history", 3) {
@@ -89,7 +77,8 @@ async fn fill_and_delete(filler: &Filler<'_>, budget: u64) -> Result<(), String>
     // The history of these writes would not fit.
     filler.write((0..keys / 4).map(|it| it % 4)).await?;
     filler.write(0..keys / 10).await?;
-    export_slowly(filler, keys / 10, has_history).await?;
+    let (exported, written) = tokio::join!(filler.export(200), filler.write(0..keys / 10));
+    exported.and(written)?;
 
     let mut count = keys / 10;
     while !filler.put(count).await.is_err_and(|it| it.kind == Kind::DiskFull) {
