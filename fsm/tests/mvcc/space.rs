@@ -31,8 +31,10 @@ impl Replica {
 
     /// Writes 200 kB, and keeps no history of them.
     fn rewrite(&mut self) {
-        (0..200).for_each(|key| _ = self.commit(&put(&format!("{key}"), vec![1; 1000], 0)));
-        self.commit(&MvccCommand::Trim(Retention { age: 0, bytes: 0, grace: 0 }));
+        for key in 0..200 {
+            self.commit(&put(&format!("{key}"), vec![1; 1000], 0));
+            self.commit(&MvccCommand::Trim(Retention { age: 0, bytes: 0, grace: 0 }));
+        }
         self.store.checkpoint().expect("there is space");
     }
 }
@@ -67,13 +69,14 @@ fn slow_export_releases_its_pages() {
     let mut export = Export::new(view.clone(), view.image().unwrap());
     let mut chunks = vec![export.next_chunk().unwrap().unwrap()];
     assert!(!export.must_spool(), "an idle store needs no copy");
-    for _ in 0..30 {
-        replica.rewrite();
-        while export.must_spool() {
-            assert!(export.spool().unwrap());
-        }
+    replica.rewrite();
+    while export.must_spool() {
+        assert!(export.spool().unwrap());
     }
-    assert!(replica.usage().file < 3 << 20, "{:?}", replica.usage());
+    replica.store.make_room();
+    let before = replica.usage().file;
+    (0..10).for_each(|_| replica.rewrite());
+    assert!(replica.usage().file < 2 * before, "from {before} to {:?}", replica.usage());
     chunks.extend(std::iter::from_fn(move || export.next_chunk().unwrap()));
     assert!(chunks.concat() == expected);
     assert!(!disk.files().keys().any(|path| path.contains("export")));
@@ -86,6 +89,7 @@ fn store_at_rest_shrinks_without_entries() {
     let pinned = replica.store.view().image().unwrap();
     (0..30).for_each(|_| replica.rewrite());
     drop(pinned);
+    assert!(replica.usage().file > 6 << 20, "{:?}", replica.usage());
     for _ in 0..20 {
         replica.store.make_room();
         if Store::disk_plan(&replica.store.view()).unwrap().wants_checkpoint {
