@@ -15,7 +15,7 @@ use crate::snapshot_files::SnapshotFiles;
 use crate::state::State;
 use crate::sync::{Ordering, RwLock};
 use crate::write::newest_segment::NewestMarker;
-use crate::write::spare::{Spare, SpareFile, SpareStatus};
+use crate::write::spare::{Spare, SpareFile, SpareStatus, rename_with_loan, shortest_spare};
 use crate::write::writer::Planned;
 use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::io::Persist;
@@ -328,13 +328,22 @@ impl<D: Disk> Log<D> {
     /// is never reused.
     fn release_segment(&mut self, segment: Arc<Segment<D::File>>) -> Result<(), LogFault> {
         let path = segment.path.clone();
-        let usual = segment.header.bytes == self.options.segment_bytes;
+        let least = shortest_spare(self.options.segment_bytes);
+        let usual = (least..=self.options.segment_bytes).contains(&segment.header.bytes);
         let wanted = usual && self.retired.len() < RETIRED_MAX;
         let owned = wanted.then(|| Arc::into_inner(segment)).flatten();
         let mut recycle = owned.is_some_and(|segment| !segment.file.is_shared());
         let released = if recycle {
             self.highest += 1;
-            match self.disk.rename(&path, &Name::Unfinished { number: self.highest }.path()) {
+            let to = Name::Unfinished { number: self.highest }.path();
+            let renamed =
+                match self.spares.last().map(|it| Name::Spare { number: it.number }.path()) {
+                    Some(lender) => {
+                        rename_with_loan(&self.disk, (&path, &to), &lender, least, |_, _| Ok(()))
+                    }
+                    None => self.disk.rename(&path, &to),
+                };
+            match renamed {
                 // A new name can need space, for example under a quota. A removal needs none.
                 Err(e) if is_full(&e) => {
                     recycle = false;
@@ -363,8 +372,6 @@ impl<D: Disk> Log<D> {
         self.durable = opened.durable;
         self.highest = self.highest.max(opened.highest);
         self.spares = opened.spares;
-        // Recovery treats retired files as unfinished spares, and the next startup removes them.
-        self.retired.clear();
         self.superseded = opened.superseded;
         self.pending = opened.pending;
         self.fenced = opened.fenced;

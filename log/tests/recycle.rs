@@ -174,9 +174,31 @@ fn full_disk_allows_roll_restart_and_compaction() {
         let all = log.reader().read(log.recovered().first, last.index, usize::MAX).unwrap();
         assert!(all.iter().all(|entry| *entry == command(entry.id.index.0)));
         fill(&disk);
-        let used = disk.used();
-        log.compact(last.index).expect("removing a segment needs no space");
-        assert!(disk.used() < used, "a full disk gets the space back");
+        let first = log.recovered().first;
+        assert!(log.compact(last.index).expect("releasing a segment needs no space") > first);
+    }
+}
+
+/// Another program takes every byte that the log releases.
+#[test]
+fn log_recycles_indefinitely_on_a_disk_that_stays_full() {
+    for space_for_names in [0, 64 << 10] {
+        let (mut disk, options) = (MemDisk::new(), LogOptions { segment_bytes: 256 << 10 });
+        let open =
+            |disk: &MemDisk| Log::open(disk.clone(), Owner::default(), options.clone()).unwrap();
+        let mut log = open(&disk);
+        assert_eq!(append_and_compact(&mut log, 0..100), 100);
+        disk.set_space_for_names(space_for_names);
+        for n in 100..1000 {
+            disk.set_budget(Some(disk.used()));
+            assert!(matches!(prepare(&mut log), Ok(()) | Err(LogFault::Full { .. })));
+            append(&mut log, n).unwrap_or_else(|why| panic!("batch {n}: {why}"));
+            log.compact(Index(3 * n - 20)).unwrap();
+        }
+        drop(log);
+        disk = disk.crash(&mut LoseAll);
+        disk.set_budget(Some(disk.used()));
+        assert_eq!(open(&disk).recovered().last, LogId::new(1, 3000));
     }
 }
 

@@ -18,7 +18,7 @@ use crate::recovery::inventory::{Inventory, entry_at};
 use crate::recovery::replay::{CopyStart, Ends};
 use crate::state::State;
 use crate::write::newest_segment::NewestMarker;
-use crate::write::spare::{SpareFile, make_now, name_segment, take_spare};
+use crate::write::spare::{SpareFile, make_now, name_segment, shortest_spare, take_spare};
 use holdfast_consensus::Index;
 use holdfast_consensus::fault::LogFault;
 use std::collections::BTreeMap;
@@ -209,7 +209,7 @@ impl NewSegment {
         };
         highest += u64::from(!spare.fresh);
         let unique = highest;
-        let (file, bytes) = take_spare(disk, spare, unique, needed, needed)?;
+        let (file, bytes) = take_spare(disk, spare, unique, needed)?;
         self.header = SegmentHeader { unique, owner, bytes, reused: spare.used, ..self.header };
         let (offsets, chain) = self.write_copy(&file, &state, analysis)?;
         // The name appears only when the copy is complete and durable.
@@ -334,16 +334,11 @@ fn create_startup_spare<D: Disk>(
     }
 }
 
-/// Returns the complete spares of at least `bytes`. The last one is used first.
+/// Returns the complete spares for segments of `bytes`. The last one is used first.
 fn known_spares<F>(files: &Inventory<F>, bytes: u64) -> Vec<SpareFile> {
-    let usable = files.spares.iter().filter(|(_, len)| *len >= bytes);
+    let usable = files.spares.iter().filter(|(_, len)| *len >= shortest_spare(bytes));
     usable
-        .map(|(number, bytes)| SpareFile {
-            number: *number,
-            bytes: *bytes,
-            fresh: false,
-            used: true,
-        })
+        .map(|&(number, len)| SpareFile { number, bytes: bytes.max(len), fresh: false, used: true })
         .collect()
 }
 
@@ -369,8 +364,8 @@ fn keep_segments<F: DiskFile>(
         segments.insert(header.unique, Arc::new(segment));
     }
     segments.insert(active.header.unique, Arc::clone(active));
-    // Short spares were created with a different segment size, or shrank on a full disk.
-    let short = files.spares.iter().filter(|(_, len)| *len < bytes);
+    // Short spares were created with a different segment size.
+    let short = files.spares.iter().filter(|(_, len)| *len < shortest_spare(bytes));
     let short = short.map(|(number, _)| Name::Spare { number: *number }.path());
     let superseded = files.segments.into_values().map(|loaded| loaded.path);
     (segments, superseded.chain(files.unfinished).chain(short).collect())

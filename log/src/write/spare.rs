@@ -20,13 +20,20 @@ const FILL_STEP: u64 = 256 << 10;
 /// The step size while the log is waiting for the spare. More syncs would only delay it.
 const URGENT_FILL_STEP: u64 = 1 << 20;
 
-/// The most blocks that a spare releases so that its directory can grow.
-const NAME_BLOCKS: u64 = 16;
+/// A spare lends space to a rename in steps of up to this many blocks.
+const LOAN_STEP_BLOCKS: u64 = 16;
+const LOAN_STEPS_MAX: u64 = 16;
+
+/// The shortest file that serves as a spare for segments of this size.
+pub(crate) const fn shortest_spare(segment_bytes: u64) -> u64 {
+    segment_bytes / 2 + BLOCK
+}
 
 /// A complete spare on disk.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SpareFile {
     pub(crate) number: u64,
+    /// Its size when it was prepared. On a full disk, the file can be shorter.
     pub(crate) bytes: u64,
     /// True if this process prepared it, so no record was ever written with its number as the id.
     pub(crate) fresh: bool,
@@ -119,8 +126,11 @@ impl<D: Disk> Spare<D> {
             // Durably erase the old header before the file gets the name of a usable spare.
             let file = self.disk.open(&path, Mode::Write)?;
             fill(&file, 0, FIRST_BATCH)?;
-            let len = file.len()?;
-            fill(&file, len, self.bytes)?;
+            match fill(&file, file.len()?, self.bytes) {
+                // It has shrunk on a full disk, and is still useful.
+                Err(e) if is_full(&e) => file.set_len(file.len()? / BLOCK * BLOCK)?,
+                filled => filled?,
+            }
             file.sync()?;
             return self.name(&path);
         }
@@ -150,7 +160,8 @@ impl<D: Disk> Spare<D> {
     }
 
     fn name(&mut self, path: &str) -> io::Result<bool> {
-        self.disk.rename(path, &Name::Spare { number: self.number }.path())?;
+        let (to, least) = (Name::Spare { number: self.number }.path(), shortest_spare(self.bytes));
+        rename_with_loan(&self.disk, (path, &to), path, least, |_, _| Ok(()))?;
         self.disk.sync_dir(LOG_DIR)?;
         self.done = true;
         Ok(true)
@@ -194,31 +205,24 @@ pub(crate) fn make_now<D: Disk>(disk: &D, number: u64, bytes: u64) -> Result<Spa
     Spare::new(disk.clone(), number, bytes, Arc::default()).finish()
 }
 
-/// Renames a spare to the number `unique`, so that the id is not reused even after a crash. Extends
-/// it to `needed` bytes. On a full disk it may shrink to `least`.
+/// Renames a spare to the number `unique`, so that the id is not reused even after a crash. Returns
+/// it with its length, which is at least `needed`.
 pub(crate) fn take_spare<D: Disk>(
     disk: &D,
     spare: SpareFile,
     unique: u64,
     needed: u64,
-    least: u64,
 ) -> Result<(D::File, u64), LogFault> {
-    let path = Name::Spare { number: unique }.path();
-    let mut bytes = spare.bytes;
+    let (path, needed) = (Name::Spare { number: unique }.path(), align_up(needed));
     if spare.number != unique {
         let from = Name::Spare { number: spare.number }.path();
-        rename_spare(disk, &from, &path, least, |_, shorter| {
-            bytes = shorter;
-            Ok(())
-        })
-        .and_then(|()| disk.sync_dir(LOG_DIR))
-        .map_err(|e| create_fault("take a spare segment", &e))?;
+        rename_with_loan(disk, (&from, &path), &from, needed, |_, _| Ok(()))
+            .and_then(|()| disk.sync_dir(LOG_DIR))
+            .map_err(|e| create_fault("take a spare segment", &e))?;
     }
-    let file = disk.open(&path, Mode::Write).map_err(|e| poison("take a spare segment", e))?;
-    let needed = align_up(needed);
-    if needed > bytes {
-        fill(&file, bytes, needed).map_err(|e| create_fault("extend a segment", &e))?;
-    }
+    let opened = disk.open(&path, Mode::Write).and_then(|file| Ok((file.len()?, file)));
+    let (bytes, file) = opened.map_err(|e| poison("take a spare segment", e))?;
+    fill(&file, bytes, needed).map_err(|e| create_fault("extend a segment", &e))?;
     Ok((file, bytes.max(needed)))
 }
 
@@ -231,37 +235,45 @@ pub(crate) fn name_segment<D: Disk>(
 ) -> io::Result<String> {
     let from = Name::Spare { number: header.unique }.path();
     let path = segment_name(header.first, header.unique).path();
-    rename_spare(disk, &from, &path, least, |file, shorter| {
+    rename_with_loan(disk, (&from, &path), &from, least, |file, shorter| {
         header.bytes = shorter;
         file.write_at(0, &header.blocks())
     })?;
     Ok(path)
 }
 
-/// Renames a spare, even on a disk without a free block. The new name may need another directory
-/// block, and ext4 then fails the rename. The spare provides that space from its own end, unless it
-/// would become shorter than `least`. `shrunk` receives the new length before the file is synced.
-fn rename_spare<D: Disk>(
+/// Renames a file, even on a disk without a free block. If the directory must grow, ext4 needs one
+/// block, and XFS about 256 KiB of which it uses one block. The spare at `lender` provides that
+/// space from its end, and preallocates the unused part again. It does not become shorter than
+/// `least`. `shrunk` receives each new length before the spare is synced.
+pub(crate) fn rename_with_loan<D: Disk>(
     disk: &D,
-    from: &str,
-    to: &str,
+    (from, to): (&str, &str),
+    lender: &str,
     least: u64,
-    shrunk: impl FnOnce(&D::File, u64) -> io::Result<()>,
+    mut shrunk: impl FnMut(&D::File, u64) -> io::Result<()>,
 ) -> io::Result<()> {
-    let full = match disk.rename(from, to) {
-        Err(e) if is_full(&e) => e,
-        renamed => return renamed,
-    };
-    let file = disk.open(from, Mode::Write)?;
-    let blocks = file.len()? / BLOCK;
-    let shorter = blocks.saturating_sub((blocks / 8).clamp(1, NAME_BLOCKS)) * BLOCK;
-    if shorter < least {
-        return Err(full);
+    let mut result = disk.rename(from, to);
+    if !result.as_ref().is_err_and(is_full) {
+        return result;
     }
-    file.set_len(shorter)?;
-    shrunk(&file, shorter)?;
-    file.sync()?;
-    disk.rename(from, to)
+    let file = disk.open(lender, Mode::Write)?;
+    let (blocks, allocated) = (file.len()? / BLOCK, file.allocated()? / BLOCK);
+    let step = (blocks / 16).clamp(1, LOAN_STEP_BLOCKS);
+    // The first step releases only what an earlier loan has returned.
+    let lengths = (0..=LOAN_STEPS_MAX).map(|steps| blocks.saturating_sub(steps * step) * BLOCK);
+    for length in lengths.take_while(|length| *length >= least.min(blocks * BLOCK)) {
+        file.set_len(length)?;
+        shrunk(&file, length)?;
+        file.sync()?;
+        result = disk.rename(from, to);
+        if !result.as_ref().is_err_and(is_full) {
+            break;
+        }
+    }
+    let mut attempts = (file.len()? / BLOCK..=allocated).rev().map(|it| file.reserve(it * BLOCK));
+    attempts.find(|attempt| !attempt.as_ref().is_err_and(is_full)).transpose()?;
+    result
 }
 
 #[cfg(all(test, not(loom)))]

@@ -437,7 +437,7 @@ impl<D: Disk> Log<D> {
         }
         let unique = self.highest;
         let least = self.fresh_size(remaining);
-        let (file, bytes) = take_spare(&self.disk, spare, unique, 0, least)?;
+        let (file, bytes) = take_spare(&self.disk, spare, unique, least.min(spare.bytes))?;
         let previous = self.active.header.unique;
         let mut header = SegmentHeader {
             unique,

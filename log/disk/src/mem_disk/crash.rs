@@ -145,6 +145,7 @@ pub(super) fn survive(image: &mut Image, loss: &mut dyn PowerLoss) -> Image {
         next_ino: image.next_ino,
         budget: image.budget,
         full_kind: image.full_kind,
+        name_bytes: image.name_bytes,
         counts: image.counts,
         hash: image.hash,
         ..Image::default()

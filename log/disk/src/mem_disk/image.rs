@@ -176,6 +176,8 @@ pub(super) struct Image {
     pub(super) budget: Option<u64>,
     /// The error kind for a full disk, if it is not `StorageFull`.
     pub(super) full_kind: Option<io::ErrorKind>,
+    /// The free space that a new name needs, if that is more than a sector.
+    pub(super) name_bytes: u64,
     pub(super) used: u64,
     /// Each failure, with the number of matching operations that succeed before it.
     pub(super) planned: Vec<(Op, String, u64)>,
@@ -360,7 +362,8 @@ impl Image {
 
     /// Checks that there is space for a directory entry.
     fn check_space_for_name(&mut self) -> io::Result<()> {
-        if self.budget.is_some_and(|budget| self.used + SECTOR as u64 > budget) {
+        if self.budget.is_some_and(|budget| self.used + self.name_bytes.max(SECTOR as u64) > budget)
+        {
             return Err(self.full());
         }
         Ok(())

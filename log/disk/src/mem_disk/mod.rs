@@ -206,7 +206,7 @@ impl MemDisk {
         let mut after = Image::from_files(all);
         (after.counts, after.hash) = (image.counts, image.hash);
         (after.budget, after.next_ino) = (image.budget, after.next_ino.max(image.next_ino));
-        after.full_kind = image.full_kind;
+        (after.full_kind, after.name_bytes) = (image.full_kind, image.name_bytes);
         image.kill();
         self.with_image(after)
     }
@@ -231,6 +231,11 @@ impl MemDisk {
     /// `StorageFull`.
     pub fn set_full_kind(&self, kind: io::ErrorKind) {
         self.image().full_kind = Some(kind);
+    }
+
+    /// Makes a new name need this much free space without using it. XFS needs about 256 KiB.
+    pub fn set_space_for_names(&self, bytes: u64) {
+        self.image().name_bytes = bytes;
     }
 
     /// The total size of all files, including preallocated space.
