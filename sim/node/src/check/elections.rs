@@ -30,15 +30,10 @@ pub(super) fn on_role(
     group: usize,
     (role, term): (RoleKind, Term),
 ) -> Result<(), String> {
-    let (now, setup) = (world.now(), &world.setup);
+    let now = world.now();
     let since = truth(world).groups[group].replicas[machine.number].works_since;
-    // Two slow jobs in a row can look like a stalled disk.
-    let is_fast = 55 * setup.disk_latency
-        + 3 * setup.network_latency
-        + setup.timing.heartbeat_ms * MILLISECOND
-        < setup.election();
     ensure!(
-        since.is_none() || !is_fast,
+        since.is_none() || can_stall(world),
         "becomes {} in {term}, but has had a leader and a working quorum since {since:?}",
         role.as_str()
     );
@@ -52,6 +47,13 @@ pub(super) fn on_role(
     }
     truth.sample(world);
     Ok(())
+}
+
+/// True if two slow jobs in a row can look like a stalled disk.
+fn can_stall(world: &World) -> bool {
+    let setup = &world.setup;
+    55 * setup.disk_latency + 3 * setup.network_latency + setup.timing.heartbeat_ms * MILLISECOND
+        >= setup.election()
 }
 
 /// Checks a leader that tells a member to campaign.
@@ -69,7 +71,7 @@ pub(super) fn on_transfer(
     let works =
         truth(world).works(group, machine.number, now.saturating_sub(world.setup.election()));
     ensure!(
-        is_allowed || !works,
+        is_allowed || !works || can_stall(world),
         "transfers leadership to {name} without a fault, a request or a rule"
     );
     let truth = &mut *world.truth.borrow_mut();
