@@ -3,7 +3,6 @@
 use super::{ConfigError, size, wrong};
 use serde::{Deserialize, Serialize};
 
-/// The empty logs of the metadata and the streams take most of this.
 const BUDGET_MIN: u64 = 256 << 20;
 
 /// `[disk]`.

@@ -3,9 +3,18 @@
 use super::{ConfigError, wrong};
 pub(super) use holdfast_host::config::at_least;
 
+const SEGMENT_BYTES: u64 = 16 << 20;
+
+/// Reduces the default segment size until the six segments of a log take at most an eighth of the disk budget.
+pub(crate) fn fit_segment(bytes: u64, budget: Option<u64>) -> u64 {
+    let fitting =
+        budget.filter(|_| bytes == SEGMENT_BYTES).map(|it| (it / 48).clamp(1 << 20, bytes));
+    fitting.map_or(bytes, |it| 1 << it.ilog2())
+}
+
 pub(super) fn segment_bytes(value: Option<u64>) -> Result<u64, ConfigError> {
     const KEY: &str = "segment_bytes";
-    let value = at_least(KEY, value, 16 << 20, 64 << 10)?;
+    let value = at_least(KEY, value, SEGMENT_BYTES, 64 << 10)?;
     if !value.is_multiple_of(4096) || value > 1 << 30 {
         return Err(wrong(
             KEY,
@@ -23,4 +32,17 @@ pub(super) fn scrub_mib_per_s(value: Option<u64>) -> Result<u64, ConfigError> {
         return Err(wrong("scrub_mib_per_s", problem));
     }
     Ok(value)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_the_default_segment_shrinks_with_the_budget() {
+        let fit =
+            |(mib, budget): (u64, u64)| super::fit_segment(mib << 20, Some(budget << 20)) >> 20;
+        assert_eq!(
+            [(16, 900), (16, 450), (16, 256), (16, 0), (32, 256)].map(fit),
+            [16, 8, 4, 1, 32]
+        );
+    }
 }

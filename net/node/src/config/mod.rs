@@ -13,7 +13,7 @@ pub mod duration;
 pub mod environment;
 mod file;
 mod level;
-mod limits;
+pub(crate) mod limits;
 pub(crate) mod memory;
 mod settings;
 #[doc(hidden)]

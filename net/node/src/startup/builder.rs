@@ -1,6 +1,7 @@
 //! Configures and starts a node.
 
 use crate::auth::Auth;
+use crate::config::limits::fit_segment;
 use crate::config::{Config, memory};
 use crate::group::StoreRegistry;
 use crate::node::{Node, NodeError, Phase};
@@ -11,6 +12,7 @@ use holdfast_fsm::command::kind;
 use holdfast_fsm::guard::Keep;
 use holdfast_host::internal::{self as host, Listener, Remedies, Settings, Startup};
 use holdfast_host::tls::Security;
+use holdfast_log::Disk;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -130,6 +132,11 @@ impl NodeBuilder {
         };
         self.snapshot_policy.max_log_entries =
             self.snapshot_policy.max_log_entries.min(MemoryShares::of(budget).log_entries);
+        // `Startup` reports a directory that cannot be created.
+        let volume =
+            holdfast_env::create_disk(&self.config.data_dir).ok().and_then(|it| it.capacity());
+        let disk_budget = self.disk_budget.into_iter().chain(volume).min();
+        self.config.segment_bytes = fit_segment(self.config.segment_bytes, disk_budget);
         let startup = Startup::new(self.settings())?;
         startup.host.metrics.declare("holdfast_keeps_total", "reason", &Keep::CODES);
         let node = Arc::new(Node::new(
