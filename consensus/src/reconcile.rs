@@ -88,6 +88,13 @@ pub enum Mismatch {
 }
 
 impl Recovered {
+    /// True if the configuration has several members. A replica then closes a [`Mismatch::Gap`] with
+    /// a peer's snapshot.
+    #[must_use]
+    pub fn has_peers(&self) -> bool {
+        self.memberships.last().is_some_and(|(_, membership)| membership.members().len() > 1)
+    }
+
     /// True if the log must be reset to this published snapshot before use. That is the case if the
     /// log does not reach the snapshot, conflicts with it, or has corrupt entries that the snapshot
     /// covers and that therefore need no repair.

@@ -468,22 +468,64 @@ fn open_rejects_store_ahead_of_log() {
     assert!(text.contains("the store has applied"), "{text}");
 }
 
+/// Stops a member, and leaves it only its compacted log.
+fn lose_state(world: &mut World, node: usize) {
+    world.crash(node);
+    let member = &mut world.members[node];
+    member.machine = MemoryMachineDisk::new(ClusterId(7), 1);
+    assert!(member.log.open().recovered().base.index > Index(0), "the log was compacted");
+    while member.log.snapshots().corrupt() {}
+}
+
 #[test]
 fn open_rejects_gap_without_snapshot() {
-    let mut world = cluster(3);
+    let mut world = cluster(1);
     write(&mut world, 0, 200);
     advance(&mut world, 5 * SECOND);
-    world.crash(0);
-    let mut machine = MemoryMachineDisk::new(ClusterId(7), 1).open();
-    let mut log = world.members[0].log.open();
-    assert!(log.recovered().base.index > Index(0), "the log was compacted");
-    assert!(log.snapshots().corrupt() && log.snapshots().corrupt(), "both files are corrupt");
-    assert_eq!(log.snapshots().newest(), None);
+    lose_state(&mut world, 0);
+    let (mut log, mut machine) = (world.members[0].log.open(), world.members[0].machine.open());
     let opened = Replica::open(config(MemberId(1)), 1, &mut log, &mut machine, 0);
     let Err(StopReason::NeedsOperator(text)) = opened.map(|_| ()) else {
         panic!("nothing closes the gap between log and store");
     };
     assert!(text.contains("no verified snapshot"), "{text}");
+}
+
+#[test]
+fn lost_state_is_copied_from_a_peer() {
+    for (size, lost) in [(2, 1), (3, 1), (3, 2)] {
+        for writes in (200..260).step_by(7) {
+            let mut world = cluster(size);
+            let leader = world.leader().expect("a leader");
+            write(&mut world, leader, writes);
+            advance(&mut world, 5 * SECOND);
+            // Only the old leader has this entry. Of two members, neither can be elected then.
+            world.cuts.extend((0..3).map(|node| (leader, node)));
+            world.submit(leader, Some(7), 20 * MS);
+            advance(&mut world, 50 * MS);
+            for node in leader..leader + lost {
+                let node = node % world.members.len();
+                lose_state(&mut world, node);
+                world.start(node);
+            }
+            world.cuts.clear();
+            advance(&mut world, 20 * SECOND);
+            world.check_converged();
+            assert!(world.status(leader).applied.last.index > Index(200));
+        }
+    }
+}
+
+#[test]
+fn member_without_state_never_leads() {
+    let mut world = cluster(2);
+    write(&mut world, 0, 200);
+    advance(&mut world, 5 * SECOND);
+    (0..2).for_each(|node| lose_state(&mut world, node));
+    (0..2).for_each(|node| world.start(node));
+    advance(&mut world, 20 * SECOND);
+    assert_eq!(world.leader(), None);
+    assert!(world.status(0).not_ready.is_some());
 }
 
 /// Copies a node's newest snapshot to another node, as a finished receive would have left it.

@@ -235,3 +235,46 @@ fn large_store_with_a_flipped_value_is_set_aside() {
     let plan = try_start(&disk.kill()).expect("starts").plan;
     assert!(matches!(plan, Plan::SetAside { .. }), "{plan:?}");
 }
+
+fn start_with_reserve(disk: &MemDisk) -> Started<MemDisk> {
+    let options = holdfast_fsm::StoreOptions { reserve: true, ..options() };
+    start(home(disk), disk.clone(), options).expect("starts")
+}
+
+#[test]
+fn stale_store_is_emptied_only_after_the_rebuild_and_only_for_space() {
+    for (applied, is_full, left) in [(19, true, 100), (20, false, 100), (20, true, 0)] {
+        let mut files = member_disk(20, 15).files();
+        files.get_mut("store/meta.redb").expect("a store").truncate(100);
+        let disk = MemDisk::from_files(files);
+        let mut started = start_with_reserve(&disk);
+        feed(&mut started.store, &history(applied), 20);
+        disk.set_budget(is_full.then(|| disk.used()));
+        (0..2).for_each(|_| started.store.make_room());
+        assert_eq!(started.store.low(), is_full);
+        assert_eq!(disk.files()["store/stale-1.redb"].len(), left);
+    }
+}
+
+#[test]
+fn store_gives_its_space_only_to_a_valid_snapshot() {
+    for is_valid in [false, true] {
+        let (disk, mut leader) = (formed(), fresh());
+        let mut started = start_with_reserve(&disk);
+        for (store, keys) in [(&mut started.store, 200), (&mut leader, 201)] {
+            for key in 0..keys {
+                apply_one(store, None, &put(&format!("{key}"), &"w".repeat(30_000)));
+            }
+            store.checkpoint().expect("checkpoints");
+        }
+        let ((meta, mut chunks), files) = (snapshot(&mut leader), started.log.snapshots());
+        chunks.pop_if(|_| !is_valid);
+        let mut file = files.create(&meta).expect("creates");
+        chunks.iter().for_each(|it| file.put_chunk(file.offset(), it).expect("writes"));
+        let meta = files.publish(file).expect("its CRCs are valid");
+        disk.set_budget(Some(disk.used()));
+        assert!(started.store.restore(&meta).is_err());
+        let kept = started.store.reopen().expect("reopens").last.index;
+        assert_eq!(kept, Index(if is_valid { 0 } else { 200 }));
+    }
+}

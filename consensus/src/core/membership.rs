@@ -27,13 +27,13 @@ impl Shared {
     /// is not.
     ///
     /// Holdfast adds two conditions. The disk must be working, so that the member's vote can become
-    /// durable. The log must have no corrupt entry, because a leader must be able to send all of
-    /// it.
+    /// durable. Neither the log nor the state may need repair, because a leader must be able to send
+    /// both.
     pub(crate) fn can_campaign(&self) -> bool {
         self.is_eligible_voter()
             && !self.disk.poisoned()
             && !self.write_stalled()
-            && !self.has_corruption()
+            && !self.needs_repair()
     }
 
     /// True if this member is a voter in the latest configuration, or in the previous one while the

@@ -116,7 +116,7 @@ use election::{VoteReply, VoteRequest};
 use follower::Append;
 use log_view::LogView;
 pub use memory_use::Weights;
-pub(crate) use repair::can_repair;
+pub(crate) use repair::{can_repair, requested_snapshot};
 use role::{Follower, Role, Transition};
 use shared::Shared;
 pub use status::PeerStatus;

@@ -12,6 +12,8 @@
 //! - The leader may supply committed entries without an anchor.
 //! - Compacted entries are repaired with the leader's snapshot, or with any member's snapshot while
 //!   there is no leader.
+//! - A member that has lost its state and its snapshot requests a snapshot in the same way. Its log
+//!   is intact, so it still votes and acknowledges entries.
 
 use super::Core;
 use super::progress::SendContext;
@@ -57,6 +59,19 @@ pub(crate) struct Repair {
     /// Members that sent a message while the log was corrupt. They serve as sources in case the
     /// configuration entry itself is corrupt.
     senders: BTreeSet<MemberId>,
+    /// The state can only be rebuilt from a peer's snapshot that reaches this index.
+    pub(super) missing_state: Option<Index>,
+}
+
+/// The request for a snapshot that reaches `through`. No log has an entry at index zero, so peers
+/// of every release respond with a snapshot.
+fn snapshot_request(through: Index) -> [CorruptEntry; 2] {
+    [Index(0), through].map(|index| CorruptEntry { index, known: None })
+}
+
+/// The index that a snapshot must reach, if this is a [`snapshot_request`].
+pub(crate) fn requested_snapshot(wants: &[CorruptEntry]) -> Option<Index> {
+    wants.last().map(|last| last.index).filter(|through| *wants == snapshot_request(*through))
 }
 
 impl Repair {
@@ -64,6 +79,7 @@ impl Repair {
     pub(crate) fn hash_state<H: Hasher>(&self, h: &mut H) {
         let pending = self.pending.as_ref().map(|pending| (pending.to, &pending.wants));
         (self.request_id, pending, &self.writing, self.next_peer, &self.senders).hash(h);
+        self.missing_state.iter().for_each(|through| through.hash(h));
     }
 
     /// Forgets the repair write in flight, which will not complete.
@@ -73,12 +89,16 @@ impl Repair {
 }
 
 impl Shared {
+    /// True while this member needs entries or a snapshot from a peer.
+    pub(crate) fn needs_repair(&self) -> bool {
+        self.has_corruption() || self.repair.missing_state.is_some()
+    }
+
     /// Returns the time at which `check_repair_timer` must run next.
     pub(crate) fn repair_deadline(&self) -> Option<Micros> {
-        let idle =
-            !self.has_corruption() || self.disk.poisoned() || !self.repair.writing.is_empty();
+        let idle = !self.needs_repair() || self.disk.poisoned() || !self.repair.writing.is_empty();
         match &self.repair.pending {
-            Some(pending) if self.has_corruption() => Some(pending.deadline),
+            Some(pending) if self.needs_repair() => Some(pending.deadline),
             _ if idle => None,
             _ => Some(self.repair.retry_at),
         }
@@ -136,6 +156,9 @@ impl Shared {
     /// Returns the entries to request: the lowest corrupt ones, and an anchor for those of unknown
     /// identity.
     fn repair_wants(&self) -> Vec<CorruptEntry> {
+        if let Some(through) = self.repair.missing_state.filter(|_| !self.has_corruption()) {
+            return snapshot_request(through).into();
+        }
         let (mut wants, mut anchor) = (BTreeMap::new(), LogId::default());
         for corrupt in self.log.corrupt_entries() {
             let unknown = corrupt.known.is_none();
@@ -199,11 +222,20 @@ pub(crate) fn can_repair(
 }
 
 impl Core {
+    /// Starts or ends the search for a snapshot that reaches `through`. Returns true if that is a
+    /// change, which takes effect in the next step.
+    pub(crate) fn set_missing_state(&mut self, through: Option<Index>) -> bool {
+        std::mem::replace(&mut self.shared.repair.missing_state, through) != through
+    }
+
     /// Times out the request in flight, and sends the next one when it is due.
     #[inline]
     pub(crate) fn check_repair_timer(&mut self) {
+        if self.shared.repair.missing_state.is_some() {
+            self.step_down_for_corruption();
+        }
         let shared = &mut self.shared;
-        if !shared.has_corruption() {
+        if !shared.needs_repair() {
             shared.repair.pending = None;
             return;
         }

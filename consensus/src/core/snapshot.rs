@@ -106,13 +106,14 @@ impl Core {
 
 impl Shared {
     /// True if a snapshot that ends at `last` is useful: it is ahead of the commit index, or it
-    /// covers a corrupt entry.
+    /// covers a corrupt entry or a lost state.
     pub(crate) fn wants_snapshot(&self, last: LogId) -> bool {
         last.index > self.commit() || self.is_repaired_by(last)
     }
 
     fn is_repaired_by(&self, last: LogId) -> bool {
         self.log.first_corrupt().is_some_and(|corrupt| corrupt <= last.index)
+            || self.repair.missing_state.is_some_and(|through| through <= last.index)
     }
 
     /// Resets the log to start after the snapshot. The suffix is retained only if the log has the

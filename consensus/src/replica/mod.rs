@@ -286,6 +286,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             effects: Vec::new(),
             out: Vec::new(),
         };
+        if replica.fenced.is_none() {
+            replica.pump_state_repair();
+        }
         replica.report_low_disk();
         Ok(replica)
     }
@@ -501,6 +504,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 break;
             }
             self.pump_log();
+            self.pump_state_repair();
             self.pump_apply();
             self.pump_receiving();
             self.pump_shipping();

@@ -152,6 +152,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 ),
             });
         }
+        if self.missing_state().is_some() {
+            return Some(repair::MISSING_STATE.into());
+        }
         if let Some(fault) = self.apply.fault() {
             return Some(match self.apply.is_full() {
                 true => format!(

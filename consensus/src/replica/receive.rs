@@ -327,10 +327,13 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
         let base = self.core.first().prev();
         match self.newest_snapshot.clone().filter(|meta| meta.last.index >= base) {
+            // Another attempt could time out before the replacement has arrived.
+            Some(_) if self.build.unreadable && self.is_receiving() => return false,
             Some(meta) => {
                 self.install = Install::Creating(meta.clone());
                 self.run_restore(meta);
             }
+            None if self.missing_state().is_some() => return false,
             None => self.stop(missing_snapshot(self.apply.applied.last, base)),
         }
         true
@@ -347,6 +350,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             return;
         }
         self.install = Install::Idle;
+        self.build.unreadable |= matches!(fault, StoreFault::Snapshot(_));
         self.on_copy_failed(fault);
     }
 

@@ -5,9 +5,9 @@
 //! truncating a corrupt entry could lose a committed write.
 
 use super::Replica;
-use crate::core::can_repair;
+use crate::core::{can_repair, requested_snapshot};
 use crate::damage::{CorruptEntry, corrupt_at};
-use crate::event::RoleKind;
+use crate::event::{Event, RoleKind};
 use crate::fault::{LogFault, StopReason};
 use crate::io::Input;
 use crate::job::{Job, Lane, SideDone, SideJob};
@@ -16,6 +16,9 @@ use crate::testimony::FORGOTTEN;
 use crate::traits::{LogReader, LogStore, StateMachine};
 use crate::types::{Index, MemberId, Membership, Recovered};
 use std::collections::VecDeque;
+
+pub(super) const MISSING_STATE: &str = "this member has no intact state or snapshot, and waits for a \
+    snapshot from another member; keep the others running";
 
 /// A peer's request for copies of its corrupt entries.
 #[derive(Clone, Debug)]
@@ -84,12 +87,35 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         Some(DamageStatus { first, last, count: corrupt_entries.len() })
     }
 
+    /// The index that a peer's snapshot must reach, if the store is behind the start of the log and
+    /// no local snapshot can close the gap.
+    pub(super) fn missing_state(&self) -> Option<Index> {
+        let (base, snapshot) = (self.core.first().prev(), self.snapshot_index());
+        let is_missing = self.apply.applied.last.index < base
+            && (snapshot < base || self.build.unreadable)
+            && self.core.membership().1.members().len() > 1;
+        // An older snapshot would not replace an unreadable one.
+        is_missing.then_some(base.max(snapshot))
+    }
+
+    /// Makes the core request a snapshot for as long as the state is missing.
+    pub(super) fn pump_state_repair(&mut self) {
+        let through = self.missing_state();
+        if self.core.set_missing_state(through) && through.is_some() {
+            self.observe(Event::SnapshotFailed { why: MISSING_STATE.to_owned() });
+            self.feed(Input::Wake);
+        }
+    }
+
     /// Queues a peer's repair request, replacing any earlier one from that peer.
     pub(super) fn on_repair(&mut self, from: MemberId, ask: u64, wants: Vec<CorruptEntry>) {
         let request = RepairRequest { from, ask, wants: wants.clone() };
         match self.repair_requests.queue.iter_mut().find(|other| other.from == from) {
             Some(other) => *other = request,
             None => self.repair_requests.queue.push_back(request),
+        }
+        if requested_snapshot(&wants).is_some_and(|through| through > self.snapshot_index()) {
+            return self.request_snapshot();
         }
         if wants.iter().any(|want| want.index < self.core.first()) {
             self.offer_repair_snapshot(from);

@@ -49,8 +49,8 @@ pub(super) struct Build {
     compacted_by_count: Index,
     /// The bound of the last compaction requested because of the log's size.
     compacted_by_size: Index,
-    /// True if the newest snapshot could not be read for a peer.
-    unreadable: bool,
+    /// True if the newest snapshot could not be read, for a peer or for a restore.
+    pub(super) unreadable: bool,
     /// True from [`Replica::request_snapshot`] until the next pin.
     is_requested: bool,
 }

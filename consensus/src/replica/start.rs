@@ -18,7 +18,11 @@ pub(super) fn reconcile<L: LogStore>(
         // A fenced log may be incomplete, so it cannot be checked. It must not be modified.
         return Ok(recovered);
     }
-    recovered.reconcile(applied.last)?;
+    match recovered.reconcile(applied.last) {
+        Err(Mismatch::Gap { .. }) if recovered.has_peers() => {}
+        Err(mismatch) => return Err(mismatch.into()),
+        Ok(_) => {}
+    }
     match recovered.snapshot.clone() {
         Some(meta) if recovered.needs_reset_to(meta.last) => {
             log.reset(&meta).map_err(StopReason::Log)?;

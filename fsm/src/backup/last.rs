@@ -4,6 +4,7 @@ use super::BackupError;
 use crate::image::Image;
 use crate::metastore::Metastore;
 use crate::startup::decision::Plan;
+use crate::startup::decision::decide;
 use crate::startup::open::{StartError, Started, start};
 use crate::startup::{Directory, Partitions, StoreSettings};
 use crate::store::{OpenError, StoreOptions};
@@ -72,7 +73,7 @@ pub fn last_state_of<D: Disk>(
         let partitions = if group == 0 { Partitions::Here } else { Partitions::Elsewhere };
         let directory = Directory::open_group(disk, group, options, settings, partitions);
         let directory = directory.map_err(|why| rejected(why.to_string()))?;
-        directory.open_store().map_err(|why| rejected(why.to_string()))?
+        directory.open_store(decide).map_err(|why| rejected(why.to_string()))?
     };
     let Started { lock, identity, log, mut store, plan } = started;
     let held = match plan {

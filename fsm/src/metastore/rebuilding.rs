@@ -1,7 +1,7 @@
 //! Replaces a store that is found corrupt while the replica runs.
 //!
-//! Invariant: the corrupt file is replaced only if the snapshot and the log cover every entry. It is kept at least
-//! until the new store has applied all of them.
+//! Invariant: the corrupt file is replaced only if the snapshot and the log cover every entry, or a peer can send a
+//! snapshot. It is kept at least until the new store has applied the whole log.
 
 use super::{Metastore, list_store_dir, store_exists};
 use crate::startup::open::set_aside;
@@ -50,7 +50,8 @@ impl<D: Disk> Metastore<D> {
     fn is_covered(&self) -> bool {
         self.space.as_ref().and_then(|space| space.log.as_ref()).is_some_and(|(log, snapshots)| {
             let next = snapshots.newest().map_or(Index(1), |meta| meta.last.index.next());
-            !matches!(log.read(next, next, 0), Err(LogFault::Compacted { .. }))
+            self.header.membership.members().len() > 1
+                || !matches!(log.read(next, next, 0), Err(LogFault::Compacted { .. }))
         })
     }
 }

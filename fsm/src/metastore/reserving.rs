@@ -1,6 +1,7 @@
 //! Tells the [space](crate::storage::space) of a group what its store needs.
 
 use super::Metastore;
+use crate::backup::Checker;
 use crate::storage::ROW_BYTES;
 use crate::storage::ballast::SpareSpace;
 use crate::storage::budget::DiskBudget;
@@ -8,7 +9,7 @@ use crate::storage::space::Space;
 use crate::store::Store;
 use holdfast_consensus::SnapshotMeta;
 use holdfast_consensus::fault::StoreFault;
-use holdfast_consensus::traits::{LogStore, SnapshotStore};
+use holdfast_consensus::traits::{LogStore, SnapshotSource, SnapshotStore};
 use holdfast_log::Log;
 use holdfast_log::disk::Disk;
 use std::sync::Arc;
@@ -114,6 +115,7 @@ impl<D: Disk> Metastore<D> {
             newest.as_ref() == Some(meta) && meta.last.index > self.header.last.index;
         let helps = room < bytes.max(2 * meta.bytes) && bytes <= room + file && file > bytes / 4;
         if is_superseded && helps && !self.header.is_empty() {
+            space.log.iter().try_for_each(|(_, snapshots)| verify_rows(snapshots, meta))?;
             self.must_recreate = true;
             return Err(StoreFault::Full {
                 detail: "a snapshot needs the space of the old store".to_owned(),
@@ -121,4 +123,13 @@ impl<D: Disk> Metastore<D> {
         }
         Ok(())
     }
+}
+
+/// Checks the rows of a snapshot against its digest. Its CRCs do not prove that the sender's rows were intact.
+fn verify_rows(snapshots: &impl SnapshotStore, meta: &SnapshotMeta) -> Result<(), StoreFault> {
+    let (mut file, mut checker) = (snapshots.open(meta, 0)?, Checker::default());
+    while let Some(chunk) = file.next_chunk()? {
+        checker.take(&chunk).map_err(|why| StoreFault::Snapshot(why.to_string()))?;
+    }
+    checker.finish().map(drop).map_err(|why| StoreFault::Snapshot(why.to_string()))
 }

@@ -15,9 +15,9 @@
 //! | conflicts with a snapshot, or ends before it | older than the snapshot | restore the snapshot: its install was interrupted |
 //! | continues after the store's last entry | trusted | replay from there, without the snapshot |
 //! | starts later, and a snapshot covers the gap | trusted or missing | restore the snapshot, then replay |
-//! | starts later, and no snapshot covers the gap | trusted or missing | reject |
+//! | starts later, and no snapshot covers the gap | trusted or missing | restore a peer's snapshot; reject without peers |
 //! | starts at 1, or a snapshot covers its start | not trusted | set the store aside and rebuild it |
-//! | starts later, with no snapshot | not trusted | reject |
+//! | starts later, with no snapshot | not trusted | set the store aside and restore a peer's snapshot; reject without peers |
 
 use holdfast_consensus::fault::REPLACEMENT;
 use holdfast_consensus::reconcile::{Mismatch, Next};
@@ -49,7 +49,7 @@ pub enum Plan {
     },
     /// Restore the store from this snapshot, then replay the log.
     Install {
-        /// Last entry of the snapshot.
+        /// Last entry of the snapshot. One that a peer must send can be newer.
         snapshot: LogId,
     },
     /// The store is renamed, and an empty one rebuilt from snapshot and log.
@@ -139,6 +139,22 @@ pub fn decide(log: &Recovered, store: &StoreFacts) -> Plan {
         Err(mismatch) => Plan::Refuse(mismatch.into()),
     }
 }
+
+/// Like [`decide`], for a member that will run and can therefore get a snapshot from its peers.
+pub(super) fn decide_online(log: &Recovered, store: &StoreFacts) -> Plan {
+    match decide(log, store) {
+        Plan::Refuse(Refused::Gap { .. }) if log.has_peers() => {
+            Plan::Install { snapshot: log.base }
+        }
+        Plan::Refuse(Refused::Unrepairable { why, .. }) if log.has_peers() => {
+            Plan::SetAside { why }
+        }
+        plan => plan,
+    }
+}
+
+/// [`decide`] or [`decide_online`].
+pub(crate) type Decide = fn(&Recovered, &StoreFacts) -> Plan;
 
 /// Plans the rebuild of a corrupt store, if the local snapshot and log cover all entries.
 fn rebuild(log: &Recovered, why: &str) -> Plan {
@@ -292,6 +308,19 @@ mod tests {
         assert_eq!(decide(&log(5, 9, Some(LogId::new(2, 7))), &untrusted), aside);
         let why = rejection(decide(&log(5, 9, None), &untrusted));
         assert_eq!(why, Refused::Unrepairable { why: "rot".to_owned(), first: Index(6) });
+    }
+
+    #[test]
+    fn only_a_running_member_with_peers_waits_for_a_snapshot() {
+        let voter = |id| (holdfast_consensus::MemberId(id), format!("n{id}"));
+        for store in [StoreFacts::Empty, StoreFacts::Untrusted("rot".to_owned())] {
+            for size in 1..=3 {
+                let members = holdfast_consensus::Membership::of_voters((1..=size).map(voter));
+                let log = Recovered { memberships: vec![(Index(1), members)], ..log(5, 9, None) };
+                assert!(matches!(decide(&log, &store), Plan::Refuse(_)));
+                assert_eq!(matches!(decide_online(&log, &store), Plan::Refuse(_)), size == 1);
+            }
+        }
     }
 
     #[test]

@@ -24,7 +24,7 @@ use crate::metastore::Metastore;
 use crate::plane::{PartitionStorage, PlaneError};
 use crate::records::VolumeId;
 use crate::store::StoreOptions;
-use decision::{Plan, StoreFacts};
+use decision::{Decide, Plan, StoreFacts, decide_online};
 use explain::Stage;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::replica::{Replica, ReplicaConfig};
@@ -218,12 +218,12 @@ impl<D: Disk> Directory<D> {
     }
 
     /// Opens the store as decided, without a replica.
-    pub(crate) fn open_store(self) -> Result<Started<D>, StartError> {
+    pub(crate) fn open_store(self, decide: Decide) -> Result<Started<D>, StartError> {
         let Identity { cluster, epoch, .. } = *self.home.identity();
         let usual = (self.settings)(cluster, epoch);
         let cache_bytes = self.memory.map_or(usual.cache_bytes, |shares| shares.pages);
         let settings = StoreOptions { group: self.group, cache_bytes, ..usual };
-        let mut started = open::open_store(self.home, self.disk, settings, &self.store)?;
+        let mut started = open::open_store(self.home, self.disk, settings, &self.store, decide)?;
         self.memory.into_iter().for_each(|shares| started.store.share_memory(shares));
         Ok(started)
     }
@@ -239,7 +239,7 @@ impl<D: Disk> Directory<D> {
         now: Micros,
     ) -> Result<Member<D>, Refusal> {
         let disk = self.disk.clone();
-        let started = self.open_store()?;
+        let started = self.open_store(decide_online)?;
         let Started { lock, identity, mut log, mut store, plan } = started;
         let replica = open_replica(config(&identity), seed, &mut log, &mut store, now)
             .map_err(Refusal::Replica)?;

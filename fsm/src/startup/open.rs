@@ -1,6 +1,6 @@
 //! The last stage of startup: opens the store as planned, then the replica.
 
-use super::decision::{Plan, Refused, StoreFacts, decide};
+use super::decision::{Decide, Plan, Refused, StoreFacts, decide};
 use crate::metastore::Metastore;
 use crate::store::{OpenError, STORE_DIR, STORE_FILE, StoreOptions, disk_fault};
 use holdfast_consensus::fault::StoreFault;
@@ -51,7 +51,7 @@ pub fn start<D: Disk>(
         return Err(StartError::NotFormed);
     }
     let facts = facts(&disk, &options)?;
-    open_store(home, disk, options, &facts)
+    open_store(home, disk, options, &facts, decide)
 }
 
 /// Like [`start`], for a store that was already inspected. The directory has been locked since
@@ -61,6 +61,7 @@ pub(super) fn open_store<D: Disk>(
     disk: D,
     options: StoreOptions,
     facts: &StoreFacts,
+    decide: Decide,
 ) -> Result<Started<D>, StartError> {
     let plan = decide(&home.log().recovered(), facts);
     match &plan {
@@ -76,7 +77,13 @@ pub(super) fn open_store<D: Disk>(
     let mut store = match Metastore::open(disk.clone(), options.clone()) {
         // The inspection does not verify the pages of a large store.
         Err(why @ OpenError::Untrusted(_)) if !matches!(facts, StoreFacts::Untrusted(_)) => {
-            return open_store(home, disk, options, &StoreFacts::Untrusted(why.to_string()));
+            return open_store(
+                home,
+                disk,
+                options,
+                &StoreFacts::Untrusted(why.to_string()),
+                decide,
+            );
         }
         opened => opened?,
     };

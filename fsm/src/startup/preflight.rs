@@ -10,7 +10,7 @@
 //! unreliable to compare with. A directory without an identity must not contain a store or snapshots,
 //! because that means that their log was lost.
 
-use super::decision::{Plan, Refused, StoreFacts, decide};
+use super::decision::{Plan, Refused, StoreFacts, decide_online};
 use super::explain::Stage;
 use super::open::facts;
 use super::{Partitions, StoreSettings};
@@ -173,7 +173,7 @@ impl<D: Disk> Admit<D> for Preflight {
             let what = format!("a snapshot through {} (directory snap)", snapshot.last);
             return self.reject(Stage::Store, lost_log_error(&what));
         }
-        match decide(log, &self.facts) {
+        match decide_online(log, &self.facts) {
             Plan::Refuse(why) => self.reject(Stage::Store, why.to_string()),
             // During bootstrap, the identity file has a copy of the log's only entry.
             _ if identity.state != IdentityState::Formed => Ok(()),

@@ -82,7 +82,6 @@ impl Victim<'_> {
                 let newest = files.keys().rfind(|it| it.ends_with(".snap"));
                 if let Some(file) = newest.filter(|_| slot.kind != "store") {
                     spoil(file, u64::MAX, 5)?;
-                    return Ok(Promise::HealsOrStops);
                 }
             }
             // No bit is flipped, because `peers` has no checksum.
