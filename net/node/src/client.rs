@@ -1,12 +1,12 @@
 //! A small HTTP client: one keep-alive connection to one endpoint. Used by the command line and
 //! by nodes that ask each other for their status.
 
-use crate::stderr::say;
 use bytes::Bytes;
 use holdfast_client::address::BaseUrl;
 use holdfast_client::stream::Stream;
 use holdfast_client::tls::{BadFile, Files, Tls};
 use holdfast_consensus::ClusterId;
+use holdfast_host::tls::Security;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::header::AUTHORIZATION;
@@ -16,7 +16,7 @@ use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, Once, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use thiserror::Error;
 use tokio::net::TcpStream;
@@ -35,54 +35,16 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for a closed connection's task to report its error.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// This process's trusted CAs and client certificate.
-static TRUST: OnceLock<Tls> = OnceLock::new();
-
-/// Sets the process's TLS settings. Call it once, before the first request. The default is
-/// [`Files::from_environment`].
+/// The TLS settings in `cache`. If it is empty, they are read from `files`.
 #[doc(hidden)]
-pub fn trust(tls: Tls) {
-    if TRUST.set(tls).is_err() {
-        tracing::debug!("the certificates of this process were set twice");
-    }
-}
-
-/// Returns the TLS settings, if they are set.
-#[doc(hidden)]
-pub fn given_trust() -> Option<Tls> {
-    TRUST.get().cloned()
-}
-
-/// The files to read at the first TLS connection, instead of those that the environment names.
-static DEFAULT_FILES: OnceLock<Files> = OnceLock::new();
-
-/// Sets the files that are used unless [`trust`] is called before the first TLS connection.
-#[doc(hidden)]
-pub fn trust_by_default(files: Files) {
-    DEFAULT_FILES.get_or_init(|| files);
-}
-
-/// The TLS settings of this process for another client. `None` leaves them to the environment.
-#[doc(hidden)]
-pub fn configured_trust() -> Result<Option<Tls>, BadFile> {
-    match DEFAULT_FILES.get() {
-        Some(_) => trusted().cloned().map(Some),
-        None => Ok(given_trust()),
-    }
-}
-
-fn trusted() -> Result<&'static Tls, BadFile> {
-    if let Some(tls) = TRUST.get() {
-        return Ok(tls);
-    }
-    let tls = Tls::new(DEFAULT_FILES.get().cloned().unwrap_or_else(Files::from_environment))?;
-    Ok(TRUST.get_or_init(|| tls))
+pub fn load_once(cache: &OnceLock<Tls>, files: impl FnOnce() -> Files) -> Result<Tls, BadFile> {
+    let tls = cache.get().cloned().map_or_else(|| Tls::new(files()), Ok)?;
+    Ok(cache.get_or_init(|| tls).clone())
 }
 
 /// Describes an error, with a remedy if it is a TLS error.
-fn describe_error(error: &(dyn std::error::Error + 'static)) -> String {
-    let tls = TRUST.get().and_then(|tls| tls.explain(error));
-    tls.unwrap_or_else(|| error.to_string())
+fn describe_error(tls: Option<&Tls>, error: &(dyn std::error::Error + 'static)) -> String {
+    tls.and_then(|tls| tls.explain(error)).unwrap_or_else(|| error.to_string())
 }
 
 /// Why a request has no response.
@@ -155,56 +117,6 @@ fn base_url(endpoint: &str) -> Result<BaseUrl, ClientError> {
     BaseUrl::parse(endpoint).ok_or_else(|| ClientError::Endpoint(endpoint.to_owned()))
 }
 
-/// This process's credentials by endpoint. The entry with an empty key is the default.
-static CREDENTIALS: RwLock<BTreeMap<String, String>> = RwLock::new(BTreeMap::new());
-
-/// The cluster that issued the credentials of each endpoint, where that is known.
-static ISSUERS: RwLock<BTreeMap<String, String>> = RwLock::new(BTreeMap::new());
-
-/// Sends these credentials from the next connection on.
-#[doc(hidden)]
-pub fn set_credentials(authorization: BTreeMap<String, String>) {
-    set_credentials_with_issuers(authorization, BTreeMap::new());
-}
-
-/// As [`set_credentials`], but an endpoint in `issuers` gets its credentials only if it belongs to that cluster.
-#[doc(hidden)]
-pub fn set_credentials_with_issuers(
-    authorization: BTreeMap<String, String>,
-    issuers: BTreeMap<String, String>,
-) {
-    for (table, entries) in [(&ISSUERS, issuers), (&CREDENTIALS, authorization)] {
-        let entries = entries.into_iter().map(|(endpoint, value)| (normalized(&endpoint), value));
-        *table.write().unwrap_or_else(PoisonError::into_inner) = entries.collect();
-    }
-}
-
-/// Invariant: a saved token is not sent to a node that reports another cluster than its issuer.
-/// Earlier releases report no cluster. There the endpoint alone decides, so that a login survives
-/// a rolling upgrade.
-#[doc(hidden)]
-pub fn may_send(issuer: Option<&str>, cluster: Option<&str>) -> bool {
-    issuer.zip(cluster).is_none_or(|(issuer, cluster)| issuer == cluster)
-}
-
-/// The canonical spelling of an endpoint.
-#[doc(hidden)]
-pub fn normalized(endpoint: &str) -> String {
-    BaseUrl::parse(endpoint).map_or_else(|| endpoint.to_owned(), |url| url.to_string())
-}
-
-#[doc(hidden)]
-pub fn credentials_for(endpoint: &str) -> Option<String> {
-    let authorization = CREDENTIALS.read().unwrap_or_else(PoisonError::into_inner);
-    authorization.get(&normalized(endpoint)).or_else(|| authorization.get("")).cloned()
-}
-
-/// The cluster that issued the saved token of this endpoint.
-#[doc(hidden)]
-pub fn issuer(endpoint: &str) -> Option<String> {
-    ISSUERS.read().unwrap_or_else(PoisonError::into_inner).get(&normalized(endpoint)).cloned()
-}
-
 /// A connection to one endpoint.
 pub struct Client {
     /// The value of the `Authorization` header.
@@ -219,67 +131,65 @@ pub struct Client {
     ended: Option<JoinHandle<Option<String>>>,
     /// Headers that are added to every request.
     headers: HeaderMap,
+    tls: Option<Tls>,
 }
 
 impl Client {
-    /// Connects.
+    /// Connects. An `https://` endpoint uses the files of [`Files::from_environment`].
     ///
     /// # Errors
     /// [`ClientError::Endpoint`] or [`ClientError::Unreachable`].
     pub async fn connect(endpoint: &str) -> Result<Self, ClientError> {
+        HttpClient::default().connect(endpoint).await
+    }
+
+    /// Connects, and calls `tls` only for an `https://` endpoint.
+    #[doc(hidden)]
+    pub async fn connect_with(
+        endpoint: &str,
+        tls: impl FnOnce() -> Result<Tls, BadFile>,
+    ) -> Result<Self, ClientError> {
         let url = base_url(endpoint)?;
         let host = url.at.to_string();
         let unreachable =
             |why: String| ClientError::Unreachable { endpoint: endpoint.to_owned(), why };
+        let tls = url.tls.then(tls).transpose().map_err(|bad| unreachable(bad.to_string()))?;
         let connected = async {
             let stream = TcpStream::connect(&host).await?;
             stream.set_nodelay(true)?;
-            match url.tls {
-                true => trusted().map_err(io::Error::other)?.connect(&url.at.host, stream).await,
-                false => Ok(Stream::Plain(stream)),
+            match &tls {
+                Some(tls) => tls.connect(&url.at.host, stream).await,
+                None => Ok(Stream::Plain(stream)),
             }
         };
         let stream = timeout(CONNECT_TIMEOUT, connected)
             .await
             .map_err(|_| unreachable("no connection within 2 s".to_owned()))?
-            .map_err(|e| unreachable(describe_error(&e)))?;
+            .map_err(|e| unreachable(describe_error(tls.as_ref(), &e)))?;
         let (sender, connection) =
             handshake(TokioIo::new(stream)).await.map_err(|e| unreachable(e.to_string()))?;
+        let used = tls.clone();
         let ended = tokio::spawn(async move {
             let error = connection.await.err()?;
             tracing::debug!("an HTTP connection ended: {error}");
-            Some(describe_error(&error))
+            Some(describe_error(used.as_ref(), &error))
         });
         let (endpoint, ended, headers) = (endpoint.to_owned(), Some(ended), HeaderMap::new());
-        let client =
-            Self { authorization: None, endpoint, host, prefix: url.path, sender, ended, headers };
-        client.with_credentials().await
-    }
-
-    /// Adds the credentials of this endpoint, unless another cluster issued them.
-    async fn with_credentials(mut self) -> Result<Self, ClientError> {
-        static WARNING: Once = Once::new();
-        let issuer = issuer(&self.endpoint);
-        let cluster = match issuer {
-            Some(_) => self.identify().await?,
-            None => None,
-        };
-        if may_send(issuer.as_deref(), cluster.as_deref()) {
-            self.authorization = credentials_for(&self.endpoint);
-        } else {
-            WARNING.call_once(|| {
-                say(format_args!(
-                    "{} is not a member of the cluster that you logged in to, so the saved token is not sent; \
-                     run `holdfast login` or `holdfast logout --forget`",
-                    self.endpoint
-                ));
-            });
-        }
-        Ok(self)
+        Ok(Self {
+            authorization: None,
+            endpoint,
+            host,
+            prefix: url.path,
+            sender,
+            ended,
+            headers,
+            tls,
+        })
     }
 
     /// The node's cluster id, or `None` from an earlier release. Fails if the node cannot tell yet.
-    async fn identify(&mut self) -> Result<Option<String>, ClientError> {
+    #[doc(hidden)]
+    pub async fn identify(&mut self) -> Result<Option<String>, ClientError> {
         let probe = self.probe(CONNECT_TIMEOUT).await?;
         let why = match probe.cluster() {
             Some(id) if id == ClusterId::default().to_string() => {
@@ -423,7 +333,8 @@ impl Client {
                 });
             }
             let response = self.sender.send_request(request).await;
-            let (parts, body) = response.map_err(|e| no_answer(describe_error(&e)))?.into_parts();
+            let failed = |e: hyper::Error| no_answer(describe_error(self.tls.as_ref(), &e));
+            let (parts, body) = response.map_err(failed)?.into_parts();
             let body = Limited::new(body, RESPONSE_MAX).collect().await;
             let body = body.map_err(|e| no_answer(e.to_string()))?.to_bytes();
             Ok(Answer { status: parts.status, headers: parts.headers, body })
@@ -453,43 +364,67 @@ const MEMBER_REQUESTS: usize = 12;
 /// Requests that may take longer than this are counted separately, so that they cannot delay a status request.
 const SHORT_REQUEST: Duration = Duration::from_secs(1);
 
-/// The permits for requests to one member. A member that hangs therefore delays no request to another.
-fn member_requests(endpoint: &str, within: Duration) -> Arc<Semaphore> {
-    static ALL: Mutex<BTreeMap<(String, bool), Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
-    let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
-    all.retain(|_, permits| Arc::strong_count(permits) > 1);
-    let permits = all.entry((endpoint.to_owned(), within > SHORT_REQUEST));
-    Arc::clone(permits.or_insert_with(|| Arc::new(Semaphore::new(MEMBER_REQUESTS))))
+/// The HTTP client of one node.
+#[derive(Debug, Default)]
+#[doc(hidden)]
+pub struct HttpClient {
+    /// Without certificates of the node, the first TLS connection reads the files that the environment names.
+    tls: OnceLock<Tls>,
+    permits: Mutex<BTreeMap<(String, bool), Arc<Semaphore>>>,
 }
 
-/// Like [`once`], for a request to another member with these credentials.
-#[doc(hidden)]
-pub async fn once_as(
-    authorization: Option<String>,
-    endpoint: &str,
-    method: Method,
-    path: &str,
-    within: Duration,
-) -> Result<Answer, ClientError> {
-    if let Some(simulation) = holdfast_env::simulation() {
-        let (endpoint, path) = (endpoint.to_owned(), path.to_owned());
-        let failed =
-            |e: io::Error| ClientError::NoAnswer { endpoint: endpoint.clone(), why: e.to_string() };
-        let request =
-            holdfast_env::Request { endpoint: endpoint.clone(), path, credentials: authorization };
-        let response = holdfast_env::timeout(within, simulation.request(request)).await;
-        let (status, body) = response.map_err(io::Error::from).flatten().map_err(failed)?;
-        let status = StatusCode::from_u16(status).map_err(|e| failed(io::Error::other(e)))?;
-        return Ok(Answer { status, headers: HeaderMap::new(), body: body.into() });
+impl HttpClient {
+    pub(crate) fn new(security: Option<&Security>) -> Self {
+        let tls = security.map_or_else(OnceLock::new, |it| it.dialler().clone().into());
+        Self { tls, permits: Mutex::default() }
     }
-    let permits = member_requests(endpoint, within);
-    let _permit = timeout(within, permits.acquire()).await.map_err(|_| {
-        let why = "too many requests to this member are in flight".to_owned();
-        ClientError::Unreachable { endpoint: endpoint.to_owned(), why }
-    })?;
-    let mut client = Client::connect(endpoint).await?;
-    client.authorization = authorization;
-    client.request(method, path, Bytes::new(), within).await
+
+    pub(crate) async fn connect(&self, endpoint: &str) -> Result<Client, ClientError> {
+        Client::connect_with(endpoint, || load_once(&self.tls, Files::from_environment)).await
+    }
+
+    /// The permits for requests to one member. A member that hangs therefore delays no request to another.
+    fn member_requests(&self, endpoint: &str, within: Duration) -> Arc<Semaphore> {
+        let mut all = self.permits.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|_, permits| Arc::strong_count(permits) > 1);
+        let permits = all.entry((endpoint.to_owned(), within > SHORT_REQUEST));
+        Arc::clone(permits.or_insert_with(|| Arc::new(Semaphore::new(MEMBER_REQUESTS))))
+    }
+
+    /// Like [`once`], for a request to another member with these credentials.
+    pub async fn once_as(
+        &self,
+        authorization: Option<String>,
+        endpoint: &str,
+        method: Method,
+        path: &str,
+        within: Duration,
+    ) -> Result<Answer, ClientError> {
+        if let Some(simulation) = holdfast_env::simulation() {
+            let (endpoint, path) = (endpoint.to_owned(), path.to_owned());
+            let failed = |e: io::Error| ClientError::NoAnswer {
+                endpoint: endpoint.clone(),
+                why: e.to_string(),
+            };
+            let request = holdfast_env::Request {
+                endpoint: endpoint.clone(),
+                path,
+                credentials: authorization,
+            };
+            let response = holdfast_env::timeout(within, simulation.request(request)).await;
+            let (status, body) = response.map_err(io::Error::from).flatten().map_err(failed)?;
+            let status = StatusCode::from_u16(status).map_err(|e| failed(io::Error::other(e)))?;
+            return Ok(Answer { status, headers: HeaderMap::new(), body: body.into() });
+        }
+        let permits = self.member_requests(endpoint, within);
+        let _permit = timeout(within, permits.acquire()).await.map_err(|_| {
+            let why = "too many requests to this member are in flight".to_owned();
+            ClientError::Unreachable { endpoint: endpoint.to_owned(), why }
+        })?;
+        let mut client = self.connect(endpoint).await?;
+        client.authorization = authorization;
+        client.request(method, path, Bytes::new(), within).await
+    }
 }
 
 /// Escapes a path segment or query value.

@@ -3,49 +3,73 @@
 use crate::error::Error;
 use holdfast_env as env;
 use holdfast_fsm::View;
+use std::ops::Deref;
+use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 /// Threads for client sockets and additional groups. The transport and group 0 have their own.
 pub const IO_THREADS: usize = 4;
 
-/// Concurrent reads on the threads that serve connections. Half of the threads stay free, so that a slow disk delays
-/// neither other requests nor the event loops of additional groups.
-static INLINE_READS: Semaphore = Semaphore::const_new(IO_THREADS / 2);
+/// The limits on the concurrent reads of one node.
+#[derive(Debug)]
+pub(crate) struct ReadLimits {
+    /// Reads on the threads that serve connections. Half of the threads stay free, so that a slow disk delays neither
+    /// other requests nor the event loops of additional groups.
+    inline: Semaphore,
+    /// Reads on blocking threads. Each can hold a page of several MiB that is not yet a response.
+    blocking: Arc<Semaphore>,
+    /// Scans, each of which can hold 64 MiB.
+    scans: Arc<Semaphore>,
+}
 
-/// Concurrent reads on blocking threads. Each can hold a page of several MiB that is not yet a response.
-static BLOCKING_READS: Semaphore = Semaphore::const_new(8);
+impl ReadLimits {
+    pub(crate) fn new() -> Self {
+        // A simulation can interleave other tasks only with a blocking read.
+        let inline = Semaphore::new(if env::has_threads() { IO_THREADS / 2 } else { 0 });
+        Self { inline, blocking: Arc::new(Semaphore::new(8)), scans: Arc::new(Semaphore::new(4)) }
+    }
+}
 
-/// Concurrent scans, each of which can hold 64 MiB.
-static SCANS: Semaphore = Semaphore::const_new(4);
+/// A view of a store, with the limits of its node.
+#[derive(Clone, Debug)]
+pub struct Reader {
+    pub(crate) view: View,
+    pub(crate) limits: Arc<ReadLimits>,
+}
+
+impl Deref for Reader {
+    type Target = View;
+
+    fn deref(&self) -> &View {
+        &self.view
+    }
+}
 
 /// Runs a read on this thread, which takes microseconds, or on a blocking thread if too many are running.
 pub async fn reading<T: Send + 'static>(
-    view: &View,
+    view: &Reader,
     read: impl FnOnce(&View) -> T + Send + 'static,
 ) -> Result<T, Error> {
-    // The simulations of a process must not share the limits.
-    if env::has_threads()
-        && let Ok(_permit) = INLINE_READS.try_acquire()
-    {
+    if let Ok(_permit) = view.limits.inline.try_acquire() {
         return Ok(read(view));
     }
-    blocking(&BLOCKING_READS, view, read).await
+    blocking(&view.limits.blocking, view, read).await
 }
 
 /// Runs a read that may take long on a blocking thread. Short reads do not queue behind it.
 pub async fn scanning<T: Send + 'static>(
-    view: &View,
+    view: &Reader,
     read: impl FnOnce(&View) -> T + Send + 'static,
 ) -> Result<T, Error> {
-    blocking(&SCANS, view, read).await
+    blocking(&view.limits.scans, view, read).await
 }
 
 async fn blocking<T: Send + 'static>(
-    limit: &'static Semaphore,
+    limit: &Arc<Semaphore>,
     view: &View,
     read: impl FnOnce(&View) -> T + Send + 'static,
 ) -> Result<T, Error> {
-    let permit = if env::has_threads() { Some(limit.acquire().await) } else { None };
+    let permit = Arc::clone(limit).acquire_owned().await;
     let view = view.clone();
     // The read keeps its permit even if the caller gives up.
     env::blocking(move || (read(&view), permit).0)

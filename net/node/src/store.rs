@@ -5,11 +5,11 @@
 use crate::error::Error;
 use crate::node::passes::Pass;
 use crate::node::{Node, Phase, Published};
-pub use crate::reading::{reading, scanning};
+pub use crate::reading::{Reader, reading, scanning};
 use bytes::Bytes;
 use holdfast_consensus::LogId;
 use holdfast_consensus::message::Outcome;
-use holdfast_fsm::{Answer, Command, View};
+use holdfast_fsm::{Answer, Command};
 use std::time::Duration;
 
 /// Longest timeout that a caller may ask for.
@@ -111,7 +111,7 @@ fn why_not_serving(published: &Published) -> Option<String> {
 }
 
 /// The view, once it includes everything that was committed before this call.
-pub async fn newest_view(node: &Node, timeout_ms: Option<u64>) -> Result<View, Error> {
+pub async fn newest_view(node: &Node, timeout_ms: Option<u64>) -> Result<Reader, Error> {
     require_serving(node)?;
     match node.barrier(timeout(node, timeout_ms)).await {
         Outcome::Ready { .. } => open_view(node, true),
@@ -120,9 +120,9 @@ pub async fn newest_view(node: &Node, timeout_ms: Option<u64>) -> Result<View, E
 }
 
 /// The view, if this node serves local reads or the read follows a barrier.
-pub fn open_view(node: &Node, after_barrier: bool) -> Result<View, Error> {
+pub fn open_view(node: &Node, after_barrier: bool) -> Result<Reader, Error> {
     let published = node.published();
-    match node.view() {
+    match node.reader() {
         Some(view) if after_barrier || published.serves_reads() => Ok(view.clone()),
         _ => Err(Error::not_ready(published.not_ready().unwrap_or_default())),
     }

@@ -4,8 +4,9 @@
 //! frame.
 
 use crate::connection::{ConnectionState, DRAIN_TIMEOUT, EVICTION_GRACE, Phase, Socket};
+use crate::limits::Limits;
 use crate::remote::Remote;
-use crate::sending::budget::{BUDGET, SMALL};
+use crate::sending::budget::{Budget, SMALL};
 use crate::sending::over_budget;
 use bytes::{Bytes, BytesMut};
 use holdfast_client::protocol::{
@@ -39,12 +40,10 @@ const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a client may take to read one write, which is at most a few MiB.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The bytes of all large frames that are being received in this process.
-static LARGE_FRAMES: Semaphore = Semaphore::const_new(128 << 20);
-
 /// The state that a connection's reader and writer share.
 struct Connection {
     service: Service,
+    limits: Arc<Limits>,
     pipeline: Pipeline,
     state: Arc<ConnectionState>,
     in_flight: Semaphore,
@@ -63,13 +62,14 @@ pub(crate) async fn serve(
     socket: Socket,
     from: Remote,
     service: Service,
+    limits: Arc<Limits>,
     state: Arc<ConnectionState>,
     stop: watch::Receiver<()>,
 ) -> io::Result<()> {
     let (reading, writing) = socket.stream.into_split();
     let reading = Cursor::new(socket.peeked).chain(reading);
     let reading = BufReader::with_capacity(READ_BUFFER, reading);
-    match run_connection(reading, writing, (service, from), state, stop).await {
+    match run_connection(reading, writing, (service, limits, from), state, stop).await {
         Ok(()) => Ok(()),
         Err(FrameFault::Io(e)) => Err(e),
         Err(fault) => Err(io::Error::new(io::ErrorKind::InvalidData, fault)),
@@ -79,7 +79,7 @@ pub(crate) async fn serve(
 async fn run_connection(
     mut reading: Incoming,
     mut writing: WriteHalf,
-    (service, from): (Service, Remote),
+    (service, limits, from): (Service, Arc<Limits>, Remote),
     state: Arc<ConnectionState>,
     mut stop: watch::Receiver<()>,
 ) -> Result<(), FrameFault> {
@@ -88,6 +88,7 @@ async fn run_connection(
     let connection = Connection {
         pipeline: service.pipeline(Credentials::new(from.or_certificate(presented), from.origin)),
         service,
+        limits,
         state,
         in_flight: Semaphore::new(IN_FLIGHT_MAX),
         announce_close: AtomicBool::new(false),
@@ -179,7 +180,7 @@ impl Connection {
             }
             // Send keepalives while a slow frame arrives, so that the client does not time out.
             self.is_receiving.store(true, Ordering::Relaxed);
-            let frame = timeout(FRAME_TIMEOUT, receive(from)).await;
+            let frame = timeout(FRAME_TIMEOUT, receive(from, &self.limits.large_frames)).await;
             self.is_receiving.store(false, Ordering::Relaxed);
             let (frame, body, _memory) = frame.map_err(io::Error::from)??;
             if frame.kind != FrameKind::Message || frame.cluster != self.cluster {
@@ -224,7 +225,8 @@ impl Connection {
                 continue;
             }
             // A client that stops reading must not keep its connection forever.
-            timeout(WRITE_TIMEOUT, send(to, &mut buffer)).await.map_err(io::Error::from)??;
+            let sent = send(to, &mut buffer, &self.limits.responses);
+            timeout(WRITE_TIMEOUT, sent).await.map_err(io::Error::from)??;
             self.in_flight.add_permits(completed);
             if self.in_flight.available_permits() == IN_FLIGHT_MAX {
                 self.state.set_idle();
@@ -246,23 +248,25 @@ impl Connection {
         // Writes never wait for reads, of which there may always be more.
         self.pipeline.finish_writes(completions, &mut respond)?;
         let (rejected, reads) = self.pipeline.finish_reads().await;
-        for (id, response) in rejected.into_iter().chain(within_budget(reads)) {
+        let reads = within_budget(reads, &self.limits.responses);
+        for (id, response) in rejected.into_iter().chain(reads) {
             respond(id, &response)?;
         }
         Ok(count)
     }
 }
 
-/// Reads a frame of requests. A large one first waits for its share of [`LARGE_FRAMES`].
-async fn receive(
+/// Reads a frame of requests. A large one first waits for its share of `large_frames`.
+async fn receive<'a>(
     from: &mut Incoming,
-) -> Result<(Frame, Bytes, Option<SemaphorePermit<'static>>), FrameFault> {
+    large_frames: &'a Semaphore,
+) -> Result<(Frame, Bytes, Option<SemaphorePermit<'a>>), FrameFault> {
     let mut header = [0; FRAME_HEADER];
     from.read_exact(&mut header).await?;
     let length = body_len(&header)?;
     let memory = match u32::try_from(length) {
         Ok(bytes) if length > SMALL && length <= REQUESTS_BYTES => {
-            LARGE_FRAMES.acquire_many(bytes).await.ok()
+            large_frames.acquire_many(bytes).await.ok()
         }
         _ => None,
     };
@@ -272,11 +276,11 @@ async fn receive(
 }
 
 /// Writes a buffer. A large one is moved into the memory budget, and the connection fails if it is evicted there.
-async fn send(to: &mut WriteHalf, buffer: &mut BytesMut) -> io::Result<()> {
+async fn send(to: &mut WriteHalf, buffer: &mut BytesMut, budget: &Arc<Budget>) -> io::Result<()> {
     if buffer.len() <= SMALL {
         to.write_all(buffer).await?;
     } else {
-        let mut unsent = BUDGET.hold(std::mem::take(buffer).freeze());
+        let mut unsent = budget.hold(std::mem::take(buffer).freeze());
         while let Some(chunk) = unsent.chunk()? {
             to.write_all(&chunk).await?;
         }
@@ -285,13 +289,13 @@ async fn send(to: &mut WriteHalf, buffer: &mut BytesMut) -> io::Result<()> {
 }
 
 /// If the results of these reads do not fit into the memory budget, rejects all but a small part of them.
-fn within_budget(mut responses: Responses) -> Responses {
+fn within_budget(mut responses: Responses, budget: &Budget) -> Responses {
     let weight = |response: &ResponseBody| match response {
         ResponseBody::Found { found, .. } => weight(found),
         _ => 0,
     };
     let total: usize = responses.iter().map(|(_, response)| weight(response)).sum();
-    if total > SMALL && !BUDGET.make_room(total) {
+    if total > SMALL && !budget.make_room(total) {
         let mut room = SMALL;
         for (_, response) in &mut responses {
             match room.checked_sub(weight(response)) {

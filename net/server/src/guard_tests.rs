@@ -14,7 +14,7 @@ use holdfast_node::auth::access_file::LocalAccess;
 use holdfast_node::auth::caller::{Origin, Principal};
 use holdfast_node::auth::grants::Grant;
 use holdfast_node::auth::records::{self, Strangers};
-use holdfast_node::client::{Answer, Client, once_as};
+use holdfast_node::client::{Answer, Client};
 use holdfast_node::config::{Config, Settings};
 use holdfast_node::node::Node;
 use holdfast_node::startup::Running;
@@ -403,13 +403,15 @@ async fn new_cluster_rejects_remote_callers_until_opened() {
         Ok(Principal::Owner)
     );
     // Another member is admitted for the one request that it signed.
-    let path = "/v1/status?scope=local";
+    let (http, path) = (&single.node.http, "/v1/status?scope=local");
     let word = single.node.sign_request(&Method::GET, path).await;
-    let asked = once_as(word.clone(), &single.endpoint, Method::GET, path, TIMEOUT)
+    let asked = http
+        .once_as(word.clone(), &single.endpoint, Method::GET, path, TIMEOUT)
         .await
         .expect("an answer");
     assert_eq!(asked.status, StatusCode::OK);
-    let other = once_as(word, &single.endpoint, Method::GET, "/v1/export", TIMEOUT)
+    let other = http
+        .once_as(word, &single.endpoint, Method::GET, "/v1/export", TIMEOUT)
         .await
         .expect("an answer");
     assert_eq!(other.status, StatusCode::UNAUTHORIZED);
@@ -432,7 +434,8 @@ async fn member_credentials_cover_only_membership_and_partitions() {
     for route in ROUTES.iter().filter(|route| route.right != Right::Open) {
         let path = path(route);
         let word = single.node.sign_request(&route.method, &path).await;
-        let answer = once_as(word, &single.endpoint, route.method.clone(), &path, TIMEOUT).await;
+        let (http, method) = (&single.node.http, route.method.clone());
+        let answer = http.once_as(word, &single.endpoint, method, &path, TIMEOUT).await;
         if answer.expect("an answer").status != StatusCode::FORBIDDEN {
             asked.insert(format!("{} {}", route.method, route.path));
         }

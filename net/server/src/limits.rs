@@ -7,6 +7,7 @@
 //! Invariant: probes, status and renewals are not rejected because other kinds of calls have reached a limit.
 
 use crate::error::ApiError;
+use crate::sending::budget::{BUDGET_BYTES, Budget};
 use axum::extract::Request;
 use axum::http::{Method, StatusCode, Version};
 use holdfast_host::metrics::Metrics;
@@ -145,6 +146,9 @@ pub(crate) struct Limits {
     waiting: Pool,
     /// Extra connections that serve more than probes.
     extra: Pool,
+    pub(crate) responses: Arc<Budget>,
+    /// The bytes of all large frames of the binary protocol that are being received.
+    pub(crate) large_frames: Semaphore,
     metrics: Arc<Metrics>,
 }
 
@@ -168,6 +172,8 @@ impl Limits {
             streaming: streams(connections - margin, "connections with open streams"),
             waiting: streams(connections - 2 * margin, "connections that watch or wait"),
             extra: Pool::new(EXTRA_CONNECTIONS / 2, Exhausted::Connections),
+            responses: Budget::new(BUDGET_BYTES),
+            large_frames: Semaphore::new(128 << 20),
             metrics,
         }
     }
@@ -209,7 +215,7 @@ pub(crate) struct Slot {
 
 /// What one connection has of the limits.
 pub(crate) struct Allowance {
-    limits: Arc<Limits>,
+    pub(crate) limits: Arc<Limits>,
     /// Only an extra connection has it. Each of its slots holds a clone.
     active: Option<Arc<()>>,
     streaming: Share,

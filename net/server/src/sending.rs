@@ -15,7 +15,7 @@ use axum::http::HeaderValue;
 use axum::http::header::RETRY_AFTER;
 use axum::http::header::{CACHE_CONTROL, X_CONTENT_TYPE_OPTIONS};
 use axum::response::{IntoResponse, Response};
-use budget::{BUDGET, SMALL};
+use budget::{Budget, SMALL};
 use bytes::Bytes;
 use holdfast_node::error::{Error, Kind};
 use hyper::body::{Body as _, Frame, SizeHint};
@@ -35,16 +35,22 @@ impl RequestInfo {
         Self { is_safe: request.method().is_safe(), source: EventSource::of(request) }
     }
 
-    /// Turns the response of a handler into the response to send.
-    pub(crate) async fn prepare(self, response: Response) -> Response {
-        if let Some(source) = self.source.filter(|_| is_transient(response.status())) {
-            return with_common_headers(source.retry(response).await);
+    /// Like [`Self::prepare`], for a response that is too small to count against the budget.
+    pub(crate) async fn prepare_small(self, response: Response) -> Response {
+        match self.source.filter(|_| is_transient(response.status())) {
+            Some(source) => with_common_headers(source.retry(response).await),
+            None => response,
         }
+    }
+
+    /// Turns the response of a handler into the response to send.
+    pub(crate) async fn prepare(self, response: Response, budget: &Arc<Budget>) -> Response {
+        let (is_safe, response) = (self.is_safe, self.prepare_small(response).await);
         if is_small(&response) {
             return response;
         }
         if response.body().size_hint().exact().is_none() {
-            return response.map(metered::stream);
+            return response.map(|body| metered::stream(body, budget));
         }
         let (head, body) = response.into_parts();
         let bytes = match to_bytes(body, usize::MAX).await {
@@ -53,7 +59,7 @@ impl RequestInfo {
                 return with_common_headers(ApiError::internal(e.to_string()).into_response());
             }
         };
-        let unsent = if self.is_safe { BUDGET.try_hold(bytes) } else { Some(BUDGET.hold(bytes)) };
+        let unsent = if is_safe { budget.try_hold(bytes) } else { Some(budget.hold(bytes)) };
         match unsent {
             Some(unsent) => Response::from_parts(head, metered::buffer(unsent)),
             None => {

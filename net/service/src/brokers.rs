@@ -15,7 +15,7 @@ use holdfast_node::auth::caller::Caller;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::Node;
-use holdfast_node::store::{newest_view, open_view, reading, require_applied};
+use holdfast_node::store::{Reader, newest_view, open_view, reading, require_applied};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde::Serialize;
@@ -112,7 +112,7 @@ fn goals(view: &View) -> Result<PartitionGoals, ReadError> {
     Ok(goals)
 }
 
-async fn granted(view: &View, name: &str, record: &Record, fence: u64) -> Result<Lease, Error> {
+async fn granted(view: &Reader, name: &str, record: &Record, fence: u64) -> Result<Lease, Error> {
     let draining = reading(view, goals).await??.drains(name);
     let (serve_for_ms, heartbeat_every_ms) = (record.serves_for_ms(), record.beats_every_ms());
     Ok(Lease { fence, serve_for_ms, heartbeat_every_ms, draining })
@@ -176,7 +176,7 @@ async fn own_record(
     name: &str,
     Fenced { fence, instance }: &Fenced,
     timeout_ms: Option<u64>,
-) -> Result<(View, Record), Error> {
+) -> Result<(Reader, Record), Error> {
     let mut view = open_view(node, false)?;
     for is_newest in [false, true] {
         // This node may be behind the one that took the registration.
@@ -195,7 +195,7 @@ async fn own_record(
 
 /// Rejects a broker whose node has left the cluster or was replaced.
 async fn must_be_of_member(
-    view: &View,
+    view: &Reader,
     name: &str,
     record: &Record,
     fence: u64,

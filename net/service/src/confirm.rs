@@ -78,7 +78,7 @@ impl Service {
         cx.client(Need::Read)?.must(Access::Read, Subject::Topic(&body.name))?;
         let node = &*self.node;
         let not_open = || node.published().not_ready().unwrap_or_default();
-        let view = node.view().ok_or_else(|| unknown(not_open()).not_committed())?;
+        let view = node.reader().ok_or_else(|| unknown(not_open()).not_committed())?;
         let held = reading(view, View::held).await?;
         let held = held.map_err(|e| unknown(e.to_string()).not_committed())?;
         let claim = Claim::Gone(stamp(body, &held)?);

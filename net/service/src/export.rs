@@ -47,7 +47,7 @@ impl Service {
                 replace_secret(&mut image).map_err(|e| Error::internal(e.to_string()))?;
             }
             let group = image.stream_group().map_err(|e| Error::internal(e.to_string()))?;
-            Ok::<_, Error>((image.applied().index, Export::new(view, image), group))
+            Ok::<_, Error>((image.applied().index, Export::new((*view).clone(), image), group))
         });
         let (applied, image, group) =
             pinned.await.map_err(|e| Error::internal(e.to_string()))??;

@@ -19,7 +19,7 @@ const ATTEMPTS: usize = 20;
 /// Applies `change` to the stored goals with a compare-and-set.
 pub(crate) async fn change(node: &Node, change: impl Fn(&mut PartitionGoals)) -> Result<(), Error> {
     for _ in 0..ATTEMPTS {
-        let view = node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
+        let view = node.reader().ok_or_else(|| Error::not_ready("the store is not open"))?;
         let stored =
             reading(view, |view| view.kv_get(PartitionGoals::KEY.as_bytes())).await??.value;
         let expected = stored.map(|row| row.value);

@@ -21,7 +21,7 @@ use holdfast_node::auth::caller::Caller;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::hex::hex;
-use holdfast_node::store::{newest_view, reading};
+use holdfast_node::store::{Reader, newest_view, reading};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -92,7 +92,7 @@ impl Service {
         key: &[u8],
         consistency: Consistency,
     ) -> Result<Read<Stored>, Error> {
-        let read = |view: View, _| async move {
+        let read = |view: Reader, _| async move {
             let wanted = Bytes::copy_from_slice(key);
             let found = reading(&view, move |view| view.kv_with_ttl(&wanted)).await??;
             let applied = found.applied.0;
@@ -117,7 +117,7 @@ impl Service {
         if values {
             reject_reserved(&prefix)?;
         }
-        let read = |view: View, caller: Arc<Caller>| async move {
+        let read = |view: Reader, caller: Arc<Caller>| async move {
             let hidden = if values { &[KV_RESERVED] } else { hidden(&caller, &wanted) };
             let page = move |view: &View| {
                 let At { value: mut keys, applied } =
@@ -387,7 +387,7 @@ pub(super) fn scan(
 }
 
 /// The first keys of a prefix outside the reserved range, and the index of the state that was read.
-async fn first_keys(view: &View, prefix: &str, limit: usize) -> Result<(Vec<Bytes>, u64), Error> {
+async fn first_keys(view: &Reader, prefix: &str, limit: usize) -> Result<(Vec<Bytes>, u64), Error> {
     let prefix = prefix.to_owned();
     let read = move |view: &View| scan(view, &[KV_RESERVED], prefix.as_bytes(), None, limit);
     let found = reading(view, read).await??;

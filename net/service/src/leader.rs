@@ -3,7 +3,7 @@
 use holdfast_consensus::event::RoleKind;
 use holdfast_env as env;
 use holdfast_host::clock;
-use holdfast_node::client::{self, Answer};
+use holdfast_node::client::Answer;
 use holdfast_node::error::Error;
 use holdfast_node::node::Node;
 use holdfast_node::store::require_serving;
@@ -61,7 +61,7 @@ impl Relay {
     ) -> Option<Answer> {
         let (path, endpoint) = (self.0.as_ref()?, leader(node)?);
         let proof = node.sign_request(&method, path).await;
-        let answer = client::once_as(proof, &endpoint, method, path, within).await;
+        let answer = node.http.once_as(proof, &endpoint, method, path, within).await;
         answer
             .inspect_err(|error| {
                 tracing::debug!("the leader did not respond to a relayed request: {error}")

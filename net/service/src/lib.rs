@@ -80,6 +80,11 @@ impl Service {
         self.node.metrics()
     }
 
+    /// The node's memory for large request bodies, with a permit for each KiB.
+    pub fn bodies_kib(&self) -> &tokio::sync::Semaphore {
+        &self.node.bodies_kib
+    }
+
     /// The identity of this node. Clients learn it before they authenticate.
     pub fn identity(&self) -> Hello {
         self.node.peers().me()

@@ -10,7 +10,7 @@ use holdfast_fsm::{Answer, Command, View, records, rules};
 use holdfast_node::auth::caller::Caller;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::{Error, Kind};
-use holdfast_node::store::{newest_view, reading, require_applied, scanning, submit};
+use holdfast_node::store::{Reader, newest_view, reading, require_applied, scanning, submit};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -91,7 +91,7 @@ impl Service {
         consistency: Consistency,
     ) -> Result<Read<Links>, Error> {
         let limit = page_size(limit)?;
-        let read = |view: View, caller: Arc<Caller>| async move {
+        let read = |view: Reader, caller: Arc<Caller>| async move {
             let is_wanted = move |link: &records::Link| {
                 is_visible(link, &caller)
                     && parent.as_ref().is_none_or(|name| link.parent.name == *name)
@@ -116,7 +116,7 @@ impl Service {
         consistency: Consistency,
     ) -> Result<Read<Link>, Error> {
         rules::topic_name(child).map_err(Error::broken)?;
-        let read = |view: View, caller: Arc<Caller>| async move {
+        let read = |view: Reader, caller: Arc<Caller>| async move {
             let wanted = child.to_owned();
             let found = reading(&view, move |view| view.link(&wanted)).await??;
             let (link, applied) =

@@ -8,13 +8,13 @@ use holdfast_controller::records::PartitionGoals;
 use holdfast_env as env;
 use holdfast_fsm::command::SetTarget;
 use holdfast_fsm::records::Assignment;
-use holdfast_fsm::{Answer, Command, View, rules};
+use holdfast_fsm::{Answer, Command, rules};
 use holdfast_host::clock;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::Node;
 use holdfast_node::node::passes::Pass;
-use holdfast_node::store::{self, newest_view, reading};
+use holdfast_node::store::{self, Reader, newest_view, reading};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::time::Duration;
@@ -88,7 +88,7 @@ impl Service {
         }
         let changed = start_move(self, cx, &row, to, lost).await?;
         loop {
-            let view = node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
+            let view = node.reader().ok_or_else(|| Error::not_ready("the store is not open"))?;
             let row = find(view, topic, number).await?;
             if row.owner.node == to && row.target.is_none() {
                 let moved = Moved { changed, done: true, partition: Partition::of(&row) };
@@ -149,7 +149,7 @@ impl Service {
     }
 }
 
-async fn find(view: &View, topic: &str, number: u32) -> Result<Assignment, Error> {
+async fn find(view: &Reader, topic: &str, number: u32) -> Result<Assignment, Error> {
     let name = topic.to_owned();
     let found = reading(view, move |view| view.assignment(&name, number)).await??;
     found.value.ok_or_else(|| {
@@ -200,7 +200,7 @@ async fn start_move(
                     false => Error::conflict(format!("{} is not a voter", to)),
                 });
             };
-            let view = node.view().ok_or_else(Error::busy)?;
+            let view = node.reader().ok_or_else(Error::busy)?;
             let pass = Pass::start(&service.node, view.applied()?.0.term);
             let mut goals = reading(view, PartitionGoals::read).await??;
             goals.retain(&replica.membership);

@@ -1,11 +1,11 @@
 //! Read consistency: when a local read is enough, and how stale its result may be.
 
 use super::{Context, Need, Service};
-use holdfast_fsm::{At, ReadError, View};
+use holdfast_fsm::{At, ReadError};
 use holdfast_node::auth::caller::Caller;
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::Node;
-use holdfast_node::store::{newest_view, open_view};
+use holdfast_node::store::{Reader, newest_view, open_view};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -101,7 +101,7 @@ pub(crate) async fn view(
     node: &Node,
     consistency: Consistency,
     timeout_ms: Option<u64>,
-) -> Result<(View, Age), Error> {
+) -> Result<(Reader, Age), Error> {
     match Age::without_barrier(consistency, || Age::local(node)) {
         Some(age) => Ok((open_view(node, false)?, age)),
         None => Ok((Box::pin(newest_view(node, timeout_ms)).await?, Age::CURRENT)),
@@ -118,7 +118,7 @@ impl Service {
         cx: &Context,
         consistency: Consistency,
         authorize: impl FnOnce(&Caller) -> Result<(), Error>,
-        read: impl FnOnce(View, Arc<Caller>) -> F,
+        read: impl FnOnce(Reader, Arc<Caller>) -> F,
     ) -> Result<Read<T>, Error> {
         let caller = cx.client(Need::LocalRead)?;
         authorize(caller)?;

@@ -14,7 +14,7 @@ use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::Node;
 use holdfast_node::seal::Keys;
-use holdfast_node::store::newest_view;
+use holdfast_node::store::{Reader, newest_view};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -238,7 +238,7 @@ impl Service {
     /// Reads all remotes on a blocking thread, because `read` may also read the key file.
     async fn with_registry<T: Send + 'static>(
         &self,
-        view: View,
+        view: Reader,
         read: impl FnOnce(&Node, &View, &Registry) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let node = Arc::clone(&self.node);

@@ -21,6 +21,7 @@ pub use worker::schema_worker;
 
 use bytes::Bytes;
 use holdfast_node::error::{Error, Kind};
+use holdfast_node::node::Node;
 use serde::{Deserialize, Serialize};
 
 /// `Ok(None)` if the schema is usable and the document is valid.
@@ -57,7 +58,7 @@ pub(crate) enum Unchecked {
 
 /// This build cannot check schemas, so it accepts neither a schema nor a document.
 #[cfg(not(feature = "schemas"))]
-pub(crate) async fn check(_schema: Bytes, _document: Option<Bytes>) -> Outcome {
+pub(crate) async fn check(_: &tokio::sync::Semaphore, _: Bytes, _: Option<Bytes>) -> Outcome {
     Err(Unchecked::Failed("this node was built without the `schemas` feature".to_owned()))
 }
 
@@ -75,8 +76,9 @@ pub(crate) fn valid_json(what: &str, text: Bytes) -> Result<Bytes, Error> {
 }
 
 /// Rejects an unusable schema before it is stored permanently.
-pub(crate) async fn require_usable(document: &[u8]) -> Result<(), Error> {
-    check(valid_json("the schema", Bytes::copy_from_slice(document))?, None).await?;
+pub(crate) async fn require_usable(node: &Node, document: &[u8]) -> Result<(), Error> {
+    let schema = valid_json("the schema", Bytes::copy_from_slice(document))?;
+    check(&node.schema_checks, schema, None).await?;
     Ok(())
 }
 

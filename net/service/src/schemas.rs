@@ -6,16 +6,17 @@ use super::{Consistency, Context, Read, Service, page_size};
 use crate::schema::{self, require_usable, valid_json};
 use bytes::Bytes;
 use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
+use holdfast_fsm::rules;
 use holdfast_fsm::topics::{AddSchema, TopicAnswer, TopicCommand};
 use holdfast_fsm::view::{Schema, WholeTopic};
-use holdfast_fsm::{View, rules};
 use holdfast_node::auth::caller::Caller;
 use holdfast_node::auth::grants::Access;
 use holdfast_node::error::{Error, Kind};
-use holdfast_node::store::reading;
+use holdfast_node::store::{Reader, reading};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::sync::Arc;
+use tokio::sync::Semaphore;
 
 #[derive(Serialize, JsonSchema)]
 pub struct Schemas {
@@ -55,7 +56,7 @@ pub struct Checked {
 }
 
 /// A schema that the caller has read, and may therefore validate documents against.
-pub struct Readable(Schema);
+pub struct Readable(Schema, Arc<Semaphore>);
 
 impl Readable {
     pub fn into_inner(self) -> Schema {
@@ -64,8 +65,8 @@ impl Readable {
 
     pub async fn check(self, document: Bytes) -> Result<Checked, Error> {
         let document = valid_json("the document", document)?;
-        let misfit =
-            schema::check(valid_json("the schema", self.0.document)?, Some(document)).await?;
+        let schema = valid_json("the schema", self.0.document)?;
+        let misfit = schema::check(&self.1, schema, Some(document)).await?;
         let (at, why) = misfit.map(|misfit| (misfit.at, misfit.why)).unzip();
         Ok(Checked { fits: at.is_none(), at, schema: self.0.version, why })
     }
@@ -103,7 +104,7 @@ impl Service {
             let checked = Vec::from_iter(is_conditional.then(|| checks::state(topic)));
             CheckedCommand { checked, ..TopicOperation::Topic(add).into() }
         };
-        match self.write_topic(cx, &write, require_usable(&document), command).await? {
+        match self.write_topic(cx, &write, require_usable(&self.node, &document), command).await? {
             (at, TopicAnswer::SchemaAdded { incarnation, schema }) => {
                 Ok(SchemaAdded { incarnation, index: at.index.0, name, schema })
             }
@@ -120,7 +121,7 @@ impl Service {
         consistency: Consistency,
     ) -> Result<Read<Schemas>, Error> {
         let (limit, after) = (page_size(limit)?, after.unwrap_or(0));
-        let read = |view: View, caller: Arc<Caller>| async move {
+        let read = |view: Reader, caller: Arc<Caller>| async move {
             let wanted = name.clone();
             let found = reading(&view, move |view| view.schemas(&wanted, after, limit)).await??;
             let (applied, topic, schemas) = visible(&caller, &name, found)?;
@@ -151,7 +152,7 @@ impl Service {
     ) -> Result<Read<Readable>, Error> {
         let invalid = |_| Error::invalid("a schema version is a positive integer or latest");
         let number = (version != "latest").then(|| version.parse().map_err(invalid)).transpose()?;
-        let read = |view: View, caller: Arc<Caller>| async move {
+        let read = |view: Reader, caller: Arc<Caller>| async move {
             let wanted = name.clone();
             let found = reading(&view, move |view| view.schema(&wanted, number)).await??;
             let (applied, _, schema) = visible(&caller, &name, found)?;
@@ -161,7 +162,8 @@ impl Service {
                 );
                 Error::new(Kind::NotFound, "schema_not_found", why).with("applied", applied)
             };
-            Ok((applied, Readable(schema.ok_or_else(missing)?)))
+            let places = Arc::clone(&self.node.schema_checks);
+            Ok((applied, Readable(schema.ok_or_else(missing)?, places)))
         };
         self.read(cx, consistency, |_| Ok(()), read).await
     }

@@ -9,7 +9,6 @@ use holdfast_env as env;
 use holdfast_fsm::DiskUsage;
 use holdfast_fsm::mvcc::Head;
 use holdfast_node::auth::grants::{Access, Subject};
-use holdfast_node::client;
 use holdfast_node::error::Error;
 use holdfast_node::node::Node;
 use holdfast_node::node::Phase;
@@ -248,7 +247,8 @@ async fn cluster(node: &Arc<Node>, groups: Vec<Replica>) -> ClusterReport {
     let asked: Vec<_> = others(node)
         .into_iter()
         .map(|(name, id, http)| {
-            env::spawn(query_member(name, id, http, mine.cluster.clone(), word.clone()))
+            let node = Arc::clone(node);
+            env::spawn(query_member(node, name, id, http, mine.cluster.clone(), word.clone()))
         })
         .collect();
     let mut members = vec![mine.member.clone()];
@@ -294,6 +294,7 @@ async fn cluster(node: &Arc<Node>, groups: Vec<Replica>) -> ClusterReport {
 }
 
 async fn query_member(
+    node: Arc<Node>,
     name: String,
     id: Option<MemberId>,
     http: Option<String>,
@@ -303,7 +304,7 @@ async fn query_member(
     let endpoint = http.clone().unwrap_or_default();
     let failure = match http {
         None => "its HTTP address is not known yet".to_owned(),
-        Some(endpoint) => match fetch(&endpoint, word).await {
+        Some(endpoint) => match fetch(&node, &endpoint, word).await {
             Ok(report) => match misplaced(&name, cluster.as_deref(), &report.status) {
                 None => return (report.status.member.clone(), Some(report)),
                 Some(why) => format!("{endpoint} {why}"),
@@ -348,8 +349,8 @@ fn misplaced(name: &str, cluster: Option<&str>, found: &LocalStatus) -> Option<S
     foreign.then(|| format!("is answered by a node of cluster {}", theirs.unwrap_or_default()))
 }
 
-async fn fetch(endpoint: &str, word: Option<String>) -> Result<LocalReport, String> {
-    let asked = client::once_as(word, endpoint, Method::GET, LOCAL, PEER_TIMEOUT);
+async fn fetch(node: &Node, endpoint: &str, word: Option<String>) -> Result<LocalReport, String> {
+    let asked = node.http.once_as(word, endpoint, Method::GET, LOCAL, PEER_TIMEOUT);
     let answer = asked.await.map_err(|e| e.to_string())?;
     if answer.status == StatusCode::UNAUTHORIZED {
         let why = "does not know this node for a member; all members need the same peer_token_file";

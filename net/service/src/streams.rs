@@ -186,7 +186,10 @@ pub(super) async fn image(
     let group_request = GroupRequest::new(node, timeout_ms);
     let group = group_request.running(number).await?;
     group_request.fresh(&group, level).await?;
-    Ok(Some(Export::new(group.view().clone(), reading(group.view(), View::image).await??)))
+    Ok(Some(Export::new(
+        group.view().clone(),
+        reading(&node.reader_of(group.view()), View::image).await??,
+    )))
 }
 
 impl Service {
@@ -279,7 +282,8 @@ impl Service {
         let (group_request, wanted) = (GroupRequest::new(node, timeout_ms), name.clone());
         let group = group_request.group().await?.ok_or_else(|| not_found(&name))?;
         group_request.fresh(&group, level).await?;
-        let found = reading(group.view(), move |view| view.stream(&wanted)).await??;
+        let found =
+            reading(&node.reader_of(group.view()), move |view| view.stream(&wanted)).await??;
         cx.recheck(node).await?;
         let read = found.value.ok_or_else(|| not_found(&name))?;
         let Stream { version, trimmed, .. } = read.stream;
@@ -313,7 +317,7 @@ impl Service {
                 };
                 filtered_page(after, limit, scan, |(name, _)| name.clone(), may)
             };
-            let found = reading(group.view(), read).await??;
+            let found = reading(&node.reader_of(group.view()), read).await??;
             page.applied = found.applied.0;
             page.streams.extend(found.value.into_iter().map(|(name, it)| Listed::of(name, &it)));
             page.next = page.streams.get(limit - 1).map(|last| last.name.clone());

@@ -26,7 +26,7 @@ use holdfast_node::auth::caller::Caller;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::auth::topics::{may, owner_name};
 use holdfast_node::error::{Error, Kind};
-use holdfast_node::store::reading;
+use holdfast_node::store::{Reader, reading};
 use std::sync::Arc;
 
 impl Service {
@@ -39,7 +39,7 @@ impl Service {
         consistency: Consistency,
     ) -> Result<Read<Topics>, Error> {
         let limit = page_size(limit)?;
-        let read = |view: View, caller: Arc<Caller>| async move {
+        let read = |view: Reader, caller: Arc<Caller>| async move {
             let list = move |view: &View| {
                 let is_visible = |topic: &WholeTopic| may(topic, &caller, Access::Read);
                 let At { value, applied } = page(view, after.as_deref(), limit, is_visible)?;
@@ -63,7 +63,7 @@ impl Service {
         consistency: Consistency,
     ) -> Result<Read<Topic>, Error> {
         rules::topic_name(&name).map_err(Error::broken)?;
-        let read = |view: View, caller: Arc<Caller>| async move {
+        let read = |view: Reader, caller: Arc<Caller>| async move {
             let describe = move |view: &View| {
                 let (applied, topic, policy) = visible(&caller, &name, view.topic_policy(&name)?)?;
                 let owners = assignments(view, &name, topic.topic.stamp.incarnation)?;

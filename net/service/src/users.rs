@@ -16,7 +16,7 @@ use holdfast_fsm::streams::StreamCommand;
 use holdfast_node::auth::caller::{Caller, Principal};
 use holdfast_node::auth::grants::{Access, Grant};
 use holdfast_node::auth::records::Strangers;
-use holdfast_node::client::once_as;
+use holdfast_node::client::HttpClient;
 use holdfast_node::error::Error;
 use holdfast_node::store::submit;
 use hyper::{Method, StatusCode};
@@ -65,7 +65,7 @@ impl Service {
         cx.client(Need::Current)?.must_be_administrator()?;
         let mut created = change::add_user(&self.node, new).await?;
         if created.administrator {
-            created.open_members = Some(open_members(self.peers()).await);
+            created.open_members = Some(open_members(&self.node.http, self.peers()).await);
         }
         Ok(created)
     }
@@ -190,9 +190,9 @@ fn may_act_as(caller: &Caller, name: &str) -> Result<(), Error> {
 
 /// Returns the members that still serve every caller, because their builds have no users and lack
 /// this route.
-async fn open_members(peers: impl Iterator<Item = Member>) -> Vec<String> {
+async fn open_members(http: &HttpClient, peers: impl Iterator<Item = Member>) -> Vec<String> {
     let asked = peers.map(|Member { name, endpoint, .. }| async move {
-        let asked = once_as(None, &endpoint, Method::GET, "/v1/roles", PEER_TIMEOUT);
+        let asked = http.once_as(None, &endpoint, Method::GET, "/v1/roles", PEER_TIMEOUT);
         let is_open = asked.await.is_ok_and(|answer| answer.status == StatusCode::NOT_FOUND);
         is_open.then_some(name)
     });

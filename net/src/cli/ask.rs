@@ -1,5 +1,6 @@
 //! Sends a request to a cluster, and fails over until a node responds.
 
+use super::client::connect;
 use super::data::shown;
 use super::failover::{self, HEAD_START, Live, PROBE_TIMEOUT};
 use super::{ClientArgs, Failure, endpoints};
@@ -237,7 +238,7 @@ impl<'a> Sent<'a> {
         let within = match endpoints {
             // There is no choice, and a read needs no probe.
             [only] if !self.writes() => {
-                let read = async { self.exchange(&mut Client::connect(only).await?, left()).await };
+                let read = async { self.exchange(&mut connect(only).await?, left()).await };
                 return Some((read.await, None));
             }
             [_] => left(),

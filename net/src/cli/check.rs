@@ -6,6 +6,7 @@
 //! than the ledger: a rejected or older write must not reappear. Later writes of other clients are
 //! not losses.
 
+use super::client::connect;
 use super::{Failure, print_line};
 use bytes::Bytes;
 use holdfast_node::client::Client;
@@ -259,7 +260,7 @@ async fn fates(
     recorded: &Arc<Recorded>,
 ) -> Result<Vec<((String, String), Fate)>, Failure> {
     let unreachable = |e: holdfast_node::client::ClientError| Failure::environment(e.to_string());
-    let mut first = Client::connect(endpoint).await.map_err(unreachable)?;
+    let mut first = connect(endpoint).await.map_err(unreachable)?;
     // Afterwards this node has applied everything that was committed before.
     let path = format!("/v1/topics?limit=1&level=linearizable&timeout_ms={}", CATCH_UP.as_millis());
     let answer =
@@ -269,7 +270,7 @@ async fn fates(
     for lane in 0..CONNECTIONS {
         let (endpoint, recorded) = (endpoint.to_owned(), Arc::clone(recorded));
         lanes.push(tokio::spawn(async move {
-            let mut client = Client::connect(&endpoint).await?;
+            let mut client = connect(&endpoint).await?;
             let mut fates = Vec::new();
             for (name, demand) in recorded.demands.iter().skip(lane).step_by(CONNECTIONS) {
                 let found = fetch(&mut client, &name.0, &name.1).await?;

@@ -2,12 +2,11 @@
 //! arguments, which every user of the machine could read.
 
 use super::saved::Saved;
-use super::tls::TlsArgs;
-use super::{ClientArgs, Failure, endpoints};
+use super::tls::{self, TlsArgs};
+use super::{ClientArgs, Failure, client, endpoints};
 use clap::Args;
 use futures_util::future::join_all;
 use holdfast_node::auth::access_file::LocalAccess;
-use holdfast_node::client::{self, Client};
 use holdfast_node::stderr::say;
 use holdfast_node::text::tidy;
 use holdfast_node::text::{decode, read_text};
@@ -48,7 +47,7 @@ impl OwnerArgs {
                 _ => format!("--data-dir {dir}: {e}; run the command as the user of the node"),
             })
         })?;
-        note.use_certificates().map_err(Failure::environment)?;
+        tls::trust_node(&note)?;
         client::set_credentials(BTreeMap::from([(String::new(), bearer(&note.secret))]));
         // The secret is that of one node.
         Ok(ClientArgs { endpoints: vec![note.endpoint], ..self.client.clone() })
@@ -94,7 +93,7 @@ pub(super) async fn token_for(endpoints: &[String]) -> Option<(String, Vec<Strin
         None => Some(true),
         // A connection has no credentials if its node belongs to another cluster than the token.
         Some(_) => {
-            Client::connect(endpoint).await.ok().map(|client| client.authorization.is_some())
+            client::connect(endpoint).await.ok().map(|client| client.authorization.is_some())
         }
     };
     let checked = join_all(endpoints.iter().map(check)).await;

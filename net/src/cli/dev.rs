@@ -1,11 +1,12 @@
 //! `holdfast dev`: a local cluster of real processes on loopback.
 
+use super::client;
 use super::{Failure, ask, dev_dir, print_line};
 use crate::tls::authority::Authority;
 use bytes::Bytes;
 use clap::Args;
 use holdfast_client::tls::{Files, Tls};
-use holdfast_node::client::{self, Answer};
+use holdfast_node::client::{Answer, escape};
 use holdfast_node::config::{File, MemberEntry, Settings, Tables};
 use holdfast_node::node::rules::MEMBERS_KEY;
 use holdfast_node::stderr::say;
@@ -212,7 +213,7 @@ fn authority(dir: &Path) -> Result<Authority, Failure> {
     let failed = |e: String| Failure::environment(format!("--tls: {e}"));
     let authority = Authority::open(&dir.join("tls")).map_err(|e| failed(e.to_string()))?;
     let files = Files { ca: Some(authority.file()), ..Files::default() };
-    client::trust(Tls::new(files).map_err(|e| failed(e.to_string()))?);
+    super::tls::trust(Tls::new(files).map_err(|e| failed(e.to_string()))?);
     Ok(authority)
 }
 
@@ -415,7 +416,7 @@ async fn store_rules(nodes: &[Spawned]) -> Result<(), String> {
                         query,
                         body: &'static str,
                         is_done: &dyn Fn(&Answer) -> bool| loop {
-        let path = format!("/v1/kv/{}?{query}", client::escape(key));
+        let path = format!("/v1/kv/{}?{query}", escape(key));
         let sent = client::once(&nodes[0].http, method.clone(), &path, body.into(), ENABLE_WITHIN);
         let answer = sent.await.map_err(|e| e.to_string())?;
         if is_done(&answer) {

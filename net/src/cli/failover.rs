@@ -3,6 +3,7 @@
 //! Only `GET /livez` goes to several nodes concurrently. It has no effect, so the race cannot
 //! repeat a write.
 
+use super::client::connect;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use holdfast_node::client::{Answer, Client, ClientError};
@@ -96,7 +97,7 @@ pub(super) async fn race(
 }
 
 async fn probe(endpoint: &str, within: Duration) -> Result<Live, ClientError> {
-    let mut client = Client::connect(endpoint).await?;
+    let mut client = connect(endpoint).await?;
     let probe = client.probe(within).await?;
     Ok(Live { endpoint: endpoint.to_owned(), client, probe })
 }

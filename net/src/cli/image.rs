@@ -3,6 +3,7 @@
 mod import;
 mod output;
 
+use super::client::connect;
 pub(super) use import::{ImportArgs, import};
 use output::Written;
 
@@ -10,7 +11,7 @@ use super::{ClientArgs, Failure, note, print_line};
 use clap::Args;
 use holdfast_fsm::backup::{BackupError, Contents, Verifier};
 use holdfast_fsm::records::TableId;
-use holdfast_node::client::{Answer, Client, ClientError};
+use holdfast_node::client::{Answer, ClientError};
 use holdfast_node::restore::{RestoreError, etcd_file, offline};
 use holdfast_node::stderr::say;
 use hyper::StatusCode;
@@ -226,7 +227,7 @@ async fn download(args: &ExportArgs) -> Result<Contents, Failure> {
         if needs_streams && !streams {
             continue;
         }
-        let mut client = match Client::connect(endpoint).await {
+        let mut client = match connect(endpoint).await {
             Ok(client) => client,
             Err(e @ ClientError::Endpoint(_)) => return Err(Failure::usage(e.to_string())),
             Err(e) => {

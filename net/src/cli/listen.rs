@@ -2,13 +2,10 @@
 //! point to its previous machine. The node waits in both cases.
 
 use super::Failure;
-use crate::tls::Security;
 use holdfast_client::address::HostPort;
-use holdfast_consensus::replica::{Lag, SnapshotPolicy};
 use holdfast_node::config::{Checked, Config};
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, lookup_host};
 
@@ -20,21 +17,16 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// The listeners, and the configuration with their addresses.
 pub(super) struct Listeners {
     pub(super) config: Config,
-    pub(super) security: Option<Arc<Security>>,
     /// One for each address that the name of `http_addr` has.
     pub(super) http: Vec<TcpListener>,
     pub(super) peer: TcpListener,
-    /// The newest entry type that the node uses.
-    pub(super) newest_type: u16,
-    pub(super) lag: Lag,
-    pub(super) snapshot_policy: SnapshotPolicy,
 }
 
 /// Opens both.
 ///
 /// # Errors
 /// Exit 2 if the peer listener would be open to anybody, else exit 3.
-pub(super) async fn open(checked: Checked) -> Result<Listeners, Failure> {
+pub(super) async fn open(checked: &Checked) -> Result<Listeners, Failure> {
     let http = listen("http_addr", "--http-addr", &checked.http, |_| Ok(())).await?;
     let allowed =
         |addr: &SocketAddr| checked.check_token(addr).map_err(|e| Failure::usage(e.to_string()));
@@ -48,11 +40,9 @@ pub(super) async fn open(checked: Checked) -> Result<Listeners, Failure> {
     };
     let first = http.first().ok_or_else(|| Failure::environment("no HTTP listener"))?;
     let (http_addr, peer_addr) = (at(first)?, at(&peer)?);
-    let (security, newest_type, lag) = (checked.security.clone(), checked.newest_type, checked.lag);
-    let snapshot_policy = checked.snapshot_policy();
-    let config = checked.listening(http_addr, peer_addr);
+    let config = checked.clone().listening(http_addr, peer_addr);
     let config = config.map_err(|e| Failure::usage(e.to_string()))?;
-    Ok(Listeners { config, security, http, peer, newest_type, lag, snapshot_policy })
+    Ok(Listeners { config, http, peer })
 }
 
 /// Listens on the local addresses that `at` resolves to. Returns at least one listener.

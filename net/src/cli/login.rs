@@ -1,6 +1,7 @@
 //! `holdfast login`, `whoami` and `logout`.
 
 use super::ask::{Ask, ask, ask_identified, expect_success, refused};
+use super::client;
 use super::credentials::{self, password};
 use super::data::shown;
 use super::rules::in_words;
@@ -11,7 +12,6 @@ use super::{ClientArgs, Failure, endpoints, note, print_line};
 use base64ct::{Base64, Encoding};
 use bytes::Bytes;
 use clap::Args;
-use holdfast_node::client;
 use holdfast_node::stderr::say;
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};

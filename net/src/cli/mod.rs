@@ -4,6 +4,7 @@ mod ask;
 mod bench;
 mod broker;
 mod check;
+mod client;
 mod cluster;
 mod config;
 mod credentials;

@@ -11,10 +11,10 @@
 //! | `ca of ID`, `cert of ID`, `key of ID` | the absolute paths of the TLS files that its login used |
 
 use super::Failure;
+use super::client::normalized;
 use super::credentials::variable;
 use super::replacement::Replacement;
 use holdfast_client::tls::Files;
-use holdfast_node::client::normalized;
 use holdfast_node::text::decode;
 use holdfast_server::http::hex;
 use sha2::{Digest, Sha256};

@@ -8,7 +8,6 @@ use clap::Args;
 use holdfast_fsm::distrust;
 use holdfast_host::internal::{is_in_primary_loop, spawn_critical};
 use holdfast_log::RealDisk;
-use holdfast_node::client;
 use holdfast_node::config::{Checked, Config, LogFormat};
 use holdfast_node::node::Node;
 use holdfast_node::reading::IO_THREADS;
@@ -118,36 +117,23 @@ async fn serve(
 ) -> Result<(), Failure> {
     let mut stop = signals::asked_to_stop(stop_with_stdin);
     let name = checked.config().name.clone();
-    let (traced, keys) = (checked.tables.traces.clone(), checked.tables.remotes.key_file.clone());
-    let (memory_budget, disk_budget) = (checked.tables.memory.budget, checked.tables.disk.budget);
     let starting = {
         let supervisor = supervisor.clone();
         tokio::spawn(async move { supervisor.starting().await })
     };
-    let listeners = tokio::select! {
-        listeners = listen::open(checked) => listeners?,
+    let Listeners { config, http, peer } = tokio::select! {
+        listeners = listen::open(&checked) => listeners?,
         why = &mut stop => {
             tracing::info!("node {name} is stopping before startup finished: {}", reason(why));
             return Ok(());
         }
     };
-    let Listeners { config, security, http, peer, newest_type, lag, snapshot_policy } = listeners;
-    if let Some(security) = &security {
-        client::trust(security.dialler().clone());
-    }
     report(&config, &http);
-    let traces = traces::start(&traced, &name).map_err(Failure::environment)?;
+    let traces = traces::start(&checked.tables.traces, &name, checked.security.as_deref())
+        .map_err(Failure::environment)?;
     let http_connections = config.http_connections;
-    let running = Node::builder(config)
-        .security(security)
-        .newest_entry_type(newest_type)
-        .ready_lag(lag)
-        .snapshot_policy(snapshot_policy)
-        .remote_key_file(keys)
-        .memory_budget(memory_budget)
-        .disk_budget(disk_budget)
-        .start(peer)
-        .map_err(|e| Failure::environment(e.to_string()))?;
+    let running =
+        checked.start(config, peer, true).map_err(|e| Failure::environment(e.to_string()))?;
     starting.abort();
     let node = Arc::clone(&running.node);
     tokio::spawn(supervisor.clone().attend(Arc::clone(&node)));

@@ -3,8 +3,15 @@
 use super::{CONNECTION, Failure};
 use clap::Args;
 use holdfast_client::tls::{BadFile, Files, Tls};
-use holdfast_node::client;
+use holdfast_node::auth::access_file::LocalAccess;
+use holdfast_node::client::load_once;
 use std::path::PathBuf;
+use std::sync::OnceLock;
+
+/// This command's trusted CAs and client certificate.
+static TRUST: OnceLock<Tls> = OnceLock::new();
+/// The files to read at the first TLS connection, instead of those that the environment names.
+static DEFAULT_FILES: OnceLock<Files> = OnceLock::new();
 
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct TlsArgs {
@@ -41,18 +48,38 @@ impl TlsArgs {
     /// Exit 2 names the file that cannot be used.
     pub(super) fn apply(&self, saved: Files) -> Result<(), Failure> {
         if [&self.ca, &self.cert, &self.key].iter().any(|file| file.is_some()) {
-            client::trust(Tls::new(self.files(saved)).map_err(unusable)?);
+            trust(Tls::new(self.files(saved)).map_err(unusable)?);
         } else if saved != Files::default() {
             // Read at the first https:// endpoint, so that `--data-dir` can still select the node's own files.
-            client::trust_by_default(self.files(saved));
+            DEFAULT_FILES.get_or_init(|| self.files(saved));
         }
         Ok(())
     }
 }
 
-/// The TLS settings for a connection of the Rust client.
+/// Sets this command's TLS settings, unless it already has some.
+pub(super) fn trust(tls: Tls) {
+    TRUST.get_or_init(|| tls);
+}
+
+/// Uses the CA and the certificate of a local node. TLS flags and variables take precedence.
+pub(super) fn trust_node(node: &LocalAccess) -> Result<(), Failure> {
+    if TRUST.get().is_none()
+        && let Some(tls) = node.tls().map_err(Failure::environment)?
+    {
+        trust(tls);
+    }
+    Ok(())
+}
+
+pub(super) fn trusted() -> Result<Tls, BadFile> {
+    load_once(&TRUST, || DEFAULT_FILES.get().cloned().unwrap_or_else(Files::from_environment))
+}
+
+/// The TLS settings for a connection of the Rust client. `None` leaves them to the environment.
 pub(super) fn current() -> Result<Option<Tls>, Failure> {
-    client::configured_trust().map_err(unusable)
+    let is_set = TRUST.get().is_some() || DEFAULT_FILES.get().is_some();
+    is_set.then(trusted).transpose().map_err(unusable)
 }
 
 fn unusable(file: BadFile) -> Failure {

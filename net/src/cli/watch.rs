@@ -1,11 +1,12 @@
 //! `holdfast kv watch`: prints changes as they happen, and fails over between nodes.
 
+use super::client::issuer;
 use super::credentials::token_of;
 use super::data::shown;
 use super::{ClientArgs, Failure, print_line};
 use holdfast_client::watch::{Change, Endpoint, Position, Update, Watch};
 use holdfast_client::{Credentials, Error};
-use holdfast_node::client::{authority, issuer};
+use holdfast_node::client::authority;
 use holdfast_node::stderr::say;
 use serde_json::json;
 

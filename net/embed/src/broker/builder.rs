@@ -3,7 +3,6 @@
 use super::{Node, Records};
 use crate::{Error, ErrorKind};
 use holdfast_host::peer::auth::Token;
-use holdfast_node::client;
 use holdfast_node::config::{ClusterState, Config, ConfigError, File, MemberEntry};
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -78,8 +77,7 @@ impl Builder {
         Self { token: Some(Token::parse(token).map_err(invalid)), ..self }
     }
 
-    /// TLS for both listeners, from PEM files that are reloaded when they change. It is mutual between the members. All
-    /// nodes of a process relay HTTP requests with the files of the first.
+    /// TLS for both listeners, from PEM files that are reloaded when they change. It is mutual between the members.
     pub fn tls(
         mut self,
         ca: impl Into<PathBuf>,
@@ -122,19 +120,9 @@ impl Builder {
         let (peers, peer_addr) = listen("peer_addr", checked.peer.to_string()).await?;
         let config = checked.clone().listening(http_addr, peer_addr).map_err(invalid)?;
         let config = Config { token: token.or(config.token.clone()), ..config };
-        if let Some(security) = &checked.security {
-            client::trust(security.dialler().clone());
-        }
-        let running = holdfast_node::node::Node::builder(config)
-            .without_signals()
-            .snapshot_policy(checked.snapshot_policy())
-            .security(checked.security)
-            .newest_entry_type(checked.newest_type)
-            .ready_lag(checked.lag)
-            .memory_budget(checked.tables.memory.budget)
-            .disk_budget(checked.tables.disk.budget)
-            .remote_key_file(checked.tables.remotes.key_file)
-            .start(peers)
+        // Signals belong to the program.
+        let running = checked
+            .start(config, peers, false)
             .map_err(|why| Error::new(ErrorKind::Storage, why))?;
         Node::run(running, http, records).await
     }

@@ -7,7 +7,7 @@ use holdfast_fsm::records::{self, Stamp};
 use holdfast_fsm::view::{Cache, Family, WholeTopic};
 use holdfast_fsm::{ReadError, View};
 use holdfast_node::broker::blocking;
-use holdfast_node::store::reading;
+use holdfast_node::store::{Reader, reading};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -101,7 +101,7 @@ impl Link {
 /// This node's replica of the metadata, from [`Node::read`] or [`Node::read_stale`]. It is not a snapshot: each call
 /// sees the latest local state. The calls fail only while the store is closed.
 #[derive(Clone, Debug)]
-pub struct Metadata(pub(super) View);
+pub struct Metadata(pub(super) Reader);
 
 impl Metadata {
     pub(super) async fn get<T: Send + 'static>(
@@ -175,7 +175,7 @@ impl<T: Send + Sync + 'static> Schemas<T> {
     /// # Errors
     /// The store is closed, or `compile` panicked.
     pub async fn latest(&self, topic: &TopicId) -> Result<Option<Arc<T>>, Error> {
-        let (view, topic) = (self.node.read_stale()?.0, topic.0.clone());
+        let (view, topic) = (View::clone(&self.node.read_stale()?.0), topic.0.clone());
         let (cache, compile) = (Arc::clone(&self.cache), Arc::clone(&self.compile));
         let look_up = move || {
             let mut cache = cache.lock().unwrap_or_else(PoisonError::into_inner);

@@ -8,7 +8,6 @@
 //! read and change the whole state.
 
 use super::token;
-use crate::client;
 use crate::config::Config;
 use holdfast_client::tls::{Files, Tls};
 use holdfast_env as env;
@@ -83,14 +82,14 @@ impl LocalAccess {
         serde_json::from_slice(&text).map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))
     }
 
-    /// Makes this process connect with the node's CA and certificate. TLS flags and variables take precedence.
+    /// The node's CA and certificate, if its API uses TLS. Environment variables take precedence.
     ///
     /// # Errors
     /// The CA file cannot be used.
-    pub fn use_certificates(&self) -> Result<(), String> {
-        let Some(Certificates { ca, cert, key }) = &self.certificates else { return Ok(()) };
-        if client::given_trust().is_some() || !self.endpoint.starts_with("https://") {
-            return Ok(());
+    pub fn tls(&self) -> Result<Option<Tls>, String> {
+        let Some(Certificates { ca, cert, key }) = &self.certificates else { return Ok(None) };
+        if !self.endpoint.starts_with("https://") {
+            return Ok(None);
         }
         let path = |text: &Option<String>| text.as_ref().map(PathBuf::from);
         let given = Files::from_environment();
@@ -101,9 +100,7 @@ impl LocalAccess {
             false => Tls::new(Files { cert: path(cert), key: path(key), ..given.clone() })
                 .or_else(|_| Tls::new(given)),
         };
-        let tls = tls.map_err(|bad| format!("{bad}; pass the node's CA certificate with --ca"))?;
-        client::trust(tls);
-        Ok(())
+        tls.map(Some).map_err(|bad| format!("{bad}; pass the node's CA certificate with --ca"))
     }
 }
 

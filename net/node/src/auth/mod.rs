@@ -17,7 +17,7 @@ pub mod topics;
 
 use crate::config::Config;
 use crate::error::{Error, Kind};
-use crate::reading::reading;
+use crate::reading::{Reader, reading};
 use access_file::{LocalAccessFile, Policy};
 use audit::{Audit, AuditEvent};
 use caller::{Caller, Origin, Principal};
@@ -72,7 +72,7 @@ pub trait Local: Sync {
     fn config(&self) -> &Config;
     fn metrics(&self) -> &Metrics;
     /// The store, once it is open.
-    fn view(&self) -> Option<&View>;
+    fn view(&self) -> Option<&Reader>;
     /// True once this process has applied everything that a leader reported as committed.
     fn has_caught_up(&self) -> bool;
 }
@@ -168,7 +168,7 @@ impl Auth {
     }
 
     /// Returns the cache for the applied state, and replaces it if it is outdated.
-    async fn cache(&self, view: &View) -> Result<Arc<AuthCache>, Error> {
+    async fn cache(&self, view: &Reader) -> Result<Arc<AuthCache>, Error> {
         // Read the counter before the state, so that a concurrent change invalidates the new cache.
         let changes = view.reserved_changes();
         let cached = Arc::clone(&self.cache.read().unwrap_or_else(PoisonError::into_inner));
@@ -335,7 +335,7 @@ impl Auth {
     }
 
     /// The user that a verified certificate names.
-    async fn certified(&self, view: &View, subject: &Certified) -> Result<Arc<Caller>, Error> {
+    async fn certified(&self, view: &Reader, subject: &Certified) -> Result<Arc<Caller>, Error> {
         let Certified { name, expires_ms } = subject;
         if clock::wall_millis() > *expires_ms {
             // The server is closing this connection. A client retries this error, and may have a renewed certificate.
@@ -359,7 +359,7 @@ impl Auth {
     }
 
     /// Authenticates a token against the store, and caches the result.
-    async fn holder(&self, view: &View, token: &str) -> Result<Arc<Caller>, Error> {
+    async fn holder(&self, view: &Reader, token: &str) -> Result<Arc<Caller>, Error> {
         let (cache, digest) = (self.cache(view).await?, token::digest(token));
         let found = reading(view, move |view| holder(view, &digest)).await??;
         match found {

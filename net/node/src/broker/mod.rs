@@ -93,7 +93,7 @@ impl Copies {
         let lengths = Arc::clone(&records);
         spawn_critical("broker's partitions", async move {
             let (partitions, view) = loop {
-                if let Some((partitions, view)) = node.partitions().zip(node.view()) {
+                if let Some((partitions, view)) = node.partitions().zip(node.reader()) {
                     break (partitions, view.clone());
                 }
                 if node.published().is_ending() {

@@ -46,7 +46,7 @@ const OPEN_ROUNDS: usize = 3;
 pub(super) struct Protocol<R> {
     pub(super) node: Arc<Node>,
     pub(super) partitions: Partitions,
-    pub(super) view: View,
+    pub(super) view: store::Reader,
     pub(super) records: Arc<R>,
     pub(super) listing: watch::Sender<Listing>,
     pub(super) log: LogLimiter,

@@ -7,7 +7,7 @@ mod sleepers;
 use super::Phase;
 use super::{Node, RealLog};
 use crate::error::Error;
-use crate::reading::reading;
+use crate::reading::{Reader, reading};
 use bytes::Bytes;
 use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::replica::ReplicaStatus;
@@ -82,7 +82,7 @@ pub enum Missing {
 #[doc(hidden)]
 pub struct History {
     log: <RealLog as LogStore>::Reader,
-    view: View,
+    view: Reader,
     state: Arc<State>,
     pages: Pages<Page>,
     events: Pages<EventPage>,
@@ -102,7 +102,7 @@ struct Channels {
 }
 
 impl History {
-    pub(crate) fn new(log: <RealLog as LogStore>::Reader, view: View, state: Arc<State>) -> Self {
+    pub(crate) fn new(log: <RealLog as LogStore>::Reader, view: Reader, state: Arc<State>) -> Self {
         let memory = Arc::new(Semaphore::new(WATCHER_BYTES));
         let (pages, events, channels, sleepers, applied, has_revisions) = Default::default();
         Self { log, view, state, pages, events, channels, sleepers, applied, has_revisions, memory }

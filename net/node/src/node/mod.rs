@@ -38,7 +38,9 @@ pub use store::plan_text;
 pub(crate) use store::prepare_store;
 
 use crate::auth::{self, Auth};
+use crate::client::HttpClient;
 use crate::config::Config;
+use crate::reading::{ReadLimits, Reader};
 use crate::traces;
 use bytes::Bytes;
 use holdfast_consensus::Micros;
@@ -65,6 +67,10 @@ use tokio::sync::{Notify, Semaphore};
 
 /// Concurrent exports. Each keeps old pages in the file of the store, which grows by what is written meanwhile.
 const EXPORTS_MAX: usize = 2;
+/// Concurrent checks of schemas.
+const SCHEMA_CHECKS_MAX: usize = 2;
+/// The total memory for the bodies of batches, transactions and appends in flight, in KiB.
+const BODIES_KIB: usize = 64 << 10;
 
 /// The state machine of a real node.
 #[doc(hidden)]
@@ -86,7 +92,7 @@ pub struct Node {
     pub(crate) host: Arc<HostCore>,
     pub(crate) config: Config,
     pub(crate) auth: Auth,
-    pub(crate) view: OnceLock<View>,
+    pub(crate) view: OnceLock<Reader>,
     pub(crate) history: OnceLock<Arc<History>>,
     report: RwLock<Arc<Report>>,
     partitions: RwLock<Option<Partitions>>,
@@ -105,6 +111,14 @@ pub struct Node {
     pub(crate) unlocked: Arc<tokio::sync::RwLock<bool>>,
     streams: Streams,
     exports: Arc<Semaphore>,
+    read_limits: Arc<ReadLimits>,
+    #[doc(hidden)]
+    pub schema_checks: Arc<Semaphore>,
+    #[doc(hidden)]
+    pub bodies_kib: Semaphore,
+    /// Sends requests to other members with this node's certificates.
+    #[doc(hidden)]
+    pub http: HttpClient,
     /// Which entry types are used.
     pub(crate) levels: levels::Levels,
 }
@@ -124,7 +138,7 @@ impl auth::Local for Node {
         &self.host.metrics
     }
 
-    fn view(&self) -> Option<&View> {
+    fn view(&self) -> Option<&Reader> {
         self.view.get()
     }
 
@@ -159,6 +173,10 @@ impl Node {
             unlocked: Arc::default(),
             streams: Streams::default(),
             exports: Arc::new(Semaphore::new(EXPORTS_MAX)),
+            read_limits: Arc::new(ReadLimits::new()),
+            schema_checks: Arc::new(Semaphore::new(SCHEMA_CHECKS_MAX)),
+            bodies_kib: Semaphore::new(BODIES_KIB),
+            http: HttpClient::new(host.settings.security.as_deref()),
             levels: levels::Levels::new(host.settings.newest_type),
             host,
         }
@@ -243,7 +261,19 @@ impl Node {
     /// Local reads, once the store is open.
     #[must_use]
     pub fn view(&self) -> Option<&View> {
+        self.reader().map(|reader| &reader.view)
+    }
+
+    /// Like [`Node::view`], with this node's limits on concurrent reads.
+    #[doc(hidden)]
+    pub fn reader(&self) -> Option<&Reader> {
         self.view.get()
+    }
+
+    /// Puts the view of any group under those limits.
+    #[doc(hidden)]
+    pub fn reader_of(&self, view: &View) -> Reader {
+        Reader { view: view.clone(), limits: Arc::clone(&self.read_limits) }
     }
 
     /// Returns the partition directories, for a broker in the same process. They are available from

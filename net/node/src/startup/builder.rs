@@ -2,7 +2,7 @@
 
 use crate::auth::Auth;
 use crate::config::limits::fit_segment;
-use crate::config::{Config, memory};
+use crate::config::{Checked, Config, memory};
 use crate::group::StoreRegistry;
 use crate::node::{Node, NodeError, Phase};
 use crate::tasks;
@@ -61,8 +61,32 @@ impl Node {
     }
 }
 
+impl Checked {
+    /// Starts a node with these settings and the `config` from [`Checked::listening`]. Without `reload_on_sighup`,
+    /// certificates are still reloaded when their files change.
+    ///
+    /// # Errors
+    /// As [`NodeBuilder::start`].
+    pub fn start(
+        self,
+        config: Config,
+        peer_listener: TcpListener,
+        reload_on_sighup: bool,
+    ) -> Result<Running, NodeError> {
+        NodeBuilder { reload_on_sighup, ..Node::builder(config) }
+            .snapshot_policy(self.snapshot_policy())
+            .security(self.security)
+            .newest_entry_type(self.newest_type)
+            .ready_lag(self.lag)
+            .memory_budget(self.tables.memory.budget)
+            .disk_budget(self.tables.disk.budget)
+            .remote_key_file(self.tables.remotes.key_file)
+            .start(peer_listener)
+    }
+}
+
 impl NodeBuilder {
-    /// The node's TLS certificates.
+    /// The node's TLS certificates. It also uses them for its HTTP requests to other members.
     pub fn security(self, security: Option<Arc<Security>>) -> Self {
         Self { security, ..self }
     }
@@ -99,12 +123,6 @@ impl NodeBuilder {
     /// size of the volume.
     pub fn disk_budget(self, disk_budget: Option<u64>) -> Self {
         Self { disk_budget, ..self }
-    }
-
-    /// Leaves SIGHUP to the program. Certificates are still reloaded when their files change.
-    #[doc(hidden)]
-    pub fn without_signals(self) -> Self {
-        Self { reload_on_sighup: false, ..self }
     }
 
     /// Starts the node. Call it inside a tokio runtime.

@@ -105,12 +105,13 @@ async fn run_replica(
     store.act_as(node.levels.newest);
     store.share_disk(Arc::clone(&node.disk_budget));
     warn_of_new_volume(&storage, log.recovered().last);
-    let (scanner, view) = (walk::start(store.view()), node.view.get_or_init(|| store.view()));
+    let scanner = walk::start(store.view());
+    let view = node.view.get_or_init(|| node.reader_of(&store.view()));
     let state = Arc::clone(&node.host.primary.state);
     let history = || Arc::new(History::new(log.reader(), view.clone(), state));
     store.on_revision(node.history.get_or_init(history).waker());
     prepare_store(&mut store, 0, node.metrics()).map_err(NodeError::Thread)?;
-    let worker = Worker::start(Arc::clone(node), storage, view.clone());
+    let worker = Worker::start(Arc::clone(node), storage, store.view());
     let disk = startup.disk.clone();
     let stopped = startup.run(replica, log, store).await;
     // Invariant: no broker writes to a partition after another process can lock the directory.

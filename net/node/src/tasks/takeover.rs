@@ -1,7 +1,6 @@
 //! Runs the [`Takeover`] duty, and checks directories and queries owners for it.
 
 use super::runner::Runner;
-use crate::client::once_as;
 use crate::node::Node;
 use crate::node::copy::{exists, wanted};
 use futures_util::future::join_all;
@@ -42,7 +41,7 @@ async fn listing(node: &Node, owner: String) -> Option<(String, Value)> {
         return None;
     }
     let credential = node.sign_request(&Method::GET, LISTING).await;
-    let why = match once_as(credential, &http, Method::GET, LISTING, TIMEOUT).await {
+    let why = match node.http.once_as(credential, &http, Method::GET, LISTING, TIMEOUT).await {
         Ok(response) if response.status.is_success() => return Some((owner, response.json())),
         Ok(response) => response.status.to_string(),
         Err(error) => error.to_string(),

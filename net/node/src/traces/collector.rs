@@ -1,10 +1,12 @@
 //! The exporter's HTTP client. The exporter has its own thread, so requests are spawned on the
 //! node's runtime.
 
-use crate::client::Client;
+use crate::client;
 use async_trait::async_trait;
+use holdfast_host::tls::Security;
 use hyper::{Request, Response};
 use opentelemetry_http::{Bytes, HttpClient, HttpError};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -15,13 +17,15 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct Collector {
     runtime: Handle,
+    http: Arc<client::HttpClient>,
     /// False if the last batch failed.
     is_healthy: AtomicBool,
 }
 
 impl Collector {
-    pub(super) fn new(runtime: Handle) -> Self {
-        Self { runtime, is_healthy: AtomicBool::new(true) }
+    pub(super) fn new(runtime: Handle, security: Option<&Security>) -> Self {
+        let http = Arc::new(client::HttpClient::new(security));
+        Self { runtime, http, is_healthy: AtomicBool::new(true) }
     }
 
     /// Logs only the first failure and the recovery from it.
@@ -37,13 +41,14 @@ impl Collector {
     }
 }
 
-async fn send(request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+async fn send(
+    http: Arc<client::HttpClient>,
+    request: Request<Bytes>,
+) -> Result<Response<Bytes>, HttpError> {
     let (parts, body) = request.into_parts();
     let scheme = parts.uri.scheme_str().unwrap_or("http");
     let authority = parts.uri.authority().ok_or("the collector's address has no host")?;
-    let mut client = Client::connect(&format!("{scheme}://{authority}")).await?;
-    // The collector is not a node, so it must not receive the cluster's credentials.
-    client.authorization = None;
+    let mut client = http.connect(&format!("{scheme}://{authority}")).await?;
     client.headers().extend(parts.headers);
     let reply = client.request(parts.method, parts.uri.path(), body, TIMEOUT).await?;
     let mut response = Response::new(reply.body);
@@ -55,7 +60,7 @@ async fn send(request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
 #[async_trait]
 impl HttpClient for Collector {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        let sent = match self.runtime.spawn(send(request)).await {
+        let sent = match self.runtime.spawn(send(Arc::clone(&self.http), request)).await {
             Ok(sent) => sent,
             Err(stopped) => Err(stopped.into()),
         };

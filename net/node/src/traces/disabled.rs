@@ -9,6 +9,7 @@ use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_host::config::{ConfigError, wrong};
 use holdfast_host::internal::StageTimes;
+use holdfast_host::tls::Security;
 use hyper::{HeaderMap, Method, StatusCode};
 use std::sync::{Arc, OnceLock};
 
@@ -24,7 +25,7 @@ pub(crate) fn check(table: &TracesTable) -> Result<TracesTable, ConfigError> {
     Ok(TracesTable::default())
 }
 
-pub fn start(_: &TracesTable, _node: &str) -> Result<Option<Traces>, String> {
+pub fn start(_: &TracesTable, _node: &str, _: Option<&Security>) -> Result<Option<Traces>, String> {
     Ok(None)
 }
 

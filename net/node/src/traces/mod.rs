@@ -9,6 +9,7 @@ mod environment;
 
 use holdfast_client::address::BaseUrl;
 use holdfast_host::clock;
+use holdfast_host::tls::Security;
 mod table;
 
 pub use table::TracesTable;
@@ -72,7 +73,11 @@ pub(crate) fn check(table: &TracesTable) -> Result<TracesTable, ConfigError> {
 }
 
 /// Starts tracing if it is configured. Call it inside the runtime that serves requests.
-pub fn start(table: &TracesTable, node: &str) -> Result<Option<Traces>, String> {
+pub fn start(
+    table: &TracesTable,
+    node: &str,
+    security: Option<&Security>,
+) -> Result<Option<Traces>, String> {
     let Some(endpoint) = &table.endpoint else { return Ok(None) };
     if environment::disabled() {
         tracing::info!("tracing is disabled by OTEL_SDK_DISABLED");
@@ -80,7 +85,7 @@ pub fn start(table: &TracesTable, node: &str) -> Result<Option<Traces>, String> 
     }
     let exporter = SpanExporter::builder()
         .with_http()
-        .with_http_client(Collector::new(tokio::runtime::Handle::current()))
+        .with_http_client(Collector::new(tokio::runtime::Handle::current(), security))
         .with_endpoint(format!("{}/v1/traces", endpoint.trim_end_matches('/')))
         .build()
         .map_err(|e| format!("traces cannot be sent to {endpoint}: {e}"))?;

@@ -2,10 +2,14 @@
 
 use super::messages::{Done, Header};
 use super::methods::METHODS;
+use crate::sending::budget::{BUDGET_BYTES, Budget};
 use holdfast_host::metrics::Rpc;
 use holdfast_service::Service;
 use std::sync::{Arc, OnceLock};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
+
+/// Larger responses have their own budget, because one of them would delay all events and other reads.
+const BULK_ABOVE: usize = 8 << 20;
 
 pub(crate) struct Api {
     pub(super) service: Service,
@@ -14,16 +18,32 @@ pub(crate) struct Api {
     /// Those of the cluster and of this member.
     ids: OnceLock<(u64, u64)>,
     stop: watch::Sender<bool>,
+    /// The budget that all protocols share.
+    pub(super) responses: Arc<Budget>,
+    bulk: Arc<Budget>,
+    /// The bytes of all large requests in flight.
+    pub(super) large_requests: Arc<Semaphore>,
+    /// The bytes of all messages of streams that wait for the budget, counted as if they shared nothing.
+    pub(super) waiting: Semaphore,
 }
 
 impl Api {
-    pub(crate) fn new(service: Service) -> Self {
+    pub(crate) fn new(service: Service, responses: Arc<Budget>) -> Self {
         Self {
             rpcs: METHODS.iter().map(|it| service.metrics().rpc(it.path, it.kind())).collect(),
             service,
             ids: OnceLock::new(),
             stop: watch::Sender::new(false),
+            responses,
+            bulk: Budget::new(BUDGET_BYTES),
+            large_requests: Arc::new(Semaphore::new(128 << 20)),
+            waiting: Semaphore::new(512 << 20),
         }
+    }
+
+    /// The budget in which a response of this size is reserved.
+    pub(super) const fn budget_for(&self, bytes: usize) -> &Arc<Budget> {
+        if bytes > BULK_ABOVE { &self.bulk } else { &self.responses }
     }
 
     /// False if the cluster is known to have history off.

@@ -10,7 +10,7 @@ use super::status::{
 use crate::http::guard::{Page, REFUSED, parse_authorization};
 use crate::limits::Slot;
 use crate::remote::Remote;
-use crate::sending::budget::{BUDGET, Reservation, SMALL};
+use crate::sending::budget::{Reservation, SMALL};
 use crate::sending::{metered, over_budget};
 use axum::body::Body;
 use axum::extract::Request;
@@ -204,7 +204,8 @@ impl Call {
 
     /// The encoded request of a unary call.
     pub(super) async fn read(&mut self, max: usize) -> Result<BytesMut> {
-        receive::one(self.format, take(&mut self.body), max, &mut self.charge).await
+        let memory = &self.api.large_requests;
+        receive::one(self.format, take(&mut self.body), max, memory, &mut self.charge).await
     }
 
     /// Authenticates the caller, and only then reads its request.
@@ -230,7 +231,7 @@ impl Call {
         // Calls that kept their memory while they waited for more would block each other.
         self.reserved = None;
         if bytes > self.unreserved() {
-            self.reserved = Some(self.format.reserve(bytes).await?);
+            self.reserved = Some(self.format.reserve(&self.api, bytes).await?);
         }
         Ok(())
     }
@@ -247,8 +248,8 @@ impl Call {
         }
         let unsent = match &self.reserved {
             Some(reserved) => Some(reserved.hold(bytes)),
-            None if self.is_read => BUDGET.try_hold(bytes),
-            None => Some(BUDGET.hold(bytes)),
+            None if self.is_read => self.api.responses.try_hold(bytes),
+            None => Some(self.api.responses.hold(bytes)),
         };
         let unsent = unsent.ok_or_else(|| Code::Unavailable.with(over_budget().message))?;
         Ok(self.send(BodyStream::new(metered::buffer(unsent)).chain(stream::iter(end).map(Ok))))
@@ -259,9 +260,9 @@ impl Call {
         self,
         messages: impl Stream<Item = Result<Vec<M>>> + Send + 'static,
     ) -> Result<Response> {
-        let format = self.format;
-        let messages =
-            messages.map_err(self.ending()).and_then(move |all| pacing::encode(format, all));
+        let (api, format) = (Arc::clone(&self.api), self.format);
+        let encode = move |all| pacing::encode(Arc::clone(&api), format, all);
+        let messages = messages.map_err(self.ending()).and_then(encode);
         let (mut messages, mut stopped) = (Box::pin(messages), Box::pin(self.api.stopped()));
         let mut encoded = stream::poll_fn(move |cx| match stopped.poll_unpin(cx) {
             Poll::Ready(()) => Poll::Ready(Some(Err(STOPPED))),
@@ -292,7 +293,7 @@ impl Call {
             Poll::Ready(last)
         });
         let body = Body::new(StreamBody::new(frames.map(Ok::<_, Infallible>)));
-        Ok(self.send(BodyStream::new(metered::stream(body))))
+        Ok(self.send(BodyStream::new(metered::stream(body, &self.api.responses))))
     }
 
     pub(super) fn send(

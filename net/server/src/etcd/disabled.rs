@@ -1,6 +1,6 @@
 //! Replaces the module in a build without the `etcd` feature, where its paths are unknown routes.
 
-use crate::limits::Allowance;
+use crate::limits::{Allowance, Limits};
 use crate::remote::Remote;
 use axum::extract::Request;
 use axum::response::Response;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 pub(crate) enum Api {}
 
-pub(crate) fn api(_: Service) -> Option<Arc<Api>> {
+pub(crate) fn api(_: Service, _: &Limits) -> Option<Arc<Api>> {
     None
 }
 

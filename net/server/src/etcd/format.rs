@@ -1,8 +1,9 @@
 //! How messages and errors are encoded in gRPC and in the JSON gateway.
 
+use super::api::Api;
 use super::json::Json;
 use super::status::{Code, Result, Status};
-use crate::sending::budget::{Reservation, reserve};
+use crate::sending::budget::Reservation;
 use crate::sending::{over_budget, with_common_headers};
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
@@ -54,10 +55,11 @@ impl Format {
 
     /// Waits for memory for a response with this many bytes of records. etcd's Go client retries a read only after
     /// `Unavailable`.
-    pub(super) async fn reserve(self, bytes: usize) -> Result<Reservation> {
+    pub(super) async fn reserve(self, api: &Api, bytes: usize) -> Result<Reservation> {
         let busy =
             || Status { may_commit: Some(false), ..Code::Unavailable.with(over_budget().message) };
-        Box::pin(reserve(bytes.saturating_mul(self.expansion()))).await.ok_or_else(busy)
+        let bytes = bytes.saturating_mul(self.expansion());
+        Box::pin(api.budget_for(bytes).reserve(bytes)).await.ok_or_else(busy)
     }
 
     /// Encodes the response of a unary call, or consecutive responses of a stream.

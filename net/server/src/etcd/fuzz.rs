@@ -38,7 +38,8 @@ pub fn check(data: &[u8]) {
         Format::Grpc => split_frame(body).filter(|(_, rest)| rest.is_empty()).map(|it| it.0),
         Format::Json => Some(body),
     };
-    let unary = RUNTIME.block_on(one(format, chunked(), max, &mut Charge::default()));
+    let memory = std::sync::Arc::new(tokio::sync::Semaphore::new(body.len()));
+    let unary = RUNTIME.block_on(one(format, chunked(), max, &memory, &mut Charge::default()));
     assert_eq!(unary.as_deref().ok(), expected.filter(|_| body.len() <= max));
     // Skipping the prefix lets the fuzzer change the length of a message.
     let payload = if format == Format::Grpc { body.get(PREFIX..).unwrap_or(&[]) } else { body };

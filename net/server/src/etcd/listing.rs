@@ -3,6 +3,7 @@
 //! The client receives one message. It is read in pages at one revision, and each page is sent before the next is read.
 //! gRPC announces the length of a message, so there the pages are read twice.
 
+use super::api::Api;
 use super::call::Call;
 use super::format::{Format, PREFIX};
 use super::json::Json;
@@ -17,7 +18,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_service::mvcc::{
     Failure, Op, OpResult, Queried, Range, RangeResult, Rejection, Room, Select, SortBy, Txn,
 };
-use holdfast_service::{Consistency, Context, Service};
+use holdfast_service::{Consistency, Context};
 use http_body_util::BodyStream;
 use hyper::body::Frame;
 use prost::Message;
@@ -34,7 +35,7 @@ pub(super) fn serves(range: &Range) -> bool {
 
 #[derive(Clone)]
 struct Pages {
-    service: Service,
+    api: Arc<Api>,
     cx: Context,
     consistency: Consistency,
     format: Format,
@@ -47,7 +48,7 @@ struct Pages {
 impl Pages {
     async fn read(&self, range: Range, room: Room) -> Result<RangeResult> {
         let txn = Arc::new(Txn::of(Op::Range(range)));
-        match self.service.query(&self.cx, txn, self.consistency, room).await {
+        match self.api.service.query(&self.cx, txn, self.consistency, room).await {
             Ok(Queried::Done(mut result)) => match result.results.pop() {
                 Some(OpResult::Range(page)) => Ok(page),
                 _ => Err(Code::Internal.with("the range has no result")),
@@ -63,7 +64,7 @@ impl Pages {
     /// The next records, and the memory that is reserved for them.
     async fn next(&mut self) -> Result<Option<(RangeResponse, Reservation)>> {
         let Some(mut range) = self.rest.take() else { return Ok(None) };
-        let reserved = self.format.reserve(PAGE_BYTES).await?;
+        let reserved = self.format.reserve(&self.api, PAGE_BYTES).await?;
         let page = Range { limit: Some(u64::MAX), ..range.clone() };
         let RangeResult { records, more, .. } = self.read(page, Room::Page(PAGE_BYTES)).await?;
         let Some(last) = records.last() else { return Ok(None) };
@@ -115,9 +116,8 @@ pub(super) async fn reply(
     range: Range,
     consistency: Consistency,
 ) -> Result<Response> {
-    let (service, format, is_pinned) =
-        (call.api.service.clone(), call.format, range.revision.is_some());
-    let mut pages = Pages { service, cx, consistency, format, rest: None, is_pinned };
+    let (api, format, is_pinned) = (Arc::clone(&call.api), call.format, range.revision.is_some());
+    let mut pages = Pages { api, cx, consistency, format, rest: None, is_pinned };
     let counted = Range { select: Select::Count, ..range.clone() };
     let RangeResult { revision, count, .. } = pages.read(counted, Room::Reserved(0)).await?;
     pages.rest = Some(Range { revision: range.revision.or(Some(revision)), ..range });

@@ -28,7 +28,7 @@ mod watch;
 pub(crate) use api::Api;
 
 use crate::http::guard::REFUSED;
-use crate::limits::{Allowance, Class};
+use crate::limits::{Allowance, Class, Limits};
 use crate::remote::Remote;
 use axum::extract::Request;
 use axum::http::header::{ALLOW, CONTENT_TYPE};
@@ -46,8 +46,8 @@ use std::sync::Arc;
 use tracking::{Tracker, rejected};
 
 /// The API of a node, if the build has it.
-pub(crate) fn api(service: Service) -> Option<Arc<Api>> {
-    Some(Arc::new(Api::new(service)))
+pub(crate) fn api(service: Service, limits: &Limits) -> Option<Arc<Api>> {
+    Some(Arc::new(Api::new(service, Arc::clone(&limits.responses))))
 }
 
 fn gateway_path(path: &str) -> Option<&str> {

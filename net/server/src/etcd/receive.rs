@@ -9,26 +9,25 @@ use holdfast_service::mvcc::{DEPTH_MAX, PARTS_MAX, REQUEST_BYTES_MAX, Rejection}
 use http_body_util::BodyExt;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use serde::de::IgnoredAny;
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The limit of a message in a stream, or from an unauthenticated caller. Such messages bypass [`MEMORY`].
+/// The limit of a message in a stream, or from an unauthenticated caller. Such messages need no [`Charge`].
 pub(super) const SMALL_MAX: usize = 16 << 10;
 /// The limit of other messages. It leaves room for Base64 and field names.
 pub(super) const LARGE_MAX: usize = 2 * REQUEST_BYTES_MAX;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The bytes of all large requests in flight in this process.
-static MEMORY: Semaphore = Semaphore::const_new(128 << 20);
-
-/// A request's share of [`MEMORY`].
+/// A request's share of the memory for large requests.
 #[derive(Default)]
-pub(super) struct Charge(Option<SemaphorePermit<'static>>);
+pub(super) struct Charge(Option<OwnedSemaphorePermit>);
 
 impl Charge {
     /// Does not wait: an unread body would block the flow control window of the requests that hold the memory.
-    fn add(&mut self, bytes: usize) -> Result<()> {
-        let more = u32::try_from(bytes).ok().and_then(|bytes| MEMORY.try_acquire_many(bytes).ok());
+    fn add(&mut self, memory: &Arc<Semaphore>, bytes: usize) -> Result<()> {
+        let take = |bytes| Arc::clone(memory).try_acquire_many_owned(bytes).ok();
+        let more = u32::try_from(bytes).ok().and_then(take);
         let more = more.ok_or_else(|| NOT_SENT.because("too many large requests are in flight"))?;
         match &mut self.0 {
             Some(held) => held.merge(more),
@@ -79,6 +78,7 @@ pub(super) async fn one(
     format: Format,
     mut body: Body,
     max: usize,
+    memory: &Arc<Semaphore>,
     charge: &mut Charge,
 ) -> Result<BytesMut> {
     let mut bytes = BytesMut::new();
@@ -86,7 +86,7 @@ pub(super) async fn one(
         while let Some(chunk) = chunk(&mut body).await? {
             match bytes.len() + chunk.len() {
                 total if total > max => return Err(too_large(max)),
-                total if total > SMALL_MAX => charge.add(chunk.len())?,
+                total if total > SMALL_MAX => charge.add(memory, chunk.len())?,
                 _ => {}
             }
             bytes.extend_from_slice(&chunk);

@@ -357,5 +357,5 @@ fn assert_lacks(path: &Path, words: &[&str]) {
 #[test]
 fn the_protocols_reach_the_store_only_through_the_service() {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    assert_lacks(&source, &["::store", "::reading", ".view()", ".propose(", ".auth()"]);
+    assert_lacks(&source, &["::store", "::reading", ".view()", ".reader", ".propose(", ".auth()"]);
 }

@@ -20,13 +20,10 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 use std::fmt;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::SemaphorePermit;
 
 /// Largest body. A compare-and-set of the largest values fits, however they are escaped.
 const BATCH_MAX: usize = 1 << 20;
-/// The total memory for the bodies of all such requests in flight, in KiB.
-const BODIES_KIB: usize = 64 << 10;
-static BODIES: Semaphore = Semaphore::const_new(BODIES_KIB);
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -137,16 +134,17 @@ fn outcome(result: Result<Done, holdfast_node::error::Error>) -> Value {
 
 /// Reads a large JSON body, and reserves its share of the memory for such bodies.
 pub(super) async fn large_json(
+    service: &Service,
     body: Body,
     most: usize,
-) -> Result<(Option<SemaphorePermit<'static>>, Bytes), ApiError> {
+) -> Result<(Option<SemaphorePermit<'_>>, Bytes), ApiError> {
     let size = body.size_hint();
     let expected = size.upper().map_or(most as u64, |upper| upper.min(most as u64));
     let room = u32::try_from(expected >> 10).unwrap_or(u32::MAX).saturating_add(1);
     // An oversized body gets "too large" instead of "busy", because a retry cannot help.
     let fits = size.lower() <= most as u64;
-    let room = fits.then(|| BODIES.try_acquire_many(room).map_err(|_| ApiError::busy()));
-    let room = room.transpose()?;
+    let room = fits.then(|| service.bodies_kib().try_acquire_many(room));
+    let room = room.transpose().map_err(|_| ApiError::busy())?;
     let body = read_body(body, most, ApiError::too_large(most)).await?;
     Ok((room, strip_bom(body)))
 }
@@ -158,7 +156,7 @@ pub(super) async fn batch(
     body: Body,
 ) -> Result<Json<Value>, ApiError> {
     let cx = cx.with_timeout(query?.timeout_ms);
-    let (_room, body) = large_json(body, BATCH_MAX).await?;
+    let (_room, body) = large_json(&service, body, BATCH_MAX).await?;
     let Batch { writes } = serde_json::from_slice(&body)
         .map_err(|e| ApiError::invalid(format!("the body must be {{\"writes\": [...]}}: {e}")))?;
     let results = service.batch(&cx, writes.into_iter().map(Write::decode)).await?;

@@ -218,7 +218,7 @@ pub(super) async fn txn(
     body: Body,
 ) -> Result<Json<Transacted>, ApiError> {
     let cx = cx.with_timeout(query?.timeout_ms);
-    let (_room, body) = large_json(body, BODY_MAX).await?;
+    let (_room, body) = large_json(&service, body, BODY_MAX).await?;
     let wrong = |why: &dyn fmt::Display| {
         let form = r#"{"compare": [...], "then": [...], "else": [...]}"#;
         ApiError::invalid(format!("the body must be {form}: {why}"))

@@ -108,11 +108,12 @@ impl Service<Request<Incoming>> for Requests {
             Ok(slot) => slot,
             Err(why) => {
                 let rejection = with_common_headers(ApiError::from(why).into_response());
-                return Box::pin(request_info.prepare(rejection).map(close).map(finish));
+                return Box::pin(request_info.prepare_small(rejection).map(close).map(finish));
             }
         };
+        let budget = Arc::clone(&self.app.allowance.limits.responses);
         Box::pin(async move {
-            let response = request_info.prepare(app.respond(request).await).await;
+            let response = request_info.prepare(app.respond(request).await, &budget).await;
             if response.body().size_hint().exact().is_some() {
                 return finish(response);
             }
@@ -165,7 +166,8 @@ pub(super) async fn serve(
         (Protocol::Tls, _) => reject_tls(&mut socket.stream).await,
         (Protocol::Binary, Some(node)) => {
             let service = holdfast_service::Service::new(node);
-            Box::pin(binary::serve(socket, from, service, state, stop)).await
+            let limits = Arc::clone(&app.allowance.limits);
+            Box::pin(binary::serve(socket, from, service, limits, state, stop)).await
         }
         _ => Box::pin(serve_http1(socket, from, app, state, stop)).await,
     }

@@ -177,13 +177,14 @@ impl Service<Request<Incoming>> for Requests {
             Ok(slot) => slot,
             Err(why) => {
                 let rejection = with_common_headers(ApiError::from(why).into_response());
-                return Box::pin(request_info.prepare(rejection).map(Ok));
+                return Box::pin(request_info.prepare_small(rejection).map(Ok));
             }
         };
         let in_flight = InFlight::new(&self.count, &self.state);
         let app = Arc::clone(&self.app.dispatch);
+        let budget = Arc::clone(&self.app.allowance.limits.responses);
         Box::pin(async move {
-            let response = request_info.prepare(app.respond(request).await).await;
+            let response = request_info.prepare(app.respond(request).await, &budget).await;
             // A streamed response keeps its request in flight until it ends.
             let in_flight =
                 Some(in_flight).filter(|_| response.body().size_hint().exact().is_none());
@@ -263,7 +264,7 @@ pub(super) async fn reject(mut socket: Socket, error: ApiError) -> io::Result<()
         let request_info = RequestInfo::of(&request);
         drop(DrainedBody(Some(request.into_body())));
         let response = with_common_headers(error.clone().into_response());
-        async move { Ok::<_, Infallible>(request_info.prepare(response).await) }
+        async move { Ok::<_, Infallible>(request_info.prepare_small(response).await) }
     });
     let mut connection =
         builder(TokioExecutor::new()).serve_connection(TokioIo::new(&mut socket), response);

@@ -120,11 +120,12 @@ impl Server {
         let allowed = files.connections(connections);
         let security = node.as_ref().and_then(|node| node.security().cloned());
         let security = security.filter(|security| security.plan().http());
+        let limits = Arc::new(Limits::new(connections, allowed, Arc::clone(&metrics)));
         let shared = Shared {
             dispatch: Arc::new(dispatch),
-            etcd: node.clone().and_then(|node| etcd::api(Service::new(node))),
+            etcd: node.clone().and_then(|node| etcd::api(Service::new(node), &limits)),
             node,
-            limits: Arc::new(Limits::new(connections, allowed, Arc::clone(&metrics))),
+            limits,
             files,
             security,
             log_limiter: LogLimiter::default(),

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use holdfast_host::internal::LogLimiter;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
@@ -23,19 +23,14 @@ const STALLED_AFTER: Duration = Duration::from_secs(2);
 /// How long a response waits for its reservation.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 const CHECK_EVERY: Duration = Duration::from_millis(5);
-/// Larger reservations are made in [`BULK`].
-const BULK_ABOVE: usize = 8 << 20;
-
-/// The budget of this process.
-pub(crate) static BUDGET: Budget = Budget::new(64 << 20);
-/// The largest responses have their own budget, because one of them would delay all events and other reads.
-static BULK: Budget = Budget::new(64 << 20);
-static LOGGED: LazyLock<LogLimiter> = LazyLock::new(LogLimiter::default);
+/// The size of a budget.
+pub(crate) const BUDGET_BYTES: usize = 64 << 20;
 
 pub(crate) struct Budget {
     ledger: Mutex<Ledger>,
     /// Reservations are made in order, so that small ones cannot starve a large one.
     turn: tokio::sync::Mutex<()>,
+    logged: LogLimiter,
 }
 
 struct Ledger {
@@ -54,7 +49,7 @@ struct Held {
 
 /// A response that the budget holds. Dropping it releases the memory.
 pub(crate) struct Unsent {
-    budget: &'static Budget,
+    budget: Arc<Budget>,
     id: u64,
     sent: usize,
     length: usize,
@@ -62,15 +57,8 @@ pub(crate) struct Unsent {
 
 /// Memory for a response that is being built. Dropping it releases the memory.
 pub(crate) struct Reservation {
-    budget: &'static Budget,
+    budget: Arc<Budget>,
     bytes: usize,
-}
-
-/// Waits for memory for a response of this size. Returns `None` if the wait times out.
-#[cfg_attr(not(feature = "etcd"), expect(dead_code, reason = "only etcd's API reserves"))]
-pub(crate) async fn reserve(bytes: usize) -> Option<Reservation> {
-    let budget = if bytes > BULK_ABOVE { &BULK } else { &BUDGET };
-    budget.reserve(bytes).await
 }
 
 impl Ledger {
@@ -106,9 +94,10 @@ impl Ledger {
 }
 
 impl Budget {
-    const fn new(limit: usize) -> Self {
+    pub(crate) fn new(limit: usize) -> Arc<Self> {
         let ledger = Ledger { limit, used: 0, reserved: 0, last_id: 0, held: BTreeMap::new() };
-        Self { ledger: Mutex::new(ledger), turn: tokio::sync::Mutex::const_new(()) }
+        let (turn, logged) = Default::default();
+        Arc::new(Self { ledger: Mutex::new(ledger), turn, logged })
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
@@ -119,7 +108,7 @@ impl Budget {
     fn with_room(&self, bytes: usize, idle: Duration) -> Option<MutexGuard<'_, Ledger>> {
         let mut ledger = self.ledger();
         if ledger.used + ledger.reserved + bytes.min(ledger.limit) > ledger.limit
-            && LOGGED.is_due("responses", "full")
+            && self.logged.is_due("responses", "full")
         {
             tracing::warn!(
                 "unsent responses have reached the budget of {} MiB; disconnecting stalled clients and delaying \
@@ -137,7 +126,8 @@ impl Budget {
     }
 
     /// Waits until `bytes` more fit, and reserves them. Returns `None` if the wait times out.
-    pub(crate) async fn reserve(&'static self, bytes: usize) -> Option<Reservation> {
+    #[cfg_attr(not(feature = "etcd"), expect(dead_code, reason = "only etcd's API reserves"))]
+    pub(crate) async fn reserve(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
         let wait = async {
             let _turn = self.turn.lock().await;
             loop {
@@ -150,35 +140,35 @@ impl Budget {
         timeout(WAIT_MAX, wait).await.ok()
     }
 
-    fn try_reserve(&'static self, bytes: usize) -> Option<Reservation> {
+    fn try_reserve(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
         let mut ledger = self.with_room(bytes, STALLED_AFTER)?;
         let bytes = bytes.min(ledger.limit);
         ledger.reserved += bytes;
-        Some(Reservation { budget: self, bytes })
+        Some(Reservation { budget: Arc::clone(self), bytes })
     }
 
     /// Holds a response that the client can request again. Returns `None` if clients that are still reading use the
     /// budget.
-    pub(crate) fn try_hold(&'static self, bytes: Bytes) -> Option<Unsent> {
+    pub(crate) fn try_hold(self: &Arc<Self>, bytes: Bytes) -> Option<Unsent> {
         self.insert(bytes, STALLED_AFTER)
     }
 
     /// Holds a response that cannot be rejected, such as the result of a write. Evicts the slowest readers if needed.
-    pub(crate) fn hold(&'static self, bytes: Bytes) -> Unsent {
+    pub(crate) fn hold(self: &Arc<Self>, bytes: Bytes) -> Unsent {
         self.insert(bytes, Duration::ZERO).expect("every other response can be evicted")
     }
 
-    fn insert(&'static self, bytes: Bytes, idle: Duration) -> Option<Unsent> {
+    fn insert(self: &Arc<Self>, bytes: Bytes, idle: Duration) -> Option<Unsent> {
         let mut ledger = self.with_room(bytes.len(), idle)?;
         Some(self.add(&mut ledger, bytes))
     }
 
-    fn add(&'static self, ledger: &mut Ledger, bytes: Bytes) -> Unsent {
+    fn add(self: &Arc<Self>, ledger: &mut Ledger, bytes: Bytes) -> Unsent {
         let (id, length) = (ledger.last_id + 1, bytes.len());
         ledger.last_id = id;
         ledger.used += length;
         ledger.held.insert(id, Held { bytes, read_at: Instant::now() });
-        Unsent { budget: self, id, sent: 0, length }
+        Unsent { budget: Arc::clone(self), id, sent: 0, length }
     }
 }
 
@@ -241,40 +231,40 @@ mod tests {
 
     #[test]
     fn only_stalled_responses_are_evicted_for_a_read() {
-        static FOUR: Budget = Budget::new(4 * SMALL);
-        let (mut first, mut second) = (FOUR.hold(chunks(2)), FOUR.hold(chunks(2)));
+        let four = Budget::new(4 * SMALL);
+        let (mut first, mut second) = (four.hold(chunks(2)), four.hold(chunks(2)));
         let start = Instant::now();
         let later = start + STALLED_AFTER;
-        FOUR.ledger().held.get_mut(&first.id).expect("held").read_at = later;
-        assert!(!FOUR.ledger().make_room(3 * SMALL, STALLED_AFTER, later));
-        assert_eq!(FOUR.ledger().used, 4 * SMALL, "a rejected read evicts nothing");
-        assert!(FOUR.ledger().make_room(SMALL, STALLED_AFTER, later));
+        four.ledger().held.get_mut(&first.id).expect("held").read_at = later;
+        assert!(!four.ledger().make_room(3 * SMALL, STALLED_AFTER, later));
+        assert_eq!(four.ledger().used, 4 * SMALL, "a rejected read evicts nothing");
+        assert!(four.ledger().make_room(SMALL, STALLED_AFTER, later));
         assert!(second.chunk().is_err());
         let sent: Vec<_> = std::iter::from_fn(|| first.chunk().expect("held")).collect();
         assert_eq!(sent.concat(), chunks(2));
-        assert_eq!(FOUR.ledger().used, 0);
+        assert_eq!(four.ledger().used, 0);
     }
 
     #[test]
     fn a_reservation_keeps_out_reads_but_not_the_result_of_a_write() {
-        static FOUR: Budget = Budget::new(4 * SMALL);
-        let reserved = FOUR.try_reserve(3 * SMALL).expect("an empty budget");
-        assert!(FOUR.try_reserve(2 * SMALL).is_none() && FOUR.try_hold(chunks(2)).is_none());
-        drop(FOUR.hold(chunks(2)));
+        let four = Budget::new(4 * SMALL);
+        let reserved = four.try_reserve(3 * SMALL).expect("an empty budget");
+        assert!(four.try_reserve(2 * SMALL).is_none() && four.try_hold(chunks(2)).is_none());
+        drop(four.hold(chunks(2)));
         let unsent = reserved.hold(chunks(1));
         drop(reserved);
-        assert!(FOUR.try_reserve(3 * SMALL).is_some(), "the unused part is released");
+        assert!(four.try_reserve(3 * SMALL).is_some(), "the unused part is released");
         drop(unsent);
-        assert!(FOUR.try_reserve(9 * SMALL).is_some(), "a single response may exceed the limit");
+        assert!(four.try_reserve(9 * SMALL).is_some(), "a single response may exceed the limit");
     }
 
     #[test]
     fn a_response_that_cannot_be_rejected_evicts_others_even_if_it_exceeds_the_limit() {
-        static TWO: Budget = Budget::new(2 * SMALL);
-        let (mut small, large) = (TWO.hold(chunks(1)), TWO.hold(chunks(3)));
+        let two = Budget::new(2 * SMALL);
+        let (mut small, large) = (two.hold(chunks(1)), two.hold(chunks(3)));
         assert!(small.chunk().is_err());
-        assert_eq!(TWO.ledger().used, 3 * SMALL);
+        assert_eq!(two.ledger().used, 3 * SMALL);
         drop((small, large));
-        assert_eq!(TWO.ledger().used, 0);
+        assert_eq!(two.ledger().used, 0);
     }
 }

@@ -1,6 +1,6 @@
 //! Response bodies whose large frames are held in the memory budget.
 
-use super::budget::{BUDGET, SMALL, Unsent, too_slow};
+use super::budget::{Budget, SMALL, Unsent, too_slow};
 use crate::connection::STALL_TIMEOUT;
 use axum::body::Body;
 use bytes::Bytes;
@@ -40,8 +40,8 @@ impl hyper::body::Body for Buffer {
 
 /// A body of unknown length. Its producer is dropped if the client stalls, which releases resources such as a
 /// watcher slot. The connection cannot do that under HTTP/2, where its other streams may be healthy.
-pub(crate) fn stream(body: Body) -> Body {
-    let producer = Producer { body, unsent: None, blocked_since: None };
+pub(crate) fn stream(body: Body, budget: &Arc<Budget>) -> Body {
+    let producer = Producer { body, budget: Arc::clone(budget), unsent: None, blocked_since: None };
     let producer = Arc::new(Mutex::new(Some(producer)));
     let mut watchdog = JoinSet::new();
     watchdog.spawn(drop_if_stalled(Arc::downgrade(&producer)));
@@ -56,6 +56,7 @@ struct Streamed {
 
 struct Producer {
     body: Body,
+    budget: Arc<Budget>,
     /// The rest of a large frame.
     unsent: Option<Unsent>,
     /// When the connection took a frame, unless it is already waiting for the next one.
@@ -73,7 +74,7 @@ impl Producer {
             self.unsent = None;
             match ready!(hyper::body::Body::poll_frame(Pin::new(&mut self.body), cx)) {
                 Some(Ok(frame)) if frame.data_ref().is_some_and(|data| data.len() > SMALL) => {
-                    self.unsent = frame.into_data().ok().map(|data| BUDGET.hold(data));
+                    self.unsent = frame.into_data().ok().map(|data| self.budget.hold(data));
                 }
                 other => return Poll::Ready(other),
             }

@@ -94,7 +94,7 @@ impl Service {
 
     /// The shortest TTL of these leases on this replica. A lease that it cannot read counts as zero.
     async fn shortest_ttl(&self, ids: Vec<LeaseId>) -> Duration {
-        let Some(view) = self.node.view() else { return Duration::ZERO };
+        let Some(view) = self.node.reader() else { return Duration::ZERO };
         let shortest = reading(view, move |view| {
             let ttl = |id| Some(view.lease(id, false).ok()?.value.ok()?.lease?.ttl);
             ids.into_iter().map(|id| ttl(id).unwrap_or(0)).min()

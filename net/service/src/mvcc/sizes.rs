@@ -48,7 +48,7 @@ impl Service {
     pub async fn response_bytes(&self, cx: &Context, txn: &Txn) -> Result<usize, Error> {
         let reads: Vec<_> = operations(txn).into_iter().filter_map(returned).collect();
         let is_admitted = || txn.validate().is_ok() && rights::must_run(cx.caller(), txn).is_ok();
-        let Some(view) = self.node.view().filter(|_| !reads.is_empty() && is_admitted()) else {
+        let Some(view) = self.node.reader().filter(|_| !reads.is_empty() && is_admitted()) else {
             return Ok(0);
         };
         let is_single = |range: &Range| range.keys.end == RangeEnd::Single;

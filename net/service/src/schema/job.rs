@@ -5,12 +5,12 @@ use super::{Outcome, Unchecked, worker};
 use bytes::Bytes;
 use holdfast_explain::schema::{DeadlineExceeded, limit_time};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-/// Concurrent jobs, and how long another one waits for its turn.
-static PLACES: Semaphore = Semaphore::const_new(2);
+/// How long a job waits for its turn.
 const PLACE_WITHIN: Duration = Duration::from_secs(5);
 /// Stack of a job: a chain of references can be as long as the schema. Only the used part takes memory.
 const STACK: usize = 512 << 20;
@@ -25,8 +25,12 @@ pub(super) struct Job {
 }
 
 /// Compiles the schema, and validates the document if there is one. Both must be valid JSON.
-pub(crate) async fn check(schema: Bytes, document: Option<Bytes>) -> Outcome {
-    let place = timeout(PLACE_WITHIN, PLACES.acquire()).await;
+pub(crate) async fn check(
+    places: &Arc<Semaphore>,
+    schema: Bytes,
+    document: Option<Bytes>,
+) -> Outcome {
+    let place = timeout(PLACE_WITHIN, Arc::clone(places).acquire_owned()).await;
     let place = place.ok().and_then(Result::ok).ok_or(Unchecked::Busy)?;
     let job = Job { schema, document };
     if worker::is_available() {
@@ -66,12 +70,13 @@ fn in_process(job: &Job) -> Outcome {
 
 #[cfg(test)]
 mod tests {
-    use super::{Outcome, Unchecked};
+    use super::{Outcome, Semaphore, Unchecked};
     use crate::schema::evaluate::PATTERNS_MAX;
     use serde_json::{Value, json};
 
     async fn check(schema: Value, document: Option<Value>) -> Outcome {
-        super::check(schema.to_string().into(), document.map(|it| it.to_string().into())).await
+        let document = document.map(|it| it.to_string().into());
+        super::check(&Semaphore::new(1).into(), schema.to_string().into(), document).await
     }
 
     #[tokio::test]

@@ -21,7 +21,7 @@ const FIRST_GROUP: u64 = 1000;
 
 /// A request to the streams group, with its deadline.
 pub(super) struct GroupRequest<'a> {
-    node: &'a Node,
+    pub(super) node: &'a Node,
     until: Instant,
 }
 

@@ -134,10 +134,11 @@ impl Service {
         group_request.fresh(&group, query.level).await?;
         let history = format!("{:016x}", node.history_id() ^ group.number());
         query.check_history(&history)?;
+        let view = node.reader_of(group.view());
         let (mut incarnation, mut cx) = (query.incarnation, cx.clone());
         loop {
             let (of, at) = (name.clone(), from.clone().unwrap_or(Position::After(0)));
-            let found = reading(group.view(), move |view| view.events(&of, &at, limit)).await??;
+            let found = reading(&view, move |view| view.events(&of, &at, limit)).await??;
             cx.recheck(node).await?;
             let read = found.value.ok_or_else(|| not_found(&name))?;
             must_be(&name, incarnation.replace(read.stream.incarnation), read.stream.incarnation)?;
@@ -196,7 +197,7 @@ async fn submit_without_waiting(target: &Target<'_>, append: Append) -> Result<(
         return Err(Error::invalid(why));
     }
     let group = target.group().await?;
-    let mut verdict = Ok(());
+    let (view, mut verdict) = (target.group_request.node.reader_of(group.view()), Ok(()));
     // This node may be behind the one that created or altered the stream.
     for level in [Consistency::Local, Consistency::Linearizable] {
         if level == Consistency::Linearizable {
@@ -204,7 +205,7 @@ async fn submit_without_waiting(target: &Target<'_>, append: Append) -> Result<(
         }
         let name = target.name.clone();
         let read = move |view: &holdfast_fsm::View| view.events(&name, &Position::After(0), 0);
-        verdict = match reading(group.view(), read).await??.value.map(|found| found.stream) {
+        verdict = match reading(&view, read).await??.value.map(|found| found.stream) {
             None => Err(not_found(&target.name)),
             Some(it) if it.settings.min_ack > Ack::None => Err(broken(StreamRule::Ack)),
             Some(it) => must_be(&target.name, target.incarnation, it.incarnation),

@@ -7,7 +7,6 @@ use futures_util::future::join_all;
 use holdfast_consensus::{MemberId, Membership};
 use holdfast_env as env;
 use holdfast_host::clock;
-use holdfast_node::client;
 use holdfast_node::node::Node;
 use hyper::Method;
 use serde_json::Value;
@@ -95,7 +94,7 @@ async fn report(node: &Node, member: MemberId, group: u64) -> Report {
     let silent = if peer.connections > 0 { Report::Missing } else { Report::Down };
     let proof = node.sign_request(&Method::GET, LOCAL_STATUS).await;
     let asked =
-        client::once_as(proof, &peer.hello.http, Method::GET, LOCAL_STATUS, RESPONSE_TIMEOUT);
+        node.http.once_as(proof, &peer.hello.http, Method::GET, LOCAL_STATUS, RESPONSE_TIMEOUT);
     let Ok(Ok(answer)) = env::timeout(RESPONSE_TIMEOUT, asked).await else { return silent };
     let status = answer.json();
     if status["member"] != member.to_string() {

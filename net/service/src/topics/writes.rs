@@ -81,7 +81,7 @@ impl Service {
         let NewTopic { name, partitions, retention_ms, .. } = new;
         let schema = new.schema.map(|schema| Bytes::from(schema.to_string()));
         if let Some(schema) = &schema {
-            require_usable(schema).await?;
+            require_usable(&self.node, schema).await?;
         }
         let owner = self.find_owner(cx, new.owner).await;
         let with = TopicChange {
@@ -175,7 +175,8 @@ impl Service {
         let (wanted, incarnation) = (PAGE.min(topic.partitions as usize), topic.incarnation);
         let until = clock::instant() + Duration::from_millis(within_ms).min(OWNERS_WITHIN_MAX);
         loop {
-            let view = self.node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
+            let view =
+                self.node.reader().ok_or_else(|| Error::not_ready("the store is not open"))?;
             let name = topic.name.clone();
             let found = reading(view, move |view| assignments(view, &name, incarnation)).await??;
             let found: Vec<Owner> = found.map(Into::into).collect();
@@ -383,7 +384,8 @@ impl Service {
         if let TopicOperation::Topic(TopicCommand::AddSchema(_)) | TopicOperation::Child(_) =
             command.operation
         {
-            let view = self.node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
+            let view =
+                self.node.reader().ok_or_else(|| Error::not_ready("the store is not open"))?;
             let caller = cx.caller().clone();
             command = scanning(view, move |view| checks::check(view, &caller, command)).await??;
         }

@@ -51,7 +51,7 @@ async fn find<T: DeserializeOwned + Send + 'static>(
     node: &Node,
     key: &str,
 ) -> Result<Option<Stored<T>>, Error> {
-    let view = node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
+    let view = node.reader().ok_or_else(|| Error::not_ready("the store is not open"))?;
     let key = key.to_owned();
     Ok(reading(view, move |view| records::read(view, &key)).await??)
 }
@@ -61,7 +61,7 @@ async fn all<T: DeserializeOwned + Send + 'static>(
     node: &Node,
     prefix: String,
 ) -> Result<Vec<(String, T)>, Error> {
-    let view = node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
+    let view = node.reader().ok_or_else(|| Error::not_ready("the store is not open"))?;
     let read = move |view: &View| -> Result<Vec<(String, T)>, RecordError> {
         let (mut found, mut after) = (Vec::new(), None::<Bytes>);
         loop {
@@ -423,7 +423,7 @@ pub(super) async fn has_token(node: &Node, secret: &str) -> Result<bool, Error> 
 /// Removes the expired tokens among those that sort just after `hash`. Hashes are random, so new
 /// tokens gradually clean the whole range.
 async fn sweep(node: &Node, hash: &str, now: u64) -> Result<(), Error> {
-    let view = node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
+    let view = node.reader().ok_or_else(|| Error::not_ready("the store is not open"))?;
     let (prefix, after) = (token_key(""), token_key(hash));
     let read =
         move |view: &View| view.kv_scan(prefix.as_bytes(), Some(after.as_bytes()), SWEEP_BATCH);

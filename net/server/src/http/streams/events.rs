@@ -82,7 +82,7 @@ pub(in crate::http) async fn append(
 ) -> Result<Response, ApiError> {
     let (cx, stream) = target(cx, path?.0, query)?;
     service.may_use_stream(&cx, Access::Write, &stream.name, None)?;
-    let (_room, body) = large_json(body, BODY_MAX).await?;
+    let (_room, body) = large_json(&service, body, BODY_MAX).await?;
     let NewEvents { events, expected_version, ack } =
         object(&body, r#"{"events": [{"value": ...}], ...}"#)?;
     let value = |(place, event): (usize, NewEvent)| {

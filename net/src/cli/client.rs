@@ -1,0 +1,85 @@
+//! Connects to nodes with the certificates and tokens of this command.
+
+use super::tls;
+use bytes::Bytes;
+use holdfast_client::address::BaseUrl;
+use holdfast_node::client::{Answer, Client, ClientError};
+use holdfast_node::stderr::say;
+use hyper::Method;
+use std::collections::BTreeMap;
+use std::sync::{Once, PoisonError, RwLock};
+use std::time::Duration;
+
+/// This process's credentials by endpoint. The entry with an empty key is the default.
+static CREDENTIALS: RwLock<BTreeMap<String, String>> = RwLock::new(BTreeMap::new());
+
+/// The cluster that issued the credentials of each endpoint, where that is known.
+static ISSUERS: RwLock<BTreeMap<String, String>> = RwLock::new(BTreeMap::new());
+
+/// Sends these credentials from the next connection on.
+pub(super) fn set_credentials(authorization: BTreeMap<String, String>) {
+    set_credentials_with_issuers(authorization, BTreeMap::new());
+}
+
+/// As [`set_credentials`], but an endpoint in `issuers` gets its credentials only if it belongs to that cluster.
+pub(super) fn set_credentials_with_issuers(
+    authorization: BTreeMap<String, String>,
+    issuers: BTreeMap<String, String>,
+) {
+    for (table, entries) in [(&ISSUERS, issuers), (&CREDENTIALS, authorization)] {
+        let entries = entries.into_iter().map(|(endpoint, value)| (normalized(&endpoint), value));
+        *table.write().unwrap_or_else(PoisonError::into_inner) = entries.collect();
+    }
+}
+
+/// Invariant: a saved token is not sent to a node that reports another cluster than its issuer.
+/// Earlier releases report no cluster. There the endpoint alone decides, so that a login survives
+/// a rolling upgrade.
+pub(super) fn may_send(issuer: Option<&str>, cluster: Option<&str>) -> bool {
+    issuer.zip(cluster).is_none_or(|(issuer, cluster)| issuer == cluster)
+}
+
+/// The canonical spelling of an endpoint.
+pub(super) fn normalized(endpoint: &str) -> String {
+    BaseUrl::parse(endpoint).map_or_else(|| endpoint.to_owned(), |url| url.to_string())
+}
+
+pub(super) fn credentials_for(endpoint: &str) -> Option<String> {
+    let authorization = CREDENTIALS.read().unwrap_or_else(PoisonError::into_inner);
+    authorization.get(&normalized(endpoint)).or_else(|| authorization.get("")).cloned()
+}
+
+/// The cluster that issued the saved token of this endpoint.
+pub(super) fn issuer(endpoint: &str) -> Option<String> {
+    ISSUERS.read().unwrap_or_else(PoisonError::into_inner).get(&normalized(endpoint)).cloned()
+}
+
+/// Connects with the credentials of this endpoint, unless another cluster issued them.
+pub(super) async fn connect(endpoint: &str) -> Result<Client, ClientError> {
+    static WARNING: Once = Once::new();
+    let mut client = Client::connect_with(endpoint, tls::trusted).await?;
+    let issuer = issuer(endpoint);
+    let cluster = if issuer.is_some() { client.identify().await? } else { None };
+    if may_send(issuer.as_deref(), cluster.as_deref()) {
+        client.authorization = credentials_for(endpoint);
+    } else {
+        WARNING.call_once(|| {
+            say(format_args!(
+                "{endpoint} is not a member of the cluster that you logged in to, so the saved token is not sent; \
+                 run `holdfast login` or `holdfast logout --forget`"
+            ));
+        });
+    }
+    Ok(client)
+}
+
+/// Connects, sends one request, and closes the connection.
+pub(super) async fn once(
+    endpoint: &str,
+    method: Method,
+    path: &str,
+    body: Bytes,
+    within: Duration,
+) -> Result<Answer, ClientError> {
+    connect(endpoint).await?.request(method, path, body, within).await
+}
