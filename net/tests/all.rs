@@ -76,6 +76,7 @@ mod responses;
 mod restore;
 mod retries;
 mod schemas;
+mod shared_process;
 mod stale_access;
 mod states;
 mod strangers;
