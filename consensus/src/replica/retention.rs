@@ -177,7 +177,11 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// True if the log can continue only in its own segments. With a plan, the space for the
     /// snapshot that releases them is reserved.
     fn must_reuse_segments(&self) -> bool {
-        self.log.low_disk && self.apply.plan.is_some()
+        // The log itself reports this only in its last segment, which may not outlast a snapshot.
+        let available = self.retention.space.as_ref().and_then(|space| space.available);
+        let segment = self.retention.segments().first().map_or(0, |(_, bytes)| *bytes);
+        let is_full = self.log.low_disk || available.is_some_and(|bytes| bytes < segment);
+        is_full && self.apply.plan.is_some()
     }
 
     /// The bytes that only a new snapshot can release.
