@@ -210,6 +210,25 @@ mod tests {
         assert_eq!(admit(&a, &b), Ok(()));
     }
 
+    #[test]
+    fn only_a_live_cluster_displaces_its_rival() {
+        let member = |n: u64, cluster, size| {
+            let membership =
+                Membership::of_voters((1..=size).map(|n| (MemberId(n), format!("n{n}"))));
+            Hello { membership, ..hello(&format!("n{n}"), n, cluster) }
+        };
+        let (wiped, mut rivals) = (member(1, 8, 1), crate::rivals::Rivals::default());
+        let mut of_n2 = rivals.clone();
+        of_n2.observe(&member(2, 9, 3), &wiped);
+        assert_eq!((of_n2.names(), of_n2.displace("n2")), (vec!["n1".to_owned()], false));
+        for (peer, displaces) in
+            [(member(2, 9, 3), false), (member(3, 9, 3), true), (member(3, 0, 0), false)]
+        {
+            rivals.observe(&wiped, &peer);
+            assert_eq!(rivals.displace("n1"), displaces);
+        }
+    }
+
     /// A change to a valid hello, and a predicate for the expected rejection.
     type Case = (fn(&mut Hello), fn(&HelloRefusal) -> bool);
 

@@ -100,6 +100,8 @@ pub mod message;
 pub mod quorum;
 pub mod reconcile;
 pub mod replica;
+#[doc(hidden)]
+pub mod rivals;
 pub mod rng;
 pub mod testimony;
 pub mod traits;

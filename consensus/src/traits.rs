@@ -281,6 +281,13 @@ pub trait StateMachine: Send + 'static {
         let _ = view;
         0
     }
+    /// No replica may replay the entries up to this index, for example because a later build could
+    /// misread them. The driver takes a snapshot that covers them, and treats them as compacted. The
+    /// driver's thread calls this often, so it must not block.
+    fn replay_floor(view: &Self::View) -> Index {
+        let _ = view;
+        Index(0)
+    }
     /// Returns the net number of bytes by which entries have grown the state since it was opened.
     /// `reopen` and `adopt` do not reset it. The driver uses it to predict the size of the next
     /// snapshot, so an estimate is enough. The driver's thread calls this often, so it must not block.

@@ -288,7 +288,7 @@ impl Core {
         }
     }
 
-    fn on_compacted(&mut self, first: Index) {
+    pub(crate) fn on_compacted(&mut self, first: Index) {
         let shared = &mut self.shared;
         if first.prev() > shared.commit() {
             return shared.drop_with("compacted-above-commit");

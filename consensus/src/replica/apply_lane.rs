@@ -469,7 +469,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
         match kind {
             JobKind::Pin => self.on_snapshot_failed(&fault),
-            JobKind::Restore | JobKind::Adopt => self.abandon_restore(),
+            JobKind::Restore | JobKind::Adopt => {
+                self.build.unreadable |= matches!(fault, StoreFault::Snapshot(_));
+                self.abandon_restore();
+            }
             _ => {}
         }
         let reopen = !matches!(fault, StoreFault::Log(_) | StoreFault::Snapshot(_));

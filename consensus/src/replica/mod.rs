@@ -504,6 +504,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 break;
             }
             self.pump_log();
+            self.hide_unreplayable();
             self.pump_state_repair();
             self.pump_apply();
             self.pump_receiving();

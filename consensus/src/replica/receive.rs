@@ -350,7 +350,6 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             return;
         }
         self.install = Install::Idle;
-        self.build.unreadable |= matches!(fault, StoreFault::Snapshot(_));
         self.on_copy_failed(fault);
     }
 

@@ -89,7 +89,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// its replacement would not be older. A snapshot that was corrupt at startup is replaced too,
     /// because peers may need the compacted entries.
     fn snapshot_wanted(&self) -> bool {
-        let base = self.core.first().prev();
+        let base = self.core.first().prev().max(M::replay_floor(&self.view));
         self.entries_since_snapshot() >= self.config.snapshot_entries.max(1)
             && !self.state_outweighs_log()
             || self.log_needs_snapshot()
@@ -215,6 +215,17 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             self.newest_snapshot = Some(meta.clone());
             self.build.unreadable = false;
             self.retention.published(M::growth(&self.view));
+        }
+    }
+
+    /// Hides the entries up to the state machine's [floor](StateMachine::replay_floor) from the core,
+    /// although their segments may still exist. Whoever needs them gets the snapshot instead.
+    pub(super) fn hide_unreplayable(&mut self) {
+        let through = M::replay_floor(&self.view).min(self.snapshot_index());
+        if (self.core.first()..=self.core.commit()).contains(&through)
+            && self.core.corrupt_entries().is_empty()
+        {
+            self.core.on_compacted(through.next());
         }
     }
 
