@@ -9,21 +9,25 @@ use std::time::Duration;
 ///
 /// A new cluster records [`Default::default`] in its log, and every member starts from that record.
 ///
-/// The state, commands and replies are encoded with [postcard](https://postcard.jamesmunns.com), which stores no field
-/// names. You may append variants to an enum; any other change to a stored type needs a new variant. The serde
-/// attributes `untagged`, `tag`, `flatten` and `skip_serializing_if` are not supported.
+/// The state, commands and replies are stored as CBOR with their field and variant names. Any type that survives a round
+/// trip through `serde_json` works. A later version may add a field with `#[serde(default)]`, add or reorder variants,
+/// and rename with `#[serde(alias)]`. [`Application::migrate`] covers other changes. A build that would drop a stored
+/// field does not start.
 ///
 /// Members compare a hash of what the state serializes. It depends on the order of a `Vec`, a `VecDeque` or a slice, and
-/// of no other collection. So do not serialize a `HashMap` through a `Vec`, and treat the replacement of one of these
-/// three by another collection as a change of type.
+/// of no other collection. So do not serialize a `HashMap` through a `Vec`.
 pub trait Application: Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// A request to change the state.
     type Command: Serialize + DeserializeOwned;
     /// The response to a command.
     type Reply: Serialize + DeserializeOwned;
 
-    /// The version that this member announces, at most 254. Raise it when you add a command. A node that is older than
-    /// every member cannot join.
+    /// Identifies the application, so that no other one opens its data or joins its cluster. Never change it. By
+    /// default, an application is recognized by the name of its state's type or by its commands.
+    const NAME: &'static str = "";
+
+    /// The version that this member announces, at most 254. Raise it when you change a type or the behavior. Once every
+    /// member runs it, the cluster moves to this version, and older ones can neither join nor restart.
     const VERSION: u16 = 0;
 
     /// How long the cluster remembers a [`RequestId`] and its reply, in log time.
@@ -31,7 +35,7 @@ pub trait Application: Default + Serialize + DeserializeOwned + Send + Sync + 's
 
     /// Whether a checkpoint is verified by decoding all of it, which needs memory for a second copy of the state.
     ///
-    /// Otherwise the check of a large state keeps only the first element of each collection. Set this if your own
+    /// Otherwise a large state is checked in parts, each with only some elements of its collections. Set this if your own
     /// deserialization code, such as a `#[serde(from)]` that builds an index, would panic at that.
     const VERIFY_IN_FULL: bool = cfg!(not(panic = "unwind"));
 
@@ -39,8 +43,7 @@ pub trait Application: Default + Serialize + DeserializeOwned + Send + Sync + 's
     #[doc(hidden)]
     const IS_COMPARED: bool = true;
 
-    /// The oldest version that can apply this command. The command is rejected while a member is older. Once it is
-    /// committed, older versions can neither join nor restart.
+    /// The oldest version that can apply this command. The command is rejected while a member is older.
     fn needs(command: &Self::Command) -> u16 {
         let _ = command;
         0
@@ -49,9 +52,16 @@ pub trait Application: Default + Serialize + DeserializeOwned + Send + Sync + 's
     /// Applies a committed command.
     ///
     /// It must be deterministic: no clock, randomness or I/O, and no change that depends on the iteration order of a
-    /// `HashMap`. Later versions must apply it in the same way, because they replay the log. Reject an invalid command
-    /// with a reply. A panic stops every member, and recurs after a restart until you deploy a fix.
+    /// `HashMap`. Later versions must apply it in the same way until [`Context::version`] reaches them. Reject an invalid
+    /// command with a reply. A panic stops every member, and recurs after a restart until you deploy a fix.
     fn apply(&mut self, command: Self::Command, context: &Context) -> Self::Reply;
+
+    /// Converts the state when the cluster moves to [`Context::version`]. It runs at the same log index on all members,
+    /// once for each version in ascending order, and before any command that needs that version. It does not run for the
+    /// version that has created the cluster. The rules of [`Application::apply`] hold here too.
+    fn migrate(&mut self, context: &Context) {
+        let _ = context;
+    }
 
     /// Returns a copy of the state if that is cheap, as it is with persistent collections. Checkpoints, snapshots,
     /// backups and comparisons then work on the copy, and commands do not wait for them. Later commands must not
@@ -79,13 +89,26 @@ impl<A: crate::App> Application for A {
 pub struct Context {
     index: u64,
     time: Duration,
+    version: u16,
 }
 
 impl Context {
     /// A context for a unit test of `apply`.
     #[must_use]
     pub const fn new(index: u64, time: Duration) -> Self {
-        Self { index, time }
+        Self { index, time, version: 0 }
+    }
+
+    /// The same context with another [version](Self::version), for a unit test.
+    #[must_use]
+    pub const fn with_version(self, version: u16) -> Self {
+        Self { version, ..self }
+    }
+
+    /// The cluster's [`VERSION`](Application::VERSION). It stays the old one until every member runs the new one.
+    #[must_use]
+    pub const fn version(&self) -> u16 {
+        self.version
     }
 
     /// The index of the entry. It grows with every command, with gaps, so it can serve as an id or a fencing token.

@@ -4,7 +4,7 @@ use crate::application::Application;
 use crate::format::{LoadError, MAGIC};
 use crate::state::State;
 use holdfast_consensus::types::{Index, LogId, Membership, SnapshotMeta};
-use std::io::{self, Read};
+use std::io;
 
 /// Why a state with additional groups is neither backed up, restored nor recovered.
 pub const HAS_GROUPS: &str = "belongs to a cluster with additional Raft groups, whose state would be lost; \
@@ -52,10 +52,5 @@ impl Backup {
     /// Returns the snapshot with which a cluster of these members starts at `index`. Log time and request ids are kept.
     pub fn into_snapshot(self, index: Index, membership: Membership) -> Snapshot {
         (self.into_snapshot)(index, membership)
-    }
-
-    /// Checks that a file that was just exported can be decoded, in little memory where the type allows it.
-    pub fn verify<A: Application, R: Read>(open: impl Fn() -> R, len: u64) -> io::Result<()> {
-        State::<A>::verify_stream(open, len)
     }
 }

@@ -27,8 +27,10 @@ pub(crate) fn fault(action: &str, path: &str, error: &io::Error) -> StoreFault {
 pub fn mark_diverged(disk: &impl Disk, evidence: &str) -> String {
     let message = format!(
         "{evidence}. Check that `apply` uses no clock, randomness, local setting or order of a `HashMap`, and that \
-         every version applies old commands alike. Deploy the fix. Then start this member with an empty directory, \
-         and replace it"
+         every version applies old commands alike. Keep this directory, because the majority can be wrong, for \
+         example after an upgrade. If the others have the right state, deploy the fix, start this member with another, \
+         empty directory, and replace it. If only this member has it, stop all members, move {DIVERGED} away, and \
+         recover the cluster from this one"
     );
     let written = make_directory(disk)
         .and_then(|()| atomic_file::replace(disk, DIVERGED, message.as_bytes()));
@@ -48,7 +50,7 @@ pub(crate) fn load<A: Application>(disk: &impl Disk) -> Result<(State<A>, u64), 
     if let Some(message) = read(DIVERGED)? {
         return Err(StoreFault::Untrusted(String::from_utf8_lossy(&message).into_owned()));
     }
-    let Some(bytes) = read(FILE)? else { return Ok((State::default(), 0)) };
+    let Some(bytes) = read(FILE)? else { return Ok((State::new(A::default()), 0)) };
     // A process that was killed may have renamed the file without syncing the directory.
     disk.sync_dir(DIRECTORY).map_err(|error| fault("sync the directory of", FILE, &error))?;
     State::load(&bytes).map(|state| (state, bytes.len() as u64)).map_err(|error| {

@@ -4,12 +4,16 @@
 //! is a status byte, followed by the reply or by the text of an error.
 
 use crate::application::{Application, RequestId};
-use crate::hash::state_hash;
+use crate::encoding::unencodable;
+use crate::hash::{named_hash, state_hash};
+use crate::schema::Schema;
+use crate::value::{self, HASHED, NAMED, Value};
 use crate::version::{VERSIONED, entry_type, supported, version_of};
+use crate::view::Summary;
 use crate::{encoding, registry};
 use bytes::Bytes;
 use holdfast_consensus::codec::CodecError;
-use holdfast_consensus::types::Micros;
+use holdfast_consensus::types::{Index, Micros};
 use serde::{Deserialize, Serialize};
 
 /// The entry type of a command that needs no version and has no request id. Other commands have a multiple of
@@ -20,6 +24,14 @@ pub(crate) const REGISTRY: u16 = 2;
 const INITIAL: u16 = 3;
 const CAPTURE: u16 = 4;
 const COMPARE: u16 = 5;
+/// The types from here on belong to clusters that store names. Their payload starts with the type that they need.
+const START: u16 = 6;
+const UPGRADE: u16 = 7;
+const NAMED_COMMAND: u16 = 8;
+const NAMED_CAPTURE: u16 = 9;
+const NAMED_COMPARE: u16 = 10;
+/// The replica's limit for a command.
+const ENTRY_BYTES_MAX: usize = 1 << 20;
 
 const NONCE_BYTES: usize = size_of::<u128>();
 /// A larger initial state may not fit in an entry, so only its hash is recorded.
@@ -34,6 +46,20 @@ pub const TOO_MANY_REQUESTS: &[u8] = &[3];
 /// A request id and how long it is remembered. The entry holds the window, so that all versions use the same one.
 pub(crate) type Once = Option<(RequestId, Micros)>;
 
+/// How a command is to be executed.
+pub(crate) struct Request {
+    pub(crate) once: Once,
+    /// Whether its proposer could remember more request ids, or `None` in the positional encoding. The size of a reply
+    /// with names depends on the build, so the members cannot decide that on their own.
+    pub(crate) has_room: Option<bool>,
+}
+
+impl Request {
+    const fn positional(once: Once) -> Self {
+        Self { once, has_room: None }
+    }
+}
+
 /// The state from which a cluster starts.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Initial<A> {
@@ -41,73 +67,119 @@ pub(crate) enum Initial<A> {
     Hash(u64),
 }
 
-/// Encodes a command as a log entry. The request id makes the bytes of equal commands differ. The
-/// state machine does not use it to detect duplicates.
+/// Encodes a command as a log entry in the positional encoding, which every release reads. The
+/// request id makes the bytes of equal commands differ. The state machine does not use it to detect duplicates.
 ///
 /// # Errors
-/// [`CodecError::Unencodable`] if the command cannot be encoded, or cannot be decoded again. Such
-/// an entry would stop every replica.
+/// [`CodecError::Unencodable`] if the command cannot be encoded, or does not decode to the same value.
 pub fn encode<A: Application>(command: &A::Command, request_id: u128) -> Result<Bytes, CodecError> {
-    encode_command::<A>(command, None, request_id)
+    positional_command::<A>(command, None, request_id)
 }
 
-/// Encodes a command that is executed once for each `id`.
-///
-/// # Errors
-/// As [`encode`].
-pub fn encode_once<A: Application>(
+/// The entry type that a command needs, and its request id.
+fn request<A: Application>(
     command: &A::Command,
-    id: RequestId,
-    nonce: u128,
-) -> Result<Bytes, CodecError> {
+    id: Option<RequestId>,
+) -> Result<(u16, Once), CodecError> {
+    let needs = A::needs(command);
+    if needs > A::VERSION {
+        let why = format!("it needs version {needs}, but `VERSION` is {}; raise it", A::VERSION);
+        return Err(unencodable("command", why));
+    }
     let window = Micros::try_from(A::RETRY_WINDOW.as_micros()).unwrap_or(Micros::MAX);
-    encode_command::<A>(command, Some((id, window)), nonce)
+    Ok((entry_type(needs), id.map(|id| (id, window))))
 }
 
-fn encode_command<A: Application>(
+pub(crate) fn positional_command<A: Application>(
     command: &A::Command,
-    once: Once,
+    id: Option<RequestId>,
     nonce: u128,
 ) -> Result<Bytes, CodecError> {
-    let prefix = match (A::needs(command), once) {
-        (0, None) => header(COMMAND, nonce),
-        (needs, _) if needs > A::VERSION => {
-            let why =
-                format!("it needs version {needs}, but `VERSION` is {}; raise it", A::VERSION);
-            return Err(CodecError::Unencodable { what: "command", why });
-        }
-        (needs, _) => encoding::append("command", header(entry_type(needs), nonce), &once)?,
+    let prefix = match request::<A>(command, id)? {
+        (VERSIONED, None) => header(COMMAND, nonce),
+        (needs, once) => encoding::append("command", header(needs, nonce), &once)?,
     };
-    let start = prefix.len();
-    let bytes = encoding::append("command", prefix, command)?;
-    encoding::read_back::<A::Command>("command", &bytes[start..])?;
-    Ok(bytes.into())
+    let command =
+        value::encode_positional(command).map_err(|error| unencodable("command", error))?;
+    Ok([prefix, command].concat().into())
 }
 
-/// An entry that records `A::default()` as the initial state. It has no effect after any other command.
-///
-/// # Errors
-/// As [`encode`].
-pub fn initial<A: Application>(nonce: u128) -> Result<Bytes, CodecError> {
+/// The start of an entry for a cluster that stores names.
+fn named(kind: u16, nonce: u128, needs: u16, record: &impl Serialize) -> Vec<u8> {
+    encoding::append("record", header(kind, nonce), &(needs.to_le_bytes(), record))
+        .expect("plain data can be encoded")
+}
+
+/// Returns the entry, and the offset of the command in it.
+pub(crate) fn named_command<A: Application>(
+    command: &A::Command,
+    id: Option<RequestId>,
+    summary: &Summary,
+    nonce: u128,
+) -> Result<(Bytes, usize), CodecError> {
+    let (needs, once) = request::<A>(command, id)?;
+    let prefix = named(NAMED_COMMAND, nonce, needs, &(once, !summary.has_too_many_requests));
+    let mut encoded = value::encode(command, !summary.is_current())
+        .map_err(|error| unencodable("command", error))?;
+    if prefix.len() + encoded.len() > ENTRY_BYTES_MAX {
+        // It may fit without its names. Otherwise the replica rejects it.
+        encoded = value::encode_hashed(command).unwrap_or(encoded);
+    }
+    Ok(([&prefix[..], &encoded].concat().into(), prefix.len()))
+}
+
+/// Like [`encode`], with names, and regardless of any cluster.
+pub fn encode_named<A: Application>(
+    command: &A::Command,
+    id: Option<RequestId>,
+    nonce: u128,
+) -> Result<Bytes, CodecError> {
+    Ok(named_command::<A>(command, id, &Summary::default(), nonce)?.0)
+}
+
+/// An entry that records this build's types, and `A::default()` as the initial state. It has no effect after any other
+/// command.
+pub fn start<A: Application>(nonce: u128) -> Result<Bytes, CodecError> {
+    let state = A::default();
+    let encoded = value::encode(&state, false).map_err(|error| unencodable("state", error))?;
+    let hash = (encoded.len() > INITIAL_BYTES_MAX).then(|| named_hash(&state));
+    let mut entry = named(START, nonce, supported::<A>(), &(Schema::of::<A>(), hash));
+    entry.extend(if hash.is_none() { encoded } else { Vec::new() });
+    Ok(entry.into())
+}
+
+/// An entry that moves the cluster to this build's version and types.
+pub(crate) fn upgrade<A: Application>(schema: &Schema, nonce: u128) -> Bytes {
+    named(UPGRADE, nonce, supported::<A>(), schema).into()
+}
+
+pub(crate) fn named_capture(fingerprint: u64, nonce: u128) -> Bytes {
+    named(NAMED_CAPTURE, nonce, VERSIONED, &fingerprint).into()
+}
+
+pub(crate) fn named_compare(captured_at: Index, hash: u64, nonce: u128) -> Bytes {
+    named(NAMED_COMPARE, nonce, VERSIONED, &(captured_at, hash)).into()
+}
+
+/// Like [`start`], for a cluster with members that know only the positional encoding.
+pub(crate) fn initial<A: Application>(nonce: u128) -> Result<Bytes, CodecError> {
     let state = A::default();
     let encode = |initial: Initial<&A>| encoding::append("state", Vec::new(), &initial);
+    value::encode_positional(&state).map_err(|error| unencodable("state", error))?;
     let mut payload = encode(Initial::State(&state))?;
     if payload.len() > INITIAL_BYTES_MAX {
         payload = encode(Initial::Hash(state_hash(&state)))?;
     }
-    encoding::read_back::<Initial<A>>("state", &payload)?;
     Ok([&header(INITIAL, nonce)[..], &supported::<A>().to_le_bytes(), &payload].concat().into())
 }
 
 /// An entry at which every replica starts to hash its state for the next [`compare`] entry.
-#[must_use]
-pub fn capture(nonce: u128) -> Bytes {
+pub(crate) fn capture(nonce: u128) -> Bytes {
     header(CAPTURE, nonce).into()
 }
 
 /// An entry at which every replica adds the hash of its state to its digest: the captured one, or else the current one.
-#[must_use]
-pub fn compare(nonce: u128) -> Bytes {
+pub(crate) fn compare(nonce: u128) -> Bytes {
     header(COMPARE, nonce).into()
 }
 
@@ -128,6 +200,11 @@ pub fn decode_command<A: Application>(entry: &[u8]) -> Option<A::Command> {
 pub fn decode_reply<A: Application>(result: &[u8]) -> Result<A::Reply, CodecError> {
     let why = match result.split_first() {
         Some((&STATUS_OK, reply)) => return encoding::decode("reply", reply),
+        // A field that only a later build has changes no state here, so it is ignored.
+        Some((&(NAMED | HASHED), _)) => match value::split(result) {
+            Ok((reply, _)) => return Ok(reply),
+            Err(error) => error.to_string(),
+        },
         Some((&STATUS_ERROR, text)) => String::from_utf8_lossy(text).into_owned(),
         _ => "the result has no valid status byte".to_owned(),
     };
@@ -138,10 +215,26 @@ pub(crate) fn header(kind: u16, nonce: u128) -> Vec<u8> {
     [&kind.to_le_bytes()[..], &nonce.to_le_bytes()].concat()
 }
 
-/// The result that carries a reply.
-pub(crate) fn reply<T: Serialize>(reply: &T) -> Bytes {
-    encoding::append("reply", vec![STATUS_OK], reply)
-        .map_or_else(|fault| error(&format!("the command was applied, but: {fault}")), Bytes::from)
+/// The result that carries a reply in the positional encoding.
+pub(crate) fn reply<T: Value>(reply: &T) -> Bytes {
+    result(value::encode_positional(reply).map(|bytes| [&[STATUS_OK], &bytes[..]].concat()))
+}
+
+pub(crate) fn named_reply<T: Value>(reply: &T) -> Bytes {
+    result(value::encode(reply, false))
+}
+
+/// Adds names to the result of a command, so that its type can change while it is remembered.
+pub(crate) fn with_names<A: Application>(result: &Bytes) -> Bytes {
+    decode_reply::<A>(result)
+        .map_or_else(|why| error(&why.to_string()), |reply| named_reply(&reply))
+}
+
+fn result(encoded: crate::cbor::Result<Vec<u8>>) -> Bytes {
+    encoded.map_or_else(
+        |why| error(&format!("it does not survive its round trip: {why}")),
+        Bytes::from,
+    )
 }
 
 /// The result that carries an error.
@@ -151,8 +244,13 @@ pub(crate) fn error(text: &str) -> Bytes {
 
 /// A decoded entry.
 pub(crate) enum Operation<A: Application> {
-    Command(Once, A::Command),
-    Initial(Box<Initial<A>>),
+    Command(Request, A::Command),
+    Initial(Option<Schema>, Box<Initial<A>>),
+    Upgrade(Schema),
+    /// Members with this fingerprint hash their state.
+    NamedCapture(u64),
+    /// The index of the capture, and the proposer's hash.
+    NamedCompare((Index, u64)),
     Capture,
     Compare,
     Registry(registry::Replace),
@@ -170,24 +268,58 @@ impl<A: Application> Operation<A> {
         let kind = u16::from_le_bytes(*kind);
         let (needs, operation) = match (kind, rest.get(NONCE_BYTES..)) {
             (COMMAND | REGISTRY, None) => (0, Ok(Self::Truncated)),
-            (COMMAND, Some(body)) => {
-                (kind, encoding::decode("command", body).map(|it| Self::Command(None, it)))
-            }
+            (COMMAND, Some(body)) => (
+                kind,
+                encoding::decode("command", body)
+                    .map(|it| Self::Command(Request::positional(None), it)),
+            ),
             (REGISTRY, Some(body)) => (kind, encoding::decode("record", body).map(Self::Registry)),
             (INITIAL, Some([low, high, body @ ..])) => {
                 let needs = u16::from_le_bytes([*low, *high]);
-                (needs, encoding::decode("initial state", body).map(Self::Initial))
+                (needs, encoding::decode("initial state", body).map(|it| Self::Initial(None, it)))
+            }
+            (START..=NAMED_COMPARE, Some([low, high, body @ ..])) => {
+                let needs = u16::from_le_bytes([*low, *high]);
+                let decoded = || Self::decode_named(kind, body).map_err(|error| error.to_string());
+                return (needs, check_version::<A>(needs).and_then(|()| decoded()));
             }
             (CAPTURE, Some([])) => (VERSIONED, Ok(Self::Capture)),
             (COMPARE, Some([])) => (VERSIONED, Ok(Self::Compare)),
-            (VERSIONED.., Some(body)) if kind.is_multiple_of(VERSIONED) => {
-                (kind, encoding::decode("command", body).map(|(once, it)| Self::Command(once, it)))
-            }
+            (VERSIONED.., Some(body)) if kind.is_multiple_of(VERSIONED) => (
+                kind,
+                encoding::decode("command", body)
+                    .map(|(once, it)| Self::Command(Request::positional(once), it)),
+            ),
             _ => return (kind, Err("it needs a newer release of Holdfast".to_owned())),
         };
-        match version_of(needs).filter(|version| *version > A::VERSION) {
-            Some(version) => (needs, Err(format!("it needs version {version} of the application"))),
-            None => (needs, operation.map_err(|error| error.to_string())),
-        }
+        (needs, check_version::<A>(needs).and(operation.map_err(|error| error.to_string())))
     }
+
+    fn decode_named(kind: u16, body: &[u8]) -> Result<Self, Box<dyn std::error::Error>> {
+        Ok(match kind {
+            NAMED_COMMAND => {
+                let ((once, has_room), rest) = postcard::take_from_bytes(body)?;
+                Self::Command(Request { once, has_room: Some(has_room) }, value::decode(rest)?)
+            }
+            NAMED_CAPTURE => Self::NamedCapture(encoding::decode("capture", body)?),
+            NAMED_COMPARE => Self::NamedCompare(encoding::decode("comparison", body)?),
+            _ => {
+                let (schema, rest) = postcard::take_from_bytes(body)?;
+                Schema::of::<A>().check_application(&schema)?;
+                if kind == UPGRADE {
+                    return Ok(Self::Upgrade(schema));
+                }
+                let initial = match postcard::take_from_bytes(rest)? {
+                    (Some(hash), _) => Initial::Hash(hash),
+                    (None, state) => Initial::State(value::decode(state)?),
+                };
+                Self::Initial(Some(schema), initial.into())
+            }
+        })
+    }
+}
+
+fn check_version<A: Application>(needs: u16) -> Result<(), String> {
+    let later = version_of(needs).filter(|version| *version > A::VERSION);
+    later.map_or(Ok(()), |version| Err(format!("it needs version {version} of the application")))
 }

@@ -1,22 +1,32 @@
 //! The serialized form of a state in checkpoints, snapshots and backups.
 //!
-//! It is the magic, the version (`u32`), the [`Metadata`], in version 2 the [`Extension`], the application's state and a
-//! CRC-32C of everything before it (`u32`). Both integers are little-endian. Version 1 is written until the log holds an
-//! entry that 0.1.2 cannot apply, so that its members can install snapshots during an upgrade.
+//! It is the magic, the version (`u32`), the [`Metadata`], from version 2 the [`Extension`], in version 3 the [`Types`],
+//! the application's state and a CRC-32C of everything before it (`u32`). Both integers are little-endian. An older
+//! version is written for as long as a member of an older release may need to install a snapshot.
 
 use crate::application::Application;
-use crate::state::{Extension, Metadata, State};
+use crate::cbor::{self, Encoder, inspect};
+use crate::encoding::{self, invalid};
+use crate::hash::named_hash;
+use crate::schema::Schema;
+use crate::state::{Extension, Metadata, State, Types};
 use crate::version::{VERSIONED, supported, version_of};
-use crate::{encoding, skim};
-use holdfast_consensus::codec::CodecError;
-use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+use crate::{fields, value};
+use holdfast_consensus::LogId;
+use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use thiserror::Error;
 
 pub(crate) const MAGIC: [u8; 8] = *b"HFAPPSTA";
-const VERSION: u32 = 2;
-const HEADER_BYTES: usize = MAGIC.len() + size_of::<u32>();
-const CHECKSUM_BYTES: usize = size_of::<u32>();
+const VERSION: u32 = 3;
 const BUFFER_BYTES: usize = 64 << 10;
+/// A state up to this size is verified before it is written, and a larger one afterwards, while commands continue.
+const SMALL_BYTES: usize = 64 << 10;
+/// A state above this size is verified in [`PARTS`], to save memory.
+const LARGE_BYTES: u64 = 2 << 20;
+const PARTS: u64 = 8;
 
 /// Why a serialized state cannot be loaded.
 #[derive(Debug, Error)]
@@ -33,65 +43,135 @@ pub(crate) enum LoadError {
     )]
     Application(u16),
     #[error(
-        "is intact, but does not match this build's state type ({0}); run a build with the type \
-         that wrote it"
+        "is intact, but does not match this build's state type ({0}); run the build that wrote \
+         it, or correct this one"
     )]
-    Type(CodecError),
+    Type(String),
+}
+
+/// How a state that was written must still be verified.
+enum Check {
+    Done,
+    Positional { hash: u64 },
+    Named { types: u64, for_older: bool },
+}
+
+/// A state that was written without its end. Invariant: only a verified state gets its checksum.
+#[must_use]
+pub struct Unverified<A> {
+    /// Its last entry.
+    pub last: LogId,
+    check: Check,
+    /// Where the application's state starts.
+    offset: u64,
+    checksum: u32,
+    is_suspect: Arc<AtomicBool>,
+    application: PhantomData<fn() -> A>,
+}
+
+impl<A: Application> Unverified<A> {
+    /// Verifies the `len` bytes that were written, and returns those to append. `open` reads them from an offset.
+    pub fn finish<R: Read>(self, open: impl Fn(u64) -> R, len: u64) -> io::Result<Vec<u8>> {
+        let (open, len) =
+            (|| BufReader::with_capacity(BUFFER_BYTES, open(self.offset)), len - self.offset);
+        let all = || -> io::Result<_> {
+            let mut bytes = Vec::new();
+            open().read_to_end(&mut bytes).map(|_| bytes)
+        };
+        let is_stable = |part: u64| {
+            let excerpt = inspect::excerpt(open(), part * len / PARTS..(part + 1) * len / PARTS)
+                .unwrap_or_default();
+            inspect::hash(&excerpt)
+                .is_ok_and(|hash| fields::rewritten_hash::<A>(excerpt) == Some(hash))
+        };
+        let has_parts = !A::VERIFY_IN_FULL && len > LARGE_BYTES;
+        let end = match self.check {
+            Check::Done => Some(Vec::new()),
+            Check::Positional { hash } => encoding::decode::<A>("state", &all()?)
+                .is_ok_and(|copy| named_hash(&copy) == hash)
+                .then(Vec::new),
+            Check::Named { for_older: false, .. } if has_parts && (0..PARTS).all(is_stable) => {
+                Some(Vec::new())
+            }
+            Check::Named { types, for_older } => Self::verify_named(&all()?, types, for_older),
+        };
+        self.is_suspect.fetch_or(end.is_none(), Relaxed);
+        let mut end =
+            end.ok_or_else(|| invalid("try again, which either succeeds or names the cause"))?;
+        end.extend(crc32c::crc32c_append(self.checksum, &end).to_le_bytes());
+        Ok(end)
+    }
+
+    fn verify_named(item: &[u8], types: u64, for_older: bool) -> Option<Vec<u8>> {
+        let copy =
+            cbor::encode(&cbor::decode::<A>(item).ok().filter(|it| it.1.is_empty())?.0).ok()?;
+        (copy.types == types && inspect::hash(&copy.bytes).ok()? == inspect::hash(item).ok()?)
+            .then_some(())?;
+        drop(copy);
+        if for_older { value::encode_defaults::<A>(item).ok() } else { Some(Vec::new()) }
+    }
 }
 
 impl<A: Application> State<A> {
-    /// Serializes the state. The result must pass [`State::verify`] or [`State::verify_stream`] before it is stored.
-    pub(crate) fn write(&self, output: &mut dyn Write) -> io::Result<()> {
+    /// Serializes the state. Whether it can be loaded depends on its values, so that is verified every time.
+    pub(crate) fn write(&self, output: &mut dyn Write) -> io::Result<Unverified<A>> {
+        let recorded = self.types.recorded.as_ref();
+        let for_older = recorded.is_some_and(|it| it.fingerprint != self.own.fingerprint);
+        let is_small = || Encoder::stream(&mut &mut vec![0; SMALL_BYTES][..], &self.app).is_ok();
+        let (has_names, verified) = match self.is_suspect.load(Relaxed) || is_small() {
+            true if recorded.is_none()
+                && let Ok(bytes) = value::encode_positional(&self.app) =>
+            {
+                (false, Some(bytes))
+            }
+            // An older release stops at this format. That is better than a value which it would misread.
+            true => (true, Some(value::encode(&self.app, for_older).map_err(invalid)?)),
+            false => (recorded.is_some(), None),
+        };
+        let version =
+            if has_names { VERSION } else { 1 + u32::from(self.metadata.newest_type >= VERSIONED) };
         let mut content = BufWriter::with_capacity(BUFFER_BYTES, crc32c::Crc32cWriter::new(output));
-        let is_extended = self.metadata.newest_type >= VERSIONED;
-        content.write_all(&MAGIC)?;
-        content.write_all(&if is_extended { VERSION } else { 1 }.to_le_bytes())?;
-        encoding::write(&mut content, &self.metadata)?;
-        if is_extended {
-            encoding::write(&mut content, &self.extension)?;
-        }
-        encoding::write(&mut content, &self.app)?;
-        let content = content.into_inner()?;
-        let checksum = content.crc32c();
-        content.into_inner().write_all(&checksum.to_le_bytes())
+        let mut offset =
+            encoding::write(&mut content, &(MAGIC, version.to_le_bytes(), &self.metadata))?;
+        offset += if version >= 2 { encoding::write(&mut content, &self.extension)? } else { 0 };
+        offset += if has_names { encoding::write(&mut content, &self.types)? } else { 0 };
+        let check = match verified {
+            Some(bytes) => content.write_all(&bytes).map(|()| Check::Done)?,
+            None if has_names => {
+                offset += encoding::write(&mut content, &value::NAMED)?;
+                Check::Named {
+                    types: Encoder::stream(&mut content, &self.app)?.map_err(invalid)?,
+                    for_older,
+                }
+            }
+            None => match encoding::write(&mut content, &self.app) {
+                // The verification then fails, and the next attempt uses names.
+                Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
+                _ => Check::Positional { hash: named_hash(&self.app) },
+            },
+        };
+        let (checksum, is_suspect) = (content.into_inner()?.crc32c(), Arc::clone(&self.is_suspect));
+        Ok(Unverified {
+            last: self.metadata.applied,
+            check,
+            offset,
+            checksum,
+            is_suspect,
+            application: PhantomData,
+        })
     }
 
-    /// Serializes the state in memory, and verifies the result.
+    /// Serializes and verifies the state in memory.
     pub(crate) fn serialize(&self) -> io::Result<Vec<u8>> {
-        let mut bytes = Vec::new();
-        self.write(&mut bytes)?;
-        Self::verify(&bytes).map(|()| bytes)
-    }
-
-    /// Checks that the output of [`State::write`] can be loaded. That can depend on the values
-    /// in the state, so it is checked every time.
-    pub(crate) fn verify(bytes: &[u8]) -> io::Result<()> {
-        Self::load(bytes).map(drop).map_err(|error| match error {
-            LoadError::Type(error) => encoding::invalid(encoding::unreadable("state", &error)),
-            other => io::Error::other(format!("the state {other}")),
-        })
-    }
-
-    /// Like [`State::verify`] for `len` bytes, in little memory where the type allows it.
-    pub(crate) fn verify_stream<R: Read>(open: impl Fn() -> R, len: u64) -> io::Result<()> {
-        let buffered = || BufReader::with_capacity(BUFFER_BYTES, open());
-        if !A::VERIFY_IN_FULL && Self::skim(&mut buffered(), len)? {
-            return Ok(());
-        }
-        let mut bytes = Vec::new();
-        open().read_to_end(&mut bytes)?;
-        Self::verify(&bytes)
-    }
-
-    /// False means that only a full decode can tell.
-    fn skim(input: &mut dyn BufRead, len: u64) -> io::Result<bool> {
-        let mut content = input.take(len.saturating_sub(CHECKSUM_BYTES as u64));
-        let mut header = [0; HEADER_BYTES];
-        content.read_exact(&mut header)?;
-        Ok(match header.ends_with(&VERSION.to_le_bytes()) {
-            true => skim::decodes::<(Metadata, Extension, A)>(&mut content),
-            false => skim::decodes::<(Metadata, A)>(&mut content),
-        })
+        let attempt = || {
+            let mut bytes = Vec::new();
+            let unverified = self.write(&mut bytes)?;
+            let from = |offset| &bytes[usize::try_from(offset).unwrap_or(bytes.len())..];
+            let end = unverified.finish(from, bytes.len() as u64)?;
+            bytes.extend(end);
+            Ok(bytes)
+        };
+        attempt().or_else(|_: io::Error| attempt())
     }
 
     pub(crate) fn load(bytes: &[u8]) -> Result<Self, LoadError> {
@@ -106,16 +186,25 @@ impl<A: Application> State<A> {
         if !(1..=VERSION).contains(&version) {
             return Err(LoadError::Version(version));
         }
-        let (metadata, rest) = postcard::take_from_bytes::<Metadata>(body)
-            .map_err(|_| LoadError::Corrupt("its metadata is malformed"))?;
+        let malformed = |_| LoadError::Corrupt("its metadata is malformed");
+        let (metadata, mut rest) =
+            postcard::take_from_bytes::<Metadata>(body).map_err(malformed)?;
         if metadata.newest_type > supported::<A>() {
             return Err(LoadError::Application(version_of(metadata.newest_type).unwrap_or(0)));
         }
-        let decoded = match version {
-            VERSION => encoding::decode("state", rest),
-            _ => encoding::decode("state", rest).map(|app| (Extension::default(), app)),
+        let (mut extension, mut types) = (Extension::default(), Types::default());
+        if version >= 2 {
+            (extension, rest) = postcard::take_from_bytes(rest).map_err(malformed)?;
+        }
+        let app = if version >= 3 {
+            (types, rest) = postcard::take_from_bytes(rest).map_err(malformed)?;
+            let is_ours =
+                types.recorded.iter().try_for_each(|it| Schema::of::<A>().check_application(it));
+            is_ours.and_then(|()| value::decode(rest).map_err(|error| error.to_string()))
+        } else {
+            let why = "it has no field names, so its type cannot change until every member runs Holdfast 0.1.4 or later";
+            encoding::decode("state", rest).map_err(|error| format!("{error}; {why}"))
         };
-        let (extension, app) = decoded.map_err(LoadError::Type)?;
-        Ok(Self { metadata, extension, app })
+        Ok(Self { metadata, extension, types, ..Self::new(app.map_err(LoadError::Type)?) })
     }
 }

@@ -1,22 +1,27 @@
 //! A hash of any serializable value, for comparing replicas.
 //!
 //! Equal states can serialize differently, because each `HashMap` has its own order. The elements of a collection are
-//! therefore summed, unless it is a `Vec`, a `VecDeque` or a slice. Names are ignored, as in the encoding, so that two
-//! versions of a program agree. Members compare these hashes, so the function must never change.
+//! therefore summed, unless it is a `Vec`, a `VecDeque` or a slice. Members compare these hashes, so the
+//! functions must never change.
 
 use postcard::{Error, Result};
 use serde::ser::{self, Serialize, Serializer};
 use std::any::type_name;
 use std::collections::VecDeque;
 
-/// Hashes a value. One that fails to serialize hashes to zero; the next checkpoint reports that failure.
+/// Hashes a value by position. One that fails to serialize hashes to zero; the next checkpoint reports that failure.
 #[must_use]
 pub fn state_hash<T: Serialize>(value: &T) -> u64 {
-    value.serialize(Hasher).unwrap_or(0)
+    value.serialize(Hasher::<false>).unwrap_or(0)
+}
+
+/// Hashes a value by the names of its fields and variants. A field that is empty, zero or `None` does not count.
+pub(crate) fn named_hash<T: Serialize>(value: &T) -> u64 {
+    value.serialize(Hasher::<true>).unwrap_or(0)
 }
 
 /// Appends a word to a hash, with the finalizer of SplitMix64.
-const fn mix(hash: u64, word: u64) -> u64 {
+pub(crate) const fn mix(hash: u64, word: u64) -> u64 {
     let x = (hash.rotate_left(23) ^ word).wrapping_add(0x9e37_79b9_7f4a_7c15);
     let x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -31,24 +36,40 @@ fn is_ordered<T>() -> bool {
         .any(|(prefix, _)| type_name::<T>().starts_with(prefix))
 }
 
-struct Hasher;
+struct Hasher<const NAMED: bool>;
 
 /// The hash of a value with several parts.
-struct Parts {
+struct Parts<const NAMED: bool> {
     hash: u64,
     is_ordered: bool,
+    /// True for a struct, which `flatten` presents as a map of unknown length.
+    has_fields: bool,
     /// The hash of the key whose value comes next.
     key: u64,
 }
 
-impl Parts {
-    const fn new(variant: u32, is_ordered: bool) -> Self {
-        Self { hash: mix(0, variant as u64), is_ordered, key: 0 }
+impl<const NAMED: bool> Parts<NAMED> {
+    const fn new(is_ordered: bool) -> Self {
+        Self { hash: if NAMED { 0 } else { mix(0, 0) }, is_ordered, has_fields: false, key: 0 }
+    }
+
+    fn variant(position: u32, name: &str) -> Self {
+        let variant = if NAMED { crc32c::crc32c(name.as_bytes()) } else { position };
+        Self { hash: mix(0, variant.into()), ..Self::new(true) }
+    }
+
+    /// Makes the next part a field with this name.
+    fn name(&mut self, name: &str) {
+        if NAMED {
+            (self.is_ordered, self.has_fields) = (false, true);
+            self.key = mix(0, crc32c::crc32c(name.as_bytes()).into());
+        }
     }
 
     fn add<T: Serialize + ?Sized>(&mut self, part: &T) -> Result<()> {
-        let part = part.serialize(Hasher)?;
+        let part = part.serialize(Hasher::<NAMED>)?;
         self.hash = match self.is_ordered {
+            _ if NAMED && self.has_fields && part == 0 => self.hash,
             true => mix(self.hash, part),
             false => self.hash.wrapping_add(mix(self.key, part)),
         };
@@ -64,16 +85,16 @@ macro_rules! methods {
     )*};
 }
 
-impl Serializer for Hasher {
+impl<const NAMED: bool> Serializer for Hasher<NAMED> {
     type Ok = u64;
     type Error = Error;
-    type SerializeSeq = Parts;
-    type SerializeTuple = Parts;
-    type SerializeTupleStruct = Parts;
-    type SerializeTupleVariant = Parts;
-    type SerializeMap = Parts;
-    type SerializeStruct = Parts;
-    type SerializeStructVariant = Parts;
+    type SerializeSeq = Parts<NAMED>;
+    type SerializeTuple = Parts<NAMED>;
+    type SerializeTupleStruct = Parts<NAMED>;
+    type SerializeTupleVariant = Parts<NAMED>;
+    type SerializeMap = Parts<NAMED>;
+    type SerializeStruct = Parts<NAMED>;
+    type SerializeStructVariant = Parts<NAMED>;
 
     methods! { u64;
         serialize_bool(v: bool) => v.into();
@@ -96,17 +117,17 @@ impl Serializer for Hasher {
         serialize_none() => 0;
         serialize_unit() => 0;
         serialize_unit_struct(_: &str) => 0;
-        serialize_unit_variant(_: &str, variant: u32, _: &str) => Parts::new(variant, true).hash;
+        serialize_unit_variant(_: &str, variant: u32, name: &str) => Parts::<NAMED>::variant(variant, name).hash;
     }
 
-    methods! { Parts;
-        serialize_seq(_: Option<usize>) => Parts::new(0, false);
-        serialize_map(_: Option<usize>) => Parts::new(0, false);
-        serialize_tuple(_: usize) => Parts::new(0, true);
-        serialize_tuple_struct(_: &str, _: usize) => Parts::new(0, true);
-        serialize_struct(_: &str, _: usize) => Parts::new(0, true);
-        serialize_tuple_variant(_: &str, variant: u32, _: &str, _: usize) => Parts::new(variant, true);
-        serialize_struct_variant(_: &str, variant: u32, _: &str, _: usize) => Parts::new(variant, true);
+    methods! { Parts<NAMED>;
+        serialize_seq(_: Option<usize>) => Parts::new(false);
+        serialize_map(len: Option<usize>) => Parts { has_fields: len.is_none(), ..Parts::new(false) };
+        serialize_tuple(_: usize) => Parts::new(true);
+        serialize_tuple_struct(_: &str, _: usize) => Parts::new(true);
+        serialize_struct(_: &str, _: usize) => Parts::new(true);
+        serialize_tuple_variant(_: &str, variant: u32, name: &str, _: usize) => Parts::variant(variant, name);
+        serialize_struct_variant(_: &str, variant: u32, name: &str, _: usize) => Parts::variant(variant, name);
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<u64> {
@@ -121,15 +142,15 @@ impl Serializer for Hasher {
         self,
         _: &str,
         variant: u32,
-        _: &str,
+        name: &str,
         value: &T,
     ) -> Result<u64> {
-        let mut parts = Parts::new(variant, true);
+        let mut parts = Parts::<NAMED>::variant(variant, name);
         parts.add(value).map(|()| parts.hash)
     }
 
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Result<u64> {
-        let mut parts = Parts::new(0, is_ordered::<I>());
+        let mut parts = Parts::<NAMED>::new(is_ordered::<I>());
         items.into_iter().try_for_each(|item| parts.add(&item)).map(|()| parts.hash)
     }
 
@@ -139,12 +160,13 @@ impl Serializer for Hasher {
 }
 
 macro_rules! compounds {
-    ($($trait:ident::$method:ident($($name:ty)?) { $($rest:item)? })*) => {$(
-        impl ser::$trait for Parts {
+    ($($trait:ident::$method:ident($($name:ident)?) { $($rest:item)? })*) => {$(
+        impl<const NAMED: bool> ser::$trait for Parts<NAMED> {
             type Ok = u64;
             type Error = Error;
 
-            fn $method<T: Serialize + ?Sized>(&mut self, $(_: $name,)? part: &T) -> Result<()> {
+            fn $method<T: Serialize + ?Sized>(&mut self, $($name: &str,)? part: &T) -> Result<()> {
+                $(self.name($name);)?
                 self.add(part)
             }
 
@@ -162,11 +184,11 @@ compounds! {
     SerializeTuple::serialize_element() {}
     SerializeTupleStruct::serialize_field() {}
     SerializeTupleVariant::serialize_field() {}
-    SerializeStruct::serialize_field(&str) {}
-    SerializeStructVariant::serialize_field(&str) {}
+    SerializeStruct::serialize_field(name) {}
+    SerializeStructVariant::serialize_field(name) {}
     SerializeMap::serialize_value() {
         fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<()> {
-            key.serialize(Hasher).map(|key| self.key = mix(0, key))
+            key.serialize(Hasher::<NAMED>).map(|key| self.key = mix(0, key))
         }
     }
 }

@@ -51,32 +51,36 @@
 //! - **Every checkpoint writes the entire state**, so the interval grows with it. Commands wait
 //!   while the state is serialized, but reads do not. Another thread then reads the bytes back and
 //!   syncs them. Opening the state or installing a snapshot holds its serialized form in memory.
-//! - **The encoding is [postcard](https://postcard.jamesmunns.com), which stores no field names.**
-//!   You may append variants to an enum. Any other change to a stored type needs a new variant, so
-//!   make the state an enum of versions if you expect it to change.
-//! - **`#[serde(untagged)]`, `tag`, `flatten` and `skip_serializing_if` are not supported.**
-//!   Commands, checkpoints and snapshots are read back before they are used, and fail with an error
-//!   if that is impossible.
+//! - **Only a host's own group stores field names**, as [`Application`](application::Application)
+//!   describes. [`encode`] and additional groups use [postcard](https://postcard.jamesmunns.com).
+//!   There you may only append variants to an enum, and `untagged`, `tag`, `flatten` and
+//!   `skip_serializing_if` are not supported in commands and replies.
+//! - **A value that does not read back as it was written is rejected.**
 //! - **A command that this build cannot decode stops the replica.** See
 //!   [`Application::needs`](application::Application::needs).
 #![forbid(unsafe_code)]
 
 pub mod application;
 mod backup;
+mod cbor;
 mod checkpoint;
 mod encoding;
 mod entry;
+mod fields;
 mod format;
+mod gate;
 mod hash;
 mod machine;
+mod preflight;
 pub mod registry;
 mod requests;
-mod skim;
+mod schema;
 mod snapshot;
 mod spool;
 mod state;
 #[cfg(test)]
 mod tests;
+mod value;
 mod version;
 mod view;
 
@@ -86,8 +90,11 @@ pub mod internal {
     pub use crate::backup::{Backup, HAS_GROUPS};
     pub use crate::checkpoint::mark_diverged;
     pub use crate::entry::{ID_REUSED, TOO_MANY_REQUESTS};
-    pub use crate::entry::{capture, compare, decode_command, encode_once, initial};
+    pub use crate::entry::{decode_command, encode_named, start};
+    pub use crate::format::Unverified;
+    pub use crate::gate::{Announcement, Gate, Rejection, build};
     pub use crate::hash::state_hash;
+    pub use crate::preflight::check_log;
     pub use crate::version::{
         Requirement, Unsupported, VERSIONED, announced, required, required_to_join, version_of,
     };

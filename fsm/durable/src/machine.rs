@@ -12,6 +12,7 @@ use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{Applied, StateMachine};
 use holdfast_consensus::types::{Body, Entry, Index, LogId, SnapshotMeta};
 use holdfast_disk::{Disk, DiskFile};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Weak;
 use std::thread::{self, JoinHandle};
 
@@ -36,6 +37,21 @@ pub struct Durable<A: Application, D: Disk> {
     pinned: Option<(LogId, Weak<SharedSpool<D>>)>,
 }
 
+/// Adds the index of an entry to the message of a panic.
+fn with_index<T>(entry: &Entry, execute: impl FnOnce() -> T) -> T {
+    catch_unwind(AssertUnwindSafe(execute)).unwrap_or_else(|payload| {
+        let text = payload
+            .downcast_ref::<String>()
+            .map(String::as_str)
+            .or_else(|| payload.downcast_ref().copied());
+        resume_unwind(Box::new(format!(
+            "at entry {}: {}",
+            entry.id.index.0,
+            text.unwrap_or("no message")
+        )))
+    })
+}
+
 impl From<Poisoned> for StoreFault {
     fn from(poisoned: Poisoned) -> Self {
         Self::Poisoned { detail: poisoned.to_string() }
@@ -49,11 +65,11 @@ impl<A: Application, D: Disk> Durable<A, D> {
     ///
     /// # Errors
     /// [`StoreFault::Untrusted`] if the checkpoint is corrupt or was written by an incompatible
-    /// build, or if `A` uses a serde feature that is not supported. The message names the remedy.
+    /// build, or if `A::default()` does not survive its round trip. The message names the remedy.
     /// Otherwise a disk fault.
     pub fn open(disk: D) -> Result<Self, StoreFault> {
         // Report an unsupported type now rather than at the first checkpoint, where possible.
-        State::<A>::default().serialize().map_err(|e| StoreFault::Untrusted(e.to_string()))?;
+        State::new(A::default()).serialize().map_err(|e| StoreFault::Untrusted(e.to_string()))?;
         let (state, bytes) = checkpoint::load(&disk)?;
         let durable = state.metadata.applied;
         let view = View::new(state);
@@ -92,9 +108,9 @@ impl<A: Application, D: Disk> Durable<A, D> {
     }
 
     /// The fault that stops the replica at an entry. It has no room for the cause, so the view keeps that.
-    fn unsupported(&self, entry: &Entry, kind: u16, why: String) -> StoreFault {
+    fn unsupported(&self, at: Index, kind: u16, why: String) -> StoreFault {
         self.view.summary_mut().unsupported = Some(why);
-        StoreFault::UnknownType { at: entry.id.index, kind }
+        StoreFault::UnknownType { at, kind }
     }
 
     fn record_write(&mut self, result: Written) -> Result<(), StoreFault> {
@@ -148,7 +164,7 @@ impl<A: Application, D: Disk> StateMachine for Durable<A, D> {
         let decode = |entry: &Entry| match &entry.body {
             Body::Command(bytes) => match Operation::<A>::decode(bytes) {
                 (needs, Ok(operation)) => Ok(Some((needs, operation))),
-                (needs, Err(why)) => Err(self.unsupported(entry, needs, why)),
+                (needs, Err(why)) => Err(self.unsupported(entry.id.index, needs, why)),
             },
             Body::Blank | Body::Membership(_) => Ok(None),
         };
@@ -157,8 +173,9 @@ impl<A: Application, D: Disk> StateMachine for Durable<A, D> {
         let mut observers = self.view.observers();
         for (entry, operation) in new.iter().zip(operations) {
             if let (Body::Command(bytes), Some((needs, operation))) = (&entry.body, operation) {
-                let done = state.execute(entry, needs, operation);
-                let (result, effect) = done.map_err(|why| self.unsupported(entry, needs, why))?;
+                let done = with_index(entry, || state.execute(entry, needs, operation));
+                let (result, effect) =
+                    done.map_err(|why| self.unsupported(entry.id.index, needs, why))?;
                 match effect {
                     Effect::Executed(at) => {
                         observers.retain_mut(|it| it.executed(at, bytes, &result))
@@ -201,6 +218,10 @@ impl<A: Application, D: Disk> StateMachine for Durable<A, D> {
         view.summary_mut().checkpoint_bytes
     }
 
+    fn replay_floor(view: &View<A>) -> Index {
+        view.summary_mut().replay_floor
+    }
+
     fn pin(&mut self) -> Result<(SnapshotMeta, Image), StoreFault> {
         let state = self.view.lock()?;
         let (image, content) = Image::of(&state, self.disk.clone());
@@ -215,7 +236,9 @@ impl<A: Application, D: Disk> StateMachine for Durable<A, D> {
     fn adopt(&mut self, restored: Restore) -> Result<Applied, StoreFault> {
         self.join_writer()?;
         if restored.meta.last.index > self.applied().last.index {
-            let state = restored.load()?;
+            let state = restored.load(|why| {
+                self.unsupported(restored.meta.last.index, restored.meta.newest_type, why)
+            })?;
             let stored = checkpoint::store(&self.disk, &restored.content);
             self.record_write(
                 stored.map(|()| (restored.meta.last, restored.content.len() as u64)),

@@ -60,6 +60,14 @@ impl Requests {
         shard.records.insert(id, record);
     }
 
+    pub(crate) fn map_results(&mut self, convert: impl Fn(&Bytes) -> Bytes) {
+        for shard in std::mem::take(self).shards.into_values() {
+            for (id, record) in &shard.records {
+                self.insert(*id, Record { result: convert(&record.result), ..*record });
+            }
+        }
+    }
+
     /// Removes the records that expired before `now`.
     pub(crate) fn expire(&mut self, now: Micros) {
         if now <= self.next_expiry {

@@ -2,6 +2,7 @@
 
 use crate::application::Application;
 use crate::checkpoint;
+use crate::format::LoadError;
 use crate::spool::{SharedSpool, Spool};
 use crate::state::State;
 use bytes::Bytes;
@@ -65,11 +66,16 @@ impl Restore {
         Ok(Self { meta: meta.clone(), content: Vec::new() })
     }
 
-    /// Decodes the content and checks it against the metadata.
-    pub(crate) fn load<A: Application>(&self) -> Result<State<A>, StoreFault> {
+    /// Decodes the content and checks it against the metadata. `unsupported` gives the fault for another build's state.
+    pub(crate) fn load<A: Application>(
+        &self,
+        unsupported: impl Fn(String) -> StoreFault,
+    ) -> Result<State<A>, StoreFault> {
         let last = self.meta.last;
-        let state = State::<A>::load(&self.content)
-            .map_err(|error| StoreFault::Snapshot(format!("the state at {last} {error}")))?;
+        let state = State::<A>::load(&self.content).map_err(|error| match error {
+            LoadError::Corrupt(_) => StoreFault::Snapshot(format!("the state at {last} {error}")),
+            _ => unsupported(format!("the snapshot {error}")),
+        })?;
         let (applied, digest) = (state.metadata.applied, state.metadata.digest);
         if (applied, digest) != (last, self.meta.digest) {
             return Err(StoreFault::Snapshot(format!(

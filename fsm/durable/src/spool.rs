@@ -8,7 +8,7 @@ use holdfast_disk::{Disk, DiskFile};
 use std::io::{self, BufReader, Read, Write};
 use std::sync::{Arc, LazyLock};
 
-/// A state up to this size stays in memory, and is verified by decoding it in full.
+/// A state up to this size stays in memory.
 const MEMORY_BYTES: usize = 2 << 20;
 /// A checkpoint that is written in the background syncs after this many bytes. The log shares the disk, and would
 /// otherwise wait for one long sync.
@@ -55,19 +55,12 @@ impl<D: Disk> Spool<D> {
         mut self,
         state: &State<A>,
     ) -> impl FnOnce() -> io::Result<Self> + Send + use<A, D> {
-        let copy = state.cheap_clone();
-        let written = if copy.is_none() { state.write(&mut self) } else { Ok(()) };
+        let copy = state.cheap_clone().ok_or_else(|| state.write(&mut self));
         move || {
             self.is_paced = !self.is_anonymous;
-            copy.map_or(written, |copy| copy.write(&mut self))?;
-            self.verify::<A>().map(|()| self)
-        }
-    }
-
-    fn verify<A: Application>(&self) -> io::Result<()> {
-        match self.file {
-            None => State::<A>::verify(&self.memory),
-            Some(_) => State::<A>::verify_stream(|| self.reader(0), self.len),
+            let written = copy.map_or_else(|written| written, |copy| copy.write(&mut self))?;
+            let end = written.finish(|offset| self.reader(offset), self.len)?;
+            self.write_all(&end).map(|()| self)
         }
     }
 

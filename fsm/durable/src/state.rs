@@ -1,14 +1,17 @@
 //! The replicated state, and how entries change it.
 
 use crate::application::{Application, Context};
-use crate::encoding;
-use crate::entry::{self, Initial, Once, Operation};
-use crate::hash::state_hash;
+use crate::cbor;
+use crate::entry::{self, Initial, Operation, Request};
+use crate::hash::{named_hash, state_hash};
 use crate::requests::{Record, Requests};
+use crate::schema::Schema;
+use crate::version::version_of;
 use bytes::Bytes;
 use holdfast_consensus::types::{Body, Entry, Index, LogId, Membership, Micros, SnapshotMeta};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -69,10 +72,27 @@ impl Metadata {
 /// The metadata that format version 2 adds.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Extension {
-    requests: Requests,
+    pub(crate) requests: Requests,
     pub(crate) captured: Option<CapturedHash>,
     /// True if no command was executed since the state was last hashed.
     pub(crate) is_hashed: bool,
+}
+
+/// The metadata that format version 3 adds.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Types {
+    /// The types that all members have. Until there are any, the cluster uses the positional encoding.
+    pub(crate) recorded: Option<Schema>,
+    /// A later build might replay the entries up to here differently, so it gets a snapshot in their place.
+    pub(crate) replay_floor: Index,
+    pub(crate) captured_at: Index,
+}
+
+/// Invariant: a state without names is converted only by a build with the types that all members had.
+pub(crate) fn check_conversion(own: &Schema, converted: &Schema) -> Result<(), String> {
+    let why = "the data before it has no field names, and this build has other types; first run the build that has \
+        upgraded the cluster from Holdfast 0.1.3 or older";
+    (own.fingerprint == converted.fingerprint).then_some(()).ok_or_else(|| why.to_owned())
 }
 
 /// The hash of an earlier state. The first thread that needs it computes it, and others wait.
@@ -81,9 +101,9 @@ pub(crate) struct Extension {
 pub(crate) struct CapturedHash(Arc<LazyLock<u64, Box<dyn FnOnce() -> u64 + Send>>>);
 
 impl CapturedHash {
-    fn of<A: Application>(app: &A) -> Self {
-        let Some(copy) = app.cheap_clone() else { return state_hash(app).into() };
-        let hash = Self(Arc::new(LazyLock::new(Box::new(move || state_hash(&copy)))));
+    fn of<A: Application>(app: &A, hash: fn(&A) -> u64) -> Self {
+        let Some(copy) = app.cheap_clone() else { return hash(app).into() };
+        let hash = Self(Arc::new(LazyLock::new(Box::new(move || hash(&copy)))));
         let shared = hash.clone();
         // If no thread can be started, the comparison computes the hash.
         drop(std::thread::Builder::new().name("hash".into()).spawn(move || u64::from(shared)));
@@ -111,17 +131,40 @@ pub(crate) enum Effect {
 }
 
 /// Invariant: the applied index and the application's state change and are stored together.
-#[derive(Default)]
 pub(crate) struct State<A> {
     pub(crate) metadata: Metadata,
     pub(crate) extension: Extension,
+    pub(crate) types: Types,
     pub(crate) app: A,
+    /// The types of this build.
+    pub(crate) own: Arc<Schema>,
+    /// Set once the state has failed to read back. It is then compared with its copy in memory, which finds the cause.
+    pub(crate) is_suspect: Arc<AtomicBool>,
 }
 
 impl<A: Application> State<A> {
+    pub(crate) fn new(app: A) -> Self {
+        let (metadata, extension, types, is_suspect) = Default::default();
+        Self { metadata, extension, types, app, own: Schema::of::<A>().into(), is_suspect }
+    }
+
     pub(crate) fn cheap_clone(&self) -> Option<Self> {
         let app = self.app.cheap_clone()?;
-        Some(Self { metadata: self.metadata.clone(), extension: self.extension.clone(), app })
+        let (metadata, extension, types) =
+            (self.metadata.clone(), self.extension.clone(), self.types.clone());
+        Some(Self {
+            metadata,
+            extension,
+            types,
+            app,
+            own: Arc::clone(&self.own),
+            is_suspect: Arc::clone(&self.is_suspect),
+        })
+    }
+
+    fn context(&self, entry: &Entry) -> Context {
+        let version = version_of(self.metadata.newest_type).unwrap_or(0);
+        Context::new(entry.id.index.0, Duration::from_micros(entry.time)).with_version(version)
     }
 
     /// Executes the content of an entry that needs the entry type `needs`, and returns its result. An error says why
@@ -135,13 +178,35 @@ impl<A: Application> State<A> {
         self.extension.requests.expire(entry.time);
         let (mut result, mut effect) = (None, Effect::None);
         match operation {
-            Operation::Command(once, command) => {
-                let done = self.execute_command(entry, once, command);
+            Operation::Command(request, command) => {
+                let done = self.execute_command(entry, &request, command);
                 (result, effect) = (Some(done.0), done.1);
             }
-            Operation::Initial(initial) => effect = self.initialize(*initial)?,
+            // It must not raise the version, which would skip a migration.
+            Operation::Initial(..) if self.types.recorded.is_some() => {
+                return Ok((entry::reply(&()), effect));
+            }
+            Operation::Initial(schema, initial) => effect = self.initialize(schema, *initial)?,
+            Operation::Upgrade(schema) => effect = self.upgrade(entry, needs, schema)?,
+            Operation::NamedCapture(fingerprint) => {
+                // Before its migration, a new field may differ between the members.
+                let takes_part = fingerprint == self.own.fingerprint
+                    && self.types.recorded.as_ref().is_some_and(|it| it.fingerprint == fingerprint);
+                self.extension.captured =
+                    takes_part.then(|| CapturedHash::of(&self.app, named_hash));
+                (self.types.captured_at, self.extension.is_hashed) = (entry.id.index, true);
+            }
+            // Equal states leave the digest alone, so that a build with other types can replay the comparison.
+            Operation::NamedCompare((at, expected)) => {
+                let captured = self.extension.captured.take_if(|_| at == self.types.captured_at);
+                if let Some(hash) = captured.map(u64::from).filter(|hash| *hash != expected) {
+                    self.metadata.add_to_digest(hash);
+                    self.types.replay_floor = entry.id.index;
+                }
+            }
+            Operation::Capture | Operation::Compare if self.types.recorded.is_some() => {}
             Operation::Capture => {
-                self.extension.captured = Some(CapturedHash::of(&self.app));
+                self.extension.captured = Some(CapturedHash::of(&self.app, state_hash));
                 self.extension.is_hashed = true;
             }
             Operation::Compare => {
@@ -168,17 +233,25 @@ impl<A: Application> State<A> {
     }
 
     /// Invariant: every replica applies the first command to the same state, whatever its own `Default` returns.
-    fn initialize(&mut self, initial: Initial<A>) -> Result<Effect, String> {
-        let encode = |app: &A| encoding::append("state", Vec::new(), app);
+    fn initialize(
+        &mut self,
+        schema: Option<Schema>,
+        initial: Initial<A>,
+    ) -> Result<Effect, String> {
+        if self.metadata.newest_type > 0 {
+            return Ok(Effect::None);
+        }
+        let encode = |app: &A| cbor::encode(app).ok().map(|it| it.bytes);
+        let hash_of = if schema.is_some() { named_hash::<A> } else { state_hash };
+        self.types.recorded = schema;
         match initial {
-            _ if self.metadata.newest_type > 0 => Ok(Effect::None),
             // An equal state stays, with any fields that serde skips.
             Initial::State(app) if encode(&app) == encode(&self.app) => Ok(Effect::None),
             Initial::State(app) => {
                 self.app = app;
                 Ok(Effect::Replaced)
             }
-            Initial::Hash(hash) if hash == state_hash(&self.app) => Ok(Effect::None),
+            Initial::Hash(hash) if hash == hash_of(&self.app) => Ok(Effect::None),
             Initial::Hash(_) => {
                 Err("the cluster's initial state was too large to record, and this build's \
                 `Default` returns another one"
@@ -187,24 +260,54 @@ impl<A: Application> State<A> {
         }
     }
 
+    /// Invariant: each migration runs once, at the same index on all members.
+    fn upgrade(&mut self, entry: &Entry, needs: u16, schema: Schema) -> Result<Effect, String> {
+        match &self.types.recorded {
+            Some(recorded) if *recorded == schema || needs < self.metadata.newest_type => {
+                return Ok(Effect::None);
+            }
+            Some(_) => {}
+            None => {
+                check_conversion(&self.own, &schema)?;
+                self.extension.requests.map_results(entry::with_names::<A>);
+            }
+        }
+        (self.types.recorded, self.types.replay_floor) = (Some(schema), entry.id.index);
+        (self.extension.captured, self.extension.is_hashed) = (None, false);
+        let (context, mut effect) = (self.context(entry), Effect::None);
+        for version in context.version() + 1..=version_of(needs).unwrap_or(0) {
+            self.app.migrate(&context.with_version(version));
+            effect = Effect::Replaced;
+        }
+        Ok(effect)
+    }
+
     fn execute_command(
         &mut self,
         entry: &Entry,
-        once: Once,
+        request: &Request,
         command: A::Command,
     ) -> (Bytes, Effect) {
-        let requests = &mut self.extension.requests;
-        let once = once.map(|(id, window)| (id, window, state_hash(&command)));
-        let earlier = once.and_then(|(id, _, command_hash)| match requests.get(id) {
-            Some(record) if record.command_hash == command_hash => Some(record.result.clone()),
+        let has_names = request.has_room.is_some() || self.types.recorded.is_some();
+        if has_names && request.has_room.is_none() {
+            self.types.replay_floor = entry.id.index;
+        }
+        let (context, requests) = (self.context(entry), &mut self.extension.requests);
+        let hash = if has_names { named_hash::<A::Command> } else { state_hash };
+        let once = request.once.map(|(id, window)| (id, window, hash(&command)));
+        let has_room = request.has_room.unwrap_or_else(|| !requests.is_full());
+        let earlier = once.and_then(|(id, _, hash)| match requests.get(id) {
+            Some(it) if [hash, state_hash(&command)].contains(&it.command_hash) => {
+                Some(it.result.clone())
+            }
             Some(_) => Some(entry::ID_REUSED.into()),
-            None => requests.is_full().then(|| entry::TOO_MANY_REQUESTS.into()),
+            None => (!has_room).then(|| entry::TOO_MANY_REQUESTS.into()),
         });
         if let Some(result) = earlier {
             return (result, Effect::None);
         }
-        let context = Context::new(entry.id.index.0, Duration::from_micros(entry.time));
-        let result = entry::reply(&self.app.apply(command, &context));
+        let reply = self.app.apply(command, &context);
+        let result = if has_names { entry::named_reply(&reply) } else { entry::reply(&reply) };
         if let Some((id, window, command_hash)) = once {
             let expires = entry.time.saturating_add(window);
             requests.insert(id, Record { expires, command_hash, result: result.clone() });

@@ -77,9 +77,9 @@ impl Requirement {
     /// The requirement of a comparison.
     pub const COMPARISON: Self = Self { entry_type: VERSIONED, variant: None };
 
-    /// The requirement of the initial state, which older versions may be unable to decode.
+    /// The requirement of an entry that older versions may be unable to decode.
     #[must_use]
-    pub const fn initial<A: Application>() -> Self {
+    pub const fn version<A: Application>() -> Self {
         Self { entry_type: supported::<A>(), variant: None }
     }
 
@@ -92,6 +92,10 @@ impl Requirement {
         drop(postcard::to_slice(command, &mut start));
         let variant = postcard::from_bytes::<u32>(&start).ok().and_then(|it| u8::try_from(it).ok());
         Self { entry_type, variant: variant.filter(|variant| has_variant::<A>(*variant)) }
+    }
+
+    pub(crate) const fn without_position(self) -> Self {
+        Self { variant: None, ..self }
     }
 
     /// Checks one member, given its last announcement and the newest entry type that is already in the log.

@@ -1,9 +1,12 @@
 //! Reads of the state from any thread.
 
 use crate::application::{Application, Context};
+use crate::entry;
+use crate::format::Unverified;
+use crate::schema::Schema;
 use crate::state::{Metadata, State};
 use bytes::Bytes;
-use holdfast_consensus::types::{LogId, Membership};
+use holdfast_consensus::types::{Index, Membership};
 use std::io::{self, Write};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::sync::{Mutex, MutexGuard, TryLockError};
@@ -35,6 +38,26 @@ pub struct Summary {
     /// Why this build cannot apply the next entry.
     pub unsupported: Option<String>,
     groups_index: u64,
+    pub(crate) own: Arc<Schema>,
+    pub(crate) recorded: Option<Arc<Schema>>,
+    pub(crate) replay_floor: Index,
+    pub(crate) has_too_many_requests: bool,
+}
+
+impl Summary {
+    /// True if the cluster has moved to this build's version and types.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        self.recorded
+            .as_ref()
+            .is_some_and(|it| it.fingerprint == self.own.fingerprint && it.name == self.own.name)
+    }
+
+    /// The cluster's version, once it stores names.
+    #[must_use]
+    pub fn version(&self) -> Option<u16> {
+        self.recorded.as_ref().and(crate::version::version_of(self.newest_type))
+    }
 }
 
 /// Reads the local replica's state, which may lag behind the leader's.
@@ -126,22 +149,31 @@ impl<A: Application> View<A> {
         self.summary_mut().newest_type == 0
     }
 
-    /// Waits for the hash that the next comparison uses.
+    /// Waits for the hash of the last capture, and returns the entry that makes all members compare it.
     #[doc(hidden)]
     #[must_use]
-    pub fn captured_hash(&self) -> Option<u64> {
-        let captured = self.lock().ok()?.extension.captured.clone();
-        captured.map(u64::from)
+    pub fn comparison(&self, nonce: u128) -> Option<Bytes> {
+        let state = self.lock().ok()?;
+        let (captured, at) = (state.extension.captured.clone(), state.types.captured_at);
+        let has_names = state.types.recorded.is_some();
+        drop(state);
+        let hash = captured.map(u64::from);
+        Some(if has_names { entry::named_compare(at, hash?, nonce) } else { entry::compare(nonce) })
     }
 
-    /// Writes the state in the format of a checkpoint, and returns its last entry.
+    /// Writes the state in the format of a checkpoint.
     #[doc(hidden)]
-    pub fn export(&self, output: &mut impl Write) -> io::Result<LogId> {
+    pub fn export(&self, output: &mut impl Write) -> io::Result<Unverified<A>> {
         let state = self.lock().map_err(io::Error::other)?;
-        let last = state.metadata.applied;
-        let Some(copy) = state.cheap_clone() else { return state.write(output).map(|()| last) };
+        let Some(copy) = state.cheap_clone() else { return state.write(output) };
         drop(state);
-        copy.write(output).map(|()| last)
+        copy.write(output)
+    }
+
+    /// Like [`View::export`], in memory and verified.
+    #[doc(hidden)]
+    pub fn image(&self) -> io::Result<Vec<u8>> {
+        self.lock().map_err(io::Error::other)?.serialize()
     }
 
     pub(crate) fn new(state: State<A>) -> Self {
@@ -159,10 +191,18 @@ impl<A: Application> View<A> {
         self.summary.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn summarize(&self, State { metadata, extension, .. }: &State<A>) {
+    pub(crate) fn summarize(&self, State { metadata, extension, types, own, .. }: &State<A>) {
         let mut summary = self.summary_mut();
         summary.newest_type = metadata.newest_type;
         summary.groups_index = metadata.groups_index.0;
+        summary.own = Arc::clone(own);
+        if summary.recorded.as_deref() != types.recorded.as_ref() {
+            summary.recorded = types.recorded.clone().map(Arc::new);
+        }
+        // Without a checkpoint, the floor is only known to be within the snapshot.
+        summary.replay_floor =
+            if metadata.applied.index == Index(0) { Index(u64::MAX) } else { types.replay_floor };
+        summary.has_too_many_requests = extension.requests.is_full();
         summary.is_compared = extension.is_hashed && extension.captured.is_none();
     }
 

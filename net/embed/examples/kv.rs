@@ -61,7 +61,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let members = members.ok_or("KV_MEMBERS must be NAME=HOST:PORT,NAME=HOST:PORT,...")?;
     let clients = TcpListener::bind(setting("KV_CLIENT")?).await?;
     let host = Builder::new(&name, format!("kv-data/{name}"))
-        .bootstrap(members.iter().any(|(member, _)| *member == name))
+        .bootstrap(env::var("KV_BOOTSTRAP").is_ok_and(|value| value == "1"))
         .initial_members(members)
         .start::<Kv>(TcpListener::bind(setting("KV_PEER")?).await?)
         .await?;

@@ -92,7 +92,9 @@ async fn measure<const CLONES: bool>(length: Duration) -> Result<(), Box<dyn Err
         100.0 * paused.as_secs_f64() / seconds
     );
     println!("state {own:.0} MiB, peak {peak:.0} MiB, ratio {:.2}", peak / own);
-    Ok(host.stop().await?)
+    host.stop().await?;
+    println!("checkpoint {} bytes", directory.path().join("store/checkpoint").metadata()?.len());
+    Ok(())
 }
 
 #[tokio::main]

@@ -138,7 +138,7 @@ async fn run<const V: u16>() -> Result<(), Box<dyn Error>> {
     let members: Option<Vec<_>> = members.split(',').map(|m| m.split_once('=')).collect();
     let members = members.ok_or("QUEUE_MEMBERS must be NAME=HOST:PORT,NAME=HOST:PORT,...")?;
     let mut builder = Builder::new(&name, format!("queue-data/{name}"))
-        .bootstrap(members.iter().any(|(member, _)| *member == name))
+        .bootstrap(env::var("QUEUE_BOOTSTRAP").is_ok_and(|value| value == "1"))
         .initial_members(members);
     // ANCHOR: disaster
     if let Some(file) = env::var_os("QUEUE_RESTORE") {

@@ -41,6 +41,8 @@ impl Builder {
 
     /// Whether an empty directory creates a cluster with the other initial members. By default it waits for
     /// [`Host::join`]. A directory that belongs to a cluster ignores this.
+    ///
+    /// Set it only for the first start of a new cluster. Otherwise a member that loses its directory can create a second one.
     pub fn bootstrap(self, bootstrap: bool) -> Self {
         Self { inner: self.inner.bootstrap(bootstrap), ..self }
     }
@@ -99,7 +101,7 @@ impl Builder {
     /// the cluster.
     ///
     /// # Errors
-    /// A setting is invalid, or the directory cannot be opened.
+    /// A setting is invalid, the directory cannot be opened, or this build cannot read its data.
     pub async fn start<A: App>(self, peers: TcpListener) -> Result<Host<A>, Error> {
         self.invalid.map_or(Ok(()), Err)?;
         let inner = self.inner.start_app(peers).await.map_err(|error| Error::of_host(&error))?;

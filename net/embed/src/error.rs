@@ -32,13 +32,14 @@ pub enum ErrorKind {
     LeadershipLost,
     /// A [`Subscription`](crate::Subscription) has missed commands.
     Lagged,
-    /// The members' states differ, and none has a majority. The message says how to continue.
+    /// The members' states differ, and none has a majority, or a rival cluster runs. The message says how to continue.
     Diverged,
     /// A file or the data directory cannot be used.
     Storage,
     /// The topic, partition or link does not exist.
     NotFound,
-    /// The command conflicts with the current state, for example because its topic exists.
+    /// The command conflicts with the current state, for example because its topic exists, or because
+    /// another command with its request id has taken effect.
     Conflict,
     /// The deletion guard keeps the data, because it has no proof yet. Ask again later.
     Kept,
@@ -75,7 +76,8 @@ impl Error {
             CallError::Rejected(Refusal::TooLarge) => {
                 return Self::new(ErrorKind::Invalid, "the command exceeds 1 MiB; split it");
             }
-            CallError::Command(_) | CallError::RequestIdReused => ErrorKind::Invalid,
+            CallError::Command(_) => ErrorKind::Invalid,
+            CallError::RequestIdReused => ErrorKind::Conflict,
             CallError::Rejected(_) | CallError::TooManyRequests => ErrorKind::Unavailable,
             CallError::OlderMember { .. } => ErrorKind::OlderMember,
             CallError::Reply(_) => ErrorKind::Reply,

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use holdfast_durable::decode_reply;
 use holdfast_durable::internal::{Observer, decode_command};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 /// How far a subscriber may fall behind.
@@ -29,9 +30,10 @@ impl<A: App> Host<A> {
         &self,
         mut predicate: impl FnMut(&A) -> bool + Send + 'static,
     ) -> Result<(), Error> {
+        let patient = self.with_timeout(Duration::MAX);
         loop {
             let ((sender, changed), view) = (oneshot::channel(), self.inner.view().clone());
-            let check = self.read_stale(move |state| {
+            let check = patient.read_stale(move |state| {
                 view.observe(Waiter(sender));
                 (!predicate(state)).then_some(predicate)
             });
@@ -92,7 +94,7 @@ impl<A: App> Subscription<A> {
     /// Waits for the next command. Cancelling the call loses nothing.
     ///
     /// # Errors
-    /// [`ErrorKind::Lagged`] if the subscriber fell 16 MiB behind, or the member installed a snapshot. The subscription
+    /// [`ErrorKind::Lagged`] if the subscriber fell 16 MiB behind, or the member installed a snapshot or moved to a new version. The subscription
     /// has then ended; [subscribe](Host::subscribe) again to continue from the current state.
     pub async fn next(&mut self) -> Result<Applied<A::Command, A::Reply>, Error> {
         let next = tokio::select! {

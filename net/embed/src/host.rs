@@ -10,6 +10,7 @@ use holdfast_host::{AppMachine, AsHost, CallError, HostError};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::oneshot;
 
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(20);
 
@@ -79,7 +80,8 @@ impl<A: App> Host<A> {
     )]
     ///
     /// # Errors
-    /// [`ErrorKind::Invalid`] if the id was used for another command. [`ErrorKind::Unknown`] is safe to retry within the
+    /// [`ErrorKind::Conflict`] if a different command with this id has taken effect, for example one with an earlier
+    /// date. Do not repeat the request under a new id then. [`ErrorKind::Unknown`] is safe to retry within the
     /// window. It is not marked so if the call's timeout exceeds half of the window.
     pub async fn execute_once(
         &self,
@@ -107,14 +109,15 @@ impl<A: App> Host<A> {
         &self,
         reader: impl FnOnce(&A) -> R + Send + 'static,
     ) -> Result<R, Error> {
+        let call = self.proposer(None);
         self.catch_up().await?;
-        self.read_stale(reader).await
+        self.with_timeout(call.remaining()).read_stale(reader).await
     }
 
     /// Like [`Host::read`], but needs no quorum. The state may be arbitrarily old, so never destroy data because of it.
     ///
     /// # Errors
-    /// This member has stopped.
+    /// This member has stopped, or `reader` could not start in time because of a slow reader or command.
     pub async fn read_stale<R: Send + 'static>(
         &self,
         reader: impl FnOnce(&A) -> R + Send + 'static,
@@ -122,9 +125,25 @@ impl<A: App> Host<A> {
         if self.inner.status().is_ending() {
             return Err(self.ended().await);
         }
-        let view = self.inner.view().clone();
-        match env::blocking(move || view.try_read(reader)).await {
-            Ok(result) => result.map_err(|poisoned| Error::new(ErrorKind::Stopped, poisoned)),
+        let ((starts, mut started), view) = (oneshot::channel(), self.inner.view().clone());
+        // The reader runs only if this call still waits for it.
+        let read = move || view.try_read(|state| starts.send(()).ok().map(|()| reader(state)));
+        let mut read = std::pin::pin!(env::blocking(read));
+        let busy = || {
+            Error::new(ErrorKind::Unavailable, "the read timed out behind a slow reader or command")
+        };
+        let done = match env::timeout(self.timeout.max(RETRY_DELAY), &mut read).await {
+            Ok(done) => done,
+            Err(_) => {
+                started.close();
+                started.try_recv().map_err(|_| busy())?;
+                read.await
+            }
+        };
+        match done {
+            Ok(result) => result
+                .map_err(|poisoned| Error::new(ErrorKind::Stopped, poisoned))?
+                .ok_or_else(busy),
             Err(Interrupted::Panicked(payload)) => std::panic::resume_unwind(payload),
             Err(cancelled) => Err(Error::new(ErrorKind::Stopped, cancelled)),
         }
@@ -169,7 +188,7 @@ impl<A: App> Host<A> {
     ///
     /// Two members that differ are in dispute until a third one reports, so this waits for the outcome.
     async fn await_agreement(&self, call: &Proposer<'_, A>) -> Result<(), Error> {
-        while let Some(why) = self.inner.core().primary.state.dispute() {
+        while let Some(why) = self.inner.core().doubt() {
             if self.inner.status().is_ending() {
                 return Err(self.ended().await);
             } else if call.remaining() <= RETRY_DELAY {

@@ -40,6 +40,7 @@
 //! | react to changes | [`Host::wait_for`], [`Host::subscribe`] |
 //! | run a timer on the leader | [`Host::leadership`] |
 //! | add a command in a rolling upgrade | [`App::VERSION`], [`App::needs`] |
+//! | change the type of the state | [`App::VERSION`], [`App::migrate`], [`Context::version`] |
 //! | change the members | [`Host::join`], [`Host::remove`], [`Host::replace`], [`Host::transfer`] |
 //! | survive a disaster | [`Host::backup`], [`Builder::restore_from`], [`Builder::recover`] |
 //! | monitor a member | [`Host::status`], [`Host::metrics`] |

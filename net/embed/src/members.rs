@@ -72,6 +72,15 @@ impl<A: App> Host<A> {
     }
 
     async fn administer(&self, operation: Operation, name: &str) -> Result<(), Error> {
+        if operation == Operation::Replace
+            && name == self.name()
+            && self.inner.status().replica.is_none()
+        {
+            let why = format!(
+                "{name} cannot replace itself; keep it running, and make this call on another member"
+            );
+            return Err(Error::new(ErrorKind::Invalid, why));
+        }
         let Err(error) = self.inner.admin().run(operation, name, self.timeout).await else {
             return Ok(());
         };
@@ -97,8 +106,8 @@ impl<A: App> Host<A> {
             AdminError::TooOld(needed) => {
                 let version = version_of(needed).unwrap_or(0);
                 let message = format!(
-                    "cannot {action} {name}: its build is older than the members', which need application \
-                     version {version} with all of its commands; run their build there"
+                    "cannot {action} {name}: it runs another application, or a build that is older than the members', \
+                     which need application version {version} with all of its commands; run their build there"
                 );
                 (ErrorKind::OlderMember, message)
             }

@@ -2,9 +2,12 @@
 
 use crate::App;
 use crate::host::Host;
+use holdfast_consensus::replica::ReplicaStatus;
+use holdfast_consensus::{MemberId, Micros};
 use holdfast_durable::internal::version_of;
-use holdfast_host::AsHost;
 use holdfast_host::internal::HostCore;
+use holdfast_host::{AsHost, clock};
+use std::time::Duration;
 
 /// What one member knows about itself and its cluster. It may be stale.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +25,11 @@ pub struct Status {
     pub not_ready: Option<String>,
     /// The members, sorted by name. A name appears twice while that member is being replaced.
     pub members: Vec<Member>,
+    /// The [`App::VERSION`] that the cluster has moved to. `None` before its first call, and while it still uses the
+    /// encoding of Holdfast 0.1.3, in which types must not change.
+    pub version: Option<u16>,
+    /// The nodes that were last seen in another cluster which shares a member's name with this one.
+    pub rivals: Vec<String>,
 }
 
 impl Status {
@@ -30,6 +38,7 @@ impl Status {
         let replica = published.replica.as_ref();
         let leader = replica.filter(|_| !published.is_ending()).and_then(|it| it.leader);
         let membership = replica.map(|it| it.membership.clone()).unwrap_or_default();
+        let (connected, me) = (core.peers.acquaintances(), replica.map(|it| it.member));
         let members = membership.names.iter().map(|(id, name)| {
             let role = match membership.is_voter(*id) {
                 _ if leader == Some(*id) => Role::Leader,
@@ -38,7 +47,14 @@ impl Status {
             };
             let build = builds.iter().find(|build| build.member == *id);
             let version = build.and_then(|build| version_of(build.runs.as_ref()?.1));
-            Member { name: name.clone(), role, version }
+            let is_connected = match me == Some(*id) {
+                true => !published.is_ending(),
+                false => connected.get(id).is_some_and(|it| it.connections > 0),
+            };
+            let progress = replica.filter(|_| leader.is_some()).and_then(|it| progress(it, *id));
+            let (last_contact, lag) =
+                progress.map(|(silent, lag)| (Duration::from_micros(silent), lag)).unzip();
+            Member { name: name.clone(), role, version, is_connected, last_contact, lag }
         });
         let mut members: Vec<_> = members.collect();
         members.sort_by(|a, b| a.name.cmp(&b.name));
@@ -47,8 +63,10 @@ impl Status {
             term: replica.map_or(0, |it| it.hard.term.0),
             commit_index: replica.map_or(0, |it| it.commit.0),
             applied_index: replica.map_or(0, |it| it.applied.last.index.0),
-            not_ready: published.not_ready().or_else(|| core.primary.state.dispute()),
+            not_ready: published.not_ready().or_else(|| core.doubt()),
             members,
+            version: None,
+            rivals: core.rivals(),
         }
     }
 
@@ -56,6 +74,21 @@ impl Status {
     #[must_use]
     pub const fn is_ready(&self) -> bool {
         self.not_ready.is_none()
+    }
+}
+
+/// The time since a member was heard from and its lag, as far as this replica knows them.
+fn progress(replica: &ReplicaStatus, member: MemberId) -> Option<(Micros, u64)> {
+    if member == replica.member {
+        let commit = replica.contact.map_or(replica.commit, |it| it.commit);
+        return Some((0, commit.0.saturating_sub(replica.durable.index.0)));
+    }
+    match replica.peers.iter().find(|peer| peer.member == member) {
+        Some(peer) => Some((peer.silent?, replica.commit.0.saturating_sub(peer.match_index.0))),
+        None => replica
+            .contact
+            .filter(|it| it.leader == member)
+            .map(|it| (clock::now().saturating_sub(it.at), 0)),
     }
 }
 
@@ -69,6 +102,13 @@ pub struct Member {
     pub role: Role,
     /// The [`App::VERSION`] that it last announced. `None` if it has never connected, or its build announces none.
     pub version: Option<u16>,
+    /// True if this member has a connection with it, or is that member and runs.
+    pub is_connected: bool,
+    /// The time since its last message. The leader knows it for every member that has responded in its term. A follower
+    /// knows it only for the leader and itself.
+    pub last_contact: Option<Duration>,
+    /// The number of committed entries that it has not stored yet. It is known whenever `last_contact` is.
+    pub lag: Option<u64>,
 }
 
 /// The role of a [`Member`].
@@ -89,7 +129,7 @@ impl<A: App> Host<A> {
     #[doc = example!("let status = host.status();", "assert!(status.is_ready());", "assert_eq!(status.leader.as_deref(), Some(\"n1\"));")]
     #[must_use]
     pub fn status(&self) -> Status {
-        Status::of(self.inner.core())
+        Status { version: self.inner.view().summary().version(), ..Status::of(self.inner.core()) }
     }
 
     /// This member's metrics in the Prometheus text format, for your own endpoint. They include `holdfast_ready`,

@@ -123,7 +123,7 @@ async fn unusable_backups_are_rejected_with_cause_and_remedy() {
         (Some(&b"some other file"[..]), "is not a backup", "`Host::backup`"),
         (Some(&flipped), "checksum", "another backup"),
         (Some(&intact[..intact.len() - 1]), "incomplete", "copy it again"),
-        (Some(&intact), "state type", "run a build"),
+        (Some(&intact), "state type", "run the build that wrote it"),
     ] {
         content
             .map_or_else(|| fs::remove_file(&file), |it| fs::write(&file, it))

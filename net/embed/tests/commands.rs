@@ -14,7 +14,7 @@ async fn a_retry_on_any_member_returns_the_first_reply_even_after_a_restart() {
             assert_eq!(host.execute_once("b", &5).await, Ok(10));
         }
         let reused = hosts[0].execute_once("a", &6).await.unwrap_err();
-        assert_eq!((reused.kind(), reused.is_safe_to_retry()), (ErrorKind::Invalid, false));
+        assert_eq!((reused.kind(), reused.is_safe_to_retry()), (ErrorKind::Conflict, false));
         assert_eq!(hosts[1].read(|counter| counter.0).await, Ok(10));
         stop_all(&hosts).await;
     }
@@ -124,4 +124,26 @@ async fn a_slow_reader_blocks_no_worker() {
     let results = soon(async { tokio::join!(slow, others) }).await;
     assert_eq!(results, (Ok(Ok(Ok(()))), (Ok(1), Ok(()), Ok(()))));
     host.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_read_behind_a_slow_reader_times_out() {
+    let cluster = Cluster::new(1);
+    let host = cluster.start::<Counter>(1).await;
+    host.execute_once("first", &1).await.unwrap();
+    let ((starts, started), (release, released)) =
+        (tokio::sync::oneshot::channel(), std::sync::mpsc::channel::<()>());
+    let slow = host.read_stale(move |_| (starts.send(()), released.recv()));
+    let impatient = async {
+        started.await.unwrap();
+        let host = host.with_timeout(std::time::Duration::from_millis(100));
+        let error = crate::cluster::eventually(async || {
+            host.execute(&1).await.unwrap_err();
+            host.read_stale(|_| ()).await.err().ok_or("no command waits yet")
+        });
+        assert_eq!(error.await.kind(), ErrorKind::Unavailable);
+        drop(release);
+    };
+    assert!(tokio::join!(slow, impatient).0.is_ok());
+    stop_all(&[host]).await;
 }

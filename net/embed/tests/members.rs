@@ -194,3 +194,58 @@ async fn metrics_agree_with_the_status() {
     stop_all(&hosts).await;
     assert!(hosts[0].metrics().contains("\nholdfast_ready 0\n"));
 }
+
+#[tokio::test]
+async fn a_wiped_founder_stops_serving_once_it_meets_its_cluster() {
+    let cluster = Cluster::new(1);
+    let mut hosts = cluster.start_all::<Counter>().await;
+    hosts[0].execute_once("old", &100).await.unwrap();
+    for n in [2, 3] {
+        hosts.push(cluster.start(n).await);
+        hosts[0].join(&format!("n{n}")).await.unwrap();
+    }
+    for host in &hosts {
+        assert_eq!(host.read(|counter| counter.0).await, Ok(100));
+    }
+    stop_all(&hosts).await;
+    std::fs::remove_dir_all(cluster.directory(1)).unwrap();
+    let mut hosts = cluster.start_all::<Counter>().await;
+    hosts.extend([cluster.start(2).await, cluster.start(3).await]);
+    for (host, rivals) in hosts.iter().zip([&["n2", "n3"][..], &["n1"]]) {
+        eventually(async || (host.status().rivals == rivals).then_some(()).ok_or(host.status()))
+            .await;
+    }
+    let error = hosts[0].with_timeout(Duration::ZERO).execute(&1).await.unwrap_err();
+    assert!(
+        error.to_string().contains("n2, n3 run another cluster") && !hosts[0].status().is_ready(),
+        "{error}"
+    );
+    assert_eq!(hosts[1].read(|counter| counter.0).await, Ok(100));
+
+    hosts[0].stop().await.unwrap();
+    std::fs::rename(cluster.directory(1), cluster.directory(6)).unwrap();
+    hosts[0] = cluster.start_with(1, cluster.builder(1).bootstrap(false)).await.unwrap();
+    assert!(hosts[0].replace("n1").await.unwrap_err().to_string().contains("on another member"));
+    hosts[1].replace("n1").await.unwrap();
+    assert_eq!(hosts[0].read(|counter| counter.0).await, Ok(100));
+    stop_all(&hosts).await;
+}
+
+#[tokio::test]
+async fn the_status_shows_a_stopped_member_and_its_lag() {
+    let cluster = Cluster::new(3);
+    let hosts = cluster.start_all::<Counter>().await;
+    hosts[0].execute_once("first", &1).await.unwrap();
+    hosts[2].stop().await.unwrap();
+    hosts[0].execute_once("missed", &1).await.unwrap();
+    eventually(async || {
+        hosts[0].transfer("n1").await.unwrap();
+        let members = hosts[0].status().members;
+        let seen = Vec::from_iter(members.iter().map(|it| (it.is_connected, it.lag == Some(0))));
+        (seen == [(true, true), (true, true), (false, false)] && members[1].last_contact.is_some())
+            .then_some(())
+            .ok_or(members)
+    })
+    .await;
+    stop_all(&hosts).await;
+}

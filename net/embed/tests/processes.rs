@@ -64,6 +64,11 @@ impl Servers {
         assert!(self.processes.insert(n, process.expect("a process")).is_none());
     }
 
+    /// Creates a cluster of the first three servers.
+    pub(crate) fn bootstrap(&mut self, settings: &[(&str, &str)]) {
+        (1..=3).for_each(|n| self.start(n, &[settings, &[("BOOTSTRAP", "1")]].concat()));
+    }
+
     /// Runs a server that exits on its own. Returns its standard output, or its standard error if it fails.
     pub(crate) async fn run(&self, n: usize, settings: &[(&str, &str)]) -> Result<String, String> {
         let output = soon(self.command(n, settings).output()).await.expect("a process");

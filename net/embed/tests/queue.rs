@@ -33,7 +33,7 @@ async fn wipe(servers: &mut Servers, n: usize) {
 #[test]
 fn retries_run_once_and_leases_expire_across_killed_leaders() {
     with_servers("QUEUE", example::main, async |mut servers| {
-        (1..=3).for_each(|n| servers.start(n, &[]));
+        servers.bootstrap(&[]);
         let mut jobs = Vec::new();
         for round in 0..3 {
             let leader = servers.leader(1, LEADER).await;
@@ -80,7 +80,7 @@ fn retries_run_once_and_leases_expire_across_killed_leaders() {
 #[test]
 fn a_rolling_upgrade_adds_a_command() {
     with_servers("QUEUE", example::main, async |mut servers| {
-        (1..=3).for_each(|n| servers.start(n, VERSION_1));
+        servers.bootstrap(VERSION_1);
         let cancel = format!("cancel c {}", numbers(&servers.ask(1, "push a first").await)[0]);
         for n in 1..=3 {
             servers.kill(n).await;
@@ -109,7 +109,7 @@ fn a_rolling_upgrade_adds_a_command() {
 #[test]
 fn a_survivor_recovers_and_a_backup_restores() {
     with_servers("QUEUE", example::main, async |mut servers| {
-        (1..=3).for_each(|n| servers.start(n, &[]));
+        servers.bootstrap(&[]);
         let saved = servers.ask(1, "push a saved").await;
         servers.ask(2, "backup").await;
 

@@ -1,6 +1,6 @@
 //! An application's data from release 0.1.3 works with this build. The `README.md` beside the archive describes it.
 
-use crate::cluster::{Cluster, stop_all};
+use crate::cluster::{Cluster, eventually, stop_all};
 use holdfast::{App, Context, Host};
 use lzma_rust2::XzReader;
 use serde::{Deserialize, Serialize};
@@ -70,4 +70,46 @@ async fn a_backup_of_0_1_3_is_restored() {
     let (old, new) = (unpacked(), Cluster::new(1));
     let builder = new.builder(1).restore_from(old.root.path().join("backup"));
     continues_after(50, &[new.start_with(1, builder).await.expect("it starts")]).await;
+}
+
+/// A later version. In the positional encoding, it would read every number as another one.
+#[derive(Default, Serialize, Deserialize)]
+struct Signed(Vec<i64>);
+
+impl App for Signed {
+    type Command = i64;
+    type Reply = i64;
+
+    const NAME: &str = "Ledger";
+    const VERSION: u16 = 2;
+
+    fn apply(&mut self, number: i64, _: &Context) -> i64 {
+        self.0.push(number);
+        self.0.iter().map(|_| 1).sum()
+    }
+
+    fn migrate(&mut self, _: &Context) {
+        self.0.insert(0, 0);
+    }
+}
+
+#[tokio::test]
+async fn a_cluster_of_0_1_3_can_change_its_types_after_the_upgrade() {
+    let cluster = unpacked();
+    let (old, mut new) = (cluster.start_all::<Ledger>().await, Vec::new());
+    for ((n, number), host) in (1..).zip(56..).zip(&old) {
+        eventually(async || host.status().version.ok_or("it has no names yet")).await;
+        assert_eq!(host.execute_once(u128::from(number), &number).await, Ok(number));
+        host.stop().await.expect("it stops");
+        new.push(cluster.start::<Signed>(n).await);
+    }
+    eventually(async || new[0].status().version.filter(|it| *it == 2).ok_or("not migrated")).await;
+    // The log still has the old entries, but a new member must not replay them.
+    new.push(cluster.start(4).await);
+    new[0].join("n4").await.expect("it joins");
+    for host in &new {
+        assert_eq!(host.execute_once("request-7", &7).await, Ok(7));
+        assert_eq!(host.read(|it| it.0.clone()).await, Ok(Vec::from_iter(0..=58)));
+    }
+    stop_all(&new).await;
 }

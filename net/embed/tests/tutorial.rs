@@ -8,7 +8,7 @@ use crate::processes::with_servers;
 #[test]
 fn the_server_survives_a_killed_leader_and_adds_a_member() {
     with_servers("KV", kv::main, async |mut servers| {
-        (1..=3).for_each(|n| servers.start(n, &[]));
+        servers.bootstrap(&[]);
         servers.ask(1, "set color blue").await;
         assert_eq!(servers.ask(2, "get color").await, r#"Some("blue")"#);
 

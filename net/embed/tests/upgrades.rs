@@ -1,6 +1,6 @@
 //! Upgrades of the application, and replicas that diverge.
 
-use crate::cluster::{Cluster, eventually, soon, stop_all};
+use crate::cluster::{Cluster, Counter, eventually, soon, stop_all};
 use holdfast::{App, Context, ErrorKind};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -182,4 +182,30 @@ async fn a_call_waits_for_the_member_that_settles_a_dispute() {
     assert_eq!(read, Ok(1));
     assert!(soon(odd.stopped()).await.is_err());
     stop_all(&[first, third]).await;
+}
+
+#[tokio::test]
+async fn another_application_neither_opens_the_data_nor_joins() {
+    let cluster = Cluster::new(1);
+    let (host, other) = (cluster.start::<Counter>(1).await, cluster.start::<Local<1>>(2).await);
+    host.execute_once("only", &7).await.unwrap();
+    assert!(host.join("n2").await.unwrap_err().to_string().contains("another application"));
+    assert_eq!((host.stop().await, other.stop().await), (Ok(()), Ok(())));
+    // Without the checkpoint, as after a crash, the log shows it.
+    for source in ["store/checkpoint", "cannot apply entry"] {
+        let error =
+            cluster.start_with::<Local<1>>(1, cluster.builder(1)).await.unwrap_err().to_string();
+        assert!(
+            error.contains(source) && error.contains(r#"belongs to the application "Counter""#),
+            "{error}"
+        );
+        std::fs::remove_file(cluster.directory(1).join("store/checkpoint")).ok();
+    }
+
+    let cluster = Cluster::new(2);
+    let (host, other) = (cluster.start::<Counter>(1).await, cluster.start::<Local<1>>(2).await);
+    for error in [host.execute(&1).await.unwrap_err(), other.execute(&()).await.unwrap_err()] {
+        assert!(error.to_string().contains("runs another application"), "{error}");
+    }
+    assert_eq!((host.stop().await, other.stop().await), (Ok(()), Ok(())));
 }

@@ -7,13 +7,14 @@ use crate::host::Host;
 use crate::host_core::HostCore;
 use crate::proposer::{Proposer, barrier, committed};
 use crate::registry::{Pending, Registry};
+use crate::runner::RealLog;
 use bytes::Bytes;
 use holdfast_consensus::Membership;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_durable::application::Application;
-use holdfast_durable::internal::required_to_join;
+use holdfast_durable::internal::{Announcement, Gate, build, check_log, required_to_join};
 use holdfast_durable::{App, Durable, View, decode_reply, encode, registry};
 use holdfast_log::RealDisk;
 use std::sync::{Arc, Weak};
@@ -91,12 +92,16 @@ async fn read<A: App, R>(
     mut reader: impl FnOnce(&A) -> R,
     within: Duration,
 ) -> Result<R, CallError> {
+    let started = crate::clock::instant();
     barrier(group, within).await?;
     // The reader may borrow, so it cannot move to a blocking thread. Waiting for the lock would block this worker.
     loop {
         match view.read_now(reader) {
             // The state is poisoned only after a panic, which stops the replica.
             Ok(result) => return result.map_err(|_| CallError::Rejected(Refusal::Stopping)),
+            Err(_) if crate::clock::since(started) >= within => {
+                return Err(CallError::Rejected(Refusal::Deadline));
+            }
             Err(unused) => reader = unused,
         }
         holdfast_env::sleep(Duration::from_millis(1)).await;
@@ -110,8 +115,15 @@ pub(crate) struct AppRegistry<A> {
 }
 
 impl<A: Application> AppRegistry<A> {
-    pub(crate) fn install(host: &Arc<HostCore>, view: &View<A>) {
+    /// Checks that this build can read the log, and announces its types.
+    pub(crate) fn install(
+        host: &Arc<HostCore>,
+        view: &View<A>,
+        log: &RealLog,
+    ) -> Result<(), String> {
         host.set_registry(Self { host: Arc::downgrade(host), view: view.clone() });
+        host.peers.present(false, |me| me.build = build::<A>());
+        check_log(view, log)
     }
 }
 
@@ -134,6 +146,10 @@ impl<A: Application> Registry for AppRegistry<A> {
         Ok(required_to_join(self.view.summary().newest_type, announced))
     }
 
+    fn admits(&self, runs: &Announcement) -> bool {
+        Gate::new(&self.view, Vec::new()).admits(runs)
+    }
+
     fn diverged(&self, disk: &RealDisk, evidence: &str) -> Option<String> {
         Some(holdfast_durable::internal::mark_diverged(disk, evidence))
     }
@@ -146,7 +162,7 @@ impl<A: Application> Registry for AppRegistry<A> {
         Box::pin(async move {
             let Some(host) = self.host.upgrade() else { return false };
             let proposer = Proposer::new(&host, &self.view, None, host.settings.write_timeout);
-            if let Err(error) = proposer.record_initial().await {
+            if let Err(error) = proposer.prepare().await {
                 tracing::warn!("cannot record the initial state: {error}");
                 return false;
             }

@@ -4,11 +4,11 @@ use crate::app::{AppMachine, AppRegistry};
 use crate::config::{ConfigError, Timing, TlsTable, at_least, check_name, wrong};
 use crate::error::HostError;
 use crate::host::Host;
-use crate::host_core::{HostCore, Remedies, Settings, home_options};
+use crate::host_core::{Remedies, Settings, home_options};
 use crate::peer::auth::Token;
 use crate::peer::{PeerAddress, is_loopback};
 use crate::plain;
-use crate::proposer::compare_states;
+use crate::proposer::maintain;
 use crate::restore::BackupFile;
 use crate::tls::Security;
 use crate::wording::{Wording, for_host};
@@ -171,10 +171,11 @@ impl Builder {
         let compare_interval = self.compare_interval;
         let settings = Settings { newest_type: announced::<A>(), ..self.validate(&listener)? };
         let host = plain::start(settings, backup, listener, open, AppRegistry::install).await?;
-        if let Some(interval) = compare_interval {
-            let (core, view) = (Arc::clone(&host.core), host.view().clone());
-            holdfast_env::spawn(compare_states::<A>(core, view, interval));
-        }
+        holdfast_env::spawn(maintain::<A>(
+            Arc::clone(&host.core),
+            host.view().clone(),
+            compare_interval,
+        ));
         Ok(host)
     }
 
@@ -191,8 +192,7 @@ impl Builder {
         listener: TcpListener,
         open: impl FnOnce(&RealDisk) -> Result<M, E> + Send + 'static,
     ) -> Result<Host<M>, HostError> {
-        let without_registry = |_: &Arc<HostCore>, _: &M::View| {};
-        plain::start(self.validate(&listener)?, None, listener, open, without_registry).await
+        plain::start(self.validate(&listener)?, None, listener, open, |_, _, _| Ok(())).await
     }
 
     fn validate(self, listener: &TcpListener) -> Result<Settings, ConfigError> {

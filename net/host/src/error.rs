@@ -52,7 +52,7 @@ pub enum CallError {
     /// The call had no effect, so it is safe to retry. A command that is too large always fails again.
     #[error("the call had no effect: {0}")]
     Rejected(Refusal),
-    /// The command may or may not take effect. Read before you retry, unless it is idempotent.
+    /// The command may or may not take effect. It can still do so after a later read, so repeat only an idempotent one.
     #[error("the command may or may not take effect: {0}")]
     Unknown(Refusal),
     /// The command cannot be encoded. It was not proposed.
@@ -70,9 +70,12 @@ pub enum CallError {
         problem: String,
     },
     /// The request id belongs to another command. This one was not executed.
-    #[error("the request id was already used for another command; use a new id for each request")]
+    #[error(
+        "a different command with this request id has already taken effect, and this one was not executed; if this is a \
+         retry, do not send it under a new id, which would execute the request twice"
+    )]
     RequestIdReused,
     /// No more request ids can be remembered. The command was not executed.
-    #[error("remembered requests fill their 256 MiB; retry later, or shorten `RETRY_WINDOW`")]
+    #[error("remembered requests fill their 256 MiB; retry later with the same id")]
     TooManyRequests,
 }

@@ -39,8 +39,7 @@ impl HostCore {
     /// The metrics that apply to an embedded host, in the Prometheus text format.
     #[must_use]
     pub fn embedded_metrics(&self) -> String {
-        let is_ready =
-            self.primary.state.get().not_ready().or(self.primary.state.dispute()).is_none();
+        let is_ready = self.primary.state.get().not_ready().or(self.doubt()).is_none();
         let all = self.gauges(is_ready) + &self.metrics.render();
         let applies = |sample: &&str| !NODE_ONLY.iter().any(|prefix| sample.starts_with(prefix));
         let samples: String = all.split_inclusive('\n').filter(applies).collect();

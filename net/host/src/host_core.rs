@@ -183,6 +183,29 @@ impl HostCore {
         (self.settings.remedies.wording)(&message.to_string())
     }
 
+    /// The nodes that run another cluster under this one's names.
+    #[must_use]
+    pub fn rivals(&self) -> Vec<String> {
+        self.peers.rivals().names()
+    }
+
+    /// Why an application's state may not be the cluster's, so that it must not be served.
+    #[must_use]
+    pub fn doubt(&self) -> Option<String> {
+        let (name, rivals) = (&self.settings.name, self.peers.rivals());
+        let displaced = rivals.displace(name).then(|| {
+            format!(
+                "{} run another cluster that also has a member {name}, so this one serves nothing. If {name} has lost \
+                 its directory and bootstrapped again, keep this directory for the commands that it has accepted; start \
+                 {name} on an empty one without `bootstrap`, and replace it from another member. If the other cluster is \
+                 obsolete, stop its members and restart this one",
+                rivals.names().join(", ")
+            )
+        });
+        drop(rivals);
+        displaced.or_else(|| self.primary.state.dispute())
+    }
+
     /// Sets the registry. Call it once, before the replica starts.
     pub fn set_registry(&self, registry: impl Registry) {
         assert!(self.registry.set(Arc::new(registry)).is_ok(), "a host has one registry");

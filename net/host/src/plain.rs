@@ -6,6 +6,7 @@ use crate::error::HostError;
 use crate::host::Host;
 use crate::host_core::{HostCore, Settings};
 use crate::restore::{BackupFile, HostDirectory, reject_rival};
+use crate::runner::RealLog;
 use crate::startup::Startup;
 use holdfast_consensus::LogId;
 use holdfast_consensus::fault::StopReason;
@@ -19,6 +20,8 @@ use tokio::sync::oneshot;
 
 /// A quarter of a node's cache of entries, because the memory belongs to the embedder. Older entries are read from the log.
 const CACHE_BYTES: usize = 4 << 20;
+
+type Prepare<M> = fn(&Arc<HostCore>, &<M as StateMachine>::View, &RealLog) -> Result<(), String>;
 
 /// Stops a host whose start is cancelled, because no handle to it would exist.
 struct StopOnDrop<'a>(Option<&'a HostCore>);
@@ -37,7 +40,7 @@ pub(crate) async fn start<M: StateMachine, E: Display>(
     backup: Option<BackupFile>,
     listener: TcpListener,
     open: impl FnOnce(&RealDisk) -> Result<M, E> + Send + 'static,
-    prepare: fn(&Arc<HostCore>, &M::View),
+    prepare: Prepare<M>,
 ) -> Result<Host<M>, HostError> {
     let startup = Startup::new(settings)?;
     let (host, (send_view, view)) = (Arc::clone(&startup.host), oneshot::channel());
@@ -53,11 +56,11 @@ pub(crate) async fn start<M: StateMachine, E: Display>(
         if !home.is_formed() && machine.applied().last != LogId::default() {
             return Err(HostError::Machine(
                 "it has applied entries, but the directory has no log for them; restore the whole directory, or \
-                 remove the state to start as a new member"
+                 start a new member in another one"
                     .to_owned(),
             ));
         }
-        prepare(&startup.host, &machine.view());
+        prepare(&startup.host, &machine.view(), home.home.log()).map_err(HostError::Machine)?;
         if send_view.send(machine.view()).is_err() {
             // The caller has cancelled the start.
             return Ok(());

@@ -1,4 +1,4 @@
-//! Proposes the entries of an application in group 0: its initial state, its commands and comparisons of its state.
+//! Proposes the entries of an application in group 0: its initial state, its upgrades, its commands and comparisons of its state.
 
 use crate::clock;
 use crate::error::CallError;
@@ -10,8 +10,8 @@ use holdfast_consensus::Term;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_durable::application::{Application, RequestId};
-use holdfast_durable::internal::{self as entry, Requirement, VERSIONED};
-use holdfast_durable::{View, decode_reply, encode};
+use holdfast_durable::internal::{self as entry, Gate, Rejection};
+use holdfast_durable::{View, decode_reply};
 use holdfast_env as env;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,6 +19,9 @@ use std::time::Duration;
 
 /// The pause while a member's first handshake is awaited.
 const HANDSHAKE_POLL: Duration = Duration::from_millis(20);
+
+/// How often an idle member checks whether a rolling upgrade is complete.
+const UPGRADE_POLL: Duration = Duration::from_millis(500);
 
 /// Makes proposals that share a deadline.
 pub struct Proposer<'a, A> {
@@ -53,13 +56,18 @@ impl<'a, A: Application> Proposer<'a, A> {
         command: &A::Command,
         id: Option<RequestId>,
     ) -> Result<A::Reply, CallError> {
-        let bytes = match id {
-            Some(id) => entry::encode_once::<A>(command, id, self.host.request_id()),
-            None => encode::<A>(command, self.host.request_id()),
+        self.prepare().await?;
+        let (nonce, needs) = (self.host.request_id(), entry::required::<A>(command));
+        let summary = self.view.summary();
+        // Otherwise the gate could miss a member that has joined.
+        let is_routine = self.host.primary.state.get().caught_up
+            && summary.newest_type >= needs.max(if id.is_some() { entry::VERSIONED } else { 0 });
+        let bytes = match self.gate().command(command, id, nonce) {
+            Ok(bytes) if is_routine => bytes,
+            Err(Rejection::Invalid(error)) => return Err(CallError::Command(error)),
+            _ => self.admitted(self.current_gate().await?.command(command, id, nonce))?,
         };
-        let bytes = bytes.map_err(CallError::Command)?;
-        self.record_initial().await?;
-        match &*self.propose(Requirement::command::<A>(command, id.is_some()), bytes).await? {
+        match &*self.propose(bytes).await? {
             entry::ID_REUSED => Err(CallError::RequestIdReused),
             entry::TOO_MANY_REQUESTS => Err(CallError::TooManyRequests),
             result => decode_reply::<A>(result).map_err(CallError::Reply),
@@ -68,56 +76,58 @@ impl<'a, A: Application> Proposer<'a, A> {
 
     /// Waits until the local state holds every committed command, and is the cluster's state even if there is none.
     pub async fn catch_up(&self) -> Result<(), CallError> {
-        self.record_initial().await?;
+        self.prepare().await?;
         barrier(&self.host.primary, self.remaining()).await
     }
 
-    /// Invariant: the initial state is in the log before the first command.
-    pub(crate) async fn record_initial(&self) -> Result<(), CallError> {
-        if self.view.needs_initial() {
-            barrier(&self.host.primary, self.remaining()).await?;
-        }
-        if !self.view.needs_initial() {
+    /// Invariant: the initial state is in the log before the first command, and so is an upgrade that all members are
+    /// known to be ready for.
+    pub(crate) async fn prepare(&self) -> Result<(), CallError> {
+        if self.view.summary().is_current()
+            || !self.view.needs_initial() && matches!(self.gate().preparation(0), Ok(None))
+        {
             return Ok(());
         }
-        // A program written for 0.1.2 keeps working beside members that still run it.
-        let mut announced = self.host.member_builds().into_iter().filter_map(|it| it.runs);
-        if A::VERSION == 0 && announced.any(|(_, newest)| newest < VERSIONED) {
-            return Ok(());
-        }
-        let bytes = entry::initial::<A>(self.host.request_id()).map_err(CallError::Command)?;
-        match self.propose(Requirement::initial::<A>(), bytes).await {
+        let entry = self.current_gate().await?.preparation(self.host.request_id());
+        let Some(bytes) = self.admitted(entry)? else { return Ok(()) };
+        match self.propose(bytes).await {
             // The caller's own entry has not been proposed.
             Err(CallError::Unknown(why)) => Err(CallError::Rejected(why)),
             result => result.map(drop),
         }
     }
 
-    async fn propose(&self, needs: Requirement, command: Bytes) -> Result<Bytes, CallError> {
-        let primary = &self.host.primary;
-        if needs.entry_type > self.view.summary().newest_type || !primary.state.get().caught_up {
-            // Otherwise the check could miss a member that has joined.
-            barrier(primary, self.remaining()).await?;
-        }
-        let used = self.view.summary().newest_type;
-        let mut builds = self.host.member_builds();
+    fn gate(&self) -> Gate<A> {
+        Gate::new(
+            self.view,
+            self.host.member_builds().into_iter().map(|it| (it.name, it.runs)).collect(),
+        )
+    }
+
+    /// The gate with every committed member and entry.
+    async fn current_gate(&self) -> Result<Gate<A>, CallError> {
+        barrier(&self.host.primary, self.remaining()).await?;
         // Just after a bootstrap or a join, a member's first handshake may still be on its way.
-        while needs.entry_type > used
-            && builds.iter().any(|build| build.runs.is_none())
-            && self.remaining() > 2 * HANDSHAKE_POLL
-        {
+        let is_needed = || entry::version_of(self.view.summary().newest_type) < Some(A::VERSION);
+        let patience = self.remaining() / 2;
+        while is_needed() && !self.gate().knows_all() && self.remaining() > patience {
             env::sleep(HANDSHAKE_POLL).await;
-            builds = self.host.member_builds();
         }
-        for build in builds {
-            if let Err(older) = needs.check(&build.name, build.runs.map(|runs| runs.1), used) {
+        Ok(self.gate())
+    }
+
+    fn admitted<T>(&self, result: Result<T, Rejection>) -> Result<T, CallError> {
+        result.map_err(|rejection| match rejection {
+            Rejection::Invalid(error) => CallError::Command(error),
+            Rejection::Member(older) => {
                 self.host.metrics.unsupported.fetch_add(1, Ordering::Relaxed);
-                return Err(CallError::OlderMember {
-                    member: older.member,
-                    problem: older.problem,
-                });
+                CallError::OlderMember { member: older.member, problem: older.problem }
             }
-        }
+        })
+    }
+
+    async fn propose(&self, command: Bytes) -> Result<Bytes, CallError> {
+        let primary = &self.host.primary;
         committed(match self.term {
             Some(term) => primary.propose_in(term, command, self.remaining(), None).await,
             None => primary.call(Call::ProposeUnique { command }, self.remaining(), None).await,
@@ -143,30 +153,48 @@ pub(crate) async fn barrier(group: &Handle, within: Duration) -> Result<(), Call
     }
 }
 
-/// While this member leads, makes all replicas add the hash of their state to the digests that they compare.
-pub(crate) async fn compare_states<A: Application>(
+/// Completes rolling upgrades, and compares the members' states at this interval, until the host stops.
+pub(crate) async fn maintain<A: Application>(
     host: Arc<HostCore>,
     view: View<A>,
-    interval: Duration,
+    interval: Option<Duration>,
 ) {
+    let upgrade = async {
+        loop {
+            env::sleep(UPGRADE_POLL).await;
+            let proposer = Proposer::new(&host, &view, None, host.settings.write_timeout);
+            if !view.needs_initial()
+                && let Err(error) = proposer.prepare().await
+            {
+                tracing::debug!("the upgrade of the cluster is postponed: {error}");
+            }
+        }
+    };
     let repeat = async {
+        let mut compared = Vec::new();
         loop {
             // Hashing reads the whole state, so the pause grows by a second per megabyte.
             let by_size = Duration::from_micros(view.summary().checkpoint_bytes);
-            env::sleep(interval.max(by_size)).await;
-            let summary = view.summary();
-            let is_due = !summary.is_compared && !view.needs_initial();
-            if let Some(term) = host.primary.state.get().led_term().filter(|_| is_due)
-                && let Err(error) = compare(&host, &view, term).await
-            {
-                tracing::info!("the comparison of the states is postponed: {error}");
+            env::sleep(interval.unwrap_or_default().max(by_size)).await;
+            // Another build may read an unchanged state differently.
+            let builds = host.member_builds();
+            let is_due =
+                (!view.summary().is_compared || builds != compared) && !view.needs_initial();
+            if let Some(term) = host.primary.state.get().led_term().filter(|_| is_due) {
+                match compare(&host, &view, term).await {
+                    Ok(()) => compared = builds,
+                    Err(error) => {
+                        tracing::info!("the comparison of the states is postponed: {error}")
+                    }
+                }
             }
         }
     };
     tokio::select! {
         biased;
         _ = host.primary.state.wait_for(Published::is_ending) => {}
-        _ = repeat => {}
+        _ = upgrade => {}
+        _ = repeat, if interval.is_some() => {}
     }
 }
 
@@ -174,14 +202,15 @@ async fn compare<A: Application>(
     host: &HostCore,
     view: &View<A>,
     term: Term,
-) -> Result<(), CallError> {
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let proposer = || Proposer::new(host, view, Some(term), host.settings.write_timeout);
-    proposer().propose(Requirement::COMPARISON, entry::capture(host.request_id())).await?;
+    let capture = proposer().current_gate().await?.capture(host.request_id())?;
+    proposer().propose(capture).await?;
     // The second entry waits for the hash. Give the followers twice the time that it takes here.
-    let (started, local) = (clock::now(), view.clone());
-    if let Err(error) = env::blocking(move || local.captured_hash()).await {
-        tracing::warn!("cannot hash the state: {error}");
-    }
+    let (started, local, nonce) = (clock::now(), view.clone(), host.request_id());
+    let entry =
+        env::blocking(move || local.comparison(nonce)).await.map_err(|error| error.to_string())?;
     env::sleep(Duration::from_micros(clock::now().saturating_sub(started))).await;
-    proposer().propose(Requirement::COMPARISON, entry::compare(host.request_id())).await.map(drop)
+    proposer().propose(entry.ok_or("an upgrade is in progress")?).await?;
+    Ok(())
 }

@@ -38,6 +38,11 @@ pub trait Registry: Send + Sync + 'static {
         Ok(0)
     }
 
+    /// False if a node with this build and entry type must not join. This must not block.
+    fn admits(&self, _runs: &(String, u16)) -> bool {
+        true
+    }
+
     /// Marks a state that differs from the majority's, and returns the message for the operator.
     fn diverged(&self, _disk: &holdfast_log::RealDisk, _evidence: &str) -> Option<String> {
         None

@@ -1,12 +1,12 @@
 //! The harness of an [`Application`], and the entries that its host proposes.
 
 use super::Harness;
-use super::erased::AnyHarness;
+use super::erased::{self, AnyHarness};
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_durable::application::{Application, RequestId};
-use holdfast_durable::internal::{self, Requirement, decode_command, encode_once};
-use holdfast_durable::{Durable, View, decode_reply, encode};
+use holdfast_durable::internal::{self, Announcement, Gate, decode_command, encode_named};
+use holdfast_durable::{Durable, View, decode_reply};
 use holdfast_log::MemDisk;
 use std::fmt::Debug;
 use std::marker::PhantomData;
@@ -33,7 +33,7 @@ where
     }
 
     fn encode(&self, command: &A::Command, request_id: u128) -> Bytes {
-        encode::<A>(command, request_id)
+        encode_named::<A>(command, None, request_id)
             .unwrap_or_else(|e| panic!("cannot encode {command:?}: {e}"))
     }
 
@@ -48,30 +48,49 @@ where
 
 /// A command as a host proposes it.
 pub(super) struct Proposal {
-    pub(super) entry: Bytes,
-    pub(super) requirement: Requirement,
+    /// `None` if the version gate rejects it.
+    pub(super) entry: Option<Bytes>,
     /// The request id, and how long it is remembered.
     pub(super) once: Option<(RequestId, Duration)>,
+}
+
+/// What a host knows after a barrier: its state, and each member's last announcement.
+pub(super) type Knowledge = (erased::View, Vec<(String, Option<Announcement>)>);
+
+/// An entry that a host proposes on its own.
+#[derive(Copy, Clone, Debug)]
+pub(crate) enum Duty {
+    Upgrade,
+    Capture,
+    Compare,
 }
 
 /// One version of an application.
 pub(super) trait Release: AnyHarness {
     /// What a member announces in its handshake.
-    fn announced(&self) -> u16;
+    fn announced(&self) -> Announcement;
     /// Whether its host compares the members' states.
     fn is_compared(&self) -> bool;
     /// The entry that records the initial state.
     fn initial(&self, nonce: u128) -> Bytes;
     /// Takes the command from an entry of any version. Returns `None` if this version lacks it.
-    fn propose(&self, entry: &[u8], id: Option<RequestId>, nonce: u128) -> Option<Proposal>;
+    fn propose(
+        &self,
+        known: Knowledge,
+        entry: &[u8],
+        id: Option<RequestId>,
+        nonce: u128,
+    ) -> Option<Proposal>;
+    /// Returns `None` if the entry is not due, or the version gate rejects it.
+    fn perform(&self, known: Knowledge, duty: Duty, nonce: u128) -> Option<Bytes>;
 }
 
 impl<A: Application> Release for AppHarness<A>
 where
     Self: Harness,
 {
-    fn announced(&self) -> u16 {
-        internal::announced::<A>()
+    fn announced(&self) -> Announcement {
+        (internal::build::<A>(), internal::announced::<A>())
     }
 
     fn is_compared(&self) -> bool {
@@ -79,19 +98,31 @@ where
     }
 
     fn initial(&self, nonce: u128) -> Bytes {
-        internal::initial::<A>(nonce).unwrap_or_else(|e| panic!("cannot encode the state: {e}"))
+        internal::start::<A>(nonce).unwrap_or_else(|e| panic!("cannot encode the state: {e}"))
     }
 
-    fn propose(&self, entry: &[u8], id: Option<RequestId>, nonce: u128) -> Option<Proposal> {
+    fn propose(
+        &self,
+        (view, members): Knowledge,
+        entry: &[u8],
+        id: Option<RequestId>,
+        nonce: u128,
+    ) -> Option<Proposal> {
         let command = decode_command::<A>(entry)?;
-        let entry = match id {
-            Some(id) => encode_once::<A>(&command, id, nonce),
-            None => encode::<A>(&command, nonce),
+        // A run with one version has no announcements, and may have no record of its types either.
+        let entry = match members.is_empty() {
+            true => encode_named::<A>(&command, id, nonce).ok(),
+            false => Gate::<A>::new(view.typed(), members).command(&command, id, nonce).ok(),
         };
-        Some(Proposal {
-            entry: entry.ok()?,
-            requirement: Requirement::command::<A>(&command, id.is_some()),
-            once: id.map(|id| (id, A::RETRY_WINDOW)),
-        })
+        Some(Proposal { entry, once: id.map(|id| (id, A::RETRY_WINDOW)) })
+    }
+
+    fn perform(&self, (view, members): Knowledge, duty: Duty, nonce: u128) -> Option<Bytes> {
+        let view: &View<A> = view.typed();
+        match duty {
+            Duty::Upgrade => Gate::new(view, members).preparation(nonce).ok()?,
+            Duty::Capture => Gate::new(view, members).capture(nonce).ok(),
+            Duty::Compare => view.comparison(nonce),
+        }
     }
 }

@@ -18,6 +18,8 @@ const CLOCK: &str = "`apply` reads the clock, or a counter outside its state: it
     real time. Put the time into the command, or use the `time` of the log entry";
 const ORDER: &str = "`apply` depends on the iteration order of a `HashMap` or `HashSet`, or on another \
     source of randomness: its result varies between instances. Use a `BTreeMap`, or sort first";
+const NAN: &str = "the state or the reply does not equal itself, so it probably holds a NaN. Reject such \
+    a number in `apply`, or compare it by `to_bits` in `PartialEq`";
 
 /// Applies a log to fresh instances, and returns the entry at which they differ, if any.
 pub(super) fn nondeterminism(
@@ -32,7 +34,11 @@ pub(super) fn nondeterminism(
         if let Some(other) = seen.iter().find(|other| !other.equals(&seen[0])) {
             let numbers: Vec<_> = seen.iter().map(numbers).collect();
             let grows = numbers.is_sorted() && numbers.first() != numbers.last();
-            let cause = if grows { CLOCK } else { ORDER };
+            let cause = match seen[0].equals(&seen[0]) {
+                false => NAN,
+                true if grows => CLOCK,
+                true => ORDER,
+            };
             return Ok(Some((entry.id.index, differs(cause, entry, &seen[0], other))));
         }
     }

@@ -50,7 +50,7 @@ impl<H: Harness> AnyHarness for H {
     }
 
     fn state(&self, view: &View) -> Result<Box<dyn Value>, StoreFault> {
-        Ok(Box::new(Harness::state(self, restored(&*view.typed))?))
+        Ok(Box::new(Harness::state(self, view.typed())?))
     }
 
     fn encode(&self, command: &dyn Command, request_id: u128) -> Bytes {
@@ -110,6 +110,13 @@ pub(crate) struct Machine(Box<dyn AnyMachine>);
 pub(crate) struct View {
     typed: Arc<dyn Any + Send + Sync>,
     wants_checkpoint: fn(&dyn Any) -> bool,
+    replay_floor: fn(&dyn Any) -> Index,
+}
+
+impl View {
+    pub(super) fn typed<T: Any>(&self) -> &T {
+        restored(&*self.typed)
+    }
 }
 
 /// The image of any state machine.
@@ -154,7 +161,8 @@ impl<M: StateMachine> AnyMachine for M {
 
     fn any_view(&self) -> View {
         let wants_checkpoint = |view: &dyn Any| M::wants_checkpoint(restored(view));
-        View { typed: Arc::new(self.view()), wants_checkpoint }
+        let replay_floor = |view: &dyn Any| M::replay_floor(restored(view));
+        View { typed: Arc::new(self.view()), wants_checkpoint, replay_floor }
     }
 
     fn apply_all(
@@ -230,6 +238,10 @@ impl StateMachine for Machine {
 
     fn wants_checkpoint(view: &View) -> bool {
         (view.wants_checkpoint)(&*view.typed)
+    }
+
+    fn replay_floor(view: &View) -> Index {
+        (view.replay_floor)(&*view.typed)
     }
 
     fn pin(&mut self) -> Result<(SnapshotMeta, Image), StoreFault> {

@@ -47,7 +47,7 @@ impl fmt::Debug for Observation {
 /// A machine on a disk of its own.
 pub(super) struct Instance {
     harness: Rc<dyn AnyHarness>,
-    machine: Machine,
+    pub(super) machine: Machine,
     disk: MemDisk,
 }
 

@@ -1,7 +1,7 @@
 //! The user's state machine as the [`Subject`] of a world.
 
 use super::Random;
-use super::app::Release;
+use super::app::{Duty, Knowledge, Release};
 use super::command_log::CommandLog;
 use super::diagnosis::contrast;
 use super::erased::{AnyHarness, AnyWorkload, Command, Machine, Value, View};
@@ -21,9 +21,8 @@ use holdfast_consensus::message::Outcome;
 use holdfast_consensus::replica::ReplicaConfig;
 use holdfast_consensus::rng::SplitMix64;
 use holdfast_consensus::traits::StateMachine;
-use holdfast_consensus::{Body, Entry, Index, LogId, Micros, Ticket};
+use holdfast_consensus::{Body, Entry, Index, LogId, MemberId, Micros, Ticket};
 use holdfast_durable::application::RequestId;
-use holdfast_durable::internal::{capture, compare};
 use holdfast_log::startup::open_replica;
 use holdfast_log::{DataDir, HomeOptions, MemDisk};
 use std::cell::RefCell;
@@ -56,20 +55,20 @@ pub(super) struct Specification {
     pub(super) new_model: Option<Box<dyn Fn() -> Box<Model>>>,
 }
 
-/// What a client does. It also stands in for the host, which proposes the last three kinds.
+/// What a client does. It also stands in for the host, which proposes the last two kinds.
 #[derive(Debug)]
 pub(crate) enum Operation {
     Read,
     Command(Rc<dyn Command>, Option<RequestId>),
     Initial,
-    Capture,
-    Compare,
+    Host(Duty),
 }
 
 /// An entry that was proposed.
 enum Sent {
-    Command { command: Rc<dyn Command>, once: Option<(RequestId, Duration)>, entry_type: u16 },
+    Command { command: Rc<dyn Command>, once: Option<(RequestId, Duration)> },
     Initial,
+    Upgrade,
 }
 
 /// The state of one run.
@@ -129,6 +128,25 @@ impl Embedded {
         self.old_on(node).map(|upgrade| &upgrade.old).or(self.specification.app.as_ref())
     }
 
+    fn knowledge(&self, node: usize, member: MemberId) -> Knowledge {
+        let members = self.upgrade.as_ref().zip(self.release_of(node));
+        let members = members.map(|(upgrade, own)| upgrade.announcements(member, &**own));
+        (self.oracle_of(node).reference.machine.view(), members.unwrap_or_default())
+    }
+
+    fn perform(&self, node: usize, member: MemberId, duty: Duty, nonce: u128) -> Option<Bytes> {
+        self.release_of(node)?.perform(self.knowledge(node, member), duty, nonce)
+    }
+
+    /// True if a running member would propose the end of the rolling upgrade.
+    fn is_upgrade_due(&self, nodes: &[NodeOf<Self>]) -> bool {
+        let Some(upgrade) = &self.upgrade else { return false };
+        let mut members = (0..)
+            .zip(nodes)
+            .filter(|(_, it)| it.process().is_some() && upgrade.members.contains_key(&it.member));
+        members.any(|(node, it)| self.perform(node, it.member, Duty::Upgrade, 0).is_some())
+    }
+
     fn commit(&mut self, entry: &Entry, nodes: &[NodeOf<Self>]) -> Verdict {
         self.log.on_commit(entry)?;
         let (index, time) = (entry.id.index, Duration::from_micros(entry.time));
@@ -139,22 +157,25 @@ impl Embedded {
         // `first` is the entry that has already executed this request.
         let (mut typed, mut first) = (None, None);
         match sent {
-            Some(Sent::Command { command, once, entry_type }) => {
+            Some(Sent::Command { command, once }) => {
                 if let Some((id, window)) = *once {
                     first = self.executed.get(&id).filter(|it| time <= it.1).map(|it| it.0);
                     if first.is_none() {
                         self.executed.insert(id, (index, time.saturating_add(window)));
                     }
                 }
-                self.upgrade.iter_mut().for_each(|it| it.used = it.used.max(*entry_type));
                 self.oracle.transcript.commands.push((index, Rc::clone(command), first.is_some()));
                 typed = Some(Rc::clone(command));
             }
             Some(Sent::Initial) => self.initial = self.initial.or(Some(index)),
-            None => {}
+            Some(Sent::Upgrade) | None => {}
         }
         if let Some(upgrade) = &mut self.upgrade {
-            upgrade.apply_old(entry, typed.is_some(), nodes)?;
+            upgrade.apply_old(
+                entry,
+                typed.is_some() || matches!(sent, Some(Sent::Upgrade)),
+                nodes,
+            )?;
         }
         match self.upgrade.as_mut().filter(|_| self.initial.is_some()) {
             Some(upgrade) => upgrade.apply_new(entry, &mut self.oracle)?,
@@ -218,21 +239,15 @@ impl Embedded {
         nonce: u128,
     ) -> Option<Bytes> {
         let plain = self.specification.harness.encode(&*command, nonce);
-        let (mut entry, mut once, mut entry_type) = (plain.clone(), None, 0);
+        let (mut entry, mut once) = (plain.clone(), None);
         if let Some(release) = self.release_of(node) {
             // An id must not push a command over the limit.
             let id = id.filter(|_| plain.len() + 64 <= LARGEST_COMMAND);
-            let proposal = release.propose(&plain, id, nonce)?;
-            let admits =
-                |it: &Upgrade| it.admits(at.member, release.announced(), proposal.requirement);
-            if !self.upgrade.as_ref().is_none_or(admits) {
-                self.oracle.transcript.counts.held_back += 1;
-                return None;
-            }
-            (entry, once, entry_type) =
-                (proposal.entry, proposal.once, proposal.requirement.entry_type);
+            let proposal = release.propose(self.knowledge(node, at.member), &plain, id, nonce)?;
+            self.oracle.transcript.counts.held_back += u64::from(proposal.entry.is_none());
+            (entry, once) = (proposal.entry?, proposal.once);
         }
-        self.sent.insert(entry.clone(), Sent::Command { command, once, entry_type });
+        self.sent.insert(entry.clone(), Sent::Command { command, once });
         Some(entry)
     }
 }
@@ -369,9 +384,14 @@ impl Subject for Embedded {
         check_replica(world, node, process, After::Reopen)
     }
 
-    /// The gate does not protect a former member, which may still receive entries.
-    fn on_stop(world: &mut WorldOf<Self>, node: usize, _: &StopReason) -> Option<Verdict> {
-        world.subject.old_on(node).filter(|upgrade| upgrade.is_final)?;
+    /// The gate does not protect a former member, which may still receive entries. An old member also stops at a snapshot
+    /// with a renamed field. Both continue once they are upgraded.
+    fn on_stop(world: &mut WorldOf<Self>, node: usize, why: &StopReason) -> Option<Verdict> {
+        world
+            .subject
+            .old_on(node)
+            .filter(|it| it.is_final || matches!(why, StopReason::UnknownEntryType { .. }))?;
+        world.subject.upgrade.as_mut()?.upgraded.insert(world.nodes[node].name.clone());
         world.restart_upgraded(node);
         Some(Ok(()))
     }
@@ -450,6 +470,7 @@ impl Subject for Embedded {
         match kinds[choices.among("kind", &kinds[..if compares { 5 } else { 3 }])].0 {
             "nothing" => None,
             _ if subject.initial.is_none() => Some(Operation::Initial),
+            _ if subject.is_upgrade_due(&world.nodes) => Some(Operation::Host(Duty::Upgrade)),
             "command" => {
                 let mut random = Random(SplitMix64::new(choices.between("command", 0, 1 << 32)));
                 subject.last_request += 1;
@@ -457,8 +478,8 @@ impl Subject for Embedded {
                 let id = id.then(|| RequestId::new(subject.last_request));
                 Some(Operation::Command(subject.workload.command(&mut random), id))
             }
-            "capture" => Some(Operation::Capture),
-            "compare" => Some(Operation::Compare),
+            "capture" => Some(Operation::Host(Duty::Capture)),
+            "compare" => Some(Operation::Host(Duty::Compare)),
             _ => Some(Operation::Read),
         }
     }
@@ -487,8 +508,12 @@ impl Subject for Embedded {
                 subject.sent.extend(entry.clone().map(|entry| (entry, Sent::Initial)));
                 entry
             }
-            Operation::Capture => Some(capture(nonce)),
-            Operation::Compare => Some(compare(nonce)),
+            Operation::Host(duty) => {
+                let entry = subject.perform(node, world.nodes[node].member, *duty, nonce);
+                let upgrade = entry.clone().filter(|_| matches!(duty, Duty::Upgrade));
+                subject.sent.extend(upgrade.map(|entry| (entry, Sent::Upgrade)));
+                entry
+            }
         };
         let Some(command) = command else { return Ok(None) };
         if command.len() > LARGEST_COMMAND {

@@ -10,18 +10,18 @@ use super::subject::Embedded;
 use crate::check::{Verdict, Violation};
 use crate::node::NodeOf;
 use holdfast_consensus::{Body, Entry, MemberId};
-use holdfast_durable::internal::Requirement;
+use holdfast_durable::internal::Announcement;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 const PROPERTY: &str = "upgrade";
 
-const STATE_TYPE: &str = "the new version cannot read the state of the old one. Keep the stored types \
-    as they are, and only append variants to enums";
+const STATE_TYPE: &str = "the new version cannot read the state of the old one. Give a new field \
+    `#[serde(default)]`, and a renamed one `#[serde(alias)]`";
 const APPLY: &str = "the new version applies an old command differently, or reads the old state as \
-    another one. Leave both as they are, and add a command for the new behavior";
+    another one. Use the new behavior and new fields only once `Context::version` has reached the new version";
 const HASH: &str = "the versions hash equal states differently, so members would report a divergence. \
-    Keep the fields of the state and their types";
+    Raise `VERSION`";
 const NEEDS: &str = "the old version cannot decode a command that the version gate let through. Raise \
     `VERSION`, and return it from `needs` for this command";
 
@@ -31,18 +31,16 @@ pub(super) struct Upgrade {
     pub(super) old: Rc<dyn Release>,
     /// The reference of the old version.
     pub(super) oracle: Oracle,
-    /// The log holds a command that the old version lacks, so that version can no longer start.
+    /// The log holds an upgrade, or a command that the old version lacks, so that version can no longer start.
     pub(super) is_final: bool,
     /// The machines on which the new version is installed.
     pub(super) upgraded: BTreeSet<String>,
     /// The nodes whose last process ran the old version.
     pub(super) old_processes: BTreeSet<usize>,
     /// What the second member has announced to the first. A host remembers it across restarts.
-    pub(super) heard: BTreeMap<(MemberId, MemberId), u16>,
+    pub(super) heard: BTreeMap<(MemberId, MemberId), Announcement>,
     /// The committed members, which a host knows after its barrier.
-    members: BTreeMap<MemberId, String>,
-    /// The newest entry type in the committed log.
-    pub(super) used: u16,
+    pub(super) members: BTreeMap<MemberId, String>,
 }
 
 impl Upgrade {
@@ -55,7 +53,6 @@ impl Upgrade {
             old_processes: BTreeSet::new(),
             heard: BTreeMap::new(),
             members: BTreeMap::new(),
-            used: 0,
         })
     }
 
@@ -64,17 +61,20 @@ impl Upgrade {
         node.founds && !self.is_final && !self.upgraded.contains(&node.name)
     }
 
-    /// Applies the version gate of the member `me`. A peer that it has not met counts as old.
-    pub(super) fn admits(&self, me: MemberId, own: u16, requirement: Requirement) -> bool {
-        self.members.iter().all(|(member, name)| {
-            let heard = self.heard.get(&(me, *member)).copied();
-            let announced =
-                if *member == me { own } else { heard.unwrap_or_else(|| self.old.announced()) };
-            requirement.check(name, Some(announced), self.used).is_ok()
-        })
+    /// What the members have announced to `me`. A peer that it has not met counts as old.
+    pub(super) fn announcements(
+        &self,
+        me: MemberId,
+        own: &dyn Release,
+    ) -> Vec<(String, Option<Announcement>)> {
+        let heard = |member| match member == me {
+            true => own.announced(),
+            false => self.heard.get(&(me, member)).cloned().unwrap_or_else(|| self.old.announced()),
+        };
+        self.members.iter().map(|(member, name)| (name.clone(), Some(heard(*member)))).collect()
     }
 
-    /// Applies a committed entry to the old version. `is_command` is true if a client has sent it.
+    /// Applies a committed entry to the old version. `is_command` is true for a client's command or an upgrade.
     pub(super) fn apply_old(&mut self, entry: &Entry, is_command: bool, nodes: &[Node]) -> Verdict {
         match &entry.body {
             Body::Membership(membership) => self.members.clone_from(&membership.names),

@@ -82,3 +82,33 @@ fn the_length_of_a_run_can_be_set() {
     assert!((1..30).contains(&commands(20..21)));
     assert!((500..1_510).contains(&commands(1_400..1_500)));
 }
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[expect(clippy::disallowed_types, reason = "applications may use a HashMap")]
+struct Ratings(std::collections::HashMap<u64, f64>);
+
+impl Application for Ratings {
+    type Command = (u64, f64);
+    type Reply = ();
+
+    fn apply(&mut self, (item, rating): (u64, f64), _: &Context) {
+        self.0.insert(item, rating);
+    }
+}
+
+#[test]
+fn a_hash_map_in_the_state_gives_one_hash_for_a_seed() {
+    let run =
+        || Simulation::of_app::<Ratings>(|random| (random.below(50), 1.5)).seeds(0..2).try_run();
+    let [first, second] = [run(), run()].map(|it| it.unwrap_or_else(|it| panic!("{it}")).hash);
+    assert_eq!(first, second);
+}
+
+#[test]
+fn a_nan_is_not_blamed_on_a_hash_map() {
+    super::gallery::assert_reported(
+        Simulation::of_app::<Ratings>(|_| (1, f64::NAN)),
+        "deterministic-apply",
+        "holds a NaN",
+    );
+}

@@ -109,12 +109,13 @@ fn a_version_that_applies_an_old_command_differently() {
 }
 
 #[test]
-fn a_new_command_that_the_gate_cannot_see() {
-    assert_reported(upgrade::<New<0>>(), "upgrade", "return it from `needs`");
+fn a_new_command_without_needs_is_held_back_by_its_name() {
+    let report = upgrade::<New<0>>().seeds(0..6).try_run().unwrap_or_else(|it| panic!("{it}"));
+    assert!(report.held_back > 0, "{report}");
 }
 
 #[test]
-fn a_version_that_adds_a_field_to_the_state() {
+fn a_version_that_wraps_the_state() {
     #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
     struct Wider(New, u64);
 
@@ -141,7 +142,7 @@ fn a_version_that_stores_a_set_as_a_list() {
         type Command = (OldCommand,);
         type Reply = u64;
 
-        const VERSION: u16 = 2;
+        const VERSION: u16 = 1;
 
         fn apply(&mut self, command: (OldCommand,), context: &Context) -> u64 {
             let mut old = Old(self.0, self.1.iter().copied().collect());
@@ -152,4 +153,94 @@ fn a_version_that_stores_a_set_as_a_list() {
     }
     let simulation = Simulation::of_app::<Listed>(|random| (OldCommand::Add(random.below(9)),));
     assert_reported(simulation.upgrade_from::<Old>(), "upgrade", "hash equal states differently");
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Account {
+    balance: u64,
+}
+
+impl Application for Account {
+    type Command = serde_json::Value;
+    type Reply = u64;
+
+    fn apply(&mut self, amount: serde_json::Value, _: &Context) -> u64 {
+        self.balance += amount.as_u64().unwrap_or(0);
+        self.balance
+    }
+}
+
+/// Counts deposits in a new field, from the version `FROM` on.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct Counted<const FROM: u16> {
+    deposits: u64,
+    balance: u64,
+    migrations: Vec<u64>,
+}
+
+impl<const FROM: u16> Application for Counted<FROM> {
+    type Command = serde_json::Value;
+    type Reply = u64;
+
+    const VERSION: u16 = 1;
+
+    fn apply(&mut self, amount: serde_json::Value, context: &Context) -> u64 {
+        self.deposits += u64::from(context.version() >= FROM);
+        self.balance += amount.as_u64().unwrap_or(0);
+        self.balance
+    }
+
+    fn migrate(&mut self, context: &Context) {
+        self.migrations.push(context.index());
+    }
+}
+
+fn counted<const FROM: u16>() -> Simulation<AppHarness<Counted<FROM>>> {
+    Simulation::of_app(|random| serde_json::Value::from(random.below(9))).upgrade_from::<Account>()
+}
+
+#[test]
+fn a_state_gains_a_field_and_is_migrated_once() {
+    let once =
+        |it: &Counted<1>| it.migrations.len() == 1 || it.migrations.is_empty() && it.deposits == 0;
+    let report = counted().invariant("one migration", once).seeds(0..12).try_run();
+    let report = report.unwrap_or_else(|failure| panic!("{failure}"));
+    assert!(report.upgrades > 10 && report.snapshots > 0, "{report}");
+    assert_reported(
+        counted::<1>().invariant("unused", |it| it.deposits == 0),
+        "invariant",
+        "deposits: 1",
+    );
+}
+
+#[test]
+fn a_new_field_that_changes_before_the_upgrade_is_complete() {
+    assert_reported(counted::<0>(), "upgrade", "`Context::version`");
+}
+
+#[test]
+fn a_new_command_that_the_gate_cannot_see() {
+    /// No deserializer can list the variants of an untagged enum.
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Hidden {
+        Any((Command,)),
+    }
+    #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Opaque(New);
+
+    impl Application for Opaque {
+        type Command = Hidden;
+        type Reply = u64;
+
+        const NAME: &str = "Old";
+        const VERSION: u16 = 2;
+
+        fn apply(&mut self, Hidden::Any(command): Hidden, context: &Context) -> u64 {
+            self.0.apply(command, context)
+        }
+    }
+    let simulation = Simulation::of_app::<Opaque>(|_| Hidden::Any((Command::Reset,)));
+    assert_reported(simulation.upgrade_from::<Old>(), "upgrade", "return it from `needs`");
 }

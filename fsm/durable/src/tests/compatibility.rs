@@ -62,11 +62,11 @@ fn golden_checkpoint() {
 fn a_newer_format_version_is_rejected() {
     let mut bytes = sample_disk().files()[FILE].clone();
     bytes.truncate(bytes.len() - 4);
-    bytes[8] = 3;
+    bytes[8] = 4;
     bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
     let disk = MemDisk::from_files([(FILE.to_owned(), bytes)].into());
     let error = Machine::<Lines>::open(disk).err().unwrap().to_string();
-    assert!(error.contains("version 3, but this build reads version 2"), "{error}");
+    assert!(error.contains("version 4, but this build reads version 3"), "{error}");
 }
 
 #[test]
@@ -132,13 +132,13 @@ fn a_state_that_cannot_be_read_back_is_never_stored() {
     assert!(decode_reply::<Holder<Skipping>>(&results[0]).is_err());
     let snapshot = machine.pin().unwrap().1.next_chunk().unwrap_err();
     for fault in [snapshot, machine.checkpoint().unwrap_err()] {
-        assert!(fault.to_string().contains("skip_serializing_if"), "{fault}");
+        assert!(fault.to_string().contains("tuple struct Skipping"), "{fault}");
     }
     assert!(disk.files().is_empty());
 }
 
 #[test]
-fn unsupported_states_and_commands_fail_early() {
+fn the_positional_encoding_rejects_what_needs_names() {
     #[derive(Default, Serialize, Deserialize)]
     struct Flattened {
         #[serde(flatten)]
@@ -155,7 +155,7 @@ fn unsupported_states_and_commands_fail_early() {
         fn apply(&mut self, _: Untagged) {}
     }
 
-    let state = Machine::<Flattened>::open(MemDisk::new()).err().unwrap().to_string();
+    Machine::<Flattened>::open(MemDisk::new()).unwrap().checkpoint().unwrap();
     let command = encode::<Flattened>(&Untagged::Number(1), 0).unwrap_err().to_string();
-    assert!(state.contains("`flatten`") && command.contains("`untagged`"), "{state}; {command}");
+    assert!(command.contains("`untagged`"), "{command}");
 }

@@ -163,7 +163,8 @@ fn a_half_applied_command_is_neither_read_nor_stored() {
     let mut machine = with_unsaved_line(&disk);
     let (view, files) = (machine.view(), disk.files());
     let command = encode::<Lines>(&Command::PushAndPanic, 0).unwrap();
-    assert!(catch_unwind(AssertUnwindSafe(|| apply(&mut machine, &[command]))).is_err());
+    let panic = catch_unwind(AssertUnwindSafe(|| apply(&mut machine, &[command]))).unwrap_err();
+    assert_eq!(panic.downcast_ref::<String>().unwrap(), "at entry 3: a bug in the application");
 
     assert_eq!(view.try_read(|lines| lines.0.len()), Err(Poisoned));
     assert!(catch_unwind(AssertUnwindSafe(|| view.read(|lines| lines.0.len()))).is_err());

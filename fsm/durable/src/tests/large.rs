@@ -2,7 +2,7 @@
 
 use super::{Machine, apply, transfer};
 use crate::application::{Application, Context};
-use crate::{encode, internal};
+use crate::{encode, entry};
 use holdfast_consensus::traits::{SnapshotSource, StateMachine};
 use holdfast_disk::MemDisk;
 use holdfast_disk::mem_disk::LoseAll;
@@ -29,7 +29,7 @@ where
 
 fn filled<A: Application<Command = ()>>(disk: &MemDisk) -> Machine<A> {
     let mut machine = Machine::open(disk.clone()).unwrap();
-    apply(&mut machine, &[encode::<A>(&(), 0).unwrap()]).unwrap();
+    apply(&mut machine, &[entry::start::<A>(0).unwrap(), encode::<A>(&(), 0).unwrap()]).unwrap();
     machine
 }
 
@@ -43,7 +43,7 @@ static LONGEST: AtomicUsize = AtomicUsize::new(0);
 impl<const STRICT: bool> From<Vec<String>> for Indexed<STRICT> {
     fn from(lines: Vec<String>) -> Self {
         match STRICT {
-            true => assert_ne!(lines.len(), 1, "the index names a missing line"),
+            true => assert!(lines.len().is_multiple_of(4096), "the index names a missing line"),
             false => drop(LONGEST.fetch_max(lines.len(), Relaxed)),
         }
         Self(lines)
@@ -61,9 +61,9 @@ fn a_large_state_is_verified_without_a_second_copy() {
     let disk = MemDisk::new();
     let mut machine = filled::<Large<Indexed<false>>>(&disk);
     machine.checkpoint().unwrap();
-    let mut other = Machine::open(MemDisk::new()).unwrap();
+    let mut other = Machine::<Large<Indexed<false>>>::open(MemDisk::new()).unwrap();
     let restore = transfer(&mut machine, &mut other);
-    assert_eq!(LONGEST.load(Relaxed), 1);
+    assert!((512..520).contains(&LONGEST.load(Relaxed)));
     assert_eq!(disk.files().into_keys().collect::<Vec<_>>(), ["store/checkpoint"]);
     other.adopt(restore).unwrap();
     assert_eq!(other.view().read(|large| large.0.0.len()), 4096);
@@ -93,8 +93,9 @@ fn a_large_state_whose_last_element_cannot_be_read_back_is_never_stored() {
     }
 
     let disk = MemDisk::new();
-    let fault = filled::<Large<Lines>>(&disk).checkpoint().unwrap_err();
-    assert!(fault.to_string().contains("skip_serializing_if"), "{fault}");
+    let mut machine = filled::<Large<Lines>>(&disk);
+    let [_, fault] = [(); 2].map(|()| machine.checkpoint().unwrap_err());
+    assert!(fault.to_string().contains("at `4095.0`"), "{fault}");
     assert!(disk.files().is_empty());
 }
 
@@ -102,8 +103,9 @@ fn a_large_state_whose_last_element_cannot_be_read_back_is_never_stored() {
 fn a_checkpoint_reuses_the_image_of_the_same_state_only() {
     static SERIALIZED: AtomicUsize = AtomicUsize::new(0);
     fn count<S: Serializer>(lines: &[String], serializer: S) -> Result<S::Ok, S::Error> {
-        SERIALIZED.fetch_add(usize::from(!lines.is_empty()), Relaxed);
-        lines.serialize(serializer)
+        lines
+            .serialize(serializer)
+            .inspect(|_| _ = SERIALIZED.fetch_add(lines.len() / 4096, Relaxed))
     }
     #[derive(Default, Serialize, Deserialize)]
     struct Counted(#[serde(serialize_with = "count")] Vec<String>);
@@ -116,13 +118,14 @@ fn a_checkpoint_reuses_the_image_of_the_same_state_only() {
     for (commands_between, serializations) in [(0, 1), (1, 2)] {
         let disk = MemDisk::new();
         let mut machine = filled::<Large<Counted>>(&disk);
+        SERIALIZED.store(0, Relaxed);
         let _image = machine.pin().unwrap();
         let command = encode::<Large<Counted>>(&(), 1).unwrap();
         for _ in 0..commands_between {
             apply(&mut machine, std::slice::from_ref(&command)).unwrap();
         }
         let applied = machine.checkpoint().unwrap();
-        assert_eq!(SERIALIZED.swap(0, Relaxed), serializations);
+        assert_eq!(SERIALIZED.load(Relaxed), serializations);
         let reopened = Machine::<Large<Counted>>::open(disk.crash(&mut LoseAll)).unwrap();
         assert_eq!(reopened.applied(), applied);
         assert_eq!(reopened.view().read(|large| large.0.0.len()), 4096);
@@ -165,7 +168,14 @@ fn commands_do_not_wait_for_the_serialization_of_a_cheap_clone() {
     let closed = gate.write().unwrap();
     machine.begin_checkpoint().unwrap();
     let (_, mut image) = machine.pin().unwrap();
-    apply(&mut machine, &[internal::capture(0), encode::<Gated>(&(), 1).unwrap()]).unwrap();
+    apply(
+        &mut machine,
+        &[
+            entry::named_capture(crate::schema::Schema::of::<Gated>().fingerprint, 0),
+            encode::<Gated>(&(), 1).unwrap(),
+        ],
+    )
+    .unwrap();
     assert_eq!(machine.view().read(|state| state.count), 2);
     drop((closed, machine));
     assert_eq!(image.next_chunk().unwrap().unwrap(), disk.files()["store/checkpoint"]);

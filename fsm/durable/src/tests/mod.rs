@@ -1,8 +1,10 @@
 //! An application for the tests, and the conformance suite.
 
 mod compatibility;
+mod evolution;
 mod faults;
 mod large;
+mod round_trip;
 mod versions;
 
 use crate::application::Application;
@@ -76,7 +78,7 @@ fn apply<A: Application>(
 }
 
 /// Copies a snapshot of `from` into a restore of `to`.
-fn transfer<A: Application>(from: &mut Machine<A>, to: &mut Machine<A>) -> Restore {
+fn transfer<A: Application, B: Application>(from: &mut Machine<A>, to: &mut Machine<B>) -> Restore {
     let (meta, mut image) = from.pin().unwrap();
     let mut restore = to.restore(&meta).unwrap();
     while let Some(chunk) = image.next_chunk().unwrap() {
@@ -143,7 +145,8 @@ fn hash_map_order_does_not_affect_the_digest() {
         }
     }
 
-    let [mut a, mut b, mut c] = [(); 3].map(|()| Machine::open(MemDisk::new()).unwrap());
+    let [mut a, mut b, mut c] =
+        [(); 3].map(|()| Machine::<Unordered>::open(MemDisk::new()).unwrap());
     let commands: Vec<_> = (0..64).map(|key| encode::<Unordered>(&key, 0).unwrap()).collect();
     apply::<Unordered>(&mut a, &commands).unwrap();
     apply(&mut b, &commands).unwrap();

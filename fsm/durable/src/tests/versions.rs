@@ -4,7 +4,7 @@ use super::compatibility::hex;
 use super::{Machine, apply, transfer};
 use crate::application::{Application, Context};
 use crate::internal::{self, Requirement, announced, required_to_join, state_hash};
-use crate::{decode_reply, encode};
+use crate::{decode_reply, encode, entry};
 use holdfast_consensus::traits::StateMachine;
 use holdfast_disk::MemDisk;
 use serde::{Deserialize, Serialize};
@@ -49,7 +49,7 @@ fn new<A: Application>() -> Machine<A> {
 }
 
 fn once(command: &Command) -> bytes::Bytes {
-    internal::encode_once::<Tally<2>>(command, 9.into(), 7).unwrap()
+    entry::positional_command::<Tally<2>>(command, Some(9.into()), 7).unwrap()
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn a_new_member_must_apply_whatever_can_pass_the_gate() {
 
 #[test]
 fn a_later_version_replays_from_the_recorded_initial_state() {
-    let [first, late] = [internal::initial::<Tally<1>>(0), internal::initial::<Tally<2>>(1)];
+    let [first, late] = [entry::initial::<Tally<1>>(0), entry::initial::<Tally<2>>(1)];
     let add = encode::<Tally<1>>(&Command::Add, 0).unwrap();
     let mut machine = new::<Tally<2>>();
     apply(&mut machine, &[first.unwrap(), add, late.unwrap()]).unwrap();
@@ -103,12 +103,12 @@ fn a_comparison_covers_the_captured_state_even_after_a_restart() {
     fn digest<A: Application>(restarts: bool) -> u128 {
         let (disk, add) = (MemDisk::new(), encode::<Tally<2>>(&Command::Add, 0).unwrap());
         let mut machine = Machine::<A>::open(disk.clone()).unwrap();
-        apply(&mut machine, &[add.clone(), internal::capture(0), add]).unwrap();
+        apply(&mut machine, &[add.clone(), entry::capture(0), add]).unwrap();
         if restarts {
             machine.checkpoint().unwrap();
             machine = Machine::open(disk).unwrap();
         }
-        apply(&mut machine, &[internal::compare(0)]).unwrap();
+        apply(&mut machine, &[entry::compare(0)]).unwrap();
         machine.applied().digest
     }
     assert_eq!(digest::<Tally<2>>(true), digest::<Tally<2>>(false));
@@ -136,10 +136,10 @@ fn the_hash_depends_on_the_order_of_lists_only() {
 fn golden_entries_and_checkpoint_of_version_2() {
     let nonce = "07000000000000000000000000000000";
     let entries = [
-        (internal::initial::<Tally<2>>(7).unwrap(), ["0300", nonce, "0003", "0002"]),
+        (entry::initial::<Tally<2>>(7).unwrap(), ["0300", nonce, "0003", "0002"]),
         (once(&Command::Add), ["0002", nonce, "010900000000000000000000000000000003", "00"]),
-        (internal::capture(7), ["0400", nonce, "", ""]),
-        (internal::compare(7), ["0500", nonce, "", ""]),
+        (entry::capture(7), ["0400", nonce, "", ""]),
+        (entry::compare(7), ["0500", nonce, "", ""]),
     ];
     let disk = MemDisk::new();
     let mut machine = Machine::<Tally<2>>::open(disk.clone()).unwrap();

@@ -14,8 +14,9 @@ use holdfast_consensus::Index;
 use holdfast_consensus::change::ChangeRefusal;
 use holdfast_consensus::duty::membership::{
     Attempt, MembershipBlocker, MembershipOutcome, MembershipRequest, PendingRequests, Progress,
-    Removal,
+    Removal, Unfulfilled,
 };
+use holdfast_consensus::handshake::Hello;
 use holdfast_env as env;
 use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -66,6 +67,10 @@ impl HostCore {
         until: Instant,
     ) -> Result<MembershipOutcome, String> {
         let used_type = self.confirmed_type(request, until).await?;
+        if let Some(hello) = self.unfit_newcomer(request) {
+            let why = Unfulfilled::TooOld { name: hello.name, build: hello.build, kind: used_type };
+            return Ok(MembershipOutcome::Refused(MembershipBlocker::Wish(why)));
+        }
         let attempt = |progress, cleared| {
             self.attempt(Attempt { request: request.clone(), progress, used_type, cleared })
         };
@@ -108,6 +113,15 @@ impl HostCore {
                 None => MembershipOutcome::NotLeader(None),
             },
         })
+    }
+
+    /// The node that the request adds, if its build cannot read the cluster's state. This is checked before each step.
+    fn unfit_newcomer(&self, request: &MembershipRequest) -> Option<Hello> {
+        let (name, registry) = (request.newcomer()?, self.registry()?);
+        let connected = self.peers.acquaintances().into_values().filter(|it| it.connections > 0);
+        connected
+            .map(|it| it.hello)
+            .find(|it| it.name == name && !registry.admits(&(it.build.clone(), it.newest_type)))
     }
 
     /// Returns `None` if the event loop has ended.

@@ -55,6 +55,7 @@ use fault::PeerFault;
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::{Message, SendLane};
+use holdfast_consensus::rivals::Rivals;
 use holdfast_consensus::testimony::{PeerRecord, PeerRecords, acknowledged};
 use holdfast_consensus::wire::Introduction;
 use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership};
@@ -163,6 +164,7 @@ struct Shared {
     peers: RwLock<BTreeMap<String, Arc<Peer>>>,
     routes: RwLock<BTreeMap<MemberId, Arc<Peer>>>,
     seen: RwLock<PeerTable>,
+    rivals: Mutex<Rivals>,
     groups: groups::Ports,
     admin: OnceLock<admin::Handler>,
     wording: OnceLock<Wording>,
@@ -210,7 +212,12 @@ impl Shared {
             process: self.process,
             in_groups: self.in_groups.all(),
         };
-        LocalHello { token: self.setup.token.as_ref(), me, introduction }
+        LocalHello {
+            token: self.setup.token.as_ref(),
+            me,
+            introduction,
+            rivals: Some(&self.rivals),
+        }
     }
 
     /// Returns each wanted peer's last known address.
@@ -330,6 +337,7 @@ impl Peers {
             peers: RwLock::default(),
             routes: RwLock::default(),
             seen: RwLock::default(),
+            rivals: Mutex::default(),
             groups: groups::Ports::default(),
             admin: OnceLock::new(),
             wording: OnceLock::new(),
@@ -345,6 +353,10 @@ impl Peers {
     /// Adapts the remedies in the transport's log lines. Only the first call has an effect.
     pub(crate) fn set_wording(&self, wording: Wording) {
         self.shared.wording.get_or_init(|| wording);
+    }
+
+    pub(crate) fn rivals(&self) -> MutexGuard<'_, Rivals> {
+        self.shared.rivals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Listens and dials from now on.

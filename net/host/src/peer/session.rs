@@ -9,7 +9,9 @@ use super::envelope::{Envelope, Verdict, WireLane};
 use super::fault::PeerFault;
 use super::frames::{read_envelope, write_envelope};
 use holdfast_consensus::handshake::{Hello, HelloRefusal, NEWEST_PROTOCOL, admit, speaks};
+use holdfast_consensus::rivals::Rivals;
 use holdfast_consensus::wire::{Introduction, decode_introduction, encode_introduction};
+use std::sync::{Mutex, PoisonError};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// The state of a connection after a successful handshake.
@@ -42,6 +44,15 @@ pub(super) struct LocalHello<'a> {
     pub(super) token: Option<&'a Token>,
     pub(super) me: Hello,
     pub(super) introduction: Introduction,
+    pub(super) rivals: Option<&'a Mutex<Rivals>>,
+}
+
+impl LocalHello<'_> {
+    fn meet(&self, peer: &Hello) {
+        if let Some(rivals) = self.rivals {
+            rivals.lock().unwrap_or_else(PoisonError::into_inner).observe(&self.me, peer);
+        }
+    }
 }
 
 /// The admission check that both sides run. No message flows unless [`admit`] succeeds here.
@@ -89,6 +100,7 @@ pub(super) async fn dialer<S: AsyncRead + AsyncWrite + Unpin>(
         other => return Err(fault_from(other, "a hello")),
     };
     write_envelope(stream, &hello_envelope(&local_hello, Side::Dialer, &nonces, lane)?).await?;
+    local_hello.meet(&peer);
     let me = local_hello.me;
     let theirs = match read_envelope(stream).await? {
         Envelope::Verdict(Verdict::Admitted) => Admission::Admitted,
@@ -158,6 +170,7 @@ pub(super) async fn listener<
         }
         _ => return Err(PeerFault::Unexpected("a hello")),
     };
+    local_hello.meet(&peer);
     let me = local_hello.me;
     let checked = match check_admission(&me, &peer) {
         Ok(Admission::Admitted) => {
@@ -197,7 +210,7 @@ mod tests {
     type Results = (Result<HandshakeResult, PeerFault>, Result<HandshakeResult, PeerFault>);
 
     fn local_hello(token: Option<&Token>, me: Hello) -> LocalHello<'_> {
-        LocalHello { token, me, introduction: Introduction::default() }
+        LocalHello { token, me, introduction: Introduction::default(), rivals: None }
     }
 
     async fn run_handshake(

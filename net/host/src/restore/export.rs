@@ -3,7 +3,7 @@
 use holdfast_consensus::LogId;
 use holdfast_durable::View;
 use holdfast_durable::application::Application;
-use holdfast_durable::internal::{Backup, HAS_GROUPS};
+use holdfast_durable::internal::HAS_GROUPS;
 use holdfast_log::{Disk, DiskFile, RealDisk, RealFile};
 use std::io::{self, Read, Write};
 
@@ -20,9 +20,9 @@ pub fn export<A: Application>(
 ) -> io::Result<LogId> {
     let temporary = format!("{name}.{nonce:016x}.tmp");
     let file = disk.create_private(&temporary)?;
-    let start = || Cursor { file: &file, offset: 0 };
+    let from = |offset| Cursor { file: &file, offset };
     let write = || {
-        let last = view.export(&mut start())?;
+        let written = view.export(&mut from(0))?;
         // Groups are never removed, so this also covers one that was added during the export.
         if view.group_changes() > 0 {
             return Err(io::Error::new(
@@ -30,8 +30,9 @@ pub fn export<A: Application>(
                 format!("the state {HAS_GROUPS}"),
             ));
         }
+        let (last, len) = (written.last, file.len()?);
+        file.write_at(len, &written.finish(from, len)?)?;
         file.sync()?;
-        Backup::verify::<A, _>(start, file.len()?)?;
         disk.rename(&temporary, name).map(|()| last)
     };
     let last = write().inspect_err(|_| {

@@ -9,12 +9,11 @@
 use super::files::{RECORD_MAX, RECOVERY, RESTORED, Source};
 use super::files::{exists, failed, lock, rejected, seed, set_aside};
 use crate::error::HostError;
-use holdfast_consensus::reconcile::Next;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{LogId, Membership};
 use holdfast_durable::Durable;
 use holdfast_durable::application::Application;
-use holdfast_durable::internal::{Backup, HAS_GROUPS};
+use holdfast_durable::internal::{Backup, HAS_GROUPS, check_log};
 use holdfast_log::restore::{install_snapshot, replay};
 use holdfast_log::{DataDir, Disk, HomeOptions, Overlay, RealDisk, inspect, whole};
 use std::error::Error;
@@ -42,9 +41,13 @@ fn last_state<A: Application>(
             return Err(format!("its member is fenced: {why}").into());
         }
         let mut state = LastState::<A>::open(overlay)?;
-        let next = recovered.reconcile(state.applied().last).map_err(|why| why.to_string())?;
+        recovered.reconcile(state.applied().last).map_err(|why| why.to_string())?;
         let mut last = recovered.last.index;
-        if let (Next::Restore { .. }, Some(snapshot)) = (next, &recovered.snapshot) {
+        check_log(&state.view(), &log)?;
+        // The snapshot is preferred even if the log still has its entries, which may be in an older encoding.
+        if let Some(snapshot) =
+            recovered.snapshot.as_ref().filter(|it| it.last.index > state.applied().last.index)
+        {
             install_snapshot(&log, snapshot, &mut state)?;
             // A crash during an install can leave entries of another history after the snapshot.
             if !recovered.may_hold(snapshot.last) {
@@ -117,10 +120,7 @@ fn save_state<A: Application>(
     state: &LastState<A>,
     source: &Source,
 ) -> io::Result<()> {
-    let mut image = Vec::new();
-    state.view().export(&mut image)?;
-    Backup::verify::<A, _>(|| &image[..], image.len() as u64)?;
-    disk.replace_private(IMAGE, &image)?;
+    disk.replace_private(IMAGE, &state.view().image()?)?;
     // If the member has not run since an earlier recovery, its old peers still have the epoch before that one.
     let earlier = whole::read(disk, RESTORED, RECORD_MAX)?;
     let earlier = earlier.and_then(|text| serde_json::from_slice(&text).ok());

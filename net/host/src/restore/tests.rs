@@ -66,8 +66,7 @@ fn survivor(extra: Option<Body>) -> (MemDisk, View<List>) {
 }
 
 fn backup() -> Vec<u8> {
-    let mut bytes = Vec::new();
-    survivor(None).1.export(&mut bytes).unwrap();
+    let bytes = survivor(None).1.image().unwrap();
     bytes
 }
 
@@ -196,8 +195,7 @@ fn unsuitable_survivor_is_rejected_and_unchanged() {
 #[test]
 fn additional_groups_are_rejected() {
     let (disk, view) = survivor(Some(Body::Command(registry::replace(4, None, Bytes::new(), 0))));
-    let (before, mut bytes) = (disk.files(), Vec::new());
-    view.export(&mut bytes).unwrap();
+    let (before, bytes) = (disk.files(), view.image().unwrap());
     for error in [
         export(&view, &real(&disk), "backup", 1).unwrap_err().to_string(),
         recover::<List>(&real(&disk), &options(7), 70, 0).unwrap_err().to_string(),

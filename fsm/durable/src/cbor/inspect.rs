@@ -1,0 +1,229 @@
+//! Examines encoded values without their types.
+
+use super::{ARRAY, BREAK, BYTES, Error, Head, IDENTIFIER, Input, MAP, Result, TAG, TEXT};
+use crate::hash::mix;
+use std::collections::BTreeMap;
+use std::io::{self, BufRead, Read};
+use std::ops::Range;
+
+/// A path has only its last steps, so that a recursive type has a bounded number of paths.
+const STEPS_MAX: usize = 6;
+/// An excerpt keeps this much of every collection, so a small one stays whole.
+const KEPT_BYTES: u64 = 1024;
+
+/// A hash of a value that ignores the order within collections.
+pub(crate) fn hash(bytes: &[u8]) -> Result<u64> {
+    Input(bytes).hash()
+}
+
+/// Locates the first difference between a value and a copy with another [`hash`].
+pub(crate) fn difference(original: &[u8], copy: &[u8]) -> Error {
+    Input(original).difference(Input(copy)).unwrap_or_else(|malformed| malformed)
+}
+
+/// A part of an array or a map.
+struct Element<'a> {
+    step: String,
+    key: u64,
+    hash: u64,
+    value: Input<'a>,
+}
+
+impl<'a> Input<'a> {
+    fn hash(&mut self) -> Result<u64> {
+        let head = self.head()?;
+        let (mut hash, mut remaining) = (mix(head.first.into(), head.argument), head.length());
+        match head.major() {
+            BYTES | TEXT => hash = mix(hash, crc32c::crc32c(self.take(head.argument)?).into()),
+            TAG => hash = mix(hash, self.hash()?),
+            ARRAY | MAP => {
+                // A list of unknown length looks like a tuple, so no position counts.
+                hash = head.major().into();
+                while self.has_next(&mut remaining) {
+                    let key = if head.major() == MAP { self.hash()? } else { 0 };
+                    hash = hash.wrapping_add(mix(key, self.hash()?));
+                }
+            }
+            _ => {}
+        }
+        Ok(hash)
+    }
+
+    fn children(mut self) -> Result<Vec<Element<'a>>> {
+        let head = self.head()?;
+        let (mut all, mut remaining) = (Vec::new(), head.length());
+        while matches!(head.major(), ARRAY | MAP) && self.has_next(&mut remaining) {
+            let (step, key) = match head.major() {
+                MAP => (self.label(), self.hash()?),
+                _ => (all.len().to_string(), 0),
+            };
+            let value = self;
+            all.push(Element { step, key, hash: mix(key, self.hash()?), value });
+        }
+        if head.major() == TAG { self.children() } else { Ok(all) }
+    }
+
+    fn difference(self, copy: Self) -> Result<Error> {
+        let (old, new) = (self.children()?, copy.children()?);
+        let [lost, gained] = [(&old, &new), (&new, &old)].map(|(one, other)| {
+            let mut counts = BTreeMap::<_, i64>::new();
+            other.iter().for_each(|it| *counts.entry(it.hash).or_default() += 1);
+            one.iter().find(|it| *counts.entry(it.hash).and_modify(|n| *n -= 1).or_insert(-1) < 0)
+        });
+        let changed =
+            |old: &str, new: &str| Error::new(format_args!("{old:?} reads back as {new:?}"));
+        let same = lost
+            .and_then(|lost| new.iter().find(|it| (&it.step, it.key) == (&lost.step, lost.key)));
+        Ok(match (lost, same, gained) {
+            (Some(lost), Some(same), _) => lost.value.difference(same.value)?.within(&lost.step),
+            (Some(lost), None, Some(gained)) => changed(&lost.step, &gained.step),
+            (Some(lost), None, None) => Error::new("it is lost").within(&lost.step),
+            (None, _, Some(gained)) => {
+                Error::new("it reads back with another value").within(&gained.step)
+            }
+            _ if self.label() != copy.label() => changed(&self.label(), &copy.label()),
+            _ => Error::new("it reads back as another value or variant"),
+        })
+    }
+}
+
+/// A step from a value to one of its parts. All elements of a collection have the path of that collection.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Step<'a> {
+    /// A field, or a variant with content.
+    Field(&'a str),
+    /// A variant without content. As the first field of a struct, it is also a step to the others.
+    Variant(&'a str),
+    /// An element of a tuple.
+    Position(u8),
+}
+
+/// Receives the path of a field or a variant, and the range of its name and content.
+type Visit<'v, 'a> = &'v mut dyn FnMut(&[Step<'a>], Range<usize>);
+
+/// Visits every field and variant in a value.
+pub(crate) fn walk<'a>(bytes: &'a [u8], visit: Visit<'_, 'a>) -> Result<()> {
+    Walker { input: Input(bytes), len: bytes.len(), path: Vec::new(), visit }.item().map(drop)
+}
+
+struct Walker<'v, 'a> {
+    input: Input<'a>,
+    len: usize,
+    path: Vec<Step<'a>>,
+    visit: Visit<'v, 'a>,
+}
+
+impl<'a> Walker<'_, 'a> {
+    /// Reports the last step, which began with `unread` bytes left, and removes it.
+    fn leave(&mut self, unread: usize) {
+        let path = &self.path[self.path.len().saturating_sub(STEPS_MAX)..];
+        (self.visit)(path, self.len - unread..self.len - self.input.0.len());
+        self.path.pop();
+    }
+
+    /// Returns the item if it is a [`Step::Variant`].
+    fn item(&mut self) -> Result<Option<Step<'a>>> {
+        let (unread, depth, head) = (self.input.0.len(), self.path.len(), self.input.head()?);
+        match head.major() {
+            BYTES | TEXT => _ = self.input.take(head.argument)?,
+            TAG if head.argument == IDENTIFIER => {
+                let variant = Step::Variant(
+                    self.input.text().ok_or_else(|| Error::new("a name is malformed"))?,
+                );
+                self.path.push(variant);
+                self.leave(unread);
+                return Ok(Some(variant));
+            }
+            TAG => _ = self.item()?,
+            _ => {}
+        }
+        let (mut remaining, mut position) = (head.length(), 0);
+        while matches!(head.major(), ARRAY | MAP) && self.input.has_next(&mut remaining) {
+            let unread = self.input.0.len();
+            if head.major() == ARRAY {
+                self.path.extend(remaining.is_none().then_some(Step::Position(position)));
+                self.item()?;
+                self.path.truncate(depth);
+            } else if remaining.is_none()
+                && let Some(name) = self.input.text()
+            {
+                self.path.push(Step::Field(name));
+                let tag = self.item()?;
+                self.leave(unread);
+                self.path.extend(tag.filter(|_| position == 0));
+            } else {
+                self.item()?;
+                self.item()?;
+            }
+            position = position.min(15) + 1;
+        }
+        self.path.truncate(depth);
+        Ok(None)
+    }
+}
+
+/// Returns a smaller value of the same type. Its collections have their first elements, and those that overlap `window`.
+pub(crate) fn excerpt(input: impl BufRead, window: Range<u64>) -> io::Result<Vec<u8>> {
+    let mut excerpt = Excerpt { input, offset: 0, window, output: Vec::new() };
+    excerpt.item(true).map(|_| excerpt.output)
+}
+
+struct Excerpt<R> {
+    input: R,
+    offset: u64,
+    window: Range<u64>,
+    output: Vec<u8>,
+}
+
+impl<R: BufRead> Excerpt<R> {
+    /// Copies or skips an item. Returns false at the end of an indefinite array or map.
+    fn item(&mut self, copies: bool) -> io::Result<bool> {
+        let head = Head::read(&mut self.input)?;
+        self.offset += 1 + head.width() as u64;
+        if let (ARRAY | MAP, Some(len)) = (head.major(), head.length()) {
+            return self.collection(head.major(), len, copies).map(|()| true);
+        }
+        if copies {
+            head.write(&mut self.output);
+        }
+        match head.major() {
+            ARRAY | MAP => while self.item(copies)? {},
+            TAG => _ = self.item(copies)?,
+            BYTES | TEXT => {
+                let mut content = (&mut self.input).take(head.argument);
+                while let part @ [_, ..] = content.fill_buf()? {
+                    let len = part.len();
+                    if copies {
+                        self.output.extend_from_slice(part);
+                    }
+                    content.consume(len);
+                }
+                self.offset += head.argument;
+            }
+            _ => {}
+        }
+        Ok(head.first != BREAK)
+    }
+
+    fn collection(&mut self, major: u8, len: u64, copies: bool) -> io::Result<()> {
+        let (first, start, mut kept) = (self.offset, self.output.len(), 0);
+        for _ in 0..len {
+            let (is_early, before) = (self.offset < first + KEPT_BYTES, self.output.len());
+            let copies = copies && (is_early || self.offset < self.window.end);
+            self.item(copies)?;
+            if major == MAP {
+                self.item(copies)?;
+            }
+            match copies && (is_early || self.offset > self.window.start) {
+                true => kept += 1,
+                false => self.output.truncate(before),
+            }
+        }
+        if copies {
+            let head = Head::new(major, kept);
+            head.write(&mut self.output);
+            self.output[start..].rotate_right(1 + head.width());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,66 @@
+//! Checks at startup that this build can read what the checkpoint does not cover.
+//!
+//! Invariant: a member neither votes nor serves with a build that its own directory proves incompatible.
+
+use crate::View;
+use crate::application::Application;
+use crate::entry::Operation;
+use crate::format::LoadError;
+use crate::state::{State, check_conversion};
+use holdfast_consensus::fault::{LogFault, StoreFault};
+use holdfast_consensus::traits::{LogReader, LogStore, SnapshotSource, SnapshotStore};
+use holdfast_consensus::{Body, Index, SnapshotMeta};
+
+const STEP_BYTES: usize = 1 << 20;
+const REMEDY: &str = "The data is intact; run the build that wrote it, or correct this one";
+
+/// Decodes the snapshot and the entries after the state of `view`. Corruption is left to the replica, which repairs it.
+///
+/// # Errors
+/// The cause and the remedy.
+pub fn check_log<A: Application>(view: &View<A>, log: &impl LogStore) -> Result<(), String> {
+    let (recovered, summary) = (log.recovered(), view.summary());
+    if recovered.held.is_some() {
+        return Ok(());
+    }
+    let (mut applied, mut has_names) =
+        (view.metadata(|it| it.applied.index), summary.recorded.is_some());
+    if let Some(meta) =
+        recovered.snapshot.as_ref().filter(|_| applied < recovered.base.index.max(Index(1)))
+    {
+        let content = read(&log.snapshots(), meta).map_err(|fault| fault.to_string())?;
+        match State::<A>::load(&content) {
+            Ok(state) => (applied, has_names) = (meta.last.index, state.types.recorded.is_some()),
+            Err(LoadError::Corrupt(_)) => return Ok(()),
+            Err(error) => return Err(format!("the snapshot {error}")),
+        }
+    }
+    while (recovered.base.index..recovered.last.index).contains(&applied) {
+        let entries = match log.reader().read(applied.next(), recovered.last.index, STEP_BYTES) {
+            Err(LogFault::Damaged { .. }) => return Ok(()),
+            entries => entries.map_err(|fault| fault.to_string())?,
+        };
+        for entry in entries.iter() {
+            applied = entry.id.index;
+            let Body::Command(bytes) = &entry.body else { continue };
+            let checked = Operation::<A>::decode(bytes).1.and_then(|operation| {
+                if let (Operation::Upgrade(schema), false) = (&operation, has_names) {
+                    check_conversion(&summary.own, schema)?;
+                }
+                has_names |=
+                    matches!(operation, Operation::Upgrade(_) | Operation::Initial(Some(_), _));
+                Ok(())
+            });
+            checked.map_err(|why| format!("cannot apply entry {applied}: {why}. {REMEDY}"))?;
+        }
+    }
+    Ok(())
+}
+
+fn read(snapshots: &impl SnapshotStore, meta: &SnapshotMeta) -> Result<Vec<u8>, StoreFault> {
+    let (mut file, mut content) = (snapshots.open(meta, 0)?, Vec::new());
+    while let Some(chunk) = file.next_chunk()? {
+        content.extend_from_slice(&chunk);
+    }
+    Ok(content)
+}
