@@ -172,10 +172,11 @@ impl Application for Account {
 
 /// Counts deposits in a new field, from the version `FROM` on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
 struct Counted<const FROM: u16> {
+    #[serde(default)]
     deposits: u64,
     balance: u64,
+    #[serde(default)]
     migrations: Vec<u64>,
 }
 
