@@ -51,7 +51,7 @@ pub(crate) fn create_fault(operation: &str, error: &io::Error) -> LogFault {
 }
 
 /// The remedy in every error about corruption.
-pub(crate) const REMEDY: &str = "nothing was changed; look at it with `holdfast log verify`, then repair the disk or put the \
+pub const REMEDY: &str = "nothing was changed; look at it with `holdfast log verify`, then repair the disk or put the \
     data directory back in its latest state, never an older copy. If that is not possible and a \
     majority of the other members is running, replace this member with an empty node (`holdfast \
     cluster replace`)";

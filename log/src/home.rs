@@ -159,21 +159,6 @@ impl<D: Disk> DataDir<D> {
         disk: D,
         group: u64,
         options: &HomeOptions,
-        admit: Option<&mut dyn Admit<D>>,
-    ) -> Result<Self, HomeError> {
-        Self::open_any(disk, group, options, admit).map_err(|error| match error {
-            // Do not advise replacing the node, which would remove it from all other groups too.
-            HomeError::Refused(why) if group != 0 => {
-                HomeError::Refused(why.replace(REPLACEMENT, GROUP_REPLACEMENT))
-            }
-            other => other,
-        })
-    }
-
-    fn open_any(
-        disk: D,
-        group: u64,
-        options: &HomeOptions,
         mut admit: Option<&mut dyn Admit<D>>,
     ) -> Result<Self, HomeError> {
         assert!(options.fresh_member != MemberId(0), "a member id is never zero");
@@ -187,7 +172,7 @@ impl<D: Disk> DataDir<D> {
         if let Some(admit) = admit.as_deref_mut() {
             admit.files(&disk).map_err(HomeError::Refused)?;
         }
-        let identity = Identity::read(&disk)?;
+        let identity = Identity::read_in_group(&disk, group)?;
         if let Some(identity) = &identity
             && identity.name != options.name
         {
@@ -198,7 +183,7 @@ impl<D: Disk> DataDir<D> {
             )));
         }
         let in_log = member_in_log(&disk, group, identity.is_none())?;
-        check_same_member(identity.as_ref(), in_log)?;
+        check_same_member(identity.as_ref(), in_log, replacement(group))?;
         let member = in_log.unwrap_or(options.fresh_member);
         let known = identity.is_some();
         let identity = identity.unwrap_or_else(|| empty_identity(member, &options.name));
@@ -432,7 +417,7 @@ fn member_in_log<D: Disk>(
                 )));
             }
             if empty {
-                check_nothing_logged(member, dry_run(&found)?)?;
+                check_nothing_logged(member, dry_run(&found)?, replacement(group))?;
             }
             Ok(Some(member))
         }
@@ -444,6 +429,12 @@ fn member_in_log<D: Disk>(
     }
 }
 
+/// The remedy if a group's directory cannot be restored. Replacing the node would remove it from all other groups too.
+#[must_use]
+pub const fn replacement(group: u64) -> &'static str {
+    if group == 0 { REPLACEMENT } else { GROUP_REPLACEMENT }
+}
+
 /// The remedy if the directory of an additional group is unusable.
 const GROUP_REPLACEMENT: &str = "This applies to the directory of this group alone: move it away, and the group is recreated \
     there under a new member id";
@@ -453,6 +444,7 @@ const GROUP_REPLACEMENT: &str = "This applies to the directory of this group alo
 fn check_same_member(
     identity: Option<&Identity>,
     in_log: Option<MemberId>,
+    replacement: &str,
 ) -> Result<(), HomeError> {
     let Some(identity) = identity else { return Ok(()) };
     let put_back =
@@ -461,12 +453,12 @@ fn check_same_member(
         Some(member) if member == identity.member => Ok(()),
         Some(member) => Err(HomeError::Refused(format!(
             "the identity file names member {}, the log belongs to member {member}: parts of two directories are \
-             mixed; {put_back}, {NEVER_OLDER}. {REPLACEMENT}",
+             mixed; {put_back}, {NEVER_OLDER}. {replacement}",
             identity.member
         ))),
         None => Err(HomeError::Refused(format!(
             "the log of member {} (node `{}`) is gone although its identity file is there: it must not vote again \
-             under that id; {put_back}, {NEVER_OLDER}. {REPLACEMENT}",
+             under that id; {put_back}, {NEVER_OLDER}. {replacement}",
             identity.member, identity.name
         ))),
     }
@@ -476,6 +468,7 @@ fn check_same_member(
 fn check_nothing_logged(
     member: MemberId,
     (state, fenced): (State, Option<String>),
+    replacement: &str,
 ) -> Result<(), HomeError> {
     if let Some(why) = fenced {
         return Err(HomeError::Log(LogFault::Held { why }));
@@ -484,7 +477,7 @@ fn check_nothing_logged(
         return Err(HomeError::Refused(format!(
             "the log of member {member} has entries up to {} but the identity file is gone: \
              nothing was changed; put the file back from a copy of this same directory. \
-             {REPLACEMENT}",
+             {replacement}",
             state.last
         )));
     }

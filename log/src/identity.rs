@@ -4,7 +4,7 @@
 
 use crate::disk::{Disk, atomic_file};
 use crate::format::record::u32_at;
-use holdfast_consensus::fault::REPLACEMENT;
+use crate::home::replacement;
 use holdfast_consensus::{ClusterId, MemberId, Membership, codec};
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -89,11 +89,19 @@ impl Identity {
 
     /// Reads the identity of a directory; `None` if there is none.
     pub(crate) fn read<D: Disk>(disk: &D) -> Result<Option<Self>, BadIdentity> {
+        Self::read_in_group(disk, 0)
+    }
+
+    pub(crate) fn read_in_group<D: Disk>(
+        disk: &D,
+        group: u64,
+    ) -> Result<Option<Self>, BadIdentity> {
         let refused = |why: String| {
             BadIdentity::Refused(format!(
                 "the file `{IDENTITY}` of the data directory cannot be used: {why}; nothing \
                  was changed. If the file is corrupt, put it back from a copy of this same \
-                 directory. {REPLACEMENT}"
+                 directory. {}",
+                replacement(group)
             ))
         };
         match atomic_file::read(disk, IDENTITY, BYTES_MAX) {

@@ -63,6 +63,8 @@ mod state;
 mod sync;
 mod write;
 
+#[doc(hidden)]
+pub use fault::REMEDY as CORRUPTION_REMEDY;
 pub use fault::remedy;
 pub use format::segment::Owner;
 pub use fuzz::parts::{fuzz_dump, fuzz_header, fuzz_record, sample_parts};
@@ -78,6 +80,8 @@ pub use holdfast_disk::{atomic_file as whole, mem_disk, overlay};
 #[doc(hidden)]
 #[expect(deprecated, reason = "the former name stays public")]
 pub use home::Home;
+#[doc(hidden)]
+pub use home::replacement;
 pub use home::{Admit, DataDir, HomeError, HomeOptions};
 pub use identity::{Identity, IdentityState};
 pub use inspect::diff;

@@ -19,11 +19,13 @@ use crate::metastore::Metastore;
 use crate::plane::{DATA_DIRS, PartitionStorage};
 use crate::storage::ballast;
 use crate::store::{OpenError, STORE_DIR, STORE_FILE, StoreOptions};
-use holdfast_consensus::fault::{NEVER_OLDER, REPLACEMENT, StoreFault};
+use holdfast_consensus::fault::{NEVER_OLDER, StoreFault};
 use holdfast_consensus::replica::refuse_alone;
 use holdfast_consensus::{ClusterId, Recovered};
 use holdfast_log::disk::Disk;
-use holdfast_log::{Admit, DataDir, HomeError, HomeOptions, Identity, IdentityState, remedy};
+use holdfast_log::{
+    Admit, DataDir, HomeError, HomeOptions, Identity, IdentityState, remedy, replacement,
+};
 use std::io;
 
 /// The directories other than those of the partition storage. `""` is the root.
@@ -103,7 +105,10 @@ impl Preflight {
         match disk.is_dir(STORE_FILE) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(e) => self.reject(Stage::Store, access_error(&e)),
-            Ok(_) => self.reject(Stage::Store, lost_log_error(&format!("a store ({STORE_FILE})"))),
+            Ok(_) => self.reject(
+                Stage::Store,
+                lost_log_error(self.group, &format!("a store ({STORE_FILE})")),
+            ),
         }
     }
 }
@@ -171,7 +176,7 @@ impl<D: Disk> Admit<D> for Preflight {
     fn log(&mut self, disk: &D, identity: &Identity, log: &Recovered) -> Result<(), String> {
         if let (IdentityState::Empty, Some(snapshot)) = (&identity.state, &log.snapshot) {
             let what = format!("a snapshot through {} (directory snap)", snapshot.last);
-            return self.reject(Stage::Store, lost_log_error(&what));
+            return self.reject(Stage::Store, lost_log_error(self.group, &what));
         }
         match decide_online(log, &self.facts) {
             Plan::Refuse(why) => self.reject(Stage::Store, why.to_string()),
@@ -184,12 +189,13 @@ impl<D: Disk> Admit<D> for Preflight {
 }
 
 /// The error for a directory that has a store or a snapshot, but no identity and no log.
-fn lost_log_error(what: &str) -> String {
+fn lost_log_error(group: u64, what: &str) -> String {
     format!(
         "the data directory holds {what}, but no log and no identity file of the member that it belonged to: that log was \
          lost. Nothing was changed. Put back the whole data directory as it was when the node last ran, {NEVER_OLDER}; \
          for a node that never belonged to a cluster, move what is left of the other one out of the data directory. \
-         {REPLACEMENT}"
+         {}",
+        replacement(group)
     )
 }
 

@@ -59,12 +59,13 @@ impl<A: App> Host<A> {
                 .and_then(|disk| restore::export(&view, &disk, name, clock::random_u64()?))
                 .map_err(|error| match error.kind() {
                     io::ErrorKind::Unsupported | io::ErrorKind::InvalidData => {
-                        failed(ErrorKind::Invalid, error.to_string())
+                        failed(ErrorKind::Invalid, error.to_string()).caused_by(error)
                     }
                     _ => failed(
                         ErrorKind::Storage,
                         format!("{error}; choose a file in a writable directory with free space"),
-                    ),
+                    )
+                    .caused_by(error),
                 })
         })
         .await

@@ -4,7 +4,7 @@ use crate::App;
 use crate::error::{Error, ErrorKind};
 use crate::host::Host;
 use holdfast_host::config::Timing;
-use holdfast_host::internal::for_embedder;
+use holdfast_host::internal::FrontEnd;
 use holdfast_host::peer::auth::Token;
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -25,7 +25,7 @@ impl Builder {
     /// A member with this name, which keeps its log and state in `data_dir`.
     pub fn new(name: impl Into<String>, data_dir: impl Into<PathBuf>) -> Self {
         let inner = holdfast_host::Builder::new(name, data_dir)
-            .wording(for_embedder)
+            .front_end(FrontEnd::Crate)
             .compare_states(Duration::from_secs(10));
         Self { inner, timeout: Duration::from_secs(10), invalid: None }
     }

@@ -1,16 +1,72 @@
 //! The error of every call.
 
-use holdfast_consensus::fault::Refusal;
-use holdfast_host::internal::for_embedder;
+use holdfast_consensus::fault::{LogFault, Refusal, StopReason, StoreFault};
+use holdfast_host::internal::{FrontEnd, advises_replacement};
 use holdfast_host::{CallError, HostError};
-use std::fmt;
+use std::error::Error as StdError;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::{fmt, io};
 
-/// Why a call failed. Its message gives the cause and the remedy.
+/// Why a call failed. Its message gives the cause and the remedy. Comparisons ignore its source.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Error {
     kind: ErrorKind,
     is_safe_to_retry: bool,
     message: String,
+    remedy: Option<Remedy>,
+    source: Source,
+}
+
+/// A source is never modified, so a panic cannot leave it inconsistent.
+#[derive(Clone)]
+struct Source(Option<Arc<AssertUnwindSafe<Box<dyn StdError + Send + Sync>>>>);
+
+impl PartialEq for Source {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Source {}
+
+/// What resolves an [`Error`]. Afterwards, repeat a command only if [`Error::is_safe_to_retry`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Remedy {
+    /// Repeat the call later, with the same request id if it has one.
+    Retry,
+    /// Run the current build on a member that is older, or is down and has not announced its version.
+    Upgrade {
+        /// Its name.
+        member: String,
+    },
+    /// Restart this member with a build that can read the cluster's data.
+    RunCompatibleBuild,
+    /// Replace this member, if its files cannot be restored and a majority of the others is running. Keep its
+    /// directory, which may be the only correct copy.
+    Replace,
+    /// Free disk space. For a rejected command, the full disk may be the leader's.
+    FreeSpace,
+}
+
+impl Remedy {
+    fn of_cause(cause: &(dyn StdError + 'static)) -> Option<Self> {
+        use io::ErrorKind::{QuotaExceeded, StorageFull};
+        let is_full =
+            matches!(cause.downcast_ref().map(io::Error::kind), Some(StorageFull | QuotaExceeded))
+                || matches!(cause.downcast_ref(), Some(Refusal::DiskFull))
+                || matches!(cause.downcast_ref(), Some(LogFault::Full { .. }));
+        match cause.downcast_ref() {
+            Some(StopReason::UnknownEntryType { .. }) => Some(Self::RunCompatibleBuild),
+            Some(StopReason::Log(fault)) => Self::of_cause(fault),
+            Some(StopReason::StoreRefused { fault: StoreFault::Full { .. }, .. }) => {
+                Some(Self::FreeSpace)
+            }
+            _ if is_full => Some(Self::FreeSpace),
+            _ => advises_replacement(&cause.to_string()).then_some(Self::Replace),
+        }
+    }
 }
 
 /// The class of an [`Error`]. A command had no effect unless the kind is [`Unknown`](Self::Unknown) or
@@ -51,7 +107,28 @@ impl Error {
     pub(crate) fn new(kind: ErrorKind, message: impl fmt::Display) -> Self {
         let is_safe_to_retry =
             matches!(kind, ErrorKind::Unavailable | ErrorKind::OlderMember | ErrorKind::Kept);
-        Self { kind, is_safe_to_retry, message: message.to_string() }
+        Self {
+            kind,
+            is_safe_to_retry,
+            message: message.to_string(),
+            remedy: None,
+            source: Source(None),
+        }
+    }
+
+    pub(crate) fn with_remedy(self, remedy: Option<Remedy>) -> Self {
+        Self { remedy, ..self }
+    }
+
+    /// Replaces the message, and keeps the cause and the remedy.
+    pub(crate) fn with_message(self, message: String) -> Self {
+        Self { message, ..self }
+    }
+
+    /// Sets the source, and the remedy that follows from it.
+    pub(crate) fn caused_by(self, cause: impl StdError + Send + Sync + 'static) -> Self {
+        let remedy = Remedy::of_cause(&cause);
+        Self { remedy, source: Source(Some(Arc::new(AssertUnwindSafe(Box::new(cause))))), ..self }
     }
 
     /// Marks the error of a call that may be repeated even if it took effect.
@@ -68,7 +145,20 @@ impl Error {
             }
             _ => ErrorKind::Stopped,
         };
-        Self::new(kind, for_embedder(&error.to_string()))
+        let text = error.to_string();
+        let new = Self::new(kind, FrontEnd::Crate.translate(&text));
+        match error {
+            // As a source, this error would repeat the executable's advice to clear the directory.
+            _ if advises_replacement(&text) => new.with_remedy(Some(Remedy::Replace)),
+            HostError::Disk { error, .. } | HostError::Random(error) | HostError::Thread(error) => {
+                new.caused_by(io::Error::new(error.kind(), error.to_string()))
+            }
+            HostError::Config(cause) => new.caused_by(cause.clone()),
+            HostError::Directory(cause) => new.caused_by(cause.clone()),
+            HostError::Stopped(cause) => new.caused_by(cause.clone()),
+            HostError::Log(cause) => new.caused_by(cause.clone()),
+            _ => new,
+        }
     }
 
     pub(crate) fn of_call(error: &CallError) -> Self {
@@ -83,7 +173,21 @@ impl Error {
             CallError::Reply(_) => ErrorKind::Reply,
             _ => ErrorKind::Unknown,
         };
-        Self::new(kind, error)
+        let new = Self::new(kind, error);
+        match error {
+            CallError::Rejected(cause) | CallError::Unknown(cause) => new.caused_by(cause.clone()),
+            CallError::Command(cause) | CallError::Reply(cause) => new.caused_by(cause.clone()),
+            CallError::OlderMember { member, .. } => {
+                new.with_remedy(Some(Remedy::Upgrade { member: member.clone() }))
+            }
+            _ => new,
+        }
+    }
+
+    /// What a program can do about the error. `None` if only the message says how to continue.
+    #[must_use]
+    pub fn remedy(&self) -> Option<Remedy> {
+        self.remedy.clone().or_else(|| self.is_safe_to_retry.then_some(Remedy::Retry))
     }
 
     /// The class of the error.
@@ -112,4 +216,52 @@ impl fmt::Debug for Error {
     }
 }
 
-impl std::error::Error for Error {}
+impl StdError for Error {
+    fn source(&self) -> Option<&(dyn StdError + 'static)> {
+        Some(&*self.source.0.as_ref()?.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_consensus::Index;
+    use std::panic::{RefUnwindSafe, UnwindSafe};
+
+    #[test]
+    fn only_a_call_that_cannot_run_twice_is_to_be_retried() {
+        let unknown = Error::of_call(&CallError::Unknown(Refusal::Deadline));
+        assert_eq!(unknown.remedy(), None);
+        assert_eq!(unknown.idempotent().remedy(), Some(Remedy::Retry));
+        let remedy = |error| Error::of_call(&error).remedy();
+        assert_eq!(remedy(CallError::RequestIdReused), None);
+        assert_eq!(remedy(CallError::Rejected(Refusal::DiskFull)), Some(Remedy::FreeSpace));
+        let older = CallError::OlderMember { member: "n2".into(), problem: String::new() };
+        assert_eq!(remedy(older), Some(Remedy::Upgrade { member: "n2".into() }));
+    }
+
+    #[test]
+    fn a_stopped_member_has_a_remedy() {
+        let stopped = |reason| Error::of_host(&HostError::Stopped(reason));
+        let older = stopped(StopReason::UnknownEntryType { at: Index(1), kind: 9 });
+        assert_eq!(older.remedy(), Some(Remedy::RunCompatibleBuild));
+        let error = stopped(StopReason::Diverged { at: Index(1), detail: String::new() });
+        assert_eq!(error.remedy(), Some(Remedy::Replace));
+        assert!(error.source().is_none() && !error.message.contains("`holdfast "), "{error}");
+    }
+
+    #[test]
+    fn a_clone_keeps_its_source() {
+        fn clone<T: Clone + Eq + Send + Sync + UnwindSafe + RefUnwindSafe>(value: &T) -> T {
+            value.clone()
+        }
+        let full = io::ErrorKind::StorageFull;
+        let error =
+            clone(&Error::of_host(&HostError::Disk { dir: "d".into(), error: full.into() }));
+        assert_eq!(
+            error.source().and_then(|it| it.downcast_ref()).map(io::Error::kind),
+            Some(full)
+        );
+        assert_eq!(error.remedy(), Some(Remedy::FreeSpace));
+    }
+}

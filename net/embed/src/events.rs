@@ -107,7 +107,8 @@ impl<A: App> Subscription<A> {
         };
         let Encoded { context, entry, result, .. } = next.ok_or_else(lagged)?;
         let command = decode_command::<A>(&entry).ok_or_else(lagged)?;
-        let reply = decode_reply::<A>(&result).map_err(|e| Error::new(ErrorKind::Reply, e))?;
+        let reply = decode_reply::<A>(&result)
+            .map_err(|e| Error::new(ErrorKind::Reply, &e).caused_by(e))?;
         Ok(Applied { context, command, reply })
     }
 }

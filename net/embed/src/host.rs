@@ -181,7 +181,7 @@ impl<A: App> Host<A> {
             "cannot apply entry {at}: {why}; run the build that wrote it, and check that the directory and the \
              cluster belong to this application"
         );
-        Error::new(ErrorKind::Stopped, message)
+        Error::of_host(error).with_message(message)
     }
 
     /// Invariant: a state that no majority shares is neither changed nor served as the cluster's.
@@ -236,8 +236,8 @@ impl<A: App> Host<A> {
             };
             if let CallError::Unknown(_) = error {
                 let cause = self.inner.status().not_ready().map(|why| format!("; {why}"));
-                let error = format!("{error}{}", cause.unwrap_or_default());
-                let error = Error::new(ErrorKind::Unknown, error);
+                let message = format!("{error}{}", cause.unwrap_or_default());
+                let error = Error::of_call(&error).with_message(message);
                 // Invariant: a command that may have run is sent again only while its id is remembered.
                 if id.is_none() || !self.fits_retry_window() {
                     return Err(error);
@@ -270,11 +270,12 @@ impl<A: App> Host<A> {
             let message = format!("{} no longer leads term {}", self.name(), term.0);
             Err(Error::new(ErrorKind::LeadershipLost, message))
         } else if remaining <= RETRY_DELAY {
-            let why = status.not_ready().unwrap_or_else(|| match why {
+            let cause = status.not_ready().unwrap_or_else(|| match why {
                 Refusal::NotLeader { .. } => "no leader accepted it".to_owned(),
                 other => other.to_string(),
             });
-            Err(Error::new(ErrorKind::Unavailable, format!("the call had no effect: {why}")))
+            let message = format!("the call had no effect: {cause}");
+            Err(Error::new(ErrorKind::Unavailable, message).caused_by(why.clone()))
         } else {
             env::sleep(RETRY_DELAY).await;
             Ok(())

@@ -92,7 +92,7 @@ mod status;
 
 pub use backup::LogPosition;
 pub use builder::Builder;
-pub use error::{Error, ErrorKind};
+pub use error::{Error, ErrorKind, Remedy};
 pub use events::{Applied, Subscription};
 #[doc(inline)]
 pub use holdfast_durable::application::{Application as App, Context, RequestId};

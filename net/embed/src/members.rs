@@ -1,10 +1,10 @@
 //! Membership changes and leadership transfers.
 
 use crate::App;
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorKind, Remedy};
 use crate::host::Host;
 use holdfast_durable::internal::version_of;
-use holdfast_host::internal::{AdminError, Operation, for_embedder};
+use holdfast_host::internal::{AdminError, FrontEnd, Operation};
 
 impl<A: App> Host<A> {
     /// Adds the node `name` as a voter once it has caught up, or promotes the learner `name`. Start a new node with an
@@ -109,9 +109,10 @@ impl<A: App> Host<A> {
                     "cannot {action} {name}: it runs another application, or a build that is older than the members', \
                      which need application version {version} with all of its commands; run their build there"
                 );
-                (ErrorKind::OlderMember, message)
+                let remedy = Remedy::Upgrade { member: name.to_owned() };
+                return Err(Error::new(ErrorKind::OlderMember, message).with_remedy(Some(remedy)));
             }
         };
-        Err(Error::new(kind, for_embedder(&message)).idempotent())
+        Err(Error::new(kind, FrontEnd::Crate.translate(&message)).idempotent())
     }
 }

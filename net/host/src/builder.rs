@@ -4,14 +4,14 @@ use crate::app::{AppMachine, AppRegistry};
 use crate::config::{ConfigError, Timing, TlsTable, at_least, check_name, wrong};
 use crate::error::HostError;
 use crate::host::Host;
-use crate::host_core::{Remedies, Settings, home_options};
+use crate::host_core::{Settings, home_options};
 use crate::peer::auth::Token;
 use crate::peer::{PeerAddress, is_loopback};
 use crate::plain;
 use crate::proposer::maintain;
 use crate::restore::BackupFile;
 use crate::tls::Security;
-use crate::wording::{Wording, for_host};
+use crate::wording::FrontEnd;
 use holdfast_consensus::replica::{Lag, SnapshotPolicy};
 use holdfast_consensus::traits::StateMachine;
 use holdfast_durable::Durable;
@@ -29,14 +29,6 @@ use tokio::net::TcpListener;
 const MEMBERS: &str = "initial_members";
 const SEGMENT_BYTES: u64 = 16 << 20;
 
-const REMEDIES: Remedies = Remedies {
-    waiting_to_join: "this member is empty and is waiting for the leader to add it (`Host::join`, or \
-        `Host::replace` if it has lost its directory); to \
-        create a new cluster, start every initial member with `bootstrap(true)`",
-    replace_fenced: "start it with an empty directory, and call `Host::replace` on another member",
-    wording: for_host,
-};
-
 /// Configures and starts a [`Host`].
 #[derive(Clone, Debug)]
 #[must_use]
@@ -52,7 +44,7 @@ pub struct Builder {
     timing: Option<Timing>,
     snapshot_entries: Option<u64>,
     compare_interval: Option<Duration>,
-    wording: Wording,
+    front_end: FrontEnd,
 }
 
 impl Builder {
@@ -70,7 +62,7 @@ impl Builder {
             timing: None,
             snapshot_entries: None,
             compare_interval: None,
-            wording: REMEDIES.wording,
+            front_end: FrontEnd::Host,
         }
     }
 
@@ -147,8 +139,8 @@ impl Builder {
 
     /// Adapts the remedies in messages to a crate that wraps this one.
     #[doc(hidden)]
-    pub fn wording(self, wording: Wording) -> Self {
-        Self { wording, ..self }
+    pub fn front_end(self, front_end: FrontEnd) -> Self {
+        Self { front_end, ..self }
     }
 
     /// Makes the members compare their application's state, at most this often. By default they compare only the
@@ -230,7 +222,7 @@ impl Builder {
             write_timeout: Duration::from_secs(10),
             newest_type: 0,
             lag: Lag::default(),
-            remedies: Remedies { wording: self.wording, ..REMEDIES },
+            front_end: self.front_end,
         })
     }
 

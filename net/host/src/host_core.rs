@@ -11,7 +11,7 @@ use crate::peer::auth::Token;
 use crate::peer::{PeerAddress, Peers};
 use crate::registry::Registry;
 use crate::tls::Security;
-use crate::wording::Wording;
+use crate::wording::{Advice, FrontEnd};
 use holdfast_consensus::MemberId;
 use holdfast_consensus::duty::membership::PendingRequests;
 use holdfast_consensus::fault::StopReason;
@@ -83,19 +83,8 @@ pub struct Settings {
     pub newest_type: u16,
     /// How far group 0 may lag and still be ready.
     pub lag: Lag,
-    /// The remedies that messages suggest to the operator.
-    pub remedies: Remedies,
-}
-
-/// The parts of messages that depend on how the program is operated.
-#[derive(Copy, Clone, Debug)]
-pub struct Remedies {
-    /// The status of an empty member that does not bootstrap.
-    pub waiting_to_join: &'static str,
-    /// How to replace a fenced member, as the end of a sentence.
-    pub replace_fenced: &'static str,
-    /// Adapts the remedies in all other messages.
-    pub wording: Wording,
+    /// Words the remedies in messages.
+    pub front_end: FrontEnd,
 }
 
 impl Settings {
@@ -131,7 +120,7 @@ pub(crate) fn with_remedy(why: &str, settings: &Settings) -> String {
     format!(
         "{why}. The directory is an older copy, or its disk lost synced writes. Stop this node and start it on the \
          latest state of its directory. If that is not available, {}",
-        settings.remedies.replace_fenced
+        settings.front_end.advise(Advice::ReplaceThisMember)
     )
 }
 
@@ -163,7 +152,7 @@ impl HostCore {
         primary: Handle,
         builds: Builds,
     ) -> Result<Self, HostError> {
-        peers.set_wording(settings.remedies.wording);
+        peers.set_front_end(settings.front_end);
         Ok(Self {
             settings,
             metrics: Arc::clone(&primary.metrics),
@@ -178,9 +167,9 @@ impl HostCore {
         })
     }
 
-    /// Formats a message with remedies that apply to this program.
+    /// Formats a message of the consensus core or the log. See [`FrontEnd::translate`].
     pub(crate) fn explain(&self, message: impl Display) -> String {
-        (self.settings.remedies.wording)(&message.to_string())
+        self.settings.front_end.translate(&message.to_string())
     }
 
     /// The nodes that run another cluster under this one's names.

@@ -106,7 +106,7 @@ pub mod internal {
     pub use crate::handle::reply::Outbox;
     pub use crate::handle::state::State;
     pub use crate::handle::{Handle, NumberedCall};
-    pub use crate::host_core::{HostCore, Remedies, Settings};
+    pub use crate::host_core::{HostCore, Settings};
     pub use crate::log_limiter::LogLimiter;
     pub use crate::membership::MemberBuild;
     pub use crate::peer::Listener;
@@ -114,5 +114,5 @@ pub mod internal {
     pub use crate::registry::{Pending, Registry};
     pub use crate::runner::{RealLog, Stopped, is_in_primary_loop};
     pub use crate::startup::{Running, Startup};
-    pub use crate::wording::{Wording, for_embedder};
+    pub use crate::wording::{FrontEnd, advises_replacement};
 }

@@ -1,72 +1,138 @@
-//! Adapts messages to a program that embeds the host.
-//!
-//! The remedies in the messages of the consensus core, the log and the host are written for the `holdfast` executable.
-//! Some are released constants, and some are stored with a fenced directory. They are therefore translated where they
-//! leave the host. A test checks every string literal of those crates against this translation.
+//! Words each remedy for the program that runs the host.
 
-/// Converts a message for its reader.
-pub type Wording = fn(&str) -> String;
+use holdfast_consensus::fault::{NEVER_OLDER, REPLACEMENT};
+use holdfast_log::CORRUPTION_REMEDY;
 
-/// Advice that applies only to the executable, and what an embedder reads instead.
-const PHRASES: &[(&str, &str)] = &[
-    ("move everything but the folder `data` out of", "move everything out of"),
-    (", compare it with another member's (`holdfast log diff`),", ","),
-    ("look at it with `holdfast log verify`, then ", ""),
-    (" (run `holdfast log verify` to check now)", ""),
-    (" (see `holdfast status`)", ""),
-    ("run `holdfast cluster ", "call `holdfast cluster "),
-    ("peer_token_file", "`peer_token`"),
-    ("a [tls] table as well", "`Builder::tls` as well"),
-    ("configure [tls] on", "use `Builder::tls` on"),
-    (", or set tls.plaintext = \"accept\" there until it has one", ""),
-    (", or set tls.plaintext = \"accept\" here until then", ""),
-    ("Log compaction and partition removal are paused", "Log compaction is paused"),
-    // An embedded member has no HTTP address.
-    (" still runs, at , and", " still runs, and"),
-    (", )", ")"),
-];
-
-/// The subcommands of `holdfast cluster`, with the equivalent method and [`MembershipRequest`](crate::MembershipRequest).
-const METHODS: [(&str, &str, &str); 3] =
-    [("join", "join", "Join"), ("leave", "remove", "Leave"), ("replace", "replace", "Replace")];
-
-/// Replaces the commands and settings of the executable with the methods of the `holdfast` crate.
-#[must_use]
-pub fn for_embedder(message: &str) -> String {
-    translate(message).replace(
-        ", or replace the one whose data is wrong",
-        ". If none is, `apply` depends on a clock, on randomness or on the order of a `HashMap`: fix it, and recover \
-         the cluster from the member whose state you want to keep",
-    )
+/// The interface through which a member is operated.
+#[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
+pub enum FrontEnd {
+    /// The `holdfast` executable.
+    #[default]
+    Executable,
+    /// The `holdfast` crate.
+    Crate,
+    /// This crate's [`Host`](crate::Host).
+    Host,
 }
 
-fn translate(message: &str) -> String {
-    let text = PHRASES.iter().fold(message.to_owned(), |text, (old, new)| text.replace(old, new));
-    METHODS.iter().fold(text, |text, (subcommand, method, _)| {
-        replace_code(text, &format!("`holdfast cluster {subcommand}"), |name| match name.trim() {
-            "" => format!("`Host::{method}`"),
-            name => format!("`Host::{method}(\"{name}\")`"),
-        })
-    })
+/// A membership change that a message recommends.
+#[derive(Copy, Clone)]
+pub(crate) enum Change {
+    Join,
+    Leave,
+    Replace,
 }
 
-/// Like [`for_embedder`], for this crate's own `Host`.
-pub(crate) fn for_host(message: &str) -> String {
-    let text = translate(message).replace("on another member", "on the leader");
-    METHODS.iter().fold(text, |text, (_, method, request)| {
-        let call = format!("`Host::change_members` with `{request}`");
-        replace_code(text, &format!("`Host::{method}"), |_| call.clone())
-    })
+/// A remedy whose wording depends on the front end.
+#[derive(Copy, Clone)]
+pub(crate) enum Advice {
+    AwaitJoin,
+    ReplaceThisMember,
+    ResolveDispute,
+    EnableTlsHere,
+    EnableTlsThere,
 }
 
-/// Replaces each span of code that begins with `start`. `new` gets the rest of the span.
-fn replace_code(mut text: String, start: &str, new: impl Fn(&str) -> String) -> String {
-    while let Some((before, rest)) = text.split_once(start)
-        && let Some((rest, after)) = rest.split_once('`')
-    {
-        text = format!("{before}{}{after}", new(rest));
+impl FrontEnd {
+    /// The command or method that makes a change. `name` may be empty.
+    pub(crate) fn command(self, change: Change, name: &str) -> String {
+        let (subcommand, method, request) = match change {
+            Change::Join => ("join", "join", "Join"),
+            Change::Leave => ("leave", "remove", "Leave"),
+            Change::Replace => ("replace", "replace", "Replace"),
+        };
+        match (self, name) {
+            (Self::Executable, "") => format!("`holdfast cluster {subcommand}`"),
+            (Self::Executable, _) => format!("`holdfast cluster {subcommand} {name}`"),
+            (Self::Crate, "") => format!("`Host::{method}`"),
+            (Self::Crate, _) => format!("`Host::{method}(\"{name}\")`"),
+            (Self::Host, _) => format!("`Host::change_members` with `{request}`"),
+        }
     }
-    text
+
+    /// Like [`Self::command`], as an instruction.
+    pub(crate) fn invoke(self, change: Change, name: &str) -> String {
+        let verb = if self == Self::Executable { "run" } else { "call" };
+        format!("{verb} {}", self.command(change, name))
+    }
+
+    /// Returns a hint at a diagnostic command, or nothing for a front end that has no commands.
+    pub(crate) fn hint(self, hint: &str) -> &str {
+        if self == Self::Executable { hint } else { "" }
+    }
+
+    /// Invariant: an embedder is never told to empty a directory, which may be the only correct copy.
+    pub(crate) fn advise(self, advice: Advice) -> String {
+        let (join, replace) = (self.command(Change::Join, ""), self.command(Change::Replace, ""));
+        let caller = if self == Self::Host { "the leader" } else { "another member" };
+        match (advice, self) {
+            (Advice::AwaitJoin, Self::Executable) => format!(
+                "this node is empty and is waiting to join a cluster ({join}); if it had data before, stop it and put \
+                 its directory back; to form a new cluster, start every member with cluster_state = \"new\""
+            ),
+            (Advice::AwaitJoin, _) => format!(
+                "this member is empty and is waiting for the leader to add it ({join}, or {replace} if it has lost its \
+                 directory); to create a new cluster, start every initial member with `bootstrap(true)`"
+            ),
+            (Advice::ReplaceThisMember, Self::Executable) => format!(
+                "move everything but the folder `data` out of this directory, start the node, and run {replace} with \
+                 its name"
+            ),
+            (Advice::ReplaceThisMember, _) => format!(
+                "keep this directory, start the member on another, empty one, and call {replace} on {caller}"
+            ),
+            (Advice::ResolveDispute, Self::Executable) => "Log compaction and partition removal are paused until a \
+                majority agrees: start the members that are down, or replace the one whose data is wrong".into(),
+            (Advice::ResolveDispute, Self::Host) => "Log compaction is paused until a majority agrees: start the \
+                members that are down, or replace the one whose data is wrong, and keep its directory".into(),
+            (Advice::ResolveDispute, Self::Crate) => "Log compaction is paused until a majority agrees: start the \
+                members that are down. If none is, `apply` depends on a clock, on randomness or on the order of a \
+                `HashMap`: fix it, and recover the cluster from the member whose state you want to keep".into(),
+            (Advice::EnableTlsHere, Self::Executable) => "give this one a [tls] table as well, or set tls.plaintext = \
+                \"accept\" there until it has one".into(),
+            (Advice::EnableTlsHere, _) => "give this one `Builder::tls` as well".into(),
+            (Advice::EnableTlsThere, Self::Executable) => "configure [tls] on that node, or set tls.plaintext = \
+                \"accept\" here until then".into(),
+            (Advice::EnableTlsThere, _) => "use `Builder::tls` on that node".into(),
+        }
+    }
+
+    /// Translates text from a released string field, a peer or a fenced directory. Such text has no room for a typed
+    /// remedy, and is worded for the executable.
+    #[must_use]
+    pub fn translate(self, text: &str) -> String {
+        if self == Self::Executable {
+            return text.to_owned();
+        }
+        let replacement = format!(
+            "If that is not possible, and a majority of the other members is running, replace this member: {}",
+            self.advise(Advice::ReplaceThisMember)
+        );
+        let repair = format!(
+            "nothing was changed; repair the disk or put the data directory back in its latest state, {NEVER_OLDER}. \
+             {replacement}"
+        );
+        let text = text.replace(REPLACEMENT, &replacement).replace(CORRUPTION_REMEDY, &repair);
+        let mut text = text.replace(", compare it with another member's (`holdfast log diff`)", "");
+        for change in [Change::Join, Change::Leave, Change::Replace] {
+            let command = Self::Executable.command(change, "");
+            while let Some((before, rest)) = text.split_once(command.trim_end_matches('`'))
+                && let Some((name, after)) = rest.split_once('`')
+            {
+                text = match before.strip_suffix("run ") {
+                    Some(before) => format!("{before}{}{after}", self.invoke(change, name.trim())),
+                    None => format!("{before}{}{after}", self.command(change, name.trim())),
+                };
+            }
+        }
+        text
+    }
+}
+
+/// True if text from a released string field recommends replacing this member.
+#[must_use]
+pub fn advises_replacement(text: &str) -> bool {
+    text.contains(REPLACEMENT) || text.contains(CORRUPTION_REMEDY)
 }
 
 #[cfg(test)]
@@ -104,13 +170,19 @@ mod tests {
         let crates = ["consensus", "log", "log/disk", "fsm/durable", "net/env", "net/host"];
         let lines = crates.map(|name| code_lines(&root.join(name).join("src"))).concat();
         assert!(lines.iter().any(|line| names_a_command_or_flag(line)), "the node has remedies");
-        for line in lines.iter().filter(|line| names_a_command_or_flag(line)) {
-            let text = for_embedder(line);
-            assert!(!names_a_command_or_flag(&text), "add a translation to PHRASES: {text}");
+        for line in lines.iter().filter(|line| !line.contains(".hint(")) {
+            let text = FrontEnd::Crate.translate(line);
+            assert!(!names_a_command_or_flag(&text), "let `FrontEnd` word this remedy: {text}");
         }
-        let all = lines.concat().replace("{http}", "");
-        for (phrase, _) in PHRASES {
-            assert!(all.contains(phrase), "no message contains {phrase:?} any longer");
+    }
+
+    #[test]
+    fn an_embedder_keeps_the_directory_of_a_replaced_member() {
+        for released in [REPLACEMENT, CORRUPTION_REMEDY] {
+            assert_eq!(FrontEnd::Executable.translate(released), released);
+            for text in [FrontEnd::Crate, FrontEnd::Host].map(|it| it.translate(released)) {
+                assert!(text.contains("keep this directory") && !text.contains("move "), "{text}");
+            }
         }
     }
 
@@ -118,7 +190,11 @@ mod tests {
     fn a_command_becomes_a_method_call() {
         let message = Unfulfilled::Alive { name: "n2".into() }.to_string();
         assert!(message.ends_with("run `holdfast cluster leave n2`"), "{message}");
-        assert!(for_embedder(&message).ends_with("call `Host::remove(\"n2\")`"));
-        assert!(for_host(&message).ends_with("call `Host::change_members` with `Leave`"));
+        assert!(FrontEnd::Crate.translate(&message).ends_with("call `Host::remove(\"n2\")`"));
+        assert!(
+            FrontEnd::Host
+                .translate(&message)
+                .ends_with("call `Host::change_members` with `Leave`")
+        );
     }
 }

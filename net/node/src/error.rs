@@ -195,7 +195,7 @@ impl Error {
 fn in_doubt(refusal: &Refusal, published: &Published) -> String {
     let full = published.disk_full().map(|full| format!("; meanwhile {full}")).unwrap_or_default();
     format!(
-        "{refusal}; the write may still commit later: read before trying again, and expect a \
+        "{refusal}; the write may still commit later, even after a read: repeat it only if it is idempotent, and expect a \
          retried create to return topic_exists{full}"
     )
 }

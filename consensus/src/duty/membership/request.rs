@@ -53,7 +53,7 @@ pub enum Unfulfilled {
     },
     /// No empty node with the name is connected.
     #[error(
-        "no empty node named {name} is connected: start it with an empty data_dir and with a member in its initial_members"
+        "no empty node named {name} is connected: start it with a new, empty data_dir and with a member in its initial_members"
     )]
     NobodyWaits {
         /// The name.
@@ -83,7 +83,8 @@ pub enum Unfulfilled {
     },
     /// The member is fenced or stuck, but still connected. Members are dialled by name.
     #[error(
-        "{name} still runs, at {http}, and the node that is to take its name cannot be reached beside it: stop it first"
+        "{name} still runs{}, and the node that is to take its name cannot be reached beside it: stop it first",
+        if http.is_empty() { String::new() } else { format!(", at {http}") }
     )]
     StillRuns {
         /// Its name.

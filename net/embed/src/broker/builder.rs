@@ -123,7 +123,7 @@ impl Builder {
         // Signals belong to the program.
         let running = checked
             .start(config, peers, false)
-            .map_err(|why| Error::new(ErrorKind::Storage, why))?;
+            .map_err(|why| super::failure(ErrorKind::Storage, why))?;
         Node::run(running, http, records).await
     }
 }
@@ -132,6 +132,7 @@ async fn listen(key: &str, at: String) -> Result<(TcpListener, std::net::SocketA
     let bound = TcpListener::bind(&at).await.and_then(|it| it.local_addr().map(|addr| (it, addr)));
     bound.map_err(|why| {
         invalid(format!("{key}: cannot listen on {at}: {why}; choose another address"))
+            .caused_by(why)
     })
 }
 

@@ -69,9 +69,10 @@ pub use metadata::{Link, Metadata, Schemas, Topic, TopicId, TopicSettings};
 pub use node::Node;
 pub use partition::{Event, Events, Partition};
 
-use crate::{Error, ErrorKind};
+use crate::{Error, ErrorKind, Remedy};
 use holdfast_node::broker::KEPT;
 use holdfast_node::error::{self, Kind};
+use holdfast_node::node::NodeError;
 
 /// Converts an error of the node or its service.
 fn error(error: error::Error) -> Error {
@@ -86,5 +87,20 @@ fn error(error: error::Error) -> Error {
         Kind::Invalid | Kind::TooLarge | Kind::Unprocessable => ErrorKind::Invalid,
         Kind::Unauthenticated | Kind::Forbidden => ErrorKind::Invalid,
     };
-    Error::new(kind, error.message)
+    let remedy = match error.details.get("older_member").and_then(|it| it.as_str()) {
+        Some(member) => Some(Remedy::Upgrade { member: member.to_owned() }),
+        None => (error.kind == Kind::DiskFull).then_some(Remedy::FreeSpace),
+    };
+    Error::new(kind, error.message).with_remedy(remedy)
+}
+
+/// Converts the reason why the node failed to start or stopped.
+fn failure(kind: ErrorKind, error: NodeError) -> Error {
+    let new = Error::new(kind, &error);
+    match error {
+        NodeError::Disk { error, .. } => new.caused_by(error),
+        NodeError::Stopped(cause) => new.caused_by(cause),
+        NodeError::Log(cause) => new.caused_by(cause),
+        other => new.caused_by(other),
+    }
 }

@@ -54,7 +54,8 @@ impl Node {
         let server = spawn_critical("HTTP server", server.run(server_stopped));
         let ((ended, end), mut listing) = (watch::channel(None), copies.listing());
         env::spawn(async move {
-            let result = running.join().await.map_err(|why| Error::new(ErrorKind::Stopped, why));
+            let result =
+                running.join().await.map_err(|why| super::failure(ErrorKind::Stopped, why));
             drop(stop_server);
             while listing.changed().await.is_ok() {}
             if env::timeout(DRAIN, server).await.is_err() {
@@ -68,7 +69,9 @@ impl Node {
         tokio::select! {
             biased;
             scanned = listing.changed() => if scanned.is_err() {
-                return Err(Error::new(ErrorKind::Storage, node.ended().await));
+                let why = node.ended().await;
+                let (error, remedy) = (Error::new(ErrorKind::Storage, &why), why.remedy());
+                return Err(error.caused_by(why).with_remedy(remedy));
             },
             _ = node.state().wait_for(|it| matches!(it.phase, Phase::Waiting(_))) => {}
         }

@@ -55,8 +55,8 @@ impl Departure<'_> {
                 announce(host, group, self.voter).await;
             }
             outcome = Err(format!(
-                "group {group} still needs the vote of {name}; a majority of its other voters must be healthy \
-                 (see `holdfast status`)"
+                "group {group} still needs the vote of {name}; a majority of its other voters must be healthy{}",
+                host.settings.front_end.hint(" (see `holdfast status`)")
             ));
         }
         outcome

@@ -34,7 +34,9 @@ pub enum PeerFault {
     #[error("protocol error: expected {0}; the connection was closed")]
     Unexpected(&'static str),
     /// Token authentication failed.
-    #[error("the peer token differs: give every node the same peer_token_file (or none)")]
+    #[error(
+        "the peer token differs: give every node the same peer_token_file or `Builder::peer_token` (or none)"
+    )]
     Unproved,
     /// The other side speaks another protocol version.
     #[error(
@@ -115,8 +117,8 @@ impl PeerFault {
             }
             Self::Refused(HelloRefusal::Epoch { .. })
             | Self::RefusedByPeer(HelloRefusal::Epoch { .. }) => {
-                "; restart the node that was left out of the recovery with an empty data_dir, \
-                 and join it again"
+                "; restart the node that was left out of the recovery with another, empty data_dir, \
+                 and join it again; keep its old directory"
             }
             _ => "",
         }

@@ -8,6 +8,7 @@ use super::session::{self, Admission, HandshakeResult};
 use super::socket::{self, Listener, Socket};
 use super::{PeerEvent, Shared};
 use crate::tls::{HANDSHAKE, TlsFailure};
+use crate::wording::{Advice, FrontEnd};
 use holdfast_consensus::capabilities::admin_payload;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::SendLane;
@@ -84,7 +85,7 @@ async fn connection(
     let exchange = async {
         let mut stream = match (&shared.setup.security, stream) {
             (Some(security), Socket::Tcp(stream)) => {
-                socket::connection(security.accept_peer(stream).await?)
+                socket::connection(security.accept_peer(stream, shared.front_end()).await?)
             }
             (_, stream) => stream.plain(),
         };
@@ -95,7 +96,10 @@ async fn connection(
             |candidate| shared.reject_clone(candidate, None),
         )
         .await;
-        Ok::<_, PeerFault>((stream, handshake.map_err(explain_tls_mismatch)?))
+        Ok::<_, PeerFault>((
+            stream,
+            handshake.map_err(|it| explain_tls_mismatch(it, shared.front_end()))?,
+        ))
     };
     let handshake = timeout(HANDSHAKE_TIMEOUT, exchange).await;
     let (mut stream, handshake) = handshake.map_err(|_| timed_out(HANDSHAKE_TIMEOUT))??;
@@ -139,12 +143,12 @@ async fn connection(
 }
 
 /// Reports an unexpected TLS handshake as a configuration mismatch instead of a bad frame.
-fn explain_tls_mismatch(fault: PeerFault) -> PeerFault {
+fn explain_tls_mismatch(fault: PeerFault, front_end: FrontEnd) -> PeerFault {
     match fault {
-        PeerFault::Frame(FrameError::Magic([HANDSHAKE, ..])) => TlsFailure::error(
-            "it speaks TLS, and this node does not: give this one a [tls] table as well, or set tls.plaintext = \
-             \"accept\" there until it has one",
-        )
+        PeerFault::Frame(FrameError::Magic([HANDSHAKE, ..])) => TlsFailure::error(format!(
+            "it speaks TLS, and this node does not: {}",
+            front_end.advise(Advice::EnableTlsHere)
+        ))
         .into(),
         other => other,
     }

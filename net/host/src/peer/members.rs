@@ -7,6 +7,7 @@ use crate::clock;
 use crate::critical::spawn_critical;
 use crate::peer::address::Addresses;
 use crate::peer::remote::Peer;
+use crate::wording::Change;
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::duty::membership::KnownPeer;
 use holdfast_consensus::handshake::{Hello, HelloRefusal, PROTOCOL_VERSION, is_out};
@@ -121,12 +122,12 @@ impl Shared {
             let why = format!(
                 "this node was removed from the cluster with entry {settled}, according to \
                  {}, whose members are {}. Its data is kept. To use the machine again, start \
-                 it with an empty data_dir and run `holdfast cluster join {}`",
+                 it with another, empty data_dir and {}",
                 peer.name,
                 members.collect::<Vec<_>>().join(", "),
-                me.name
+                self.front_end().invoke(Change::Join, &me.name)
             );
-            (settled, self.explain(&why))
+            (settled, why)
         });
     }
 

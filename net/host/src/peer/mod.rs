@@ -49,7 +49,7 @@ use crate::critical::spawn_critical;
 use crate::log_limiter::LogLimiter;
 use crate::metrics::Metrics;
 use crate::tls::Security;
-use crate::wording::Wording;
+use crate::wording::FrontEnd;
 use auth::Token;
 use fault::PeerFault;
 use holdfast_consensus::capabilities::Capabilities;
@@ -167,7 +167,7 @@ struct Shared {
     rivals: Mutex<Rivals>,
     groups: groups::Ports,
     admin: OnceLock<admin::Handler>,
-    wording: OnceLock<Wording>,
+    front_end: OnceLock<FrontEnd>,
     inbox: [Arc<Semaphore>; 2],
     deliver: Deliver,
     metrics: Arc<Metrics>,
@@ -259,13 +259,12 @@ impl Shared {
         }
     }
 
-    fn explain(&self, message: &str) -> String {
-        self.wording.get().map_or_else(|| message.to_owned(), |wording| wording(message))
+    fn front_end(&self) -> FrontEnd {
+        self.front_end.get().copied().unwrap_or_default()
     }
 
     fn log_fault(&self, subject: &str, text: &str, remedy: &str) {
         if self.log_limiter.is_due(subject, text) {
-            let text = self.explain(text);
             tracing::warn!(peer = subject, "no connection with peer {subject}{text}{remedy}");
         }
     }
@@ -340,7 +339,7 @@ impl Peers {
             rivals: Mutex::default(),
             groups: groups::Ports::default(),
             admin: OnceLock::new(),
-            wording: OnceLock::new(),
+            front_end: OnceLock::new(),
             inbox: [Arc::new(Semaphore::new(INBOX_BYTES)), Arc::new(Semaphore::new(INBOX_BYTES))],
             deliver,
             metrics,
@@ -351,8 +350,8 @@ impl Peers {
     }
 
     /// Adapts the remedies in the transport's log lines. Only the first call has an effect.
-    pub(crate) fn set_wording(&self, wording: Wording) {
-        self.shared.wording.get_or_init(|| wording);
+    pub(crate) fn set_front_end(&self, front_end: FrontEnd) {
+        self.shared.front_end.get_or_init(|| front_end);
     }
 
     pub(crate) fn rivals(&self) -> MutexGuard<'_, Rivals> {
@@ -411,9 +410,7 @@ impl Peers {
     #[must_use]
     pub fn missed(&self) -> Vec<String> {
         let peers = self.shared.peers().into_iter().filter(|peer| *peer.wanted.borrow());
-        let missed =
-            peers.filter_map(|peer| Some(format!("{}{}", peer.name, peer.lasting_failure()?)));
-        missed.map(|text| self.shared.explain(&text)).collect()
+        peers.filter_map(|peer| Some(format!("{}{}", peer.name, peer.lasting_failure()?))).collect()
     }
 
     /// Returns each peer's last known or reported address.

@@ -2,6 +2,7 @@
 
 use super::session::{Admission, HandshakeResult};
 use super::{PeerEvent, Shared, has_cluster};
+use crate::wording::{Change, FrontEnd};
 use holdfast_consensus::MemberId;
 use holdfast_consensus::handshake::{Hello, NEWEST_PROTOCOL};
 use std::sync::{Arc, PoisonError};
@@ -31,7 +32,7 @@ impl Shared {
         // Use a separate subject, so that messages about the member of the same name are limited
         // independently.
         let subject = format!("{} (empty)", hello.name);
-        match empty_node_warning(&me, hello).map(|text| self.explain(&text)) {
+        match empty_node_warning(&me, hello, self.front_end()) {
             Some(text) if self.log_limiter.is_news(&subject, &text) => tracing::warn!("{text}"),
             Some(_) => {}
             None => self.log_limiter.clear(&subject),
@@ -48,7 +49,7 @@ impl Shared {
 
 /// Returns the warning for an empty node that connects to a member. Returns `None` if the
 /// configuration lists the node, as it does during bootstrap.
-fn empty_node_warning(me: &Hello, peer: &Hello) -> Option<String> {
+fn empty_node_warning(me: &Hello, peer: &Hello, front_end: FrontEnd) -> Option<String> {
     if !has_cluster(me) || has_cluster(peer) || me.membership.names.is_empty() {
         return None;
     }
@@ -57,16 +58,18 @@ fn empty_node_warning(me: &Hello, peer: &Hello) -> Option<String> {
         return None;
     }
     let known = me.membership.names.iter().find(|(_, n)| *n == name);
+    // An embedded member has no HTTP address.
+    let id = if http.is_empty() { member.to_string() } else { format!("{member}, {http}") };
     Some(match known {
         Some((known, _)) => format!(
-            "an empty node uses the name {name} (member id {member}, {http}), but {name} is \
+            "an empty node uses the name {name} (member id {id}), but {name} is \
              member {known}, so it is not admitted. If the data directory of {name} was lost or \
-             emptied, put it back; if that is not possible, run `holdfast cluster replace \
-             {name}`"
+             emptied, put it back; if that is not possible, {}",
+            front_end.invoke(Change::Replace, name)
         ),
         None => format!(
-            "node {name} is waiting to join (member id {member}, {http}); add it with \
-             `holdfast cluster join {name}`"
+            "node {name} is waiting to join (member id {id}); add it with {}",
+            front_end.command(Change::Join, name)
         ),
     })
 }
@@ -121,16 +124,17 @@ mod tests {
 
     #[test]
     fn only_unlisted_empty_nodes_cause_a_warning() {
+        let warning = |me: &Hello, peer: &Hello| empty_node_warning(me, peer, FrontEnd::Crate);
         let me = hello("n1", 1, 7);
-        let text = empty_node_warning(&me, &hello("n2", 9, 0)).expect("an emptied directory");
+        let text = warning(&me, &hello("n2", 9, 0)).expect("an emptied directory");
         for part in ["n2", &MemberId(9).to_string(), &MemberId(2).to_string(), "put it back"] {
             assert!(text.contains(part), "{part}: {text}");
         }
-        let text = empty_node_warning(&me, &hello("n4", 9, 0)).expect("an unknown name");
+        let text = warning(&me, &hello("n4", 9, 0)).expect("an unknown name");
         assert!(text.contains("n4 is waiting to join"), "{text}");
         // There is no warning about bootstrapping members, and an empty node never warns.
-        assert_eq!(empty_node_warning(&me, &hello("n2", 2, 0)), None);
-        assert_eq!(empty_node_warning(&me, &hello("n2", 2, 7)), None);
-        assert_eq!(empty_node_warning(&hello("n1", 1, 0), &hello("n2", 9, 0)), None);
+        assert_eq!(warning(&me, &hello("n2", 2, 0)), None);
+        assert_eq!(warning(&me, &hello("n2", 2, 7)), None);
+        assert_eq!(warning(&hello("n1", 1, 0), &hello("n2", 9, 0)), None);
     }
 }

@@ -1,6 +1,7 @@
 //! Reports the result of comparing the replicas' states.
 
 use super::Runner;
+use crate::wording::Advice;
 use holdfast_consensus::comparison::Compared;
 use holdfast_consensus::traits::StateMachine;
 use std::sync::atomic::Ordering;
@@ -17,12 +18,11 @@ impl<M: StateMachine> Runner<M> {
         let Compared { dispute, odd, .. } = self.replica.compared();
         let members = self.replica.core().membership().1;
         let why = dispute.as_ref().map(|difference| {
-            self.link.host.explain(format_args!(
-                "replicas hold different states, and no majority says which is right: {}. Log \
-                 compaction and partition removal are paused until a majority agrees: start \
-                 the members that are down, or replace the one whose data is wrong",
-                difference.told(members)
-            ))
+            format!(
+                "replicas hold different states, and no majority says which is right: {}. {}",
+                difference.told(members),
+                self.link.host.settings.front_end.advise(Advice::ResolveDispute)
+            )
         });
         match &why {
             // The text is not compared, because the index in it changes with every write.

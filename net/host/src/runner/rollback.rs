@@ -34,7 +34,7 @@ impl RollbackDetector {
         let why = self.at_open.forgotten_since(records, now, self.highest_reported)?;
         Some(format!(
             "{why}. The folder `{}` is an older copy, or its disk has lost what it had synced. Stop the group on this \
-             node, and put the folder back as it was last. If you do not have it, remove the folder: the member \
+             node, and put the folder back as it was last. If you do not have it, move the folder away: the member \
              then rejoins the group with an empty log",
             group_dir(self.group)
         ))

@@ -8,7 +8,7 @@ use crate::handle::inbox::Input;
 use crate::handle::state::Published;
 use crate::host_core::HostCore;
 use crate::metrics::Metrics;
-use crate::wording::Wording;
+use crate::wording::FrontEnd;
 use holdfast_consensus::Membership;
 use holdfast_consensus::fault::LogFault;
 use holdfast_env as env;
@@ -55,7 +55,7 @@ struct Scrubber {
     pause: Duration,
     metrics: Arc<Metrics>,
     found: u64,
-    wording: Wording,
+    front_end: FrontEnd,
 }
 
 impl Scrubber {
@@ -64,7 +64,7 @@ impl Scrubber {
         // The configuration allows no more than one step a millisecond.
         let pause = 1_000_000_u64.checked_div(host.settings.scrub_mib_per_s)?;
         let (pause, metrics) = (Duration::from_micros(pause), Arc::clone(&host.metrics));
-        Some(Self { pause, metrics, found: 0, wording: host.settings.remedies.wording })
+        Some(Self { pause, metrics, found: 0, front_end: host.settings.front_end })
     }
 
     /// Verifies the next part of the log. Returns the faults to report to the replica, and the
@@ -102,12 +102,9 @@ impl Scrubber {
                     "the scrub found entries {first} to {last} corrupt in {file} from offset {offset}: {why}"
                 ),
                 None => tracing::warn!(
-                    "{}",
-                    (self.wording)(&format!(
-                        "the scrub found {file} corrupt at offset {offset}: {why}. No entry is \
-                     lost; the next start decides how to handle it (run `holdfast log verify` \
-                     to check now)"
-                    ))
+                    "the scrub found {file} corrupt at offset {offset}: {why}. No entry is lost; the next start \
+                     decides how to handle it{}",
+                    self.front_end.hint(" (run `holdfast log verify` to check now)")
                 ),
             }
         }

@@ -6,6 +6,7 @@ use crate::error::HostError;
 use crate::handle::state::Phase;
 use crate::log_limiter::LogLimiter;
 use crate::peer::reach;
+use crate::wording::Advice;
 use holdfast_consensus::bootstrap::{Bootstrap, Step, first_epoch};
 use holdfast_consensus::duty::rollback::LISTEN_ALONE;
 use holdfast_consensus::{ClusterId, MemberId, Membership};
@@ -100,7 +101,7 @@ impl Startup {
     fn waiting_for(&self, missing: &[String]) -> String {
         let settings = &self.host.settings;
         match (settings.bootstrap.first(), missing) {
-            (None, _) => settings.remedies.waiting_to_join.to_owned(),
+            (None, _) => settings.front_end.advise(Advice::AwaitJoin),
             (Some(first), []) => {
                 format!("all members are here; waiting for {first} to form the cluster")
             }

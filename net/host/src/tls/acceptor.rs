@@ -3,6 +3,7 @@
 
 use super::{HANDSHAKE, Security, TlsFailure};
 use crate::config::Plaintext;
+use crate::wording::{Advice, FrontEnd};
 use holdfast_socket::stream::Stream;
 use holdfast_socket::tls::{Side, cause};
 use rustls::ServerConfig;
@@ -56,16 +57,20 @@ impl Security {
     ///
     /// # Errors
     /// The TLS handshake failed or timed out, or the peer uses plaintext where TLS is required.
-    pub(crate) async fn accept_peer(&self, stream: TcpStream) -> io::Result<Stream> {
+    pub(crate) async fn accept_peer(
+        &self,
+        stream: TcpStream,
+        front_end: FrontEnd,
+    ) -> io::Result<Stream> {
         if !self.plan.peers() {
             return Ok(Stream::Plain(stream));
         }
         match self.accept(stream, Arc::clone(&self.current().peers)).await? {
             Accepted::Stream(stream) => Ok(stream),
-            Accepted::Plain(_) => Err(TlsFailure::error(
-                "it speaks no TLS, and this node requires it: configure [tls] on that node, or set tls.plaintext = \
-                 \"accept\" here until then",
-            )),
+            Accepted::Plain(_) => Err(TlsFailure::error(format!(
+                "it speaks no TLS, and this node requires it: {}",
+                front_end.advise(Advice::EnableTlsThere)
+            ))),
         }
     }
 

@@ -9,6 +9,7 @@ pub use failure::{HANDSHAKE, TlsFailure};
 
 use crate::config::{ConfigError, TlsTable, wrong};
 use crate::metrics::Metrics;
+use crate::wording::FrontEnd;
 use holdfast_socket::stream::Stream;
 use std::convert::Infallible;
 use std::io;
@@ -34,7 +35,7 @@ impl Security {
         ))
     }
 
-    pub(crate) async fn accept_peer(&self, _: TcpStream) -> io::Result<Stream> {
+    pub(crate) async fn accept_peer(&self, _: TcpStream, _: FrontEnd) -> io::Result<Stream> {
         match self.0 {}
     }
 

@@ -10,21 +10,12 @@ use holdfast_consensus::replica::{Lag, SnapshotPolicy};
 use holdfast_fsm::MemoryShares;
 use holdfast_fsm::command::kind;
 use holdfast_fsm::guard::Keep;
-use holdfast_host::internal::{self as host, Listener, Remedies, Settings, Startup};
+use holdfast_host::internal::{self as host, FrontEnd, Listener, Settings, Startup};
 use holdfast_host::tls::Security;
 use holdfast_log::Disk;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::net::TcpListener;
-
-const REMEDIES: Remedies = Remedies {
-    waiting_to_join: "this node is empty and is waiting to join a cluster (`holdfast cluster join`); if it had data \
-        before, stop it and put its directory back; to form a new cluster, start every member with cluster_state = \
-        \"new\"",
-    replace_fenced: "move everything but the folder `data` out of this directory, start the node, and run `holdfast \
-        cluster replace` with its name",
-    wording: str::to_owned,
-};
 
 /// Configures and starts a [`Node`].
 #[derive(Debug)]
@@ -194,7 +185,7 @@ impl NodeBuilder {
             write_timeout: config.write_timeout,
             newest_type: self.newest_type,
             lag: self.lag,
-            remedies: REMEDIES,
+            front_end: FrontEnd::Executable,
         }
     }
 }
