@@ -59,6 +59,8 @@ pub trait Application: Default + Serialize + DeserializeOwned + Send + Sync + 's
     /// Converts the state when the cluster moves to [`Context::version`]. It runs at the same log index on all members,
     /// once for each version in ascending order, and before any command that needs that version. It does not run for the
     /// version that has created the cluster. The rules of [`Application::apply`] hold here too.
+    ///
+    /// This version must still write the fields that it reads. To check that, a start may also run it on a copy.
     fn migrate(&mut self, context: &Context) {
         let _ = context;
     }

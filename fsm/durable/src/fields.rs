@@ -35,6 +35,7 @@ pub(crate) fn show(path: &[Step<'_>]) -> String {
     let step = |step: &Step<'_>| match step {
         Step::Field(name) | Step::Variant(name) => name.escape_debug().to_string(),
         Step::Position(position) => position.to_string(),
+        Step::Key => "key".to_owned(),
     };
     Vec::from_iter(path.iter().map(step)).join(".")
 }
@@ -83,33 +84,54 @@ pub(crate) fn rewritten_hash<T: Serialize + DeserializeOwned>(edited: Vec<u8>) -
     std::panic::catch_unwind(rewrite).ok()?.ok()
 }
 
-/// Checks that `value`, which was decoded from `stored`, has lost no field.
-///
-/// A field that the value no longer writes may still have been read, for example through an alias. Serde rejects a
-/// field that occurs twice only if it reads that field.
+/// Checks that `value`, which was decoded from `stored`, has lost nothing. Returns the fields and variants that it has
+/// read but no longer writes under their names, as with an alias.
 pub(crate) fn check_complete<T: Serialize + DeserializeOwned>(
     value: &T,
     stored: &[u8],
     defaults: &Defaults,
-) -> Result<()> {
-    let written = cbor::encode(value)?.bytes;
+) -> Result<Vec<String>> {
+    let (written, mut unwritten) = (cbor::encode(value)?.bytes, Vec::new());
     if written == stored {
-        return Ok(());
+        return Ok(unwritten);
     }
     let kept = by_path(&written)?;
-    for (path, field) in by_path(stored)? {
-        let is_kept = kept.get(&path).is_some_and(|it| it.count >= field.count);
-        let twice = || [&stored[..field.first.end], &stored[field.first.start..]].concat();
-        if !is_kept
-            && is_field(&path)
-            && !is_default(defaults, &field)
-            && cbor::decode::<T>(&twice()).is_ok()
-        {
+    for (path, part) in by_path(stored)? {
+        let samples = match kept.get(&path) {
+            _ if is_default(defaults, &part) => continue,
+            Some(kept) if kept.count >= part.count => continue,
+            Some(_) => by_neighbors(stored, &path)?,
+            None => vec![part.first],
+        };
+        let is_ignored = |range: &Range<usize>| match is_field(&path) {
+            // Serde rejects a field that occurs twice only if it reads that field.
+            true => {
+                cbor::decode::<T>(&[&stored[..range.end], &stored[range.start..]].concat()).is_ok()
+            }
+            // With `#[serde(other)]`, any other name gives the same value.
+            false => {
+                rewritten_hash::<T>([&stored[..range.end - 1], &[0], &stored[range.end..]].concat())
+                    == inspect::hash(&written).ok()
+            }
+        };
+        if samples.iter().any(is_ignored) {
+            let (what, name) = (if is_field(&path) { "field" } else { "variant" }, show(&path));
             return Err(Error::new(format_args!(
-                "this build would drop the field `{}`; keep that field, or name it in `#[serde(alias)]`",
-                show(&path)
+                "this build would drop the {what} `{name}`; keep it, or name it in `#[serde(alias)]`"
             )));
         }
+        unwritten.push(show(&path));
     }
-    Ok(())
+    Ok(unwritten)
+}
+
+/// One occurrence of a path for each pair of names around it. Untagged variants share their paths.
+fn by_neighbors(bytes: &[u8], path: &[Step<'_>]) -> Result<Vec<Range<usize>>> {
+    let (mut samples, mut previous, mut open) = (BTreeMap::new(), None, None);
+    inspect::walk(bytes, &mut |at, range| {
+        let name = at.last().copied();
+        samples.extend(open.take().map(|(before, range)| ((before, name), range)));
+        (open, previous) = ((at == path).then_some((previous, range)), name);
+    })?;
+    Ok(samples.into_values().chain(open.map(|(_, range)| range)).collect())
 }

@@ -4,8 +4,8 @@
 //! the application's state and a CRC-32C of everything before it (`u32`). Both integers are little-endian. An older
 //! version is written for as long as a member of an older release may need to install a snapshot.
 
-use crate::application::Application;
-use crate::cbor::{self, Encoder, inspect};
+use crate::application::{Application, Context};
+use crate::cbor::{self, Encoder, Excerpts, inspect};
 use crate::encoding::{self, invalid};
 use crate::hash::named_hash;
 use crate::schema::Schema;
@@ -24,9 +24,12 @@ const VERSION: u32 = 3;
 const BUFFER_BYTES: usize = 64 << 10;
 /// A state up to this size is verified before it is written, and a larger one afterwards, while commands continue.
 const SMALL_BYTES: usize = 64 << 10;
-/// A state above this size is verified in [`PARTS`], to save memory.
+/// A state above this size is verified in parts of [`PART_BYTES`], to save memory.
 const LARGE_BYTES: u64 = 2 << 20;
-const PARTS: u64 = 8;
+const PART_BYTES: u64 = 512 << 10;
+
+/// The remedy for data that is intact, but that this build cannot read.
+pub const RUN_COMPATIBLE: &str = "run the build that wrote it, or a compatible later one";
 
 /// Why a serialized state cannot be loaded.
 #[derive(Debug, Error)]
@@ -37,15 +40,9 @@ pub(crate) enum LoadError {
         "has format version {0}, but this build reads version {VERSION}; install a newer build"
     )]
     Version(u32),
-    #[error(
-        "needs version {0} of the application; run that version or a later one, or check that the file \
-         belongs to this application"
-    )]
+    #[error("needs version {0} of the application, or belongs to another one; {RUN_COMPATIBLE}")]
     Application(u16),
-    #[error(
-        "is intact, but does not match this build's state type ({0}); run the build that wrote \
-         it, or correct this one"
-    )]
+    #[error("is intact, but does not match this build's state type ({0}); {RUN_COMPATIBLE}")]
     Type(String),
 }
 
@@ -72,15 +69,17 @@ pub struct Unverified<A> {
 impl<A: Application> Unverified<A> {
     /// Verifies the `len` bytes that were written, and returns those to append. `open` reads them from an offset.
     pub fn finish<R: Read>(self, open: impl Fn(u64) -> R, len: u64) -> io::Result<Vec<u8>> {
-        let (open, len) =
-            (|| BufReader::with_capacity(BUFFER_BYTES, open(self.offset)), len - self.offset);
+        let (open, len) = (
+            |at| BufReader::with_capacity(BUFFER_BYTES, open(self.offset + at)),
+            len - self.offset,
+        );
         let all = || -> io::Result<_> {
             let mut bytes = Vec::new();
-            open().read_to_end(&mut bytes).map(|_| bytes)
+            open(0).read_to_end(&mut bytes).map(|_| bytes)
         };
-        let is_stable = |part: u64| {
-            let excerpt = inspect::excerpt(open(), part * len / PARTS..(part + 1) * len / PARTS)
-                .unwrap_or_default();
+        // After any failure, the whole state is read and decides.
+        let is_stable = |excerpt: io::Result<Vec<u8>>| {
+            let excerpt = excerpt.unwrap_or_default();
             inspect::hash(&excerpt)
                 .is_ok_and(|hash| fields::rewritten_hash::<A>(excerpt) == Some(hash))
         };
@@ -90,7 +89,9 @@ impl<A: Application> Unverified<A> {
             Check::Positional { hash } => encoding::decode::<A>("state", &all()?)
                 .is_ok_and(|copy| named_hash(&copy) == hash)
                 .then(Vec::new),
-            Check::Named { for_older: false, .. } if has_parts && (0..PARTS).all(is_stable) => {
+            Check::Named { for_older: false, .. }
+                if has_parts && Excerpts::new(&open, len, PART_BYTES).all(is_stable) =>
+            {
                 Some(Vec::new())
             }
             Check::Named { types, for_older } => Self::verify_named(&all()?, types, for_older),
@@ -200,11 +201,37 @@ impl<A: Application> State<A> {
             (types, rest) = postcard::take_from_bytes(rest).map_err(malformed)?;
             let is_ours =
                 types.recorded.iter().try_for_each(|it| Schema::of::<A>().check_application(it));
-            is_ours.and_then(|()| value::decode(rest).map_err(|error| error.to_string()))
+            is_ours.and_then(|()| decode_state(rest, &metadata).map_err(|error| error.to_string()))
         } else {
-            let why = "it has no field names, so its type cannot change until every member runs Holdfast 0.1.4 or later";
+            let why = "it has no field names, because it is from an additional group or from before Holdfast 0.1.4";
             encoding::decode("state", rest).map_err(|error| format!("{error}; {why}"))
         };
         Ok(Self { metadata, extension, types, ..Self::new(app.map_err(LoadError::Type)?) })
     }
+}
+
+/// Invariant: a checkpoint before a pending migration keeps everything that this migration reads.
+fn decode_state<A: Application>(bytes: &[u8], metadata: &Metadata) -> cbor::Result<A> {
+    let (app, named) = value::split::<A>(bytes)?;
+    let Some((item, defaults)) = named else { return Ok(app) };
+    let unwritten = fields::check_complete(&app, item, &defaults)?;
+    let pending = version_of(metadata.newest_type).unwrap_or(0) + 1..=A::VERSION;
+    let migrated = |item: &[u8]| {
+        let (mut copy, context) = (
+            cbor::decode::<A>(item)?.0,
+            Context::new(metadata.applied.index.0, std::time::Duration::from_micros(metadata.time)),
+        );
+        pending.clone().for_each(|version| copy.migrate(&context.with_version(version)));
+        // A field that is no longer written does not count here.
+        inspect::hash(&cbor::encode(&copy)?.bytes)
+    };
+    if unwritten.is_empty()
+        || pending.is_empty()
+        || migrated(item)? == migrated(&cbor::encode(&app)?.bytes)?
+    {
+        return Ok(app);
+    }
+    Err(cbor::Error::new(format_args!(
+        "a pending migration needs a field that this build no longer writes, among {unwritten:?}"
+    )))
 }

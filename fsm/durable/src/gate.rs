@@ -6,10 +6,11 @@ use crate::application::{Application, RequestId};
 use crate::schema::Schema;
 use crate::version::{Requirement, Unsupported, VERSIONED, announced, required, supported};
 use crate::view::{Summary, View};
-use crate::{entry, fields, value};
+use crate::{cbor, entry, fields, value};
 use bytes::Bytes;
 use holdfast_consensus::codec::CodecError;
 use std::marker::PhantomData;
+use std::ops::Range;
 
 /// The [`build`] of a member, and the number that it has [`announced`].
 pub type Announcement = (String, u16);
@@ -36,12 +37,9 @@ pub enum Rejection {
     /// A member might stop at it.
     #[error(transparent)]
     Member(Unsupported),
-}
-
-fn incomplete() -> Rejection {
-    let problem = "has not completed its upgrade; run the same build on all members, and try again"
-        .to_owned();
-    Rejection::Member(Unsupported { member: "the cluster".to_owned(), problem })
+    /// It needs an upgrade for which all members are ready.
+    #[error("the upgrade is not applied yet")]
+    Pending,
 }
 
 /// The decisions of one member at one moment.
@@ -151,13 +149,18 @@ impl<A: Application> Gate<A> {
             let entry = entry::positional_command::<A>(command, id, nonce).or_else(|error| {
                 named()?;
                 let problem = format!(
-                    "runs Holdfast 0.1.3 or older, so it would misread this; upgrade it ({error})"
+                    "keeps the cluster in the encoding of Holdfast 0.1.3; upgrade it ({error})"
                 );
-                self.require(|runs| label(runs).is_some(), &problem).and(Err(incomplete()))
+                self.require(|runs| self.has_same_types(runs), &problem)
+                    .and(Err(Rejection::Pending))
             })?;
             return self.check(requirement).map(|()| entry);
         }
         let (entry, start) = named()?;
+        if entry[start] == value::HASHED {
+            let problem = "has other types, and this command has no names; complete the upgrade";
+            self.require(|runs| self.has_same_types(runs), problem)?;
+        }
         let Some(recorded) = summary.recorded.as_ref().filter(|_| !summary.is_current()) else {
             return self.check(requirement).map(|()| entry);
         };
@@ -170,19 +173,28 @@ impl<A: Application> Gate<A> {
             }
             None => return Ok(entry),
         };
-        self.require(|runs| self.has_same_types(runs), &problem).and(Err(incomplete()))
+        self.require(|runs| self.has_same_types(runs), &problem).and(Err(Rejection::Pending))
     }
 
     /// A part of a command that the `recorded` build lacks, and that is more than a default.
     fn unknown_part(&self, recorded: &Schema, encoded: &[u8]) -> Option<String> {
-        let Ok((_, Some((item, defaults)))) = value::split::<A::Command>(encoded) else {
-            return Some("layout".to_owned());
+        let (item, defaults) = value::split::<A::Command>(encoded).ok()?.1?;
+        let (own, parts) = (&self.summary.own, fields::by_path(item).ok()?);
+        let is_wider =
+            |path: &[_], item| own.holds_scalar(path, item) && !recorded.holds_scalar(path, item);
+        let mut unknown = is_wider(&[], item).then(|| "range of values".to_owned());
+        let mut check = |path: &[_], range: Range<usize>| {
+            let content =
+                cbor::decode::<String>(&item[range]).map_or(&[][..], |(_, content)| content);
+            let is_unknown = match recorded.has_command(path) {
+                true => is_wider(path, content),
+                false => own.has_command(path) && !fields::is_default(&defaults, &parts[path]),
+            };
+            if is_unknown {
+                unknown = Some(format!("`{}`", fields::show(path)));
+            }
         };
-        let is_new = |path: &[_]| self.summary.own.has_command(path) && !recorded.has_command(path);
-        let mut parts = fields::by_path(item).into_iter().flatten();
-        let (path, _) =
-            parts.find(|(path, part)| is_new(path) && !fields::is_default(&defaults, part))?;
-        Some(format!("`{}`", fields::show(&path)))
+        cbor::inspect::walk(item, &mut check).ok().and(unknown)
     }
 
     /// The entry at which every member starts to hash its state. [`View::comparison`] follows it.

@@ -91,7 +91,7 @@ pub mod internal {
     pub use crate::checkpoint::mark_diverged;
     pub use crate::entry::{ID_REUSED, TOO_MANY_REQUESTS};
     pub use crate::entry::{decode_command, encode_named, start};
-    pub use crate::format::Unverified;
+    pub use crate::format::{RUN_COMPATIBLE, Unverified};
     pub use crate::gate::{Announcement, Gate, Rejection, build};
     pub use crate::hash::state_hash;
     pub use crate::preflight::check_log;

@@ -5,14 +5,13 @@
 use crate::View;
 use crate::application::Application;
 use crate::entry::Operation;
-use crate::format::LoadError;
+use crate::format::{LoadError, RUN_COMPATIBLE};
 use crate::state::{State, check_conversion};
 use holdfast_consensus::fault::{LogFault, StoreFault};
 use holdfast_consensus::traits::{LogReader, LogStore, SnapshotSource, SnapshotStore};
 use holdfast_consensus::{Body, Index, SnapshotMeta};
 
 const STEP_BYTES: usize = 1 << 20;
-const REMEDY: &str = "The data is intact; run the build that wrote it, or correct this one";
 
 /// Decodes the snapshot and the entries after the state of `view`. Corruption is left to the replica, which repairs it.
 ///
@@ -51,7 +50,9 @@ pub fn check_log<A: Application>(view: &View<A>, log: &impl LogStore) -> Result<
                     matches!(operation, Operation::Upgrade(_) | Operation::Initial(Some(_), _));
                 Ok(())
             });
-            checked.map_err(|why| format!("cannot apply entry {applied}: {why}. {REMEDY}"))?;
+            checked.map_err(|why| {
+                format!("cannot apply entry {applied}: {why}. The data is intact; {RUN_COMPATIBLE}")
+            })?;
         }
     }
     Ok(())

@@ -4,7 +4,7 @@
 //! nothing specific, so only `VERSION` shows a change inside them.
 
 use crate::application::Application;
-use crate::cbor::inspect::Step;
+use crate::cbor::{self, inspect::Step};
 use crate::hash::mix;
 use postcard::{Error, Result};
 use serde::de::value::StrDeserializer;
@@ -21,12 +21,22 @@ pub(crate) struct Schema {
     pub(crate) has_explicit_name: bool,
     /// A hash of the version and of all types.
     pub(crate) fingerprint: u64,
-    /// The fields, variants and scalars of the command type, each as its parent's checksum and its own.
+    /// The fields, variants and scalars of the command type, each as the checksum of its [`Parents`] and its own.
     commands: BTreeSet<(u32, u32)>,
 }
 
 fn checksum(name: &str) -> u32 {
     crc32c::crc32c(name.as_bytes())
+}
+
+/// The two nearest enclosing fields or variants.
+type Parents<'a> = [&'a str; 2];
+
+fn checksum_of_parents(path: &[Step<'_>]) -> u32 {
+    let parents = path
+        .iter()
+        .fold([""; 2], |it, step| if let Step::Field(name) = step { [it[1], name] } else { it });
+    checksum(&parents.concat())
 }
 
 impl Schema {
@@ -54,17 +64,29 @@ impl Schema {
     /// True if the command type is known to have this field or variant.
     pub(crate) fn has_command(&self, path: &[Step<'_>]) -> bool {
         let [before @ .., Step::Field(name) | Step::Variant(name)] = path else { return false };
-        let parent = before.iter().rev().find_map(|step| match step {
-            Step::Field(parent) => Some(checksum(parent)),
-            Step::Variant(_) | Step::Position(_) => None,
-        });
-        self.commands.contains(&(parent.unwrap_or(0), checksum(name)))
+        self.commands.contains(&(checksum_of_parents(before), checksum(name)))
+    }
+
+    /// False if `item` is a number or null that the scalars of the command type at this path cannot hold.
+    pub(crate) fn holds_scalar(&self, path: &[Step<'_>], item: &[u8]) -> bool {
+        macro_rules! verdicts {
+            ($($kind:ident: $type:ty),*) => { [$((stringify!($kind), cbor::decode::<$type>(item).is_ok())),*] };
+        }
+        let verdicts = verdicts!(
+            deserialize_u8: u8, deserialize_u16: u16, deserialize_u32: u32, deserialize_u64: u64, deserialize_u128: u128,
+            deserialize_i8: i8, deserialize_i16: i16, deserialize_i32: i32, deserialize_i64: i64, deserialize_i128: i128,
+            deserialize_f32: f32, deserialize_f64: f64, deserialize_option: (), deserialize_unit: ()
+        );
+        let has = |kind| self.commands.contains(&(checksum_of_parents(path), checksum(kind)));
+        verdicts.iter().all(|it| !it.1)
+            || verdicts.iter().any(|it| it.1 && has(it.0))
+            || has("deserialize_any")
     }
 
     /// Checks that data with the `stored` schema belongs to this application. Without `NAME`, the state's type may be
     /// renamed as long as the commands have something in common.
     pub(crate) fn check_application(&self, stored: &Self) -> std::result::Result<(), String> {
-        let is_renamed = !(self.has_explicit_name && stored.has_explicit_name)
+        let is_renamed = !stored.has_explicit_name
             && self.commands.intersection(&stored.commands).any(|(parent, _)| *parent == 0);
         if self.name == stored.name || is_renamed {
             return Ok(());
@@ -84,11 +106,10 @@ struct Trace {
     hash: u64,
     unexplored: Vec<Vec<usize>>,
     /// Ends the exploration of a recursive type.
-    seen: BTreeSet<(&'static str, &'static str)>,
+    seen: BTreeSet<(Parents<'static>, &'static str)>,
     path: Vec<usize>,
     depth: usize,
-    /// The nearest enclosing field or variant.
-    parent: &'static str,
+    parents: Parents<'static>,
 }
 
 type Names = &'static [&'static str];
@@ -97,7 +118,7 @@ impl Trace {
     fn of<T: DeserializeOwned>() -> Self {
         let mut trace = Self { unexplored: vec![Vec::new()], ..Self::default() };
         while let Some(path) = trace.unexplored.pop() {
-            (trace.path, trace.depth, trace.parent) = (path, 0, "");
+            (trace.path, trace.depth, trace.parents) = (path, 0, [""; 2]);
             // An element of a tuple may panic at its made-up value. The later ones then stay unknown.
             drop(catch_unwind(AssertUnwindSafe(|| T::deserialize(&mut trace).is_ok())));
         }
@@ -106,7 +127,7 @@ impl Trace {
 
     fn note<T>(&mut self, names: &[&str]) -> Result<T> {
         for name in names {
-            self.names.insert((checksum(self.parent), checksum(name)));
+            self.names.insert((checksum(&self.parents.concat()), checksum(name)));
             self.hash = mix(self.hash, checksum(name).into());
         }
         Err(Error::WontImplement)
@@ -120,7 +141,7 @@ impl Trace {
     /// Enters one of the `count` parts that the visitor `V` expects.
     fn choose<V>(&mut self, count: usize, names: Names) -> Result<Part<'_>> {
         let Some(&choice) = self.path.get(self.depth) else {
-            if self.seen.insert((self.parent, type_name::<V>())) {
+            if self.seen.insert((self.parents, type_name::<V>())) {
                 self.unexplored.extend(
                     (0..count.min(4096)).map(|choice| [&self.path[..], &[choice]].concat()),
                 );
@@ -129,7 +150,8 @@ impl Trace {
             return self.note(names);
         };
         let name = names.get(choice).copied();
-        (self.depth, self.parent) = (self.depth + 1, name.unwrap_or(self.parent));
+        self.depth += 1;
+        self.parents = name.map_or(self.parents, |name| [self.parents[1], name]);
         Ok(Part { trace: self, choice, name })
     }
 }
@@ -156,7 +178,10 @@ impl Deserializer<'static> for &mut Trace {
     }
 
     methods! { self, visitor;
-        deserialize_option() => visitor.visit_some(self.choose::<V>(1, &[])?.trace);
+        deserialize_option() => {
+            self.names.insert((checksum(&self.parents.concat()), checksum("deserialize_option")));
+            visitor.visit_some(self.choose::<V>(1, &[])?.trace)
+        };
         deserialize_seq() => self.deserialize_tuple(1, visitor);
         deserialize_map() => visitor.visit_map(self.choose::<V>(2, &[])?);
         deserialize_tuple(len: usize) => visitor.visit_seq(self.choose::<V>(len, &[])?);
@@ -224,7 +249,7 @@ impl de::EnumAccess<'static> for Part<'_> {
     type Variant = Self;
 
     fn variant_seed<S: DeserializeSeed<'static>>(self, seed: S) -> Result<(S::Value, Self)> {
-        seed.deserialize(StrDeserializer::new(self.trace.parent)).map(|variant| (variant, self))
+        seed.deserialize(StrDeserializer::new(self.trace.parents[1])).map(|variant| (variant, self))
     }
 }
 

@@ -22,7 +22,7 @@ const DIGEST_PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Metadata {
     pub(crate) applied: LogId,
-    time: Micros,
+    pub(crate) time: Micros,
     /// A running hash of the applied entries, and of the state at each comparison.
     pub(crate) digest: u128,
     /// The newest entry type that a build must support. It is zero until the first command.

@@ -101,6 +101,8 @@ pub(crate) fn split<T: Value>(bytes: &[u8]) -> Result<Parts<'_, T>> {
 /// Invariant: a build that would drop a stored field fails instead, unless that field only holds its default.
 pub(crate) fn decode<T: Value>(bytes: &[u8]) -> Result<T> {
     let (value, named) = split(bytes)?;
-    named.iter().try_for_each(|(item, defaults)| fields::check_complete(&value, item, defaults))?;
+    named.iter().try_for_each(|(item, defaults)| {
+        fields::check_complete(&value, item, defaults).map(drop)
+    })?;
     Ok(value)
 }

@@ -1,6 +1,7 @@
 //! The error of every call.
 
 use holdfast_consensus::fault::{LogFault, Refusal, StopReason, StoreFault};
+use holdfast_durable::internal::RUN_COMPATIBLE;
 use holdfast_host::internal::{FrontEnd, advises_replacement};
 use holdfast_host::{CallError, HostError};
 use std::error::Error as StdError;
@@ -153,6 +154,7 @@ impl Error {
             HostError::Disk { error, .. } | HostError::Random(error) | HostError::Thread(error) => {
                 new.caused_by(io::Error::new(error.kind(), error.to_string()))
             }
+            _ if text.contains(RUN_COMPATIBLE) => new.with_remedy(Some(Remedy::RunCompatibleBuild)),
             HostError::Config(cause) => new.caused_by(cause.clone()),
             HostError::Directory(cause) => new.caused_by(cause.clone()),
             HostError::Stopped(cause) => new.caused_by(cause.clone()),

@@ -193,8 +193,9 @@ async fn another_application_neither_opens_the_data_nor_joins() {
     assert_eq!((host.stop().await, other.stop().await), (Ok(()), Ok(())));
     // Without the checkpoint, as after a crash, the log shows it.
     for source in ["store/checkpoint", "cannot apply entry"] {
-        let error =
-            cluster.start_with::<Local<1>>(1, cluster.builder(1)).await.unwrap_err().to_string();
+        let error = cluster.start_with::<Local<1>>(1, cluster.builder(1)).await.unwrap_err();
+        assert_eq!(error.remedy(), Some(holdfast::Remedy::RunCompatibleBuild));
+        let error = error.to_string();
         assert!(
             error.contains(source) && error.contains(r#"belongs to the application "Counter""#),
             "{error}"

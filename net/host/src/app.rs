@@ -34,6 +34,7 @@ impl<A: App> Host<AppMachine<A>> {
         command: &A::Command,
         within: Duration,
     ) -> Result<A::Reply, CallError> {
+        reject_rival(&self.core)?;
         Proposer::new(&self.core, self.view(), None, within).execute(command, None).await
     }
 
@@ -46,10 +47,12 @@ impl<A: App> Host<AppMachine<A>> {
         reader: impl FnOnce(&A) -> R,
         within: Duration,
     ) -> Result<R, CallError> {
+        reject_rival(&self.core)?;
         read(&self.core.primary, self.view(), reader, within).await
     }
 
-    /// Runs another [`App`] as an additional Raft group. See [`Group::open`].
+    /// Runs another [`App`] as an additional Raft group. See [`Group::open`]. It stores no field names, so its types must not
+    /// change, except by appending variants.
     ///
     /// # Errors
     /// As [`Group::open`].
@@ -68,6 +71,7 @@ impl<A: App> Group<AppMachine<A>> {
         command: &A::Command,
         within: Duration,
     ) -> Result<A::Reply, CallError> {
+        reject_rival(&self.host)?;
         let command = encode::<A>(command, self.host.request_id()).map_err(CallError::Command)?;
         let outcome = self.handle.call(Call::ProposeUnique { command }, within, None).await;
         decode_reply::<A>(&committed(outcome)?).map_err(CallError::Reply)
@@ -82,8 +86,13 @@ impl<A: App> Group<AppMachine<A>> {
         reader: impl FnOnce(&A) -> R,
         within: Duration,
     ) -> Result<R, CallError> {
+        reject_rival(&self.host)?;
         read(&self.handle, self.view(), reader, within).await
     }
+}
+
+fn reject_rival(host: &HostCore) -> Result<(), CallError> {
+    host.displacement().map_or(Ok(()), |why| Err(CallError::Rival(why)))
 }
 
 async fn read<A: App, R>(

@@ -75,6 +75,9 @@ pub enum CallError {
          retry, do not send it under a new id, which would execute the request twice"
     )]
     RequestIdReused,
+    /// A rival cluster runs under this member's name. The call had no effect.
+    #[error("{0}")]
+    Rival(String),
     /// No more request ids can be remembered. The command was not executed.
     #[error("remembered requests fill their 256 MiB; retry later with the same id")]
     TooManyRequests,

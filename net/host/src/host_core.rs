@@ -181,8 +181,12 @@ impl HostCore {
     /// Why an application's state may not be the cluster's, so that it must not be served.
     #[must_use]
     pub fn doubt(&self) -> Option<String> {
+        self.displacement().or_else(|| self.primary.state.dispute())
+    }
+
+    pub(crate) fn displacement(&self) -> Option<String> {
         let (name, rivals) = (&self.settings.name, self.peers.rivals());
-        let displaced = rivals.displace(name).then(|| {
+        rivals.displace(name).then(|| {
             format!(
                 "{} run another cluster that also has a member {name}, so this one serves nothing. If {name} has lost \
                  its directory and bootstrapped again, keep this directory for the commands that it has accepted; start \
@@ -190,9 +194,7 @@ impl HostCore {
                  obsolete, stop its members and restart this one",
                 rivals.names().join(", ")
             )
-        });
-        drop(rivals);
-        displaced.or_else(|| self.primary.state.dispute())
+        })
     }
 
     /// Sets the registry. Call it once, before the replica starts.

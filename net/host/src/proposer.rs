@@ -7,6 +7,7 @@ use crate::handle::state::Published;
 use crate::host_core::HostCore;
 use bytes::Bytes;
 use holdfast_consensus::Term;
+use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_durable::application::{Application, RequestId};
@@ -56,16 +57,18 @@ impl<'a, A: Application> Proposer<'a, A> {
         command: &A::Command,
         id: Option<RequestId>,
     ) -> Result<A::Reply, CallError> {
-        self.prepare().await?;
-        let (nonce, needs) = (self.host.request_id(), entry::required::<A>(command));
         let summary = self.view.summary();
+        if !summary.is_current() {
+            Box::pin(self.prepare()).await?;
+        }
+        let (nonce, needs) = (self.host.request_id(), entry::required::<A>(command));
         // Otherwise the gate could miss a member that has joined.
         let is_routine = self.host.primary.state.get().caught_up
             && summary.newest_type >= needs.max(if id.is_some() { entry::VERSIONED } else { 0 });
         let bytes = match self.gate().command(command, id, nonce) {
             Ok(bytes) if is_routine => bytes,
             Err(Rejection::Invalid(error)) => return Err(CallError::Command(error)),
-            _ => self.admitted(self.current_gate().await?.command(command, id, nonce))?,
+            _ => self.admitted(Box::pin(self.current_gate()).await?.command(command, id, nonce))?,
         };
         match &*self.propose(bytes).await? {
             entry::ID_REUSED => Err(CallError::RequestIdReused),
@@ -119,6 +122,7 @@ impl<'a, A: Application> Proposer<'a, A> {
     fn admitted<T>(&self, result: Result<T, Rejection>) -> Result<T, CallError> {
         result.map_err(|rejection| match rejection {
             Rejection::Invalid(error) => CallError::Command(error),
+            Rejection::Pending => CallError::Rejected(Refusal::Busy),
             Rejection::Member(older) => {
                 self.host.metrics.unsupported.fetch_add(1, Ordering::Relaxed);
                 CallError::OlderMember { member: older.member, problem: older.problem }

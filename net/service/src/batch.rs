@@ -181,9 +181,11 @@ fn by_target(writes: impl Iterator<Item = Result<Write, Error>>) -> Result<Vec<V
 /// log: no response is stored for it, so a retry would execute it and only replay the responses of the later writes.
 fn blocks(position: usize, failure: &Error, has_key: bool) -> Option<Error> {
     let (kind, code, state) = match failure.code {
-        _ if failure.is_in_doubt() => {
-            (Kind::Unavailable, "unavailable", "may still commit; read before trying again")
-        }
+        _ if failure.is_in_doubt() => (
+            Kind::Unavailable,
+            "unavailable",
+            "may still commit; repeat it only if it is idempotent",
+        ),
         // The response to another request is stored under this key, so a retry is rejected too.
         "idempotency_key_reused" => return None,
         _ if !has_key => return None,

@@ -1,15 +1,12 @@
 //! Examines encoded values without their types.
 
-use super::{ARRAY, BREAK, BYTES, Error, Head, IDENTIFIER, Input, MAP, Result, TAG, TEXT};
+use super::{ARRAY, BYTES, Error, IDENTIFIER, Input, MAP, Result, TAG, TEXT};
 use crate::hash::mix;
 use std::collections::BTreeMap;
-use std::io::{self, BufRead, Read};
 use std::ops::Range;
 
 /// A path has only its last steps, so that a recursive type has a bounded number of paths.
 const STEPS_MAX: usize = 6;
-/// An excerpt keeps this much of every collection, so a small one stays whole.
-const KEPT_BYTES: u64 = 1024;
 
 /// A hash of a value that ignores the order within collections.
 pub(crate) fn hash(bytes: &[u8]) -> Result<u64> {
@@ -96,6 +93,8 @@ pub(crate) enum Step<'a> {
     Variant(&'a str),
     /// An element of a tuple.
     Position(u8),
+    /// A key of a map.
+    Key,
 }
 
 /// Receives the path of a field or a variant, and the range of its name and content.
@@ -152,78 +151,14 @@ impl<'a> Walker<'_, 'a> {
                 self.leave(unread);
                 self.path.extend(tag.filter(|_| position == 0));
             } else {
+                self.path.push(Step::Key);
                 self.item()?;
+                self.path.pop();
                 self.item()?;
             }
             position = position.min(15) + 1;
         }
         self.path.truncate(depth);
         Ok(None)
-    }
-}
-
-/// Returns a smaller value of the same type. Its collections have their first elements, and those that overlap `window`.
-pub(crate) fn excerpt(input: impl BufRead, window: Range<u64>) -> io::Result<Vec<u8>> {
-    let mut excerpt = Excerpt { input, offset: 0, window, output: Vec::new() };
-    excerpt.item(true).map(|_| excerpt.output)
-}
-
-struct Excerpt<R> {
-    input: R,
-    offset: u64,
-    window: Range<u64>,
-    output: Vec<u8>,
-}
-
-impl<R: BufRead> Excerpt<R> {
-    /// Copies or skips an item. Returns false at the end of an indefinite array or map.
-    fn item(&mut self, copies: bool) -> io::Result<bool> {
-        let head = Head::read(&mut self.input)?;
-        self.offset += 1 + head.width() as u64;
-        if let (ARRAY | MAP, Some(len)) = (head.major(), head.length()) {
-            return self.collection(head.major(), len, copies).map(|()| true);
-        }
-        if copies {
-            head.write(&mut self.output);
-        }
-        match head.major() {
-            ARRAY | MAP => while self.item(copies)? {},
-            TAG => _ = self.item(copies)?,
-            BYTES | TEXT => {
-                let mut content = (&mut self.input).take(head.argument);
-                while let part @ [_, ..] = content.fill_buf()? {
-                    let len = part.len();
-                    if copies {
-                        self.output.extend_from_slice(part);
-                    }
-                    content.consume(len);
-                }
-                self.offset += head.argument;
-            }
-            _ => {}
-        }
-        Ok(head.first != BREAK)
-    }
-
-    fn collection(&mut self, major: u8, len: u64, copies: bool) -> io::Result<()> {
-        let (first, start, mut kept) = (self.offset, self.output.len(), 0);
-        for _ in 0..len {
-            let (is_early, before) = (self.offset < first + KEPT_BYTES, self.output.len());
-            let copies = copies && (is_early || self.offset < self.window.end);
-            self.item(copies)?;
-            if major == MAP {
-                self.item(copies)?;
-            }
-            match copies && (is_early || self.offset > self.window.start) {
-                true => kept += 1,
-                false => self.output.truncate(before),
-            }
-        }
-        if copies {
-            let head = Head::new(major, kept);
-            head.write(&mut self.output);
-            self.output[start..].rotate_right(1 + head.width());
-        }
-        Ok(())
     }
 }

@@ -6,10 +6,12 @@
 //! one. [`inspect`] relies on that.
 
 mod de;
+mod excerpts;
 pub(crate) mod inspect;
 mod ser;
 
 pub(crate) use de::decode;
+pub(crate) use excerpts::Excerpts;
 pub(crate) use ser::{Encoder, encode};
 
 use std::fmt::{self, Display};

@@ -11,6 +11,7 @@ use holdfast_consensus::Index;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_disk::MemDisk;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 macro_rules! types {
     ($($item:item)*) => { $(#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)] $item)* };
@@ -27,7 +28,7 @@ types! {
         balance: i128,
         #[serde(default)] migrations: Vec<(u16, u64)>,
     }
-    enum Later { Freeze, Close, Deposit { #[serde(default = "ten")] fee: u64, amount: u64 } }
+    enum Later { Freeze, Close, Deposit { #[serde(default = "ten")] fee: u64, amount: i64 } }
 
     struct Renamed { #[serde(default)] funds: u64 }
     struct Aliased { #[serde(default, alias = "balance")] funds: u64 }
@@ -99,6 +100,50 @@ fn a_renamed_field_needs_an_alias_however_it_is_nested() {
 }
 
 #[test]
+fn a_loss_is_found_beside_equal_names_and_behind_a_catch_all() {
+    types! {
+        #[derive(Eq, PartialOrd, Ord)] struct Key { balance: u64 }
+        #[serde(untagged)] enum Either<T> { Same { id: u8, balance: u64 }, Changed(T) }
+        enum Lenient { #[serde(alias = "Close")] End, #[serde(other)] Unknown }
+    }
+    let old = || Account { balance: 7 };
+    assert!(
+        read::<BTreeMap<Key, Renamed>>(&BTreeMap::from([(Key { balance: 1 }, old())])).is_err()
+    );
+    let list = vec![Either::Same { id: 1, balance: 2 }, Either::Changed(old())];
+    assert!(
+        read::<Vec<Either<Renamed>>>(&list).is_err() && read::<Vec<Either<Aliased>>>(&list).is_ok()
+    );
+    assert_eq!(read(&Later::Close), Ok(Lenient::End));
+    assert!(read::<Lenient>(&Later::Freeze).unwrap_err().contains("the variant `Freeze`"));
+}
+
+#[test]
+fn a_field_can_be_retired_unless_a_pending_migration_reads_it() {
+    types! {
+        #[derive(Default)]
+        struct Retired<const RATE: u64> { #[serde(default, skip_serializing)] balance: u64, #[serde(default)] cents: u64 }
+    }
+    impl<const RATE: u64> Application for Retired<RATE> {
+        type Command = Command;
+        type Reply = ();
+        const VERSION: u16 = 1;
+
+        fn apply(&mut self, _: Command, _: &Context) {}
+
+        fn migrate(&mut self, _: &Context) {
+            self.cents = RATE * self.balance;
+        }
+    }
+    let mut old = new();
+    history(&mut old, &runs::<Account>());
+    old.checkpoint().unwrap();
+    assert!(Machine::<Retired<0>>::open(old.disk().clone()).is_ok());
+    let error = Machine::<Retired<100>>::open(old.disk().clone()).err().unwrap().to_string();
+    assert!(error.contains(r#"no longer writes, among ["balance"]"#), "{error}");
+}
+
+#[test]
 fn a_number_keeps_its_value_or_is_rejected() {
     assert_eq!((read(&1001_u64), read(&0.5), read(&-8)), (Ok(1001_i64), Ok(0.5_f32), Ok(-8.0)));
     assert!(
@@ -142,9 +187,11 @@ fn an_old_member_gets_only_what_it_can_keep() {
     apply(&mut later, &history(&mut old, &runs::<Account>())).unwrap();
     let mixed = gate(&later, runs::<Account>());
     assert!(mixed.preparation(0).unwrap().is_none() && mixed.capture(0).is_err());
-    for (command, part) in
-        [(Later::Freeze, "Freeze"), (Later::Deposit { fee: 0, amount: 1 }, "Deposit.fee")]
-    {
+    for (command, part) in [
+        (Later::Freeze, "Freeze"),
+        (Later::Deposit { fee: 10, amount: -1 }, "Deposit.amount"),
+        (Later::Deposit { fee: 0, amount: 1 }, "Deposit.fee"),
+    ] {
         let error = mixed.command(&command, None, 0).unwrap_err().to_string();
         assert_eq!(
             error,
@@ -206,7 +253,7 @@ fn golden_entries_and_checkpoint_of_version_3() {
     let mut log = history(&mut machine, &runs::<Account>());
     log.push(entry::upgrade::<Account>(&machine.view().summary().own, 0));
     machine.checkpoint().unwrap();
-    let schema = "074163636f756e7400a5c6eadebee286d2cf01040097def1f70700cbd897b608fc96faf50381d2e3a105cbd897b608fc96faf503";
+    let schema = "074163636f756e7400a5c6eadebee286d2cf01040097def1f70700cbd897b60891e0b83481d2e3a105cbd897b608fc96faf503";
     let (id, balance) = ("0109000000000000000000000000000000", "04bf6762616c616e6365");
     let expected = [
         format!("0600 0001{schema}00{balance}00ff"),
@@ -220,9 +267,9 @@ fn golden_entries_and_checkpoint_of_version_3() {
         expected
     );
     let metadata =
-        "48464150505354410300000001040484ccb3f0dba9e285d788f8f2dba599f2e29003800200000000000000";
+        "484641505053544103000000010404809eb8ccadf484dcf3a5948f9a9abdacabf602800200000000000000";
     let checkpoint = format!(
-        "{metadata}{id}828c8d9e02e6ecd1e1aa87cef913020405000101{schema}0003{balance}05ffb8b72ec0"
+        "{metadata}{id}828c8d9e02e6ecd1e1aa87cef913020405000101{schema}0003{balance}05ffc387fbe1"
     );
     assert_eq!(hex(&machine.disk().files()["store/checkpoint"]), checkpoint);
 }

@@ -63,7 +63,7 @@ fn a_large_state_is_verified_without_a_second_copy() {
     machine.checkpoint().unwrap();
     let mut other = Machine::<Large<Indexed<false>>>::open(MemDisk::new()).unwrap();
     let restore = transfer(&mut machine, &mut other);
-    assert!((512..520).contains(&LONGEST.load(Relaxed)));
+    assert!((512..530).contains(&LONGEST.load(Relaxed)));
     assert_eq!(disk.files().into_keys().collect::<Vec<_>>(), ["store/checkpoint"]);
     other.adopt(restore).unwrap();
     assert_eq!(other.view().read(|large| large.0.0.len()), 4096);

@@ -1,7 +1,7 @@
 //! Every value reads back equal, or is rejected with its path.
 
 use super::compatibility::hex;
-use crate::cbor::{self, inspect};
+use crate::cbor;
 use crate::{encoding, value};
 use cbor4ii::core::{Value as Item, dec::Decode, utils::SliceReader};
 use holdfast_consensus::rng::SplitMix64;
@@ -132,7 +132,6 @@ fn a_value_reads_back_equal_or_is_rejected_with_its_path() {
                 );
                 Item::decode(&mut SliceReader::new(&bytes[1..])).expect("another library reads it");
                 let item = cbor::encode(&sample).unwrap().bytes;
-                assert_eq!(inspect::excerpt(&item[..], 0..u64::MAX).unwrap(), item);
                 assert!(
                     (1..item.len())
                         .step_by(7)
