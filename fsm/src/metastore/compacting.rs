@@ -210,6 +210,7 @@ impl<D: Disk> Metastore<D> {
             self.compacting.borrows_reserve =
                 space.compaction_fits(is_requested).ok_or_else(full)?;
             if self.compacting.borrows_reserve {
+                self.compacting.is_optional = space.low.is_none();
                 space.release_spare()?;
             }
         }

@@ -166,11 +166,13 @@ impl<D: Disk> Space<D> {
     }
 
     /// Returns `None` if a compaction does not fit, and otherwise whether it must borrow the reserve. It does so only if
-    /// it is requested or the file exceeds its share, because another program could take the released space.
+    /// it is requested or the file exceeds its share, because another program could take the released space. It
+    /// also waits for a pause in the writes, whose log needs snapshots.
     pub(crate) fn compaction_fits(&self, is_requested: bool) -> Option<bool> {
         // A copy has full pages, unless its rows are large. If it does not fit after all, it is postponed.
         let needed = self.compact_bytes.min(self.sizes.state / 2 * 3) + self.ballast_min();
-        let may_borrow = is_requested || self.sizes.file > self.shares.store;
+        let may_borrow = is_requested
+            || self.sizes.file > self.shares.store && (self.low.is_some() || self.is_at_rest());
         let Status { room, spare, .. } = self.status;
         let fits = needed + if self.low.is_some() { 0 } else { self.margin() } <= room;
         (fits || may_borrow && needed <= room + spare).then_some(!fits || self.low.is_some())
@@ -340,5 +342,20 @@ impl<D: Disk> Space<D> {
         }
         let more = wanted.saturating_sub(ballast.max(least));
         if more >= least && more <= *room / 4 { self.ballast.grow(wanted, room) } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_automatic_compaction_leaves_the_next_snapshot_its_space_during_writes() {
+        let mut space = Space::new(holdfast_log::MemDisk::new(), 0);
+        space.sizes = Sizes { state: 100, file: 400, ..Sizes::default() };
+        (space.compact_bytes, space.status.room, space.status.spare) = (120, 50, 100);
+        assert_eq!([false, true].map(|asked| space.compaction_fits(asked)), [None, Some(true)]);
+        (0..REST_SECONDS).for_each(|_| space.tick(0));
+        assert_eq!(space.compaction_fits(false), Some(true));
     }
 }
