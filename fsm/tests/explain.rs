@@ -265,11 +265,16 @@ fn explain_predicts_every_outcome() {
         ("an empty directory", "waits", Files::new()),
         ("an intact one", "replay", intact.clone()),
         ("one that is not compacted, without a store", "replay", without(&intact, "store/")),
+        (
+            "the only member, store and snapshot gone",
+            "store",
+            without(&member_disk(0, 300, 250, true).files(), "s"),
+        ),
         ("a compacted one", "replay", compacted.clone()),
         ("a compacted one without a store", "install", without(&compacted, "store/")),
         (
             "a compacted one, store and snapshot gone",
-            "store",
+            "install",
             without(&without(&compacted, "store/"), "snap/"),
         ),
         (

@@ -3,9 +3,8 @@
 use super::BackupError;
 use crate::image::Image;
 use crate::metastore::Metastore;
-use crate::startup::decision::Plan;
-use crate::startup::decision::decide;
-use crate::startup::open::{StartError, Started, start};
+use crate::startup::decision::{Plan, decide};
+use crate::startup::open::{StartError, Started, start_with};
 use crate::startup::{Directory, Partitions, StoreSettings};
 use crate::store::{OpenError, StoreOptions};
 use holdfast_consensus::reconcile::Next;
@@ -68,7 +67,7 @@ pub fn last_state_of<D: Disk>(
         let home = DataDir::open_group(disk.clone(), group, options)?;
         let Identity { cluster, epoch, .. } = *home.identity();
         let settings = StoreOptions { group, ..settings(cluster, epoch) };
-        start(home, disk, settings).map_err(start_error)?
+        start_with(home, disk, settings, decide).map_err(start_error)?
     } else {
         let partitions = if group == 0 { Partitions::Here } else { Partitions::Elsewhere };
         let directory = Directory::open_group(disk, group, options, settings, partitions);

@@ -1,6 +1,6 @@
 //! The last stage of startup: opens the store as planned, then the replica.
 
-use super::decision::{Decide, Plan, Refused, StoreFacts, decide};
+use super::decision::{Decide, Plan, Refused, StoreFacts, decide_online};
 use crate::metastore::Metastore;
 use crate::store::{OpenError, STORE_DIR, STORE_FILE, StoreOptions, disk_fault};
 use holdfast_consensus::fault::StoreFault;
@@ -37,7 +37,7 @@ pub enum StartError {
     Open(#[from] OpenError),
 }
 
-/// Opens the store of an open data directory as [`decide`] plans it. `options` must have the
+/// Opens the store of an open data directory for a member that will run. `options` must have the
 /// cluster and epoch of the directory's identity.
 ///
 /// # Errors
@@ -46,6 +46,15 @@ pub fn start<D: Disk>(
     home: DataDir<D>,
     disk: D,
     options: StoreOptions,
+) -> Result<Started<D>, StartError> {
+    start_with(home, disk, options, decide_online)
+}
+
+pub(crate) fn start_with<D: Disk>(
+    home: DataDir<D>,
+    disk: D,
+    options: StoreOptions,
+    decide: Decide,
 ) -> Result<Started<D>, StartError> {
     if !home.is_formed() {
         return Err(StartError::NotFormed);
