@@ -135,6 +135,7 @@ const PLUMBING: &[(&str, &str)] = &[
     ("audit_denied_key", "logs a request that a protocol has rejected"),
     ("recheck", "repeats the authentication of a request"),
     ("metrics", "lends the counters to a protocol"),
+    ("bodies_kib", "lends a memory limit to a protocol"),
     ("identity", "returns a constant of the process"),
     ("timeout", "returns a setting"),
     ("stream_contact_timeout", "returns a setting"),

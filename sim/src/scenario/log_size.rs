@@ -1,10 +1,8 @@
 //! Scenarios in which the size of the log, not the number of its entries, must trigger snapshots.
 
 use super::driver::{MILLI, SECOND, ScenarioDriver};
-use super::stress::{put, write};
+use super::stress::write;
 use crate::check::{Verdict, Violation};
-use holdfast_consensus::fault::Refusal;
-use holdfast_consensus::message::Outcome;
 use holdfast_fsm::Command;
 use holdfast_log::mem_disk::Op;
 
@@ -96,30 +94,21 @@ pub(super) fn growing_state(driver: &mut ScenarioDriver) -> Verdict {
 /// Nodes that count only entries fill their disks with log. After an upgrade they have no free space
 /// for a snapshot, so they must use the store's reserve.
 pub(super) fn full_of_log(driver: &mut ScenarioDriver) -> Verdict {
+    driver.world.reserve_store_space();
     open(driver, SEGMENT)?;
     write(driver, A, 100)?;
     driver.world.run_for(2 * SECOND)?;
-    let fill = |driver: &ScenarioDriver, node| {
-        let disk = driver.world.disk(node);
-        disk.set_budget(Some(disk.used()));
-    };
-    ALL.into_iter().for_each(|node| fill(driver, node));
-    let mut outcome = None;
-    for number in 0..200 {
-        outcome = driver.world.propose(A, &put(number))?;
-        if outcome == Some(Outcome::NotCommitted(Refusal::DiskFull)) {
-            break;
-        }
+    if !ALL.iter().all(|node| driver.world.status(*node).is_some_and(|it| it.first.0 == 1)) {
+        return Err(broken("a log was compacted before its disk was full".to_owned()));
     }
-    if outcome != Some(Outcome::NotCommitted(Refusal::DiskFull)) {
-        return Err(broken(format!("a write to full disks returns {outcome:?}")));
-    }
-    driver.tell("every disk is full of log, and writes are rejected");
-    driver.world.run_for(2 * SECOND)?;
-    driver.world.set_min_log_bytes(32 * SEGMENT);
     for node in ALL {
         driver.power_cut(node);
-        fill(driver, node);
+        let disk = driver.world.disk(node);
+        disk.set_budget(Some(disk.used()));
+    }
+    driver.tell("every disk is full of log");
+    driver.world.set_min_log_bytes(32 * SEGMENT);
+    for node in ALL {
         driver.world.start(node)?;
         driver.world.run_for(500 * MILLI)?;
     }

@@ -83,9 +83,11 @@ fn the_length_of_a_run_can_be_set() {
     assert!((500..1_510).contains(&commands(1_400..1_500)));
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[expect(clippy::disallowed_types, reason = "applications may use a HashMap")]
-struct Ratings(std::collections::HashMap<u64, f64>);
+type ByItem = std::collections::HashMap<u64, f64>;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Ratings(ByItem);
 
 impl Application for Ratings {
     type Command = (u64, f64);
