@@ -58,20 +58,53 @@ pub(crate) fn defaults<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<
         if !field.are_equal || !is_field(&path) || is_default(&defaults, &field) {
             continue;
         }
-        let (mut without, mut copied) = (Vec::new(), 0);
-        // Equal occurrences cannot contain each other, so they arrive in order.
-        inspect::walk(bytes, &mut |at, range| {
-            if at == path {
-                without.extend_from_slice(&bytes[copied..range.start]);
-                copied = range.end;
-            }
-        })?;
-        without.extend_from_slice(&bytes[copied..]);
-        if rewritten_hash::<T>(without) == Some(expected) {
+        if rewritten_hash::<T>(without(bytes, &path)?) == Some(expected) {
             defaults.push(field.first);
         }
     }
     Ok(defaults)
+}
+
+fn without(bytes: &[u8], path: &[Step<'_>]) -> Result<Vec<u8>> {
+    let (mut rest, mut copied) = (Vec::new(), 0);
+    inspect::walk(bytes, &mut |at, range| {
+        if at == path && copied <= range.start {
+            rest.extend_from_slice(&bytes[copied..range.start]);
+            copied = range.end;
+        }
+    })?;
+    rest.extend_from_slice(&bytes[copied..]);
+    Ok(rest)
+}
+
+/// Serde rejects a field that occurs twice only if the type has that field.
+fn is_unknown<T: DeserializeOwned>(bytes: &[u8], field: &Range<usize>) -> bool {
+    cbor::decode::<T>(&[&bytes[..field.end], &bytes[field.start..]].concat()).is_ok()
+}
+
+/// Removes the [`Defaults`] that a type lacks. It might reject them, or collect them in a flattened map.
+pub(crate) fn without_unknown<T: DeserializeOwned>(
+    bytes: &[u8],
+    defaults: &Defaults,
+) -> Result<Vec<u8>> {
+    let mut fields =
+        Vec::from_iter(by_path(bytes)?.into_iter().filter(|it| defaults.contains(&it.1.first)));
+    fields.sort_by_key(|it| it.1.first.start);
+    let mut rest = bytes.to_vec();
+    while let Err(error) = cbor::decode::<T>(&rest) {
+        let text = error.to_string();
+        let is_denied = |path: &[_]| {
+            text.contains(&format!("unknown field `{}`", show(&path[path.len() - 1..])))
+        };
+        let denied = fields.iter().position(|it| is_denied(&it.0)).ok_or(error)?;
+        rest = without(&rest, &fields.remove(denied).0)?;
+    }
+    for (path, _) in fields {
+        if by_path(&rest)?.get(&path).is_some_and(|field| is_unknown::<T>(&rest, &field.first)) {
+            rest = without(&rest, &path)?;
+        }
+    }
+    Ok(rest)
 }
 
 /// The hash of an edited value after it has passed through its type, which may reject it or panic.
@@ -89,7 +122,6 @@ pub(crate) fn rewritten_hash<T: Serialize + DeserializeOwned>(edited: Vec<u8>) -
 pub(crate) fn check_complete<T: Serialize + DeserializeOwned>(
     value: &T,
     stored: &[u8],
-    defaults: &Defaults,
 ) -> Result<Vec<String>> {
     let (written, mut unwritten) = (cbor::encode(value)?.bytes, Vec::new());
     if written == stored {
@@ -98,16 +130,12 @@ pub(crate) fn check_complete<T: Serialize + DeserializeOwned>(
     let kept = by_path(&written)?;
     for (path, part) in by_path(stored)? {
         let samples = match kept.get(&path) {
-            _ if is_default(defaults, &part) => continue,
             Some(kept) if kept.count >= part.count => continue,
             Some(_) => by_neighbors(stored, &path)?,
             None => vec![part.first],
         };
         let is_ignored = |range: &Range<usize>| match is_field(&path) {
-            // Serde rejects a field that occurs twice only if it reads that field.
-            true => {
-                cbor::decode::<T>(&[&stored[..range.end], &stored[range.start..]].concat()).is_ok()
-            }
+            true => is_unknown::<T>(stored, range),
             // With `#[serde(other)]`, any other name gives the same value.
             false => {
                 rewritten_hash::<T>([&stored[..range.end - 1], &[0], &stored[range.end..]].concat())

@@ -190,18 +190,21 @@ impl<A: Application> State<A> {
         let malformed = |_| LoadError::Corrupt("its metadata is malformed");
         let (metadata, mut rest) =
             postcard::take_from_bytes::<Metadata>(body).map_err(malformed)?;
-        if metadata.newest_type > supported::<A>() {
-            return Err(LoadError::Application(version_of(metadata.newest_type).unwrap_or(0)));
-        }
         let (mut extension, mut types) = (Extension::default(), Types::default());
         if version >= 2 {
             (extension, rest) = postcard::take_from_bytes(rest).map_err(malformed)?;
         }
-        let app = if version >= 3 {
+        if version >= 3 {
             (types, rest) = postcard::take_from_bytes(rest).map_err(malformed)?;
-            let is_ours =
-                types.recorded.iter().try_for_each(|it| Schema::of::<A>().check_application(it));
-            is_ours.and_then(|()| decode_state(rest, &metadata).map_err(|error| error.to_string()))
+        }
+        let is_ours =
+            types.recorded.iter().try_for_each(|it| Schema::of::<A>().check_application(it));
+        is_ours.map_err(LoadError::Type)?;
+        if metadata.newest_type > supported::<A>() {
+            return Err(LoadError::Application(version_of(metadata.newest_type).unwrap_or(0)));
+        }
+        let app = if version >= 3 {
+            decode_state(rest, &metadata).map_err(|error| error.to_string())
         } else {
             let why = "it has no field names, because it is from an additional group or from before Holdfast 0.1.4";
             encoding::decode("state", rest).map_err(|error| format!("{error}; {why}"))
@@ -213,8 +216,8 @@ impl<A: Application> State<A> {
 /// Invariant: a checkpoint before a pending migration keeps everything that this migration reads.
 fn decode_state<A: Application>(bytes: &[u8], metadata: &Metadata) -> cbor::Result<A> {
     let (app, named) = value::split::<A>(bytes)?;
-    let Some((item, defaults)) = named else { return Ok(app) };
-    let unwritten = fields::check_complete(&app, item, &defaults)?;
+    let Some(item) = named.as_deref() else { return Ok(app) };
+    let unwritten = fields::check_complete(&app, item)?;
     let pending = version_of(metadata.newest_type).unwrap_or(0) + 1..=A::VERSION;
     let migrated = |item: &[u8]| {
         let (mut copy, context) = (
@@ -232,6 +235,7 @@ fn decode_state<A: Application>(bytes: &[u8], metadata: &Metadata) -> cbor::Resu
         return Ok(app);
     }
     Err(cbor::Error::new(format_args!(
-        "a pending migration needs a field that this build no longer writes, among {unwritten:?}"
+        "a pending migration needs a field that this build no longer writes, among {unwritten:?}; first move the \
+         cluster to a version that both writes and migrates it"
     )))
 }

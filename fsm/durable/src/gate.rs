@@ -167,7 +167,9 @@ impl<A: Application> Gate<A> {
         // The variants may have been reordered, so their names decide.
         self.check(requirement.without_position())?;
         let problem = match self.unknown_part(recorded, &entry[start..]) {
-            Some(part) => format!("runs a build that lacks this command's {part}; upgrade it"),
+            Some(part) => format!(
+                "runs a build that lacks this command's {part}, or has another type for it; upgrade it"
+            ),
             None if required::<A>(command) > summary.newest_type => {
                 "has not completed the upgrade".to_owned()
             }
@@ -178,7 +180,7 @@ impl<A: Application> Gate<A> {
 
     /// A part of a command that the `recorded` build lacks, and that is more than a default.
     fn unknown_part(&self, recorded: &Schema, encoded: &[u8]) -> Option<String> {
-        let (item, defaults) = value::split::<A::Command>(encoded).ok()?.1?;
+        let (item, defaults) = value::item(encoded.strip_prefix(&[value::NAMED])?).ok()?;
         let (own, parts) = (&self.summary.own, fields::by_path(item).ok()?);
         let is_wider =
             |path: &[_], item| own.holds_scalar(path, item) && !recorded.holds_scalar(path, item);

@@ -42,15 +42,15 @@ struct Hasher<const NAMED: bool>;
 struct Parts<const NAMED: bool> {
     hash: u64,
     is_ordered: bool,
-    /// True for a struct, which `flatten` presents as a map of unknown length.
-    has_fields: bool,
+    /// True if the next part is a field. `flatten` presents those as entries of a map.
+    is_field: bool,
     /// The hash of the key whose value comes next.
     key: u64,
 }
 
 impl<const NAMED: bool> Parts<NAMED> {
     const fn new(is_ordered: bool) -> Self {
-        Self { hash: if NAMED { 0 } else { mix(0, 0) }, is_ordered, has_fields: false, key: 0 }
+        Self { hash: if NAMED { 0 } else { mix(0, 0) }, is_ordered, is_field: false, key: 0 }
     }
 
     fn variant(position: u32, name: &str) -> Self {
@@ -61,7 +61,7 @@ impl<const NAMED: bool> Parts<NAMED> {
     /// Makes the next part a field with this name.
     fn name(&mut self, name: &str) {
         if NAMED {
-            (self.is_ordered, self.has_fields) = (false, true);
+            (self.is_ordered, self.is_field) = (false, true);
             self.key = mix(0, crc32c::crc32c(name.as_bytes()).into());
         }
     }
@@ -69,7 +69,7 @@ impl<const NAMED: bool> Parts<NAMED> {
     fn add<T: Serialize + ?Sized>(&mut self, part: &T) -> Result<()> {
         let part = part.serialize(Hasher::<NAMED>)?;
         self.hash = match self.is_ordered {
-            _ if NAMED && self.has_fields && part == 0 => self.hash,
+            _ if NAMED && self.is_field && part == 0 => self.hash,
             true => mix(self.hash, part),
             false => self.hash.wrapping_add(mix(self.key, part)),
         };
@@ -122,7 +122,7 @@ impl<const NAMED: bool> Serializer for Hasher<NAMED> {
 
     methods! { Parts<NAMED>;
         serialize_seq(_: Option<usize>) => Parts::new(false);
-        serialize_map(len: Option<usize>) => Parts { has_fields: len.is_none(), ..Parts::new(false) };
+        serialize_map(_: Option<usize>) => Parts::new(false);
         serialize_tuple(_: usize) => Parts::new(true);
         serialize_tuple_struct(_: &str, _: usize) => Parts::new(true);
         serialize_struct(_: &str, _: usize) => Parts::new(true);
@@ -188,6 +188,7 @@ compounds! {
     SerializeStructVariant::serialize_field(name) {}
     SerializeMap::serialize_value() {
         fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<()> {
+            self.is_field = crate::cbor::is_name::<T>();
             key.serialize(Hasher::<NAMED>).map(|key| self.key = mix(0, key))
         }
     }

@@ -9,7 +9,8 @@ use crate::cbor::{self, Encoder, Error, Result, inspect};
 use crate::encoding;
 use crate::fields::{self, Defaults};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use std::borrow::Cow;
 use std::mem::discriminant;
 
 /// Starts a CBOR item, which its [`Defaults`] may follow.
@@ -77,19 +78,28 @@ fn compare<T: Value>(original: &T, encoded: &Encoder<'_>, copy: &T) -> Result<()
     }
 }
 
-/// A decoded value, with its CBOR item if it has one.
-pub(crate) type Parts<'a, T> = (T, Option<(&'a [u8], Defaults)>);
+/// The CBOR item of a value that has names, and its defaults.
+pub(crate) fn item(named: &[u8]) -> Result<(&[u8], Defaults)> {
+    let (IgnoredAny, rest) = cbor::decode(named)?;
+    let defaults = if rest.is_empty() {
+        Ok(Defaults::new())
+    } else {
+        encoding::decode("list of defaults", rest)
+    };
+    Ok((&named[..named.len() - rest.len()], defaults.map_err(Error::new)?))
+}
 
-/// Like [`decode`], but ignores unknown fields.
-pub(crate) fn split<T: Value>(bytes: &[u8]) -> Result<Parts<'_, T>> {
+/// Like [`decode`], but ignores unknown fields. Also returns the CBOR item that was decoded, if there is one.
+pub(crate) fn split<T: Value>(bytes: &[u8]) -> Result<(T, Option<Cow<'_, [u8]>>)> {
     match bytes {
-        [NAMED, item @ ..] => match cbor::decode(item)? {
-            (value, []) => Ok((value, Some((item, Defaults::new())))),
-            (value, rest) => {
-                let defaults = encoding::decode("list of defaults", rest).map_err(Error::new)?;
-                Ok((value, Some((&item[..item.len() - rest.len()], defaults))))
+        [NAMED, named @ ..] => {
+            if let Ok((value, [])) = cbor::decode(named) {
+                return Ok((value, Some(named.into())));
             }
-        },
+            let (item, defaults) = item(named)?;
+            let known = fields::without_unknown::<T>(item, &defaults)?;
+            Ok((cbor::decode(&known)?.0, Some(known.into())))
+        }
         [HASHED, rest @ ..] if rest.len() >= 8 => match encoding::decode("value", &rest[8..]) {
             Ok(value) if rest.starts_with(&hash(&value)?) => Ok((value, None)),
             _ => Err(Error::new("it was stored without names, so its type must not change")),
@@ -100,9 +110,6 @@ pub(crate) fn split<T: Value>(bytes: &[u8]) -> Result<Parts<'_, T>> {
 
 /// Invariant: a build that would drop a stored field fails instead, unless that field only holds its default.
 pub(crate) fn decode<T: Value>(bytes: &[u8]) -> Result<T> {
-    let (value, named) = split(bytes)?;
-    named.iter().try_for_each(|(item, defaults)| {
-        fields::check_complete(&value, item, defaults).map(drop)
-    })?;
-    Ok(value)
+    let (value, item) = split(bytes)?;
+    item.map(|item| fields::check_complete(&value, &item)).transpose().map(|_| value)
 }

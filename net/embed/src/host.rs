@@ -178,7 +178,7 @@ impl<A: App> Host<A> {
         let why = self.inner.view().summary().unsupported;
         let why = why.as_deref().unwrap_or("it needs a later version of the application");
         let message = format!(
-            "cannot apply entry {at}: {why}; run the build that wrote it, and check that the directory and the \
+            "cannot apply entry {at}: {why}; upgrade this member to the build that wrote it, and check that the directory and the \
              cluster belong to this application"
         );
         Error::of_host(error).with_message(message)

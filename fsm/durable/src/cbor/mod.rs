@@ -12,7 +12,7 @@ mod ser;
 
 pub(crate) use de::decode;
 pub(crate) use excerpts::Excerpts;
-pub(crate) use ser::{Encoder, encode};
+pub(crate) use ser::{Encoder, encode, is_name};
 
 use std::fmt::{self, Display};
 use std::io::{self, Read};

@@ -135,7 +135,7 @@ impl<'a> Encoder<'a> {
 }
 
 /// True for the type in which derived code passes a name as a key or a value. A stored string is sized.
-fn is_name<T: ?Sized>() -> bool {
+pub(crate) fn is_name<T: ?Sized>() -> bool {
     type_name::<T>() == type_name::<str>()
 }
 

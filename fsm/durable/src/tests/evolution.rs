@@ -144,6 +144,25 @@ fn a_field_can_be_retired_unless_a_pending_migration_reads_it() {
 }
 
 #[test]
+fn an_old_type_neither_rejects_nor_collects_a_new_default() {
+    types! {
+        #[serde(deny_unknown_fields)] struct Strict { balance: u64 }
+        struct Open { balance: u64, #[serde(flatten)] extra: BTreeMap<String, serde_json::Value> }
+    }
+    let later = |limit| {
+        value::encode(&Limited::<1> { limit, balance: 7, migrations: Vec::new() }, true).unwrap()
+    };
+    assert_eq!(value::decode::<Strict>(&later(10)).unwrap(), Strict { balance: 7 });
+    assert_eq!(
+        value::decode::<Open>(&later(10)).unwrap(),
+        Open { balance: 7, extra: BTreeMap::new() }
+    );
+    assert!(
+        value::decode::<Strict>(&later(0)).is_err() && value::decode::<Open>(&later(0)).is_err()
+    );
+}
+
+#[test]
 fn a_number_keeps_its_value_or_is_rejected() {
     assert_eq!((read(&1001_u64), read(&0.5), read(&-8)), (Ok(1001_i64), Ok(0.5_f32), Ok(-8.0)));
     assert!(
@@ -195,7 +214,9 @@ fn an_old_member_gets_only_what_it_can_keep() {
         let error = mixed.command(&command, None, 0).unwrap_err().to_string();
         assert_eq!(
             error,
-            format!("n2 runs a build that lacks this command's `{part}`; upgrade it")
+            format!(
+                "n2 runs a build that lacks this command's `{part}`, or has another type for it; upgrade it"
+            )
         );
         assert!(
             apply(&mut old, &[entry::encode_named::<Limited<0>>(&command, None, 0).unwrap()])

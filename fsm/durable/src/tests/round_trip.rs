@@ -74,7 +74,7 @@ fn draw(rng: &mut SplitMix64, depth: u32, lossy: &mut Vec<&str>) -> Sample {
     let (bits, few) = (rng.next_u64() >> rng.between(0, 64), rng.between(0, 3));
     let (signed, wide) =
         (bits.cast_signed() ^ -(few.cast_signed() & 1), u128::from(bits) << (32 * few));
-    let key = |x| Key { x, y: (few > 0).then_some('é') };
+    let key = |x| Key { x, y: (few > 0).then_some('\u{e9}') };
     let sample = match rng.between(0, if depth < 3 { 20 } else { 13 }) {
         0 => Sample::Wide(wide, !wide.cast_signed(), f64::from_bits(rng.next_u64() & !(1 << 52))),
         1 if few == 0 => Sample::Local,

@@ -66,8 +66,7 @@ fn survivor(extra: Option<Body>) -> (MemDisk, View<List>) {
 }
 
 fn backup() -> Vec<u8> {
-    let bytes = survivor(None).1.image().unwrap();
-    bytes
+    survivor(None).1.image().unwrap()
 }
 
 /// Interrupts `work` at each operation. `check` gets what a kill or a power loss leaves, and whether `work` succeeded.
