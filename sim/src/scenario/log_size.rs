@@ -102,9 +102,9 @@ pub(super) fn full_of_log(driver: &mut ScenarioDriver) -> Verdict {
         return Err(broken("a log was compacted before its disk was full".to_owned()));
     }
     for node in ALL {
-        driver.power_cut(node);
         let disk = driver.world.disk(node);
         disk.set_budget(Some(disk.used()));
+        driver.power_cut(node);
     }
     driver.tell("every disk is full of log");
     driver.world.set_min_log_bytes(32 * SEGMENT);
