@@ -30,6 +30,7 @@ pub(crate) enum Advice {
     ReplaceThisMember,
     ResolveDispute,
     EnableTlsHere,
+    #[cfg_attr(not(feature = "tls"), allow(dead_code, reason = "only a host with TLS gives it"))]
     EnableTlsThere,
 }
 
