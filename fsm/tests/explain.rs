@@ -279,7 +279,7 @@ fn explain_predicts_every_outcome() {
         ),
         (
             "a compacted one, store gone, snapshot corrupt",
-            "store",
+            "install",
             without(&changed(&compacted, &snapshot, |bytes| bytes[300] ^= 1), "store/"),
         ),
         (

@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// A checkpoint syncs the file whenever this many bytes are unsynced. The log shares the disk, and would otherwise wait for the
 /// sync of a whole checkpoint.
-const UNSYNCED_MAX: u64 = 1 << 20;
+const UNSYNCED_MAX: u64 = 4 << 20;
 
 #[derive(Debug)]
 enum Op<B> {
@@ -285,7 +285,7 @@ mod tests {
         let disk = MemDisk::from_files([("store/a".to_owned(), vec![1u8; 10])].into());
         let backend = buffering_file(&disk);
         backend.0.flush_buffered().unwrap();
-        let write = || (0..16).try_for_each(|n| backend.write(n << 16, &ZEROS));
+        let write = || (0..64).try_for_each(|n| backend.write(n << 16, &ZEROS));
         backend.0.gate.commit.run(write).unwrap();
         assert_eq!(disk.counts().store.syncs, 3);
         disk.fail_next(holdfast_log::mem_disk::Op::Sync, "store/a");
