@@ -48,7 +48,9 @@ impl<D: Disk> Metastore<D> {
     /// The size of the state with and without its revision history.
     fn sizes(&self, store: &Store) -> (u64, u64) {
         let state = store.read();
-        let history = self.history.bytes + state.marker_bytes + ROW_BYTES * self.history.rows;
+        // An imported image can claim any size for its history.
+        let rows = ROW_BYTES.saturating_mul(self.history.rows);
+        let history = self.history.bytes.saturating_add(state.marker_bytes).saturating_add(rows);
         (state.state_bytes(), state.state_bytes().saturating_sub(history))
     }
 
