@@ -219,7 +219,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     /// Hides the entries up to the state machine's [floor](StateMachine::replay_floor) from the core,
-    /// although their segments may still exist. Whoever needs them gets the snapshot instead.
+    /// although their segments may still exist. A replica that needs them gets the snapshot.
     pub(super) fn hide_unreplayable(&mut self) {
         let through = M::replay_floor(&self.view).min(self.snapshot_index());
         if (self.core.first()..=self.core.commit()).contains(&through)
