@@ -6,7 +6,7 @@
 //!
 //! With the directory locked, they verify that this process can use every file, that the partition
 //! directories belong to this node, that the store belongs to this cluster and matches the log
-//! ([`decide`]), and that a peer exists to repair corrupt entries ([`refuse_alone`]). A fenced log is too
+//! ([`decide_online`]), and that a peer exists to repair corrupt entries ([`refuse_alone`]). A fenced log is too
 //! unreliable to compare with. A directory without an identity must not contain a store or snapshots,
 //! because that means that their log was lost.
 
