@@ -179,6 +179,7 @@ pub fn is_out(me: &Hello, named: Index, peer: &Hello, settled: Index) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rivals::{RESTORED_ABOVE, Rivals, Source};
 
     fn hello(name: &str, member: u64, cluster: u128) -> Hello {
         Hello {
@@ -210,22 +211,42 @@ mod tests {
         assert_eq!(admit(&a, &b), Ok(()));
     }
 
+    /// Member `n` of a cluster with these voters, after this many restores.
+    fn member(n: u64, cluster: u128, voters: &[u64], restores: u64) -> Hello {
+        let membership =
+            Membership::of_voters(voters.iter().map(|n| (MemberId(*n), format!("n{n}"))));
+        let durable = LogId::new(1, 9 + restores * RESTORED_ABOVE.0);
+        Hello { membership, durable, epoch: restores, ..hello(&format!("n{n}"), n, cluster) }
+    }
+
     #[test]
-    fn only_a_live_cluster_displaces_its_rival() {
-        let member = |n: u64, cluster, size| {
-            let membership =
-                Membership::of_voters((1..=size).map(|n| (MemberId(n), format!("n{n}"))));
-            Hello { membership, ..hello(&format!("n{n}"), n, cluster) }
-        };
-        let (wiped, mut rivals) = (member(1, 8, 1), crate::rivals::Rivals::default());
-        let mut of_n2 = rivals.clone();
-        of_n2.observe(&member(2, 9, 3), &wiped);
-        assert_eq!((of_n2.names(), of_n2.displace("n2")), (vec!["n1".to_owned()], false));
-        for (peer, displaces) in
-            [(member(2, 9, 3), false), (member(3, 9, 3), true), (member(3, 0, 0), false)]
-        {
-            rivals.observe(&wiped, &peer);
-            assert_eq!(rivals.displace("n1"), displaces);
+    fn only_a_live_older_cluster_displaces_its_rival() {
+        let (never, while_running, for_good) = ([false; 2], [true, false], [true; 2]);
+        let old = |n| member(n, 9, &[1, 2, 3], 0);
+        let grown = |n| member(n, 8, &[1, 2, 3], 1);
+        let (wiped, recovered) = (member(1, 7, &[1], 0), member(1, 9, &[1], 1));
+        let moved_on = Hello { commit: Index(10), ..member(2, 7, &[2, 3], 0) };
+        for (case, me, peers, expected) in [
+            ("old majority", &recovered, vec![old(2), old(3)], while_running),
+            ("old sole voter", &recovered, vec![member(2, 9, &[2], 0)], while_running),
+            ("earlier source", &member(1, 8, &[1], 2), vec![grown(2), grown(3)], while_running),
+            ("old minority", &recovered, vec![old(2)], never),
+            ("one of two", &recovered, vec![member(2, 9, &[1, 2], 0)], never),
+            ("set aside", &recovered, vec![old(2), old(3), hello("n3", 4, 0)], never),
+            ("original", &old(1), vec![grown(2), grown(3)], never),
+            ("sole original", &wiped, vec![grown(2), grown(3)], never),
+            ("restored original", &grown(1), vec![member(2, 6, &[2], 2)], never),
+            ("beside a wiped founder", &grown(2), vec![wiped.clone()], never),
+            ("wiped, one stale member", &wiped, vec![old(2)], never),
+            ("wiped", &wiped, vec![old(2), old(3)], for_good),
+            ("reverted and removed", &wiped, vec![moved_on], for_good),
+        ] {
+            let mut rivals = Rivals::default();
+            rivals.source = Some(Source { cluster: ClusterId(9), epoch: 0 });
+            peers.iter().for_each(|peer| _ = rivals.observe(0, me, peer));
+            assert!(!rivals.names(0).is_empty(), "{case}");
+            let found = [0, 60_000_000].map(|now| !rivals.displacing(now, me).is_empty());
+            assert_eq!(found, expected, "{case}");
         }
     }
 

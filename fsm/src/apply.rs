@@ -21,7 +21,7 @@ use crate::rules::Rule;
 use crate::session;
 use crate::tombstones;
 use bytes::Bytes;
-use holdfast_command::assign::AssignToMember;
+use holdfast_command::assign::{AssignToMember, Reassign};
 use holdfast_command::checked::CheckedCommand;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{Body, Entry};
@@ -91,7 +91,14 @@ fn execute(
         kind::REAP => tombstones::reap(rows, header, entry, envelope)?.encode(),
         kind::STREAM | kind::STREAM_SETTING => streams::apply(rows, entry, envelope)?.encode(),
         kind::ASSIGN_TO_MEMBER => assign_to_member(rows, header, entry, envelope)?.encode(),
+        kind::REASSIGN => match Reassign::open(envelope) {
+            Ok(it) => placement::reassign(&mut ApplyContext { rows, header, entry }, it)?.encode(),
+            Err(_) => rows.undecodable(Answer::Undecodable).encode(),
+        },
         kind::MVCC => mvcc::apply(&mut ApplyContext { rows, header, entry }, envelope)?.encode(),
+        kind::SKIP_REVISIONS => {
+            mvcc::skip(&mut ApplyContext { rows, header, entry }, envelope)?.encode()
+        }
         kind if CheckedCommand::KINDS.contains(&kind) => {
             checked::apply(&mut ApplyContext { rows, header, entry }, envelope)?
         }

@@ -20,7 +20,10 @@ use holdfast_fsm::command::{Envelope, EnvelopeFault, kind};
 use holdfast_fsm::view::{Cache, Family, LIST_MAX, Position};
 use holdfast_fsm::{Metastore, ReadError, StoreOptions, View};
 use holdfast_fsm::{
-    assign::AssignToMember, child::CreateChild, mvcc::MvccCommand, streams::StreamRequest,
+    assign::{AssignToMember, Reassign},
+    child::CreateChild,
+    mvcc::{MvccCommand, SkipRevisions},
+    streams::StreamRequest,
 };
 use holdfast_log::MemDisk;
 
@@ -81,6 +84,7 @@ fn encode_again(command: &[u8]) -> Option<Bytes> {
     let envelope = Envelope::open(command).ok().filter(|it| it.session.is_none())?;
     let request = envelope.request?;
     let again = match envelope.kind {
+        kind::REASSIGN => Reassign::open(&envelope).ok()?.encode(request),
         kind::ASSIGN_TO_MEMBER => AssignToMember::open(&envelope).ok()?.encode(request),
         kind::CREATE_CHILD => {
             let (ticket, child) = CreateChild::open(&envelope).ok()?;
@@ -92,6 +96,7 @@ fn encode_again(command: &[u8]) -> Option<Bytes> {
             Some(checked).filter(|it| *it != it.operation.clone().into())?.encode(ticket, request)
         }
         kind::MVCC => MvccCommand::open(&envelope).ok()?.encode(request),
+        kind::SKIP_REVISIONS => SkipRevisions::open(&envelope).ok()?.encode(request),
         kind::STREAM_SETTING => {
             let (ticket, stream) = StreamRequest::open(&envelope).ok()?;
             stream.encode(ticket, request)

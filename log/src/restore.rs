@@ -1,6 +1,7 @@
 //! The steps of a restore or a recovery that do not depend on the state machine.
 
 use holdfast_consensus::fault::{LogFault, StoreFault};
+use holdfast_consensus::rivals::RESTORED_ABOVE;
 use holdfast_consensus::traits::{
     LogReader, LogStore, SnapshotSink, SnapshotSource, SnapshotStore, StateMachine,
 };
@@ -9,18 +10,29 @@ use std::ops::Range;
 
 /// Bytes of entries that are applied at a time.
 const STEP_BYTES: usize = 4 << 20;
-/// The times that a clock may show, in microseconds: from 2023 until JSON numbers lose precision in 2255.
-const PLAUSIBLE: Range<u64> = 1_700_000_000_000_000..1 << 53;
-/// The number of indexes that are skipped if the clock is wrong.
-const SKIPPED_WITHOUT_CLOCK: u64 = 1 << 40;
+/// The times that a clock may show, in milliseconds: from 2023 to 2052.
+const PLAUSIBLE: Range<u64> = 1_700_000_000_000..2_600_000_000_000;
+/// More entries than a cluster commits on average, between two restores.
+const INDEXES_PER_MS: u64 = 100;
+/// Lua's JSON encoder rounds numbers from here on.
+const EXACT_BELOW: u64 = 100_000_000_000_000;
 
 /// The index at which a state is restored whose last entry is `last`. At least one index lies between them.
-/// It is the time in microseconds, which exceeds every index of the lost history.
+///
+/// It grows with the clock, so it exceeds every index of the lost history and of earlier restores of the same state.
+/// It has at most 14 digits if `last` does.
 #[must_use]
 pub fn restored_index(last: Index, now_ms: u64) -> Index {
-    let now = now_ms.saturating_mul(1000);
-    let is_usable = PLAUSIBLE.contains(&now) && now - 1 > last.0;
-    Index(if is_usable { now } else { last.0.saturating_add(SKIPPED_WITHOUT_CLOCK) })
+    let (skip, elapsed) = (RESTORED_ABOVE.0, now_ms.saturating_sub(PLAUSIBLE.start));
+    let room = EXACT_BELOW.checked_sub(last.0);
+    let by_clock = PLAUSIBLE.contains(&now_ms).then(|| match room {
+        Some(_) => skip + elapsed * INDEXES_PER_MS,
+        // An earlier release restored this cluster, at the time in microseconds.
+        None => now_ms * 1000,
+    });
+    // If this clock or an earlier one is wrong, it can still keep two restores apart.
+    let skipped = (skip + elapsed % skip).min(room.unwrap_or(u64::MAX) / 2).max(2);
+    Index(by_clock.filter(|it| it - 1 > last.0).unwrap_or(last.0.saturating_add(skipped)))
 }
 
 /// Installs a snapshot of the log in the state machine.
@@ -69,17 +81,21 @@ mod tests {
     fn later_restore_continues_after_all_earlier_indexes() {
         let first = restored_index(Index(7), NOW_MS);
         for last in [Index(7), Index(first.0 + 10)] {
-            assert_eq!(restored_index(last, NOW_MS + 1000).0, first.0 + 1_000_000);
+            assert_eq!(restored_index(last, NOW_MS + 1000).0, first.0 + 100_000);
         }
+        let in_microseconds = Index(NOW_MS * 1000);
+        assert_eq!(restored_index(in_microseconds, NOW_MS + 1).0, in_microseconds.0 + 1000);
     }
 
     #[test]
-    fn wrong_clock_still_skips_indexes() {
-        let restored = NOW_MS * 1000;
-        for (last, now_ms) in
-            [(7, 60_000), (7, u64::MAX), (restored, NOW_MS), (restored - 1, NOW_MS)]
-        {
-            assert_eq!(restored_index(Index(last), now_ms).0, last + SKIPPED_WITHOUT_CLOCK);
+    fn any_clock_skips_indexes_and_keeps_14_digits() {
+        let ahead = restored_index(Index(7), PLAUSIBLE.end - 1);
+        for now_ms in [60_000, NOW_MS, PLAUSIBLE.end - 1, 2 * NOW_MS, u64::MAX] {
+            for last in [7, ahead.0, EXACT_BELOW - (1 << 33)] {
+                let index = restored_index(Index(last), now_ms).0;
+                assert!((last + (1 << 32)..EXACT_BELOW).contains(&index), "{last} at {now_ms}");
+            }
         }
+        assert!(restored_index(ahead, NOW_MS + 1) > restored_index(ahead, NOW_MS));
     }
 }

@@ -153,10 +153,34 @@ groups:
         expr: holdfast_copies_quarantined > 0
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} has quarantined partition directories that need an operator.'
+          summary: '{{ $labels.instance }} has quarantined partition directories that need an operator. See operate/partitions.md.'
       - alert: HoldfastCreateGateClosed
         expr: holdfast_create_gate_open == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} cannot create directories for new partitions yet.'
+      - alert: HoldfastPartitionsMissing
+        expr: holdfast_partitions_missing > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} owns partitions whose directories are missing. See operate/partitions.md.'
+      - alert: HoldfastPartitionsStranded
+        expr: min by (cluster_id) (holdfast_partitions_stranded) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Cluster {{ $labels.cluster_id }} has partitions on an unreachable disk. See operate/partitions.md.'
+      - alert: HoldfastRivalCluster
+        expr: holdfast_rival_nodes > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} reaches nodes that run a rival cluster. `holdfast health` names them.'
+      - alert: HoldfastBackupOld
+        expr: time() - max by (cluster_id) (max_over_time(holdfast_last_backup_timestamp_seconds[2d])) > 172800
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: 'Cluster {{ $labels.cluster_id }} has no backup from the last two days.'

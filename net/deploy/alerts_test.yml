@@ -307,7 +307,7 @@ tests:
       - {eval_time: 4m, alertname: HoldfastQuarantine, exp_alerts: []}
       - {eval_time: 5m, alertname: HoldfastQuarantine, exp_alerts: [
           {exp_labels: {severity: warning, instance: n1},
-           exp_annotations: {summary: 'n1 has quarantined partition directories that need an operator.'}}]}
+           exp_annotations: {summary: 'n1 has quarantined partition directories that need an operator. See operate/partitions.md.'}}]}
   - name: HoldfastCreateGateClosed
     interval: 1m
     input_series:
@@ -318,3 +318,43 @@ tests:
       - {eval_time: 10m, alertname: HoldfastCreateGateClosed, exp_alerts: [
           {exp_labels: {severity: warning, instance: n1},
            exp_annotations: {summary: 'n1 cannot create directories for new partitions yet.'}}]}
+  - name: HoldfastPartitionsMissing
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_partitions_missing{instance="n1"}', values: '0x4 1x30'}
+      - {series: 'holdfast_partitions_missing{instance="n2"}', values: '0x35'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: HoldfastPartitionsMissing, exp_alerts: []}
+      - {eval_time: 6m, alertname: HoldfastPartitionsMissing, exp_alerts: [
+          {exp_labels: {severity: critical, instance: n1},
+           exp_annotations: {summary: 'n1 owns partitions whose directories are missing. See operate/partitions.md.'}}]}
+  - name: HoldfastPartitionsStranded
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_partitions_stranded{cluster_id="a"}', values: '0x4 7x30'}
+      - {series: 'holdfast_partitions_stranded{cluster_id="b"}', values: '0x4 7x5 0x25'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: HoldfastPartitionsStranded, exp_alerts: []}
+      - {eval_time: 15m, alertname: HoldfastPartitionsStranded, exp_alerts: [
+          {exp_labels: {severity: critical, cluster_id: a},
+           exp_annotations: {summary: 'Cluster a has partitions on an unreachable disk. See operate/partitions.md.'}}]}
+  - name: HoldfastRivalCluster
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_rival_nodes{instance="n1"}', values: '0x4 1x30'}
+      - {series: 'holdfast_rival_nodes{instance="n2"}', values: '0x35'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: HoldfastRivalCluster, exp_alerts: []}
+      - {eval_time: 6m, alertname: HoldfastRivalCluster, exp_alerts: [
+          {exp_labels: {severity: critical, instance: n1},
+           exp_annotations: {summary: 'n1 reaches nodes that run a rival cluster. `holdfast health` names them.'}}]}
+  - name: HoldfastBackupOld
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_last_backup_timestamp_seconds{cluster_id="a"}', values: '0x3000'}
+      - {series: 'holdfast_last_backup_timestamp_seconds{cluster_id="b"}', values: '0x1440 86400x9 0x1550'}
+    alert_rule_test:
+      - {eval_time: 2940m, alertname: HoldfastBackupOld, exp_alerts: []}
+      - {eval_time: 2941m, alertname: HoldfastBackupOld, exp_alerts: [
+          {exp_labels: {severity: warning, cluster_id: a},
+           exp_annotations: {summary: 'Cluster a has no backup from the last two days.'}}]}

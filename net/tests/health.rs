@@ -1,8 +1,11 @@
 //! `holdfast health` and `holdfast status` cover every member and every Raft group.
 
-use crate::common::{Cluster, eventually, free_ports, holdfast, http, stderr, stdout};
+use crate::common::{
+    Cluster, binary, eventually, free_ports, holdfast, http, metric, stderr, stdout, wait_not_ready,
+};
 use crate::groups::example;
 use crate::monitoring::{cluster, labelled};
+use crate::users::done;
 use holdfast_net::http::Server;
 use serde_json::Value;
 use std::process::Output;
@@ -53,7 +56,7 @@ fn a_broken_streams_group_is_reported_while_the_metadata_group_is_healthy() {
     let corrupt = |trio: &mut Cluster, node: u16| {
         trio.stop(node);
         std::fs::write(trio.data(node).join("groups/1000/identity"), "?").expect("written");
-        trio.start(node, crate::common::binary(), &[]);
+        trio.start(node, binary(), &[]);
         trio.ready(node);
     };
     corrupt(&mut trio, 2);
@@ -104,4 +107,46 @@ fn a_registered_group_that_does_not_run_on_a_node_is_reported() {
         server.await.expect("it ends");
         example::stop(nodes).await.expect("an orderly stop");
     });
+}
+
+#[test]
+fn a_recovered_node_yields_to_the_old_majority_and_raises_alarms() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = cluster(dir.path(), &[]);
+    trio.must(&["topic", "create", "orders", "--partitions", "6"]);
+    let port = trio.port;
+    let copies = |node| metric(port + node, "holdfast_copies_live");
+    eventually("the directories", || ((0..3).map(copies).sum::<u64>() == 6).then_some(()));
+    let node = (0..3).min_by_key(|node| copies(*node)).expect("three nodes");
+    let (other, stranded) = ((node + 1) % 3, 6 - copies(node));
+    assert_eq!(trio.call(node, "PUT", "/v1/kv/k", &1.into()).0, 200);
+    trio.stop(node);
+    done(&holdfast(&["recover", &trio.data(node).to_string_lossy(), "--others-are-lost"]));
+    trio.start(node, binary(), &[]);
+    wait_not_ready(port + node, &["run another cluster", "--set-aside"]);
+    assert_eq!(http(port + node, "PUT", "/v1/kv/k", b"v").0, 503);
+    eventually("the metric", || (metric(port + other, "holdfast_rival_nodes") == 1).then_some(()));
+
+    trio.stop(other);
+    trio.ready(node);
+    let counted = || labelled(port + node, "holdfast_partitions_stranded", "cluster_id");
+    eventually("the count", || (counted() == Some(stranded)).then_some(()));
+    let text = done(&trio.run_at(node, &["health", "--wait"]));
+    assert!(text.contains("partitions stranded") && text.contains("a rival cluster"), "{text}");
+    assert_eq!(trio.run_at(node, &["health", "--strict"]).status.code(), Some(1));
+}
+
+#[test]
+fn the_time_of_the_last_backup_outlasts_a_restart() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut lone = Cluster::of_one(dir.path(), &[]);
+    let port = lone.port;
+    let time = || labelled(port, "holdfast_last_backup_timestamp_seconds", "cluster_id");
+    assert_eq!(eventually("the metric", time), 0);
+    done(&lone.run_at(0, &["export", &dir.path().join("image").to_string_lossy()]));
+    let exported = eventually("the time", || time().filter(|it| *it > 0));
+    lone.stop(0);
+    lone.start_seeded(0, &[]);
+    lone.ready(0);
+    assert_eq!(eventually("the metric", time), exported);
 }

@@ -131,3 +131,25 @@ fn the_import_waits_for_a_quorum() {
     });
     assert_eq!(record(port, "a", 0)["key"], base64("a"));
 }
+
+#[test]
+fn revisions_continue_above_those_of_the_dump() {
+    const LAST: u64 = 5_000_000_000;
+    let (dir, dev) = start();
+    put(dev.http, "ours", "v");
+    let (ours, key) = (record(dev.http, "ours", 0), base64("theirs"));
+    let input = json!({ "header": { "revision": LAST }, "kvs": [{ "key": key, "value": key }] });
+    done(&import(dir.path(), &dev.url(0), &["--strict"], &input.to_string()));
+    assert_eq!(record(dev.http, "ours", 0), ours);
+    let modified = record(dev.http, "theirs", 0)["mod_revision"].take();
+    let modified: u64 = modified.as_str().expect("a string").parse().expect("a number");
+    assert!((LAST + 1..LAST + 100).contains(&modified), "{modified}");
+    let post = |path, body: Value| http(dev.http, "POST", path, body.to_string().as_bytes()).1;
+    for (revision, is_ours) in [(LAST, false), (modified, true)] {
+        let compare =
+            json!({ "compare": [{ "key": key, "target": "MOD", "mod_revision": revision }] });
+        assert_eq!(post("/v3/kv/txn", compare).contains(r#""succeeded":true"#), is_ours);
+        let read = post("/v3/kv/range", json!({ "key": key, "revision": revision }));
+        assert!(read.contains(if is_ours { "kvs" } else { "compacted" }), "{read}");
+    }
+}

@@ -43,7 +43,7 @@ async fn continues_after(port: u16, kept: i64, lost: &[i64]) -> i64 {
     let mut current = client.watch(pb("k").with_int(3, restored)).await;
     let written = client.put("k", "new").await;
     assert_eq!(current.next().await.get(11).get(2).int(3), written);
-    assert!(written > restored && written < 1 << 53);
+    assert!(written > restored && written < 10_i64.pow(14));
     for revision in [kept, restored] {
         assert_eq!(client.ok("KV/Range", at(revision)).await.get(2).text(5), "old");
     }
@@ -256,8 +256,22 @@ fn the_scheduled_backup_rotates_only_after_a_verified_export() {
     };
     let [oldest, future, latest] =
         [2001, 2998, 2999].map(|year| format!("holdfast-{year}0101T000000Z.image"));
-    for name in [".lock", &oldest, &future, &latest, "holdfast-manual.image"] {
+    let [foreign, corrupt] = [3000, 3001].map(|year| format!("holdfast-{year}0101T000000Z.image"));
+    for name in [".lock", &corrupt, "holdfast-manual.image"] {
         fs::write(backups.join(name), "").expect("written");
+    }
+    let (_other, other_port) = small(&dir.path().join("other"));
+    for (name, port) in [(&oldest, port), (&future, port), (&latest, port), (&foreign, other_port)]
+    {
+        let endpoint = format!("127.0.0.1:{port}");
+        done(&holdfast(&[
+            "export",
+            text(&backups.join(name)),
+            "--endpoint",
+            &endpoint,
+            "--timeout",
+            "60",
+        ]));
     }
     let before = names(&backups);
     for (keep, damage, status) in [("0", "", 2), ("two", "", 2), ("1", "verify", 1)] {
@@ -268,7 +282,7 @@ fn the_scheduled_backup_rotates_only_after_a_verified_export() {
 
     done(&run("2", ""));
     let after = names(&backups);
-    assert_eq!(after[2..], [latest.as_str(), "holdfast-manual.image"]);
+    assert_eq!(after[2..], [latest.as_str(), &foreign, &corrupt, "holdfast-manual.image"]);
     done(&holdfast(&["verify", text(&backups.join(&after[1]))]));
     // A run within the same second replaces no image either.
     done(&run("9", ""));

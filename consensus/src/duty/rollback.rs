@@ -54,8 +54,8 @@ impl RollbackCheck {
         let voters = latest.flat_map(|(_, members)| members.voters.iter().chain(&members.outgoing));
         let others: BTreeSet<_> = voters.copied().filter(|voter| *voter != me).collect();
         let wait = match (others.is_empty(), moved) {
-            (true, false) => 0,
-            (true, true) => LISTEN_ALONE,
+            // A disk image from before the cluster grew cannot be told from a normal start.
+            (true, _) => LISTEN_ALONE,
             (false, false) => election,
             (false, true) => election.max(MOVED_DIRECTORY_WAIT),
         };
@@ -120,8 +120,8 @@ mod tests {
     }
 
     #[test]
-    fn copy_without_known_peers_waits_until_deadline() {
-        assert_eq!(start(1, false).remaining(10), None);
+    fn sole_voter_waits_until_deadline() {
+        assert_eq!(start(1, false).remaining(10), Some(LISTEN_ALONE));
         let mut copy = start(1, true);
         copy.heard(MemberId(2));
         assert_eq!(copy.remaining(10), Some(LISTEN_ALONE));

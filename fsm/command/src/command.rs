@@ -80,6 +80,10 @@ pub mod kind {
     /// A stream command with a setting that [`STREAM`] cannot express
     /// ([`StreamRequest`](crate::streams::StreamRequest)).
     pub const STREAM_SETTING: u16 = 1025;
+    /// Change a partition's owner without a move.
+    pub const REASSIGN: u16 = 1026;
+    /// Continue the revisions of etcd's API above a number ([`SkipRevisions`](crate::mvcc::SkipRevisions)).
+    pub const SKIP_REVISIONS: u16 = 1027;
 
     /// Every type that a [`Command`](super::Command) has, in order.
     pub const KNOWN: [u16; 14] = [
@@ -104,11 +108,18 @@ pub mod kind {
         [ONCE, TRANSACTION, EXPIRE, ALTER_TOPIC, ADD_SCHEMA, CREATE_WHOLE_TOPIC, REAP, STREAM];
     /// The types after [`STREAM`], which also have their own payload. The length of [`LATER`] is
     /// part of its released type, so new types go here.
-    pub const ADDED: &[u16] =
-        &[ASSIGN_TO_MEMBER, CREATE_CHILD, MVCC, CHECKED_TOPIC, STREAM_SETTING];
+    pub const ADDED: &[u16] = &[
+        ASSIGN_TO_MEMBER,
+        CREATE_CHILD,
+        MVCC,
+        CHECKED_TOPIC,
+        STREAM_SETTING,
+        REASSIGN,
+        SKIP_REVISIONS,
+    ];
     /// The newest type that this build applies. A store or snapshot that has applied a newer type
     /// is rejected.
-    pub const NEWEST: u16 = STREAM_SETTING;
+    pub const NEWEST: u16 = SKIP_REVISIONS;
 }
 
 const FLAG_SESSION: u8 = 1;

@@ -6,12 +6,14 @@
 
 mod flat;
 mod response;
+mod skips;
 mod txn;
 mod validate;
 
 pub use response::{
     DeleteResult, KeyValue, MvccAnswer, OpResult, PutResult, RangeResult, Rejection, TxnResult,
 };
+pub use skips::{SkipRevisions, Skips};
 pub use txn::{
     Comparison, Delete, KeyRange, Op, Operand, Put, Range, RangeEnd, Relation, Select, SortBy, Txn,
 };

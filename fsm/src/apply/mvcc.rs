@@ -3,8 +3,8 @@
 use super::{ApplyContext, keys};
 use crate::command::Envelope;
 use crate::mvcc::{
-    self, Abort, KeyValue, Lease, LeaseId, MvccAnswer, MvccCommand, ReadLimits, Rejection, Txn,
-    TxnResult, Write, recorder, trim,
+    self, Abort, KeyValue, Lease, LeaseId, MvccAnswer, MvccCommand, ReadLimits, Rejection,
+    SkipRevisions, Txn, TxnResult, Write, recorder, trim,
 };
 use crate::ttl;
 use holdfast_consensus::fault::StoreFault;
@@ -17,6 +17,18 @@ pub(super) fn apply(
         return Ok(context.rows.undecodable(MvccAnswer::Rejected(Rejection::Undecodable)));
     };
     Ok(Abort::split(run(context, command))?.unwrap_or_else(MvccAnswer::Rejected))
+}
+
+pub(super) fn skip(
+    context: &mut ApplyContext<'_, '_>,
+    envelope: &Envelope<'_>,
+) -> Result<MvccAnswer, StoreFault> {
+    let Ok(command) = SkipRevisions::open(envelope) else {
+        return Ok(context.rows.undecodable(MvccAnswer::Rejected(Rejection::Undecodable)));
+    };
+    let revision = context.entry.id.index.0;
+    let skipped = Abort::split(recorder::skip(context.rows, revision, command))?;
+    Ok(skipped.map_or_else(MvccAnswer::Rejected, |()| MvccAnswer::Done { revision }))
 }
 
 fn run(context: &mut ApplyContext<'_, '_>, command: MvccCommand) -> Result<MvccAnswer, Abort> {

@@ -2,44 +2,17 @@
 //!
 //! Revisions, ETags, fencing tokens, sessions and incarnations are all log indexes. The history that was lost may have
 //! issued any number of them after the image was taken, and so may an earlier restore of the same image. Only the
-//! clock orders those histories, so the log continues at the time in microseconds. No cluster sustains a million
-//! entries per second, so an index never overtakes the clock.
+//! clock orders those histories, so the log continues at an index that grows with the time.
 
 use super::BackupError;
 use crate::command::kind;
 use crate::header::Header;
 use crate::mvcc::layout::{self, Section, Version};
 use crate::mvcc::{Gaps, Head};
-use crate::records::details::{read, row};
-use crate::records::{self, Assignment, KvValue, Record, TableId, VolumeId};
+use crate::records::TableId;
 use crate::rules::KV_RESERVED;
-use crate::{ReadError, View};
 use holdfast_consensus::fault::StoreFault;
-use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
-
-/// What an import leaves for the leader of the new cluster, which reassigns the partitions and deletes this record.
-#[doc(hidden)]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Imported {
-    /// The number of voters that the exported cluster had.
-    pub voters: u64,
-    /// The volumes of that cluster that have partitions, or were receiving some.
-    pub volumes: BTreeSet<VolumeId>,
-}
-
-impl Imported {
-    /// The key of the record.
-    pub const KEY: &str = "_holdfast/imported";
-
-    /// Reads the record from the local replica.
-    ///
-    /// # Errors
-    /// If the store cannot be read.
-    pub fn read(view: &View) -> Result<Option<Self>, ReadError> {
-        Ok(read(view.kv_get(Self::KEY.as_bytes())?.value).map(|(record, _)| record))
-    }
-}
+use std::collections::BTreeMap;
 
 /// Rows of the `kv` table that replace or join those of an image, by full key.
 pub(super) type Edits = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -49,18 +22,11 @@ pub(super) type Edits = BTreeMap<Vec<u8>, Vec<u8>>;
 pub(super) struct EditPlanner {
     head: Option<Vec<u8>>,
     gaps: Option<Vec<u8>>,
-    imported: Imported,
 }
 
 impl EditPlanner {
     /// Inspects a verified row.
     pub(super) fn observe(&mut self, table: TableId, key: &[u8], value: &[u8]) {
-        if table == TableId::Assignments
-            && let Ok(Assignment { owner, target, .. }) = Assignment::decode(value)
-        {
-            self.imported.volumes.insert(owner.volume);
-            self.imported.volumes.extend(target.map(|target| target.owner.volume));
-        }
         if table != TableId::Kv || !key.starts_with(KV_RESERVED) {
             return;
         }
@@ -68,16 +34,11 @@ impl EditPlanner {
             self.head = Some(value.to_vec());
         } else if *key == Section::Gaps.prefix()[1..] {
             self.gaps = Some(value.to_vec());
-        } else if key == Imported::KEY.as_bytes()
-            && let Some((earlier, _)) = read::<Imported>(KvValue::decode(value).ok())
-        {
-            // The image was taken before an earlier restore was complete.
-            self.imported.voters = earlier.voters;
         }
     }
 
     /// The rows that turn the state with the header `old` into that with the header `new`.
-    pub(super) fn edits(mut self, old: &Header, new: &Header) -> Result<Edits, BackupError> {
+    pub(super) fn edits(self, old: &Header, new: &Header) -> Result<Edits, BackupError> {
         let (mut edits, index) = (Edits::new(), new.last.index.0);
         // While history is off, a client may have written a key with the name of the head.
         let is_head = |row: &Vec<u8>| Version::decode(row).is_ok_and(|it| it.id.revision == 0);
@@ -92,12 +53,6 @@ impl EditPlanner {
             gaps.0.push(old.last.index.0.saturating_add(1)..index);
             edits.insert(Section::Head.prefix(), layout::encode(&head));
             edits.insert(Section::Gaps.prefix(), layout::encode(&gaps));
-        }
-        // A recovery keeps the cluster, whose partition directories stay valid.
-        if old.cluster != new.cluster && !self.imported.volumes.is_empty() {
-            self.imported.voters = self.imported.voters.max(old.membership.voters.len() as u64);
-            let key = records::key(TableId::Kv, Imported::KEY.as_bytes());
-            edits.insert(key, row(&self.imported, index).encode());
         }
         Ok(edits)
     }

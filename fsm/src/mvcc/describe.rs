@@ -1,7 +1,7 @@
 //! Describes rows for tools that compare states. Keys are without their table.
 
 use super::layout::{Change, ChangeId, Head, Lease, Section, Version, decode};
-use super::{Gaps, KeyValue, PREFIX};
+use super::{Gaps, KeyValue, PREFIX, Skips};
 use bytes::{Buf, Bytes};
 
 /// The record of an ordinary key, if it was written with history on.
@@ -16,10 +16,18 @@ pub fn record(key: Bytes, row: &[u8]) -> Option<KeyValue> {
 pub fn internal_row(key: &[u8], row: &[u8]) -> Option<(String, String)> {
     use Section::{Deleted, Due, Leased};
     Version::decode(row).ok().filter(|it| it.id.revision == 0 && key.starts_with(PREFIX))?;
-    let (section, mut rest) =
-        [Section::Change, Deleted, Due, Section::Gaps, Section::Head, Section::Lease, Leased]
-            .into_iter()
-            .find_map(|section| Some((section, key.strip_prefix(&section.prefix()[1..])?)))?;
+    let (section, mut rest) = [
+        Section::Change,
+        Deleted,
+        Due,
+        Section::Gaps,
+        Section::Head,
+        Section::Lease,
+        Leased,
+        Section::Skips,
+    ]
+    .into_iter()
+    .find_map(|section| Some((section, key.strip_prefix(&section.prefix()[1..])?)))?;
     let prefix = key[..key.len() - rest.len()].escape_ascii();
     let mut number = || rest.try_get_u64().ok();
     let (name, content) = match section {
@@ -29,6 +37,7 @@ pub fn internal_row(key: &[u8], row: &[u8]) -> Option<(String, String)> {
         }
         Due => (format!("{}/{:016x}", number()?, number()?), "present".to_owned()),
         Section::Gaps => (String::new(), format!("{:?}", decode::<Gaps>(row).ok()?)),
+        Section::Skips => (String::new(), format!("{:?}", decode::<Skips>(row).ok()?)),
         Section::Head => (String::new(), format!("{:?}", decode::<Head>(row).ok()?)),
         Section::Lease => {
             (format!("{:016x}", number()?), format!("{:?}", decode::<Lease>(row).ok()?))

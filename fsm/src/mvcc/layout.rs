@@ -34,6 +34,8 @@ pub(crate) enum Section {
     Lease,
     /// Empty, by lease and key.
     Leased,
+    /// The [`Skips`](super::Skips).
+    Skips,
 }
 
 impl Section {
@@ -47,6 +49,7 @@ impl Section {
             Self::Head => "head",
             Self::Lease => "lease/",
             Self::Leased => "leased/",
+            Self::Skips => "skips",
         };
         [&[TableId::Kv as u8], PREFIX, name.as_bytes(), first, second].concat()
     }

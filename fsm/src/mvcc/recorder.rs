@@ -4,7 +4,7 @@
 //! key that the entry writes several times gets one change.
 
 use super::layout::{self, Change, ChangeId, Head, Section, Version};
-use super::{Abort, LeaseId, PREFIX, Rejection, leases};
+use super::{Abort, LeaseId, PREFIX, Rejection, SkipRevisions, Skips, leases};
 use crate::header::Header;
 use crate::records::{self, TableId};
 use crate::rows::Rows;
@@ -81,6 +81,17 @@ pub(crate) fn enable(rows: &mut Rows<'_>, index: u64) -> Result<(), Abort> {
     rows.history.head =
         Head { revision: index, floor: index, trimmed: index - 1, ..Head::default() };
     Ok(write_head(rows)?)
+}
+
+pub(crate) fn skip(rows: &mut Rows<'_>, index: u64, skip: SkipRevisions) -> Result<(), Abort> {
+    if !rows.history.is_on() {
+        return Err(Rejection::Disabled.into());
+    }
+    let key = Section::Skips.prefix();
+    let mut skips: Skips = rows.source().get(&key)?.unwrap_or_default();
+    skips.add(index, skip)?;
+    rows.history.head.revision = index;
+    Ok(rows.put_internal(&key, &layout::encode(&skips))?)
 }
 
 fn change_id(revision: u64, position: usize) -> ChangeId {

@@ -59,7 +59,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    pub(super) fn get<T: DeserializeOwned>(self, key: &[u8]) -> Result<Option<T>, StoreFault> {
+    pub(crate) fn get<T: DeserializeOwned>(self, key: &[u8]) -> Result<Option<T>, StoreFault> {
         self.with(key, layout::decode)?.transpose()
     }
 

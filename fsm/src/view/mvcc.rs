@@ -1,11 +1,12 @@
 //! Reads of revision history and leases.
 
 use super::{At, ReadError, View};
+use crate::command::kind;
 use crate::mvcc::layout::{Section, Version};
 use crate::mvcc::source::Source;
 use crate::mvcc::{
     self, Abort, CHANGED_BYTES_MAX, EventPage, Gaps, Head, LeaseId, LeaseStatus, Op, Queried,
-    Range, RangeEnd, ReadLimits, Rejection, Retention, Room, Txn, TxnResult, query, trim,
+    Range, RangeEnd, ReadLimits, Rejection, Retention, Room, Skips, Txn, TxnResult, query, trim,
 };
 use crate::records::{self, TableId};
 use bytes::Buf;
@@ -27,6 +28,17 @@ impl View {
         self.read(|reader, _| match Source::of(reader).head(&reader.header)? {
             Some(_) => Gaps::read(Source::of(reader)),
             None => Ok(Gaps::default()),
+        })
+    }
+
+    /// How etcd's API translates revisions.
+    pub fn history_skips(&self) -> Result<At<Skips>, ReadError> {
+        self.read(|reader, _| {
+            let (source, header) = (Source::of(reader), &reader.header);
+            if header.newest_type < kind::SKIP_REVISIONS || source.head(header)?.is_none() {
+                return Ok(Skips::default());
+            }
+            Ok(source.get(&Section::Skips.prefix())?.unwrap_or_default())
         })
     }
 

@@ -5,7 +5,7 @@ use super::{CONFIGURE, OPTIONS, RESTART, SNAPSHOT};
 use bytes::Bytes;
 use holdfast_consensus::MemberId;
 use holdfast_consensus::codec::CodecError;
-use holdfast_fsm::assign::AssignToMember;
+use holdfast_fsm::assign::{AssignToMember, Reassign};
 use holdfast_fsm::checked::{CheckedCommand, TopicOperation, TopicState};
 use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::command::{
@@ -14,7 +14,7 @@ use holdfast_fsm::command::{
 use holdfast_fsm::expire::{Expire, Expired};
 use holdfast_fsm::mvcc::{
     Comparison, DEPTH_MAX, Delete, KeyRange, MvccCommand, Op, Operand, Put, Range, Relation,
-    Retention, Txn,
+    Retention, SkipRevisions, Txn,
 };
 use holdfast_fsm::policy::{Compatibility, PolicyChange};
 use holdfast_fsm::reap::Reap;
@@ -168,12 +168,18 @@ fn children() -> Vec<Encoded> {
     let to = PartitionRef { topic: "b".to_owned(), incarnation: 2, partition: 1 };
     let assign =
         AssignPartition { to, owner: Owner { node: "n1".to_owned(), volume: VolumeId(1) } };
+    let to = holdfast_fsm::command::SetTarget {
+        of: assign.to.clone(),
+        placed: 4,
+        target: assign.owner.clone(),
+    };
     vec![
         Command::CreateTopic(topic("a")).encode(None),
         child.encode(Some(TICKET), 1),
         // The configuration takes this place.
         Ok(Bytes::new()),
         AssignToMember { assign, member: MemberId(1) }.encode(2),
+        Reassign { to, forced: true }.encode(3),
     ]
 }
 
@@ -227,7 +233,11 @@ fn history() -> Vec<Encoded> {
 
 fn nested() -> Vec<Encoded> {
     let op = (1..DEPTH_MAX).fold(Op::Put(Put::new("a", "v")), |op, _| Op::Txn(Txn::of(op)));
-    vec![MvccCommand::Enable.encode(1), MvccCommand::Txn(Txn::of(op)).encode(2)]
+    vec![
+        MvccCommand::Enable.encode(1),
+        MvccCommand::Txn(Txn::of(op)).encode(2),
+        SkipRevisions(99).encode(3),
+    ]
 }
 
 /// Inputs that reach every type of entry, by file name.

@@ -24,6 +24,7 @@ impl HostCore {
     #[must_use]
     pub fn gauges(&self, is_ready: bool) -> String {
         let mut text = replica_gauges(&self.primary.state.get(), is_ready);
+        gauge(&mut text, "holdfast_rival_nodes", self.rivals().len() as u64);
         for (peer, urgent, bulk) in self.peers.queued() {
             for (lane, bytes) in [("urgent", urgent), ("bulk", bulk)] {
                 gauge(

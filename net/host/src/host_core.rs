@@ -172,29 +172,10 @@ impl HostCore {
         self.settings.front_end.translate(&message.to_string())
     }
 
-    /// The nodes that run another cluster under this one's names.
-    #[must_use]
-    pub fn rivals(&self) -> Vec<String> {
-        self.peers.rivals().names()
-    }
-
     /// Why an application's state may not be the cluster's, so that it must not be served.
     #[must_use]
     pub fn doubt(&self) -> Option<String> {
         self.displacement().or_else(|| self.primary.state.dispute())
-    }
-
-    pub(crate) fn displacement(&self) -> Option<String> {
-        let (name, rivals) = (&self.settings.name, self.peers.rivals());
-        rivals.displace(name).then(|| {
-            format!(
-                "{} run another cluster that also has a member {name}, so this one serves nothing. If {name} has lost \
-                 its directory and bootstrapped again, keep this directory for the commands that it has accepted; start \
-                 {name} on an empty one without `bootstrap`, and replace it from another member. If the other cluster is \
-                 obsolete, stop its members and restart this one",
-                rivals.names().join(", ")
-            )
-        })
     }
 
     /// Sets the registry. Call it once, before the replica starts.

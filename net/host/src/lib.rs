@@ -71,6 +71,8 @@ mod proposer;
 mod registry;
 #[doc(hidden)]
 pub mod restore;
+#[doc(hidden)]
+pub mod rivals;
 mod runner;
 mod startup;
 #[cfg_attr(not(feature = "tls"), path = "tls/disabled.rs")]

@@ -5,7 +5,7 @@ use crate::clock;
 use crate::error::HostError;
 use crate::host::Host;
 use crate::host_core::{HostCore, Settings};
-use crate::restore::{BackupFile, HostDirectory, reject_rival};
+use crate::restore::{BackupFile, HostDirectory};
 use crate::runner::RealLog;
 use crate::startup::Startup;
 use holdfast_consensus::LogId;
@@ -91,7 +91,6 @@ async fn run<M: StateMachine>(
     machine: M,
 ) -> Result<(), HostError> {
     startup.listen(&mut directory, listener.into())?;
-    reject_rival(&startup.disk, &startup.host.peers).await?;
     if !startup.admit::<_, HostError>(&mut directory, || ()).await? {
         return Ok(());
     }

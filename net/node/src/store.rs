@@ -9,6 +9,7 @@ pub use crate::reading::{Reader, reading, scanning};
 use bytes::Bytes;
 use holdfast_consensus::LogId;
 use holdfast_consensus::message::Outcome;
+use holdfast_controller::Proposal;
 use holdfast_fsm::{Answer, Command};
 use std::time::Duration;
 
@@ -34,10 +35,10 @@ pub async fn propose(
 pub async fn propose_in(
     node: &Node,
     pass: &Pass,
-    command: &Command,
+    proposal: &Proposal,
     timeout_ms: Option<u64>,
 ) -> Result<(LogId, Answer), Error> {
-    let command = encode(node, command)?;
+    let command = proposal.encode(node.request_id()).map_err(|e| Error::invalid(e.to_string()))?;
     require_supported(node, &command)?;
     decode(committed(node, pass.propose(command, timeout(node, timeout_ms)).await)?)
 }
@@ -93,7 +94,7 @@ pub fn committed(node: &Node, outcome: Outcome) -> Result<(LogId, Bytes), Error>
 pub fn require_serving(node: &Node) -> Result<(), Error> {
     // A client that tries several nodes needs to know which one responded.
     let named = |why| Err(Error::not_ready(format!("{}: {why}", node.config().name)));
-    why_not_serving(&node.published()).map_or(Ok(()), named)
+    why_not_serving(&node.published()).or_else(|| node.host.displacement()).map_or(Ok(()), named)
 }
 
 fn why_not_serving(published: &Published) -> Option<String> {

@@ -61,11 +61,17 @@ impl Service {
         cx.recheck(node).await?;
         let (parts, taken) = mpsc::channel(1);
         env::spawn(feed(images, permit, parts, stall_timeout));
-        let parts = unfold(Some(taken), |taken| async {
-            let mut taken = taken?;
+        // An image of a replica that may be stale does not count as a backup.
+        let records =
+            matches!(consistency, Consistency::Linearizable).then(|| Arc::clone(&self.node));
+        let parts = unfold(Some((taken, records)), |state| async {
+            let (mut taken, records) = state?;
             match taken.recv().await {
-                Some(Some(part)) => Some((Ok(part), Some(taken))),
-                Some(None) => None,
+                Some(Some(part)) => Some((Ok(part), Some((taken, records)))),
+                Some(None) => {
+                    records?.record_export().await;
+                    None
+                }
                 // The response ends without its terminator, so the client detects the truncation.
                 None => Some((Err(io::Error::other("the export was cut short")), None)),
             }

@@ -12,6 +12,7 @@ use holdfast_host::internal::gauge;
 use holdfast_host::tls::Expiry;
 use holdfast_node::node::{Node, Phase};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 impl Service {
     /// Why the node is not ready, or else its alarm, if it has one. A node with an alarm still votes, serves reads and
@@ -61,6 +62,7 @@ impl Service {
             text.push_str(&node.metrics().render_group(group.group, &group.name));
         }
         text.push_str(&cluster_gauges(node, &groups));
+        text.push_str(&survey_gauges(&self.node).await);
         if let Some(usage) = node.view().and_then(View::disk_usage) {
             for (name, bytes) in [
                 ("holdfast_store_bytes", usage.file),
@@ -86,6 +88,7 @@ impl Service {
             ("holdfast_copies_live", report.live),
             ("holdfast_copies_kept", report.kept.len()),
             ("holdfast_copies_quarantined", report.quarantined()),
+            ("holdfast_partitions_missing", node.partition_alarms().missing.len()),
             ("holdfast_trash_entries", report.in_trash),
             ("holdfast_create_gate_open", usize::from(report.gate_open)),
             ("holdfast_watchers", node.history().map_or(0, |history| history.followers())),
@@ -104,6 +107,23 @@ impl Service {
         }
         holdfast_host::exposition::expose(&text)
     }
+}
+
+/// They are absent while they are unknown. The status says why.
+async fn survey_gauges(node: &Arc<Node>) -> String {
+    let mut out = String::new();
+    if node.has_caught_up()
+        && let Ok(survey) = node.survey().await
+    {
+        let labels = format!("{{cluster_id=\"{}\"}}", node.peers().me().cluster);
+        for (name, value) in [
+            ("holdfast_partitions_stranded", node.stranded(&survey).values().sum()),
+            ("holdfast_last_backup_timestamp_seconds", survey.exported_at),
+        ] {
+            gauge(&mut out, &format!("{name}{labels}"), value);
+        }
+    }
+    out
 }
 
 /// The metrics that etcd's alerts read, apart from those of its API.

@@ -21,7 +21,7 @@ use crate::{Consistency, Context, Need, Service};
 use holdfast_fsm::{At, ReadError, View};
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::{Error, Kind};
-use holdfast_node::store::{open_view, reading, scanning, submit};
+use holdfast_node::store::{open_view, reading, require_applied, scanning, submit};
 
 /// Why an operation failed.
 #[derive(Clone, Debug)]
@@ -144,9 +144,36 @@ impl Service {
             return Err(Rejection::PrefixInUse.into());
         }
         match view.history()?.value {
-            Some(head) => Ok(head.revision),
+            Some(head) => Ok(self.revision_skips()?.revision(head.revision)),
             None => self.commit_history(cx, &MvccCommand::Enable).await,
         }
+    }
+
+    /// Makes etcd's API continue above the revision `last`, and returns its current revision.
+    pub async fn skip_revisions(&self, cx: &Context, last: u64) -> Result<u64, Failure> {
+        cx.client(Need::Current)?;
+        cx.operator(Need::Current)?;
+        let (node, mut index) = (&self.node, self.history(cx)?.revision);
+        if self.revision_skips()?.revision(index) < last {
+            let command = SkipRevisions(last).encode(node.request_id());
+            let command = command.map_err(|e| Error::invalid(e.to_string()))?;
+            // Retrying would not help before the member is upgraded.
+            node.may_propose(&command).map_err(|older| Error::conflict(older.to_string()))?;
+            let (at, answer) = submit(node, command, cx.timeout_ms()).await?;
+            if let MvccAnswer::Rejected(why) =
+                MvccAnswer::decode(&answer).map_err(|e| undecodable(at, &e))?
+            {
+                return Err(why.into());
+            }
+            index = at.index.0;
+            require_applied(node, index)?;
+        }
+        Ok(self.revision_skips()?.revision(index))
+    }
+
+    /// Translates between the revisions of etcd's clients and the indexes that the other methods use.
+    pub fn revision_skips(&self) -> Result<Skips, Error> {
+        Ok(open_view(&self.node, true)?.history_skips()?.value)
     }
 
     /// The extent of the history on this replica.

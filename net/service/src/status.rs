@@ -35,6 +35,9 @@ struct LocalReport {
     /// This node's replicas of the Raft groups other than the metadata group. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     groups: Vec<Replica>,
+    /// Rival clusters, and missing or quarantined partition directories. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    alarms: Vec<String>,
 }
 
 /// The response for the whole cluster.
@@ -53,6 +56,9 @@ pub struct ClusterReport {
     groups: Vec<Replica>,
     /// The health of every Raft group across all members, starting with the metadata group.
     raft_groups: Vec<GroupHealth>,
+    /// Stranded partitions, and the alarms of every member. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    alarms: Vec<String>,
     /// The responding node's revision history. Absent unless etcd's API is enabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     history: Option<HistoryReport>,
@@ -63,7 +69,7 @@ pub struct ClusterReport {
 
 #[derive(Default, Serialize, JsonSchema)]
 pub(super) struct HistoryReport {
-    /// The index of the last entry that changed a key.
+    /// The revision of the last change.
     pub(super) revision: u64,
     /// The oldest revision that can be read.
     pub(super) floor: u64,
@@ -77,7 +83,13 @@ impl HistoryReport {
     /// `None` if history is off or the store is closed. The member's health reports the latter.
     pub(super) fn of(node: &Node) -> Option<Self> {
         let Head { revision, floor, bytes, leases, .. } = node.view()?.history().ok()?.value?;
-        Some(Self { revision, floor, bytes, leases })
+        let skips = node.view()?.history_skips().ok()?.value;
+        Some(Self {
+            revision: skips.revision(revision),
+            floor: skips.revision(floor),
+            bytes,
+            leases,
+        })
     }
 }
 
@@ -146,8 +158,10 @@ impl Service {
         if !only_local {
             return Ok(Status::Cluster(Box::new(cluster(node, groups).await)));
         }
-        let (report, newest_type) =
-            (LocalReport { status: local(node), groups }, node.peers().me().newest_type);
+        let (report, newest_type) = (
+            LocalReport { status: local(node), groups, alarms: health::alarms::local(node) },
+            node.peers().me().newest_type,
+        );
         Ok(Status::Local(Box::new(NodeReport {
             report,
             newest_type,
@@ -254,10 +268,13 @@ async fn cluster(node: &Arc<Node>, groups: Vec<Replica>) -> ClusterReport {
     let mut members = vec![mine.member.clone()];
     let mut views = vec![(mine.term, mine.leader.clone())];
     let mut reports = Reports::from([(mine.member.name.clone(), groups.clone())]);
+    let mut alarms = health::alarms::stranded(node).await;
+    alarms.extend(health::alarms::local(node));
     for task in asked {
         match task.await {
             Ok((member, report)) => {
-                if let Some(LocalReport { status, groups }) = report {
+                if let Some(LocalReport { status, groups, alarms: theirs }) = report {
+                    alarms.extend(theirs);
                     views.push((status.term, status.leader));
                     reports.insert(member.name.clone(), groups);
                 }
@@ -288,6 +305,7 @@ async fn cluster(node: &Arc<Node>, groups: Vec<Replica>) -> ClusterReport {
         entry_types: node.entry_types(),
         groups,
         raft_groups,
+        alarms,
         history: HistoryReport::of(node),
         disk: DiskReport::of(node),
     }
@@ -306,6 +324,12 @@ async fn query_member(
         None => "its HTTP address is not known yet".to_owned(),
         Some(endpoint) => match fetch(&node, &endpoint, word).await {
             Ok(report) => match misplaced(&name, cluster.as_deref(), &report.status) {
+                // A recovery keeps the cluster id.
+                None if node.host().rivals().contains(&name)
+                    && id.is_some_and(|id| id.to_string() != report.status.member.member) =>
+                {
+                    format!("{endpoint} is answered by a node of a rival cluster")
+                }
                 None => return (report.status.member.clone(), Some(report)),
                 Some(why) => format!("{endpoint} {why}"),
             },

@@ -35,6 +35,7 @@ pub(super) fn entry_text(entry: &Entry) -> String {
         Body::Blank => "the first entry of a term".to_owned(),
         Body::Membership(membership) => members_text(membership),
         Body::Command(bytes) if let Some(command) = mvcc::open(bytes) => mvcc::text(&command),
+        Body::Command(bytes) if let Some((text, _)) = mvcc::skip(bytes) => text,
         Body::Command(bytes) if let Some(text) = topics::text(bytes) => text,
         Body::Command(bytes) if let Some((text, _)) = placement::decoded(bytes) => text,
         Body::Command(bytes) => match opened(bytes) {
@@ -65,6 +66,7 @@ pub(super) fn entry_json(entry: &Entry) -> Value {
         Body::Blank => json!({}),
         Body::Membership(membership) => members_json(membership),
         Body::Command(bytes) if let Some(command) = mvcc::open(bytes) => mvcc::fields(&command),
+        Body::Command(bytes) if let Some((_, fields)) = mvcc::skip(bytes) => fields,
         Body::Command(bytes) if let Some(fields) = topics::fields(bytes) => fields,
         Body::Command(bytes) if let Some((_, fields)) = placement::decoded(bytes) => fields,
         Body::Command(bytes) => match opened(bytes) {

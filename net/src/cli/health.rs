@@ -7,7 +7,7 @@ use clap::Args;
 use holdfast_server::http::ClusterStatus;
 use holdfast_service::health::{GroupHealth, Health, Replica, Reports, STREAMS, assess};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 /// Pause between two checks with `--wait`.
@@ -16,7 +16,7 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 #[derive(Args)]
 #[command(after_help = "Exit status:
   0  healthy: every Raft group has a leader, and every member is healthy
-  1  degraded: every group has a leader, but a member is unhealthy or unreachable
+  1  degraded: every group has a leader, but a member is unhealthy or unreachable, or --strict finds an alarm
   2  invalid arguments
   3  unavailable: a group has no leader, or no endpoint responded
      unknown: the node rejected the request, which needs the grant read:cluster")]
@@ -24,31 +24,46 @@ pub(super) struct HealthArgs {
     /// Keep checking until the cluster is healthy or --timeout has passed
     #[arg(long)]
     wait: bool,
+    /// Count alarms as degraded: rival clusters, and stranded, missing or quarantined partitions
+    #[arg(long)]
+    strict: bool,
     #[command(flatten)]
     pub(super) client: ClientArgs,
 }
 
 pub(super) async fn run(args: HealthArgs) -> Result<(), Failure> {
     let until = Instant::now() + args.client.timeout()?;
-    let mut groups = fetch(&args.client).await?;
-    while args.wait && worst(&groups) != Health::Healthy {
+    let overall = |groups: &[GroupHealth], alarms: &[String]| match worst(groups) {
+        Health::Healthy if args.strict && !alarms.is_empty() => Health::Degraded,
+        health => health,
+    };
+    let (mut groups, mut alarms) = fetch(&args.client).await?;
+    while args.wait && overall(&groups, &alarms) != Health::Healthy {
         tokio::time::sleep(POLL_EVERY).await;
         // At the deadline the last result stands.
         match tokio::time::timeout_at(until.into(), fetch(&args.client)).await {
-            Ok(fetched) => groups = fetched?,
+            Ok(fetched) => (groups, alarms) = fetched?,
             Err(_) => break,
         }
     }
-    let health = worst(&groups);
+    let health = overall(&groups, &alarms);
     if args.client.json {
-        print_line(&json!({ "health": health, "raft_groups": groups }).to_string());
+        print_line(
+            &json!({ "health": health, "raft_groups": groups, "alarms": alarms }).to_string(),
+        );
     } else {
-        print_line(&format!("{}\n\n{}", health.as_str(), render(&groups, true)));
+        let caveat =
+            if health == Health::Healthy && !alarms.is_empty() { ", but with alarms" } else { "" };
+        print_line(&format!("{}{caveat}\n\n{}", health.as_str(), render(&groups, true)));
+        print_alarms(&alarms);
     }
     let affected = groups.iter().filter(|group| group.health == health);
     let affected = affected.map(title).collect::<Vec<_>>().join(", ");
     match health {
         Health::Healthy => Ok(()),
+        Health::Degraded if affected.is_empty() => {
+            Err(Failure::check("the alarms need an operator"))
+        }
         Health::Degraded => Err(Failure::check(format!("unhealthy members in {affected}"))),
         Health::Unavailable => Err(Failure::environment(format!("no leader in {affected}"))),
     }
@@ -58,14 +73,24 @@ fn worst(groups: &[GroupHealth]) -> Health {
     groups.iter().map(|group| group.health).max().unwrap_or(Health::Unavailable)
 }
 
-async fn fetch(client: &ClientArgs) -> Result<Vec<GroupHealth>, Failure> {
+async fn fetch(client: &ClientArgs) -> Result<(Vec<GroupHealth>, Vec<String>), Failure> {
     let response = ask(client, Ask::get("/v1/status")).await.and_then(expect_success);
     // Exit status 1 promises that the cluster accepts writes. A rejected request does not show that.
     let response = response.map_err(|failure| match failure.status {
         1 => unknown(client, &failure),
         _ => failure,
     })?;
-    groups_of(&response.body)
+    Ok((groups_of(&response.body)?, alarms_of(&response.json())))
+}
+
+/// The alarms in a response of `/v1/status`.
+pub(super) fn alarms_of(status: &Value) -> Vec<String> {
+    let alarms = status["alarms"].as_array().into_iter().flatten();
+    alarms.filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
+pub(super) fn print_alarms(alarms: &[String]) {
+    alarms.iter().for_each(|it| print_line(&format!("alarm on {}", shown(it.as_bytes(), false))));
 }
 
 /// Reports a rejected request, which says nothing about the cluster's health.

@@ -47,6 +47,7 @@ pub(super) async fn status(args: ClientArgs) -> Result<(), Failure> {
         let all: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         let groups = super::health::render(&super::health::groups_of(&answer.body)?, false);
         print_line(&format!("{}{}\n\n{groups}", render(&status, &all), held_back(&all)));
+        super::health::print_alarms(&super::health::alarms_of(&all));
         all.get("disk").and_then(data_line).iter().for_each(|line| print_line(line));
         if let Some(history) = all.get("history") {
             print_line(&format!(

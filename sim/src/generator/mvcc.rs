@@ -6,7 +6,7 @@ use bytes::Bytes;
 use holdfast_fsm::Command;
 use holdfast_fsm::mvcc::{
     Comparison, Delete, KeyRange, LeaseId, MvccCommand, Op, Operand, Put, Range, RangeEnd,
-    Relation, Retention, Select, SortBy, TTL_MAX, Txn, WatchRequest,
+    Relation, Retention, Select, SkipRevisions, SortBy, TTL_MAX, Txn, WatchRequest,
 };
 use holdfast_fsm::transaction::{Operation, Transaction};
 use std::ops::RangeInclusive;
@@ -57,6 +57,9 @@ impl Draw<'_> {
             "expire" => MvccCommand::Expire(self.lease()),
             "compact" => MvccCommand::Compact(self.revision()),
             "trim" => MvccCommand::Trim(self.history_retention()),
+            "enable" if !is_off && self.choices.chance("skips", 500) => {
+                return SkipRevisions(self.around("skipped", 1 << 62)).encode(self.request);
+            }
             "enable" => MvccCommand::Enable,
             _ => return self.intrude(),
         };

@@ -187,9 +187,15 @@ impl Model {
                 self.execute(Command::AssignPartition(c.assign)).encode()
             }
             Request::Assign(_) => Answer::Invalid(holdfast_fsm::Rule::Owner).encode(),
+            Request::Reassign(c) => limits::command(&Command::SetTarget(c.to.clone()))
+                .map_err(Answer::Invalid)
+                .and_then(|()| self.placements.reassign(c.to, c.forced, self.index))
+                .unwrap_or_else(|rejection| rejection)
+                .encode(),
             Request::Mvcc(command) => {
                 self.mvcc_command(&command).unwrap_or_else(MvccAnswer::Rejected).encode()
             }
+            Request::Skip(it) => self.skip(it.0).unwrap_or_else(MvccAnswer::Rejected).encode(),
             Request::Undecodable(response) => response,
         }
     }

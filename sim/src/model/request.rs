@@ -4,11 +4,11 @@ use super::is_internal;
 use bytes::Bytes;
 use holdfast_consensus::codec::CodecError;
 use holdfast_consensus::{Body, Entry, Index};
-use holdfast_fsm::assign::AssignToMember;
+use holdfast_fsm::assign::{AssignToMember, Reassign};
 use holdfast_fsm::checked::CheckedCommand;
 use holdfast_fsm::command::{Envelope, EnvelopeFault, kind};
 use holdfast_fsm::expire::{Expire, ExpireAnswer};
-use holdfast_fsm::mvcc::{MvccAnswer, MvccCommand, Rejection};
+use holdfast_fsm::mvcc::{MvccAnswer, MvccCommand, Rejection, SkipRevisions};
 use holdfast_fsm::reap::Reap;
 use holdfast_fsm::streams::{StreamAnswer, StreamRequest};
 use holdfast_fsm::topics::TopicAnswer;
@@ -60,7 +60,9 @@ pub(super) enum Request {
     Topic(Option<Ticket>, CheckedCommand),
     Stream(Option<Ticket>, StreamRequest),
     Assign(AssignToMember),
+    Reassign(Reassign),
     Mvcc(MvccCommand),
+    Skip(SkipRevisions),
     /// The payload does not decode, and this is the response.
     Undecodable(Bytes),
 }
@@ -119,8 +121,13 @@ fn payload(envelope: &Envelope<'_>) -> Option<Request> {
             done(StreamAnswer::Undecodable.encode()),
         ),
         1021 => (AssignToMember::open(envelope).map(Request::Assign), Answer::Undecodable.encode()),
+        1026 => (Reassign::open(envelope).map(Request::Reassign), Answer::Undecodable.encode()),
         1023 => (
             MvccCommand::open(envelope).map(Request::Mvcc),
+            MvccAnswer::Rejected(Rejection::Undecodable).encode(),
+        ),
+        1027 => (
+            SkipRevisions::open(envelope).map(Request::Skip),
             MvccAnswer::Rejected(Rejection::Undecodable).encode(),
         ),
         _ => return None,
@@ -185,7 +192,7 @@ pub fn describe(entry: &Entry, response: &[u8]) -> String {
         Some(
             kind::ALTER_TOPIC..=kind::CREATE_WHOLE_TOPIC | kind::CREATE_CHILD | kind::CHECKED_TOPIC,
         ) => wrapped(|it| text(TopicAnswer::decode(it))),
-        Some(kind::MVCC) => text(MvccAnswer::decode(response)),
+        Some(kind::MVCC | kind::SKIP_REVISIONS) => text(MvccAnswer::decode(response)),
         Some(kind::EXPIRE | kind::REAP) => text(ExpireAnswer::decode(response)),
         _ => None,
     };

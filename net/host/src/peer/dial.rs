@@ -17,7 +17,7 @@ use holdfast_consensus::comparison::DigestReport;
 use holdfast_consensus::handshake::{Hello, speaks};
 use holdfast_consensus::message::{Message, SendLane};
 use holdfast_consensus::wire::{Frame, FrameKind, put_frame};
-use holdfast_consensus::{ClusterId, MemberId, Micros};
+use holdfast_consensus::{MemberId, Micros};
 use holdfast_env as env;
 use holdfast_env::timeout;
 use holdfast_env::{Connection, Reader, Writer};
@@ -164,20 +164,8 @@ pub(super) async fn open(
     target: DialTarget<'_>,
     lane: SendLane,
 ) -> Result<(Connection, SocketAddr, HandshakeResult), PeerFault> {
-    open_as(shared, peer, target, lane, None).await
-}
-
-/// Like [`open`], but presents this cluster id if one is given.
-pub(super) async fn open_as(
-    shared: &Shared,
-    peer: &Peer,
-    target: DialTarget<'_>,
-    lane: SendLane,
-    cluster: Option<ClusterId>,
-) -> Result<(Connection, SocketAddr, HandshakeResult), PeerFault> {
     loop {
         let mut local_hello = shared.local_hello();
-        local_hello.me.cluster = cluster.unwrap_or(local_hello.me.cluster);
         local_hello.me.protocol = peer.protocol();
         let protocol = local_hello.me.protocol;
         let (stream, source) = connect(shared, peer, target).await?;

@@ -55,7 +55,6 @@ use fault::PeerFault;
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::{Message, SendLane};
-use holdfast_consensus::rivals::Rivals;
 use holdfast_consensus::testimony::{PeerRecord, PeerRecords, acknowledged};
 use holdfast_consensus::wire::Introduction;
 use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership};
@@ -164,7 +163,7 @@ struct Shared {
     peers: RwLock<BTreeMap<String, Arc<Peer>>>,
     routes: RwLock<BTreeMap<MemberId, Arc<Peer>>>,
     seen: RwLock<PeerTable>,
-    rivals: Mutex<Rivals>,
+    sightings: probe::Sightings,
     groups: groups::Ports,
     admin: OnceLock<admin::Handler>,
     front_end: OnceLock<FrontEnd>,
@@ -216,7 +215,7 @@ impl Shared {
             token: self.setup.token.as_ref(),
             me,
             introduction,
-            rivals: Some(&self.rivals),
+            rivals: Some(&self.sightings),
         }
     }
 
@@ -265,6 +264,7 @@ impl Shared {
 
     fn log_fault(&self, subject: &str, text: &str, remedy: &str) {
         if self.log_limiter.is_due(subject, text) {
+            let remedy = self.front_end().translate(remedy);
             tracing::warn!(peer = subject, "no connection with peer {subject}{text}{remedy}");
         }
     }
@@ -332,11 +332,11 @@ impl Peers {
             processes: clones::Processes::default(),
             receiving_stopped: watch::Sender::new(false),
             closed: watch::Sender::new(false),
+            sightings: probe::Sightings::new(&setup.listed),
             setup,
             peers: RwLock::default(),
             routes: RwLock::default(),
             seen: RwLock::default(),
-            rivals: Mutex::default(),
             groups: groups::Ports::default(),
             admin: OnceLock::new(),
             front_end: OnceLock::new(),
@@ -354,10 +354,6 @@ impl Peers {
         self.shared.front_end.get_or_init(|| front_end);
     }
 
-    pub(crate) fn rivals(&self) -> MutexGuard<'_, Rivals> {
-        self.shared.rivals.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Listens and dials from now on.
     pub fn begin(&self, listener: TcpListener) {
         self.start_on(listener.into());
@@ -367,6 +363,7 @@ impl Peers {
         let shared = &self.shared;
         let entered = shared.runtime.enter();
         spawn_critical("peer listener", listen::accept_loop(Arc::clone(shared), listener));
+        spawn_critical("search for rival clusters", probe::probe_loop(Arc::clone(shared)));
         drop(entered);
         shared.dial_members(&shared.me().membership);
     }

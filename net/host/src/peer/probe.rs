@@ -1,43 +1,108 @@
-//! Finds out which of the configured peers belong to another cluster or recovery epoch.
+//! Exchanges handshakes with nodes that are not members, to find rival clusters.
 
 use super::address::Addresses;
 use super::dial::{self, DialTarget};
 use super::fault::PeerFault;
 use super::remote::Peer;
-use super::{PeerAddress, Peers, Shared};
-use holdfast_consensus::ClusterId;
-use holdfast_consensus::handshake::HelloRefusal;
+use super::{PEERS_MAX, Peers, Shared};
+use crate::clock;
+use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::SendLane;
+use holdfast_consensus::rivals::{Rivals, is_restored};
+use holdfast_consensus::wire::Introduction;
 use holdfast_env as env;
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 /// A peer that times out may be starting, so it is tried this often.
 const ATTEMPTS: usize = 3;
+const PROBE_EVERY: Duration = Duration::from_secs(1);
 
-impl Peers {
-    /// Connects once to each other node in `initial_members`, member or not, and returns why it was rejected.
-    ///
-    /// A rejection names the peer's recovery epoch only if the cluster ids match, so this node presents the id
-    /// `cluster`. It presents its own epoch, so no peer admits it.
-    #[doc(hidden)]
-    pub async fn probe_listed(&self, cluster: ClusterId) -> Vec<HelloRefusal> {
-        let me = self.me().name;
-        let others = self.shared.setup.listed.iter().filter(|at| at.name != me);
-        let probes =
-            others.map(|at| env::spawn(probe(Arc::clone(&self.shared), at.clone(), cluster)));
-        env::join_all(probes.collect()).await.into_iter().flatten().collect()
+/// Names and addresses.
+type Targets = BTreeSet<(String, String)>;
+
+/// What handshakes have shown about rival clusters.
+#[derive(Debug)]
+pub(super) struct Sightings {
+    rivals: Mutex<Rivals>,
+    /// `initial_members`, and the peers that rivals have named.
+    targets: Mutex<Targets>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Sightings {
+    pub(super) fn new(listed: &[super::PeerAddress]) -> Self {
+        Self {
+            rivals: Mutex::new(Rivals::new(listed.iter().map(|at| at.name.clone()).collect())),
+            targets: Mutex::new(
+                listed.iter().map(|at| (at.name.clone(), at.address.clone())).collect(),
+            ),
+        }
+    }
+
+    pub(super) fn record(&self, me: &Hello, peer: &Hello, introduction: &Introduction) {
+        if lock(&self.rivals).observe(clock::now(), me, peer) {
+            let mut targets = lock(&self.targets);
+            let room = PEERS_MAX.saturating_sub(targets.len());
+            targets.extend(introduction.others.iter().take(room).cloned());
+        }
     }
 }
 
-async fn probe(shared: Arc<Shared>, at: PeerAddress, cluster: ClusterId) -> Option<HelloRefusal> {
-    let peer = Peer::new(&at.name, Addresses::new(None, None));
-    let target = DialTarget { address: &at.address, at: None };
-    for _ in 0..ATTEMPTS {
-        match dial::open_as(&shared, &peer, target, SendLane::Urgent, Some(cluster)).await {
-            Err(PeerFault::Refused(refusal)) => return Some(refusal),
-            Err(PeerFault::Timeout(_)) => {}
-            Ok(_) | Err(_) => break,
+impl Peers {
+    pub(crate) fn rivals(&self) -> MutexGuard<'_, Rivals> {
+        lock(&self.shared.sightings.rivals)
+    }
+
+    /// The rivals because of which this member must not serve.
+    pub(crate) fn displacing(&self) -> BTreeSet<String> {
+        let me = self.shared.me.read().unwrap_or_else(PoisonError::into_inner);
+        self.rivals().displacing(clock::now(), &me.0)
+    }
+
+    /// Connects once to each target, and then to those that they have named.
+    pub(crate) async fn probe(&self) {
+        let listed = targets(&self.shared);
+        probe_all(Arc::clone(&self.shared), listed.clone()).await;
+        probe_all(Arc::clone(&self.shared), &targets(&self.shared) - &listed).await;
+    }
+}
+
+/// The source of a restored member may return at any time, and may not know the member's address.
+pub(super) async fn probe_loop(shared: Arc<Shared>) {
+    let mut closed = shared.closed.subscribe();
+    while env::timeout(PROBE_EVERY, closed.wait_for(|closed| *closed)).await.is_err() {
+        if is_restored(&shared.me()) {
+            // An unreachable node must not delay the next handshake with the others.
+            env::spawn(probe_all(Arc::clone(&shared), targets(&shared)));
         }
     }
-    None
+}
+
+/// Members are left out, because they are dialled anyway.
+fn targets(shared: &Shared) -> Targets {
+    let (me, mut all) = (shared.me(), lock(&shared.sightings.targets).clone());
+    all.retain(|(name, _)| *name != me.name && me.membership.names.values().all(|it| it != name));
+    all
+}
+
+async fn probe_all(shared: Arc<Shared>, targets: Targets) {
+    let probes = targets.into_iter().map(|at| env::spawn(probe(Arc::clone(&shared), at)));
+    env::join_all(probes.collect()).await;
+}
+
+/// The handshake itself records a rival.
+async fn probe(shared: Arc<Shared>, (name, address): (String, String)) {
+    let peer = Peer::new(&name, Addresses::new(None, None));
+    let target = DialTarget { address: &address, at: None };
+    for _ in 0..ATTEMPTS {
+        let opened = dial::open(&shared, &peer, target, SendLane::Urgent).await;
+        if !matches!(opened, Err(PeerFault::Timeout(_))) {
+            break;
+        }
+    }
 }

@@ -8,10 +8,9 @@ use super::clones::Process;
 use super::envelope::{Envelope, Verdict, WireLane};
 use super::fault::PeerFault;
 use super::frames::{read_envelope, write_envelope};
+use super::probe::Sightings;
 use holdfast_consensus::handshake::{Hello, HelloRefusal, NEWEST_PROTOCOL, admit, speaks};
-use holdfast_consensus::rivals::Rivals;
 use holdfast_consensus::wire::{Introduction, decode_introduction, encode_introduction};
-use std::sync::{Mutex, PoisonError};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// The state of a connection after a successful handshake.
@@ -44,13 +43,13 @@ pub(super) struct LocalHello<'a> {
     pub(super) token: Option<&'a Token>,
     pub(super) me: Hello,
     pub(super) introduction: Introduction,
-    pub(super) rivals: Option<&'a Mutex<Rivals>>,
+    pub(super) rivals: Option<&'a Sightings>,
 }
 
 impl LocalHello<'_> {
-    fn meet(&self, peer: &Hello) {
+    fn meet(&self, peer: &Hello, introduction: &Introduction) {
         if let Some(rivals) = self.rivals {
-            rivals.lock().unwrap_or_else(PoisonError::into_inner).observe(&self.me, peer);
+            rivals.record(&self.me, peer, introduction);
         }
     }
 }
@@ -100,7 +99,7 @@ pub(super) async fn dialer<S: AsyncRead + AsyncWrite + Unpin>(
         other => return Err(fault_from(other, "a hello")),
     };
     write_envelope(stream, &hello_envelope(&local_hello, Side::Dialer, &nonces, lane)?).await?;
-    local_hello.meet(&peer);
+    local_hello.meet(&peer, &introduction);
     let me = local_hello.me;
     let theirs = match read_envelope(stream).await? {
         Envelope::Verdict(Verdict::Admitted) => Admission::Admitted,
@@ -170,7 +169,7 @@ pub(super) async fn listener<
         }
         _ => return Err(PeerFault::Unexpected("a hello")),
     };
-    local_hello.meet(&peer);
+    local_hello.meet(&peer, &introduction);
     let me = local_hello.me;
     let checked = match check_admission(&me, &peer) {
         Ok(Admission::Admitted) => {

@@ -1,64 +1,80 @@
 //! The files of restores and recoveries. The metadata node uses the public items too.
 
+use super::INCOMPLETE;
+use crate::clock;
 use crate::error::HostError;
-use crate::peer::Peers;
+use crate::rivals::{RESTORED, SOURCE};
 use holdfast_consensus::fault::StoreFault;
-use holdfast_consensus::handshake::HelloRefusal;
 use holdfast_consensus::traits::{LogStore, SNAPSHOT_CHUNK_MAX, SnapshotSink, SnapshotStore};
 use holdfast_consensus::{ClusterId, Membership};
 use holdfast_durable::internal::Backup;
 use holdfast_log::restore::restored_index;
-use holdfast_log::{DataDir, Disk, HomeError, RealDisk, remedy, whole};
-use serde::{Deserialize, Serialize};
+use holdfast_log::{DataDir, Disk, HomeError, Overlay, RealDisk, RealFile, remedy};
 use std::fmt::Display;
 use std::io;
+use std::path::{Path, PathBuf};
 
 /// The record of an unfinished recovery. No member starts while it exists.
 pub(super) const RECOVERY: &str = "recovery.json";
-/// Holds the [`Source`] of a restored member until its first start.
-pub const RESTORED: &str = "restored.json";
-/// The size limit for reading either file.
-pub(super) const RECORD_MAX: u64 = 64 << 10;
+/// The size limit for reading it.
+pub(super) const RECORD_MAX: u64 = 1 << 20;
+/// The state that an unfinished recovery restores.
+pub const IMAGE: &str = "recovery.image";
+/// The changes to one file that a preview keeps in memory.
+const PREVIEW_BYTES: usize = 16 << 20;
 /// The prefix of the numbered folders. A directory can be recovered several times.
 const FOLDER: &str = "before-recovery-";
-/// The old member's files. The identity is moved first, because older builds do not start without
-/// it.
-const OLD_FILES: [&str; 8] =
-    ["identity", "formed", "held", "peers", "peers.new", "store", "snap", "log"];
+/// A member's files besides its identity. A new member can start once the last one is gone.
+const OLD_FILES: [&str; 10] =
+    ["formed", "held", "peers", "peers.new", "promise", SOURCE, "exported", "store", "snap", "log"];
+/// The rest of its Raft state: additional groups, its cluster's access policy, and the files of restores and recoveries.
+const OTHER_STATE: [&str; 7] =
+    ["groups", "access.json", "import.incomplete", INCOMPLETE, RESTORED, RECOVERY, IMAGE];
 
-/// The cluster and recovery epoch that a state was restored from.
-#[derive(Serialize, Deserialize)]
-pub struct Source {
-    /// The cluster.
-    pub cluster: ClusterId,
-    /// Its recovery epoch.
-    pub epoch: u64,
+/// A view of a locked directory whose changes never reach it.
+pub fn preview(disk: &RealDisk) -> io::Result<Overlay<RealDisk>> {
+    Overlay::with_scratch(disk.clone(), PREVIEW_BYTES, disk.root().to_owned(), temporary_file)
 }
 
-impl Source {
-    /// The name of the peer, unless it is a survivor of the source cluster.
-    fn conflicting_peer<'a>(&self, refusal: &'a HelloRefusal) -> Option<&'a str> {
-        match refusal {
-            HelloRefusal::Cluster { name, .. } => Some(name),
-            HelloRefusal::Epoch { name, theirs, .. } if *theirs != self.epoch => Some(name),
-            _ => None,
-        }
+/// Creates a file without a name. `/tmp` may use memory, and in a container only `data_dir` may be writable.
+fn temporary_file(data_dir: &Path) -> io::Result<RealFile> {
+    let name = format!("holdfast-{:016x}.tmp", clock::random_u64()?);
+    let create = |dir: PathBuf| {
+        let disk = holdfast_env::open_disk(&dir)?;
+        disk.create_private(&name).and_then(|file| disk.unlink(&name).map(|()| file))
+    };
+    match std::env::var_os("TMPDIR") {
+        Some(dir) => create(dir.into()),
+        None => create("/var/tmp".into())
+            .or_else(|_| create("/tmp".into()))
+            .or_else(|_| create(data_dir.into())),
     }
 }
 
-/// At the first start after a restore, returns a listed peer that runs a cluster of its own. A member listens before it
-/// calls this, so of two restored members that can reach each other, at least one finds the other.
-pub async fn find_rival(disk: &RealDisk, peers: &Peers) -> io::Result<Option<String>> {
-    let Some(text) = whole::read(disk, RESTORED, RECORD_MAX)? else { return Ok(None) };
-    // With a corrupt marker, every foreign peer counts.
-    let source: Source = serde_json::from_slice(&text)
-        .unwrap_or_else(|_| Source { cluster: peers.me().cluster, epoch: 0 });
-    let refusals = peers.probe_listed(source.cluster).await;
-    if let Some(peer) = refusals.iter().find_map(|refusal| source.conflicting_peer(refusal)) {
-        return Ok(Some(peer.to_owned()));
-    }
-    disk.unlink(RESTORED)?;
-    disk.sync_dir("").map(|()| None)
+/// True if a member has used this directory. Names such as `log` and `snap` do not show that: `/var` has them too.
+pub fn is_data_dir(disk: &RealDisk) -> io::Result<bool> {
+    let files = [
+        "identity",
+        "formed",
+        "lock",
+        "log/newest",
+        "store/meta.redb",
+        "data/volume",
+        "import.incomplete",
+    ];
+    Ok(last_folder(disk)? > 0 || files.iter().any(|name| disk.inode(name).is_ok()))
+}
+
+/// Those of a member's files and of `more` that exist, in the order in which they are moved. The identity is first,
+/// because the rest does not start without it.
+fn old_files<'a>(disk: &RealDisk, more: &[&'a str]) -> io::Result<Vec<&'a str>> {
+    let names = [&["identity"], more, &OLD_FILES].concat().into_iter();
+    names.filter_map(|name| exists(disk, name).map(|it| it.then_some(name)).transpose()).collect()
+}
+
+/// The files and folders that [`set_aside`] would move.
+pub fn raft_state(disk: &RealDisk) -> io::Result<Vec<&'static str>> {
+    old_files(disk, &OTHER_STATE)
 }
 
 /// Returns the highest folder number, or zero. An operator may have removed older folders.
@@ -82,18 +98,39 @@ fn move_into(disk: &RealDisk, name: &str, aside: &str) -> io::Result<()> {
     }
 }
 
-/// Moves what is left of the old member, and of a new one that was interrupted, into a new folder.
-/// `group` is the directory of an additional group that moves too.
-pub fn set_aside(disk: &RealDisk, group: Option<&str>) -> io::Result<()> {
-    let aside = format!("{FOLDER}{}", last_folder(disk)?.saturating_add(1));
+/// Moves the files of group 0, and `more`, into a numbered folder. Returns it, unless there were none.
+pub(super) fn move_old_files(disk: &RealDisk, more: &[&str]) -> io::Result<Option<String>> {
+    let (names, last) = (old_files(disk, more)?, last_folder(disk)?);
+    if names.is_empty() {
+        // An interrupted call may not have synced its last move.
+        return disk.sync_dir("").map(|()| None);
+    }
+    // An interrupted call is continued in its folder, so that a member's files stay together.
+    let mut is_new = last == 0 || names.contains(&"identity");
+    for name in names.iter().chain(&["log"]) {
+        is_new |= exists(disk, &format!("{FOLDER}{last}/{name}"))?;
+    }
+    let aside = format!("{FOLDER}{}", last.saturating_add(is_new.into()));
     disk.make_private_dir(&aside)?;
     disk.sync_dir("")?;
-    OLD_FILES.into_iter().chain(group).try_for_each(|name| move_into(disk, name, &aside))
+    names.iter().try_for_each(|name| move_into(disk, name, &aside))?;
+    Ok(Some(aside))
+}
+
+/// Moves the Raft state of every group of a stopped member into a numbered folder, without reading it. Other files stay.
+/// Returns the folder, or `None` if there was no state. After an interruption, call it again.
+pub fn set_aside(disk: &RealDisk) -> Result<Option<String>, HostError> {
+    let (_lock, failed) = (lock(disk)?, failed(disk));
+    if !is_data_dir(disk).map_err(&failed)? && !raft_state(disk).map_err(&failed)?.is_empty() {
+        return Err(rejected(disk, "holds no member; check the path"));
+    }
+    move_old_files(disk, &OTHER_STATE).map_err(failed)
 }
 
 /// Moves more files to those that were last set aside, and returns their folder.
 pub fn add_to_old_files(disk: &RealDisk, names: &[&str]) -> io::Result<String> {
-    let aside = format!("{FOLDER}{}", last_folder(disk)?);
+    let aside = format!("{FOLDER}{}", last_folder(disk)?.max(1));
+    disk.make_private_dir(&aside)?;
     names.iter().try_for_each(|name| move_into(disk, name, &aside))?;
     Ok(aside)
 }
@@ -121,16 +158,20 @@ pub(super) fn seed(
     Ok(home.bootstrap_from_snapshot(cluster, epoch, &snapshot)?)
 }
 
-pub(super) fn exists(disk: &RealDisk, path: &str) -> io::Result<bool> {
+/// True if there is a file, folder or link at `path`.
+pub fn exists(disk: &RealDisk, path: &str) -> io::Result<bool> {
     match disk.is_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         found => found.map(|_| true),
     }
 }
 
-pub(super) fn lock(disk: &RealDisk) -> Result<Box<dyn Send + Sync>, HostError> {
-    disk.lock("lock").map_err(|error| match error.kind() {
-        io::ErrorKind::WouldBlock => rejected(disk, "is in use; stop its member first"),
+/// Locks the directory without writing. See [`RealDisk::exclusive`].
+pub fn lock(disk: &RealDisk) -> Result<(Box<dyn Send + Sync>, RealDisk), HostError> {
+    disk.exclusive("lock").map_err(|error| match error.kind() {
+        io::ErrorKind::WouldBlock => {
+            rejected(disk, "is in use by another process; stop its member first")
+        }
         _ => failed(disk)(error),
     })
 }

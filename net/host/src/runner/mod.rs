@@ -115,6 +115,8 @@ pub(crate) struct Runner<M: StateMachine> {
     stopped: Option<StopReason>,
     /// Why the member must be fenced when the loop ends.
     rolled_back: Option<String>,
+    /// Why no call is accepted, while a rival cluster takes precedence.
+    displaced: Option<String>,
     /// The loop itself panicked, so the replica must not be called again.
     is_poisoned: bool,
     handover: Option<Handover>,
@@ -154,6 +156,7 @@ impl<M: StateMachine> Runner<M> {
             log_limiter: LogLimiter::default(),
             stopped: None,
             rolled_back: None,
+            displaced: None,
             is_poisoned: false,
             handover: None,
             publish_at: None,
@@ -161,6 +164,7 @@ impl<M: StateMachine> Runner<M> {
         };
         runner.link.configured(&runner.names);
         runner.check_for_rollback();
+        runner.check_for_rivals();
         runner.burst.push(ReplicaInput::Wake);
         runner.step();
         // Invariant: a running replica has published whether it is fenced. Otherwise tasks would write to its directory.
@@ -195,6 +199,7 @@ impl<M: StateMachine> Runner<M> {
         // The deletion guard reads the time of the last leader contact, so the status must stay
         // fresh without traffic.
         let is_stale = inputs.is_empty() && self.now >= self.published_at + REFRESH;
+        self.check_for_rivals();
         for input in inputs.drain(..) {
             if !self.take(input) {
                 return None;
@@ -223,9 +228,25 @@ impl<M: StateMachine> Runner<M> {
         }))
     }
 
+    fn check_for_rivals(&mut self) {
+        let displaced = self.link.host.displacement();
+        if displaced == self.displaced {
+            return;
+        }
+        match &displaced {
+            _ if self.link.group != 0 => {}
+            Some(why) => tracing::error!("{why}"),
+            None => tracing::info!("the other cluster has stopped, so this member serves"),
+        }
+        (self.displaced, self.publish_at) = (displaced, Some(0));
+    }
+
     /// Adds an input to the next step. Returns false if the loop must end immediately.
     fn take(&mut self, input: Input) -> bool {
         match input {
+            Input::Peer(PeerEvent::Message { message, .. })
+                if self.displaced.is_some() && message.is_call() => {}
+            Input::Request(pending) if self.displaced.is_some() => pending.not_leader(),
             Input::Peer(PeerEvent::Message { from, message, permit }) => {
                 drop(permit);
                 self.link.received(from, &message);
@@ -256,8 +277,9 @@ impl<M: StateMachine> Runner<M> {
     fn call(&mut self, call: ClientCall) {
         let ClientCall { call, term, deadline, reply, called, is_batched, permit } = call;
         self.handle.metrics.inbox_depth.fetch_sub(1, Ordering::Relaxed);
-        if self.is_stopping() {
-            if !reply.reject(Refusal::Stopping) {
+        let displaced = self.displaced.as_ref().map(|_| Refusal::NotLeader { hint: None });
+        if let Some(why) = self.is_stopping().then_some(Refusal::Stopping).or(displaced) {
+            if !reply.reject(why) {
                 self.handle.metrics.event("caller_left");
             }
             return;
@@ -407,6 +429,7 @@ impl<M: StateMachine> Runner<M> {
         if let Some(why) = status.not_ready.as_mut().filter(|_| status.leader.is_none()) {
             why.push_str(&reach::unreachable_hint(&self.link.host.peers.missed()));
         }
+        status.not_ready = self.displaced.clone().or(status.not_ready);
         if self.replica.core().membership().0 <= status.commit {
             self.past_members.values_mut().for_each(|at| *at = at.or(Some(self.now)));
             self.past_members.extend(status.membership.names.keys().map(|id| (*id, None)));

@@ -173,6 +173,7 @@ impl Startup {
     ) -> Result<bool, E> {
         // A new member has not voted or acknowledged anything, so it cannot have been rolled back.
         if directory.is_formed() {
+            self.host.look_for_rivals(&self.disk).await?;
             Ok(self.check_for_rollback(directory).await?)
         } else {
             self.bootstrap(directory, on_bootstrap).await

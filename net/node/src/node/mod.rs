@@ -10,6 +10,8 @@ pub(crate) mod history;
 pub mod levels;
 mod log_time;
 pub(crate) mod observe;
+#[doc(hidden)]
+pub mod owners;
 mod partitions;
 #[doc(hidden)]
 pub mod passes;
@@ -22,6 +24,8 @@ pub mod rules;
 pub mod store;
 #[doc(hidden)]
 pub mod streams;
+#[doc(hidden)]
+pub mod survey;
 pub(crate) mod worker;
 
 pub use error::NodeError;
@@ -97,6 +101,7 @@ pub struct Node {
     report: RwLock<Arc<Report>>,
     partitions: RwLock<Option<Partitions>>,
     passes: Mutex<Passes>,
+    survey: Mutex<survey::Cache>,
     /// The file with the keys for the credentials of remotes.
     remote_keys: OnceLock<PathBuf>,
     /// In bytes.
@@ -166,6 +171,7 @@ impl Node {
             report: RwLock::default(),
             partitions: RwLock::default(),
             passes: Mutex::default(),
+            survey: Mutex::default(),
             remote_keys: remote_keys.map_or_else(OnceLock::new, OnceLock::from),
             read_age: age::ReadAge::default(),
             log_clock: log_time::LogClock::default(),

@@ -1,17 +1,20 @@
 //! Disaster recovery: starts a new history from an image, or from the directory of a surviving member.
 
 pub mod etcd_file;
+mod import;
 pub mod offline;
 pub mod recover;
 
-use crate::startup::restored;
+pub use import::{import, import_named};
+
 use holdfast_consensus::{ClusterId, MemberId};
 use holdfast_env as env;
 use holdfast_fsm::backup::{self, BackupError, Contents, RestoredIdentity};
 use holdfast_fsm::header::Header;
-use holdfast_host::clock;
+use holdfast_host::restore::files;
+use holdfast_host::{HostError, clock, rivals};
 use holdfast_log::home::group_dir;
-use holdfast_log::{HomeError, HomeOptions, LogOptions};
+use holdfast_log::{HomeError, HomeOptions, LogOptions, RealDisk};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -55,6 +58,41 @@ impl From<BackupError> for RestoreError {
     }
 }
 
+impl From<HostError> for RestoreError {
+    fn from(error: HostError) -> Self {
+        match error {
+            HostError::Directory(HomeError::Refused(why)) => Self::Rejected(why),
+            HostError::Disk { dir, error } => recover::undone(dir.as_ref(), &error),
+            other => Self::Environment(other.to_string()),
+        }
+    }
+}
+
+/// Moves the Raft state of every group of a stopped node into a numbered folder. Partition records stay in place.
+/// Returns the name of the folder, or `None` if there was no state. After an interruption, call it again.
+pub fn set_aside(dir: &Path) -> Result<Option<String>, RestoreError> {
+    Ok(files::set_aside(&open_owned(dir)?)?)
+}
+
+fn open_owned(dir: &Path) -> Result<RealDisk, RestoreError> {
+    owned(dir)?;
+    env::open_disk(dir).map_err(|e| unusable(dir, &e))
+}
+
+fn unusable(dir: &Path, error: &dyn std::fmt::Display) -> RestoreError {
+    RestoreError::Environment(format!("data directory {}: {error}", dir.display()))
+}
+
+/// Converts an error, and names the image if that is the cause.
+fn of_image(name: impl std::fmt::Display, error: BackupError) -> RestoreError {
+    match error {
+        BackupError::Image(_) | BackupError::Read(_) => {
+            RestoreError::from(error).map(|why| format!("{name}: {why}"))
+        }
+        other => other.into(),
+    }
+}
+
 /// The identity of the history that a restored member starts.
 #[derive(Copy, Clone, Debug)]
 pub struct History {
@@ -71,14 +109,29 @@ pub fn restore(
     name: &str,
     new: History,
 ) -> Result<Contents, BackupError> {
+    let disk = env::create_disk(dir).map_err(|e| HomeError::Disk(e.to_string()))?;
+    restore_on(image, &disk, name, new)
+}
+
+/// Like [`restore`], on a disk that may be locked already.
+fn restore_on(
+    image: &mut dyn Read,
+    root: &RealDisk,
+    name: &str,
+    new: History,
+) -> Result<Contents, BackupError> {
+    let dir = root.root();
     let unusable = |e: io::Error| BackupError::Home(HomeError::Disk(e.to_string()));
     backup::restore(image, |header: &Header| {
         let epoch = match header.group {
-            0 => restored::mark(dir, header).map(|()| new.epoch),
+            0 => rivals::mark(root, header.cluster, header.epoch).map(|()| new.epoch),
             _ => nonzero(),
         };
         let (epoch, options) = (epoch.map_err(unusable)?, home(name.to_owned()).map_err(unusable)?);
-        let disk = env::create_disk(&dir.join(group_dir(header.group))).map_err(unusable)?;
+        let disk = match header.group {
+            0 => root.clone(),
+            group => env::create_disk(&dir.join(group_dir(group))).map_err(unusable)?,
+        };
         let cluster = new.cluster.unwrap_or(header.cluster);
         Ok((disk, options, RestoredIdentity { cluster, epoch, state_epoch: clock::wall_millis() }))
     })

@@ -2,8 +2,6 @@
 
 mod builder;
 mod private;
-#[doc(hidden)]
-pub mod restored;
 mod start;
 mod walk;
 

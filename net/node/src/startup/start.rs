@@ -1,7 +1,6 @@
 //! The core thread of a node: opens the metadata store, runs it on the host, and closes it.
 
-use super::walk;
-use super::{private, restored};
+use super::{private, walk};
 use crate::node::history::History;
 use crate::node::store::{diverged, prepare_store, report_plan};
 use crate::node::worker::Worker;
@@ -81,9 +80,6 @@ async fn run_replica(
     startup: Startup,
     mut directory: Directory<RealDisk>,
 ) -> Result<(), NodeError> {
-    if directory.is_formed() {
-        restored::check(node).await?;
-    }
     // Every initial member records the bootstrap first, so that access to the new cluster depends neither on when a
     // node is killed nor on which one survives.
     if !startup.admit::<_, NodeError>(&mut directory, || node.auth.on_bootstrap()).await? {
@@ -152,7 +148,7 @@ fn warn_of_new_volume(storage: &PartitionStorage<RealDisk>, last: LogId) {
              `data`): this node continues with the new volume {}. Partitions on its previous \
              volume stay assigned to that volume and have no copy here. If you still have the \
              old `data` directory, stop this node, put it back in place of the new one, and \
-             start again. After an import this is expected",
+             start again. Keep the new one too if it has records",
             storage.volume().volume
         );
     }

@@ -212,13 +212,14 @@ impl Call {
     pub(super) async fn accept<M: Message>(&mut self, need: Need) -> Result<(Context, M)> {
         let cx = self.authenticate(need).await?;
         let bytes = self.read(LARGE_MAX).await?;
-        Ok((cx, self.format.decode(&bytes)?))
+        Ok((cx, self.api.incoming(self.format.decode(&bytes)?)?))
     }
 
     pub(super) fn requests<M: Message>(
         &mut self,
     ) -> impl Stream<Item = Result<M>> + Unpin + use<M> {
-        receive::many(self.format, take(&mut self.body))
+        let api = Arc::clone(&self.api);
+        receive::many(self.format, take(&mut self.body)).map(move |request| api.incoming(request?))
     }
 
     /// The size of the records that a response can have without a reservation.
@@ -238,7 +239,7 @@ impl Call {
 
     /// The response of a unary call.
     pub(super) fn reply<M: Message>(&self, message: M) -> Result<Response> {
-        let bytes = Bytes::from(self.format.encode(&[message], false));
+        let bytes = Bytes::from(self.format.encode(&[self.api.outgoing(message)?], false));
         let end = self.format.success();
         if bytes.len() <= SMALL {
             let bytes = counted(bytes, &self.slot);

@@ -6,6 +6,12 @@ macro_rules! messages {
     ($($(#[$doc:meta])* $message:ident { $($tag:tt $field:ident $($json:literal)?: $type:tt),* $(,)? })*) => {$(
         messages!(@struct [$(#[$doc])* $message] [] $($type $tag $field)*);
 
+        impl super::revisions::Revisions for $message {
+            fn translate(&mut self, _: &str, translate: &mut impl FnMut(&str, u64) -> u64) {
+                $(self.$field.translate(stringify!($field), translate);)*
+            }
+        }
+
         impl Json for $message {
             fn read(value: Value, _: Names) -> Result<Self, String> {
                 let Value::Object(fields) = value else { return Err("expected an object".to_owned()) };

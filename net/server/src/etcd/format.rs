@@ -2,6 +2,7 @@
 
 use super::api::Api;
 use super::json::Json;
+use super::revisions::Revisions;
 use super::status::{Code, Result, Status};
 use crate::sending::budget::Reservation;
 use crate::sending::{over_budget, with_common_headers};
@@ -21,8 +22,8 @@ const TEXT_MAX: usize = 1024;
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
-pub(super) trait Message: prost::Message + Json + Default + 'static {}
-impl<T: prost::Message + Json + Default + 'static> Message for T {}
+pub(super) trait Message: prost::Message + Json + Revisions + Default + 'static {}
+impl<T: prost::Message + Json + Revisions + Default + 'static> Message for T {}
 
 #[derive(Copy, Clone, PartialEq, Eq)]
 pub(super) enum Format {

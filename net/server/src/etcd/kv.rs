@@ -53,7 +53,7 @@ pub(super) async fn txn(mut call: Call) -> Result<Response> {
         if call.format == Format::Grpc {
             count_parts(&bytes, 0, &mut 0)?;
         }
-        call.format.decode(&bytes)?
+        call.api.incoming(call.format.decode(&bytes)?)?
     };
     let consistency = consistency(is_serializable(&request));
     let txn = transaction(request)?;

@@ -70,7 +70,7 @@ impl Pages {
         let Some(last) = records.last() else { return Ok(None) };
         range.keys.start = [&last.key[..], &[0]].concat().into();
         self.rest = more.then_some(range);
-        let kvs = records.into_iter().map(Record::from).collect();
+        let kvs = self.api.outgoing(records.into_iter().map(Record::from).collect())?;
         Ok(Some((RangeResponse { kvs, ..RangeResponse::default() }, reserved)))
     }
 
@@ -123,7 +123,7 @@ pub(super) async fn reply(
     pages.rest = Some(Range { revision: range.revision.or(Some(revision)), ..range });
     let head =
         RangeResponse { header: call.api.header(revision), count, ..RangeResponse::default() };
-    let opening = pages.clone().opening(&head).await?;
+    let opening = pages.clone().opening(&call.api.outgoing(head)?).await?;
     let records = stream::try_unfold((pages, true), move |(mut pages, is_first)| async move {
         let Some((page, reserved)) = pages.next().await? else { return Ok::<_, Status>(None) };
         let unsent = reserved.hold(encode(format, &page, is_first));

@@ -20,6 +20,7 @@ mod messages;
 mod methods;
 mod pacing;
 mod receive;
+mod revisions;
 mod snapshot;
 mod status;
 mod tracking;

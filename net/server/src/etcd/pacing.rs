@@ -18,6 +18,7 @@ pub(super) async fn encode<M: Message>(
     format: Format,
     messages: Vec<M>,
 ) -> Result<Vec<u8>> {
+    let messages = api.outgoing(messages)?;
     let bytes: usize = messages.iter().map(M::encoded_len).sum();
     let encoded = bytes * format.expansion();
     if encoded <= SMALL {

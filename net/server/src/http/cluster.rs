@@ -2,14 +2,21 @@
 
 use super::ApiError;
 use super::guard::Authenticated;
-use super::kv::DeleteQuery;
 use axum::Json;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use holdfast_node::error::Error;
 use holdfast_service::Service;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct EtcdQuery {
+    /// Give later writes a revision above this one. The API must be enabled already.
+    after_revision: Option<u64>,
+    timeout_ms: Option<u64>,
+}
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct EtcdEnabled {
@@ -20,9 +27,13 @@ pub(super) struct EtcdEnabled {
 pub(super) async fn enable_etcd(
     State(service): State<Service>,
     Authenticated(cx): Authenticated,
-    query: Result<Query<DeleteQuery>, QueryRejection>,
+    query: Result<Query<EtcdQuery>, QueryRejection>,
 ) -> Result<Json<EtcdEnabled>, ApiError> {
-    let cx = cx.with_timeout(query?.timeout_ms);
-    let revision = service.enable_history(&cx).await.map_err(Error::from)?;
-    Ok(Json(EtcdEnabled { revision }))
+    let Query(EtcdQuery { after_revision, timeout_ms }) = query?;
+    let cx = cx.with_timeout(timeout_ms);
+    let revision = match after_revision {
+        Some(last) => service.skip_revisions(&cx, last).await,
+        None => service.enable_history(&cx).await,
+    };
+    Ok(Json(EtcdEnabled { revision: revision.map_err(Error::from)? }))
 }

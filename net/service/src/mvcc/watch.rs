@@ -2,8 +2,8 @@
 
 use super::rights::must_access;
 use super::{
-    Failure, Head, KeyRange, Notification, Rejection, Retention, WatchRejection, WatchRequest,
-    Watchers,
+    Failure, Head, KeyRange, Notification, Rejection, Retention, Skips, WatchRejection,
+    WatchRequest, Watchers,
 };
 use crate::watch::{PROGRESS_EVERY, confirm_current};
 use crate::{Context, Need, Service};
@@ -65,6 +65,8 @@ struct Session {
     retention: Retention,
     /// The newest head that this stream has seen.
     head: Head,
+    /// The translation with which the watchers got their positions.
+    skips: Skips,
     published: watch::Receiver<Head>,
     next_tick: Instant,
     memory: OwnedSemaphorePermit,
@@ -89,6 +91,7 @@ impl Session {
         let memory = history.reserve(STREAM_BYTES).ok_or_else(out_of_memory)?;
         Ok(Self {
             service: service.clone(),
+            skips: service.revision_skips()?,
             published: history.follow_revisions(),
             head: service.history(&cx)?,
             history,
@@ -107,6 +110,12 @@ impl Session {
         loop {
             let published = *self.published.borrow_and_update();
             self.advance(published);
+            if self.service.revision_skips().is_ok_and(|skips| skips != self.skips) {
+                return Err(Error::unavailable(
+                    "an import has skipped revisions; resume the watch",
+                )
+                .into());
+            }
             let mut wake_at = self.next_tick;
             if self.watchers.wanted(&self.head).is_none() {
                 wake_at = wake_at.min(self.keep_resumable());

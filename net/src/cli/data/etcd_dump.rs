@@ -7,6 +7,17 @@ use serde_json::Value;
 use std::fmt;
 use std::io::BufRead;
 
+pub(super) enum Item {
+    /// The revision of a response, which etcd writes before the keys.
+    Revision(u64),
+    Key(Record),
+}
+
+/// The revision in the header of a response.
+pub(super) fn revision(header: &Value) -> Option<u64> {
+    header["revision"].as_u64().or_else(|| header["revision"].as_str()?.parse().ok())
+}
+
 /// A key of the dump. etcd omits fields that are empty or zero.
 #[derive(Deserialize)]
 pub(super) struct Record {
@@ -30,11 +41,11 @@ fn is_not_zero<'de, D: Deserializer<'de>>(from: D) -> Result<bool, D::Error> {
     number.map(|id| id != 0.0).ok_or_else(|| Error::custom("a lease is not a number"))
 }
 
-/// Passes each key to `visit`, until that returns false. The input may hold several responses, such as the pages of a
+/// Passes each item to `visit`, until that returns false. The input may hold several responses, such as the pages of a
 /// large range. It is an error if the last one says that more keys follow.
 pub(super) fn read(
     mut input: impl BufRead,
-    mut visit: impl FnMut(Record) -> bool,
+    mut visit: impl FnMut(Item) -> bool,
 ) -> Result<(), serde_json::Error> {
     match input.fill_buf().map_err(serde_json::Error::io)? {
         [0xef, 0xbb, 0xbf, ..] => input.consume(3),
@@ -56,7 +67,7 @@ pub(super) fn read(
 }
 
 /// Visits one response, and returns its field `more`.
-struct Response<'a>(&'a mut dyn FnMut(Record) -> bool);
+struct Response<'a>(&'a mut dyn FnMut(Item) -> bool);
 
 impl<'de> Visitor<'de> for Response<'_> {
     type Value = bool;
@@ -73,6 +84,13 @@ impl<'de> Visitor<'de> for Response<'_> {
                     map.next_value_seed(Records(self.0))?;
                     has_keys = true;
                 }
+                "header" => {
+                    if revision(&map.next_value()?).is_some_and(|it| !(self.0)(Item::Revision(it)))
+                    {
+                        return Err(Error::custom("the import has stopped"));
+                    }
+                    others.push(field);
+                }
                 "more" => more = map.next_value()?,
                 _ => {
                     map.next_value::<IgnoredAny>()?;
@@ -85,7 +103,7 @@ impl<'de> Visitor<'de> for Response<'_> {
     }
 }
 
-struct Records<'a>(&'a mut dyn FnMut(Record) -> bool);
+struct Records<'a>(&'a mut dyn FnMut(Item) -> bool);
 
 impl<'de> DeserializeSeed<'de> for Records<'_> {
     type Value = ();
@@ -104,7 +122,7 @@ impl<'de> Visitor<'de> for Records<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut records: A) -> Result<(), A::Error> {
         while let Some(record) = records.next_element()? {
-            if !(self.0)(record) {
+            if !(self.0)(Item::Key(record)) {
                 return Err(Error::custom("the import has stopped"));
             }
         }

@@ -1,8 +1,8 @@
 //! `holdfast kv import-etcd`. It writes through etcd's JSON gateway, because `/v1` accepts only smaller keys and values.
 
-use super::super::ask::{Ask, ask_identified, expect_success};
+use super::super::ask::{Ask, ask, ask_identified, expect_success};
 use super::super::{ClientArgs, Failure, print_line};
-use super::etcd_dump::{self, Record};
+use super::etcd_dump::{self, Item, Record};
 use super::values::shown;
 use base64ct::{Base64, Encoding};
 use holdfast_fsm::mvcc::{KEY_MAX, OPS_MAX, REQUEST_BYTES_MAX, Rejection};
@@ -34,6 +34,9 @@ pub(in super::super) struct ImportArgs {
     /// Count the keys that would be imported, and change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Fail if revisions cannot continue above those of etcd [default: warn]
+    #[arg(long)]
+    strict: bool,
     #[command(flatten)]
     pub(super) client: ClientArgs,
 }
@@ -90,12 +93,22 @@ fn summary(counts: &Counts, dry_run: bool) -> String {
 
 async fn copy(args: &ImportArgs, counts: &mut Counts) -> Result<(), Failure> {
     // An empty transaction checks the endpoint before anything is written to it.
-    write(args, &[], counts).await?;
+    let mut revision = write(args, &[], counts).await?;
     let (file, (sender, mut records)) = (args.file.clone(), mpsc::channel(READ_AHEAD));
     // Unlike a blocking task, a thread that waits for input does not delay the exit after a failed write.
     let reader = std::thread::spawn(move || read(&file, &sender));
     let (mut batch, mut bytes, mut has_values) = (Vec::<Record>::new(), 0, false);
-    while let Some(record) = records.recv().await {
+    while let Some(item) = records.recv().await {
+        let record = match item {
+            Item::Key(record) => record,
+            Item::Revision(last) => {
+                if last > revision && !args.dry_run {
+                    skip_revisions(args, last).await?;
+                    revision = last;
+                }
+                continue;
+            }
+        };
         has_values |= !record.value.is_empty();
         // A comparison repeats the key.
         let size = record.value.len() + record.key.len() * if args.overwrite { 1 } else { 2 };
@@ -125,7 +138,22 @@ async fn copy(args: &ImportArgs, counts: &mut Counts) -> Result<(), Failure> {
     Ok(())
 }
 
-fn read(file: &Path, records: &mpsc::Sender<Record>) -> Result<(), Failure> {
+/// That takes an administrator, and every member must support it.
+async fn skip_revisions(args: &ImportArgs, last: u64) -> Result<(), Failure> {
+    let path = format!("/v1/cluster/etcd?after_revision={last}");
+    let request = Ask { method: Method::POST, path: &path, body: bytes::Bytes::new() };
+    let Err(mut failure) = ask(&args.client, request).await.and_then(expect_success) else {
+        return Ok(());
+    };
+    failure.message = format!("revisions cannot continue above {last}: {}", failure.message);
+    if args.strict || failure.status != 1 {
+        return Err(failure);
+    }
+    say(format_args!("{failure}; restart every client, so that none keeps a revision of etcd"));
+    Ok(())
+}
+
+fn read(file: &Path, records: &mpsc::Sender<Item>) -> Result<(), Failure> {
     let is_stdin = file == Path::new("-");
     let name = if is_stdin { "standard input".into() } else { file.to_string_lossy() };
     let unreadable = |e: io::Error| Failure::environment(format!("cannot read {name}: {e}"));
@@ -155,8 +183,8 @@ fn rejection(key: &[u8], size: usize) -> Option<Rejection> {
     }
 }
 
-/// Writes the keys in one transaction, with a nested one for each key.
-async fn write(args: &ImportArgs, batch: &[Record], counts: &mut Counts) -> Result<(), Failure> {
+/// Writes the keys in one transaction, with a nested one for each key. Returns the revision.
+async fn write(args: &ImportArgs, batch: &[Record], counts: &mut Counts) -> Result<u64, Failure> {
     let operation = |record: &Record| {
         let [key, value] = [&record.key, &record.value].map(|bytes| Base64::encode_string(bytes));
         let put = (!args.dry_run).then(|| json!({ "request_put": { "key": key, "value": value } }));
@@ -185,5 +213,5 @@ async fn write(args: &ImportArgs, batch: &[Record], counts: &mut Counts) -> Resu
     let imported = results.iter().filter(|it| it["response_txn"]["succeeded"] == true).count();
     counts.imported += imported;
     counts.existing += batch.len() - imported;
-    Ok(())
+    Ok(etcd_dump::revision(&response["header"]).unwrap_or(0))
 }

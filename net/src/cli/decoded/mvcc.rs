@@ -5,13 +5,21 @@ use super::{bytes, quoted};
 use holdfast_fsm::command::{Envelope, kind};
 use holdfast_fsm::mvcc::{
     Comparison, KeyRange, LeaseId, MvccCommand, Op, Operand, Put, RangeEnd, Relation, Retention,
-    Txn,
+    SkipRevisions, Txn,
 };
 use serde_json::{Value, json};
 
 pub(super) fn open(command: &[u8]) -> Option<MvccCommand> {
     let envelope = Envelope::open(command).ok().filter(|envelope| envelope.kind == kind::MVCC)?;
     MvccCommand::open(&envelope).ok()
+}
+
+/// The text and the fields of an entry that skips revisions.
+pub(super) fn skip(command: &[u8]) -> Option<(String, Value)> {
+    let envelope = Envelope::open(command).ok().filter(|it| it.kind == kind::SKIP_REVISIONS)?;
+    let SkipRevisions(last) = SkipRevisions::open(&envelope).ok()?;
+    let fields = json!({ "command": "history_skip", "type": envelope.kind, "revision": last });
+    Some((format!("history skip through revision {last}"), fields))
 }
 
 fn id(lease: LeaseId) -> String {

@@ -8,6 +8,8 @@ mod disaster;
 mod expiry;
 mod members;
 mod partitions;
+mod records;
+mod rivals;
 mod rollback;
 mod serving;
 mod survivor;
@@ -47,7 +49,7 @@ const DRILLS: &[(&str, u64)] = &[
 
 /// These end the run.
 const ROLLBACKS: &[(&str, u64)] =
-    &[("none", 12), ("rollback", 3), ("rollback-of-streams", 2), ("clone", 1)];
+    &[("none", 12), ("rollback", 3), ("rollback-of-streams", 2), ("clone", 1), ("rival", 2)];
 
 /// One drill, with the voter that it concerns.
 struct Drill<'a> {
@@ -140,6 +142,7 @@ pub(crate) async fn run(world: &Rc<World>) {
     if let Some(drill) = Drill::draw(world, 0, ROLLBACKS).filter(|it| it.voters >= 3) {
         match drill.slot.kind {
             "clone" => world.check("identity", members::clone(&drill).await),
+            "rival" => world.check("identity", rivals::run(&drill).await),
             _ => rollback::run(&drill).await,
         }
     }

@@ -52,6 +52,8 @@ pub(crate) struct History {
     /// The newest revision whose changes the store has removed.
     pub(crate) trimmed: u64,
     pub(crate) leases: BTreeMap<LeaseId, Lease>,
+    /// The number of entries that have skipped revisions.
+    skips: usize,
     /// The changes that have not been trimmed.
     stored: Vec<retention::Stored>,
     /// The coverage points that the log has reached.
@@ -162,6 +164,16 @@ impl Model {
     /// The revision, given the changes of the current entry so far.
     fn revision_so_far(&self) -> Result<u64, Rejection> {
         Ok(if self.changes.is_empty() { self.enabled()?.latest().number } else { self.index })
+    }
+
+    /// Inside the store, skipping revisions is a revision without events.
+    pub(super) fn skip(&mut self, last: u64) -> Result<MvccAnswer, Rejection> {
+        let history = self.history.as_mut().ok_or(Rejection::Disabled)?;
+        require(last <= 1 << 62 && history.skips < 256, Rejection::RequestTooLarge)?;
+        history.skips += 1;
+        let (number, keys) = (self.index, history.latest().keys.clone());
+        history.revisions.push(Revision { number, time: self.time, keys, events: vec![] }.into());
+        Ok(MvccAnswer::Done { revision: number })
     }
 
     pub(super) fn mvcc_command(&mut self, command: &MvccCommand) -> Result<MvccAnswer, Rejection> {

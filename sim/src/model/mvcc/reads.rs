@@ -13,7 +13,7 @@ impl History {
         let keys = &self.latest().keys;
         let changed = BTreeSet::from_iter(self.stored.iter().map(|it| &it.event.key));
         [
-            ("", 1),
+            ("", 1 + usize::from(self.skips > 0)),
             ("change", self.stored.len()),
             ("deleted", changed.into_iter().filter(|key| !keys.contains_key(*key)).count()),
             ("due", self.leases.len()),

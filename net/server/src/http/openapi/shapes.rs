@@ -108,7 +108,7 @@ pub(super) fn shape(route: &Route) -> Option<Shape> {
         Some("kv") if route.path == "/v1/kv" && route.method == "DELETE" => {
             Some(json::<service::keys::PrefixDeleted>().query::<kv::PrefixQuery>().headers(&[ONCE]))
         }
-        Some("cluster") => Some(json::<cluster::EtcdEnabled>().query::<kv::DeleteQuery>()),
+        Some("cluster") => Some(json::<cluster::EtcdEnabled>().query::<cluster::EtcdQuery>()),
         Some("streams") => of_streams(route),
         Some("brokers") => of_brokers(route),
         Some("remotes" | "reseal") => of_remotes(route),

@@ -43,6 +43,7 @@ use std::time::Duration;
 pub(super) const FAMILY: Family = Family {
     methods: &[
         ("enable_history", 1),
+        ("skip_revisions", 1),
         ("history", 1),
         ("compact", 3),
         ("defragment", 1),
@@ -92,6 +93,14 @@ async fn call(world: &Rc<World>, slot: Slot) -> Result<(), String> {
             was_read(request, (Right::Operate, request.floor), &response, |model, found| {
                 let rejection = rejection(model, &MvccCommand::Enable);
                 found != &Err(Rejection::Disabled) && *found == rejection.map_or(latest(model), Err)
+            })
+        }
+        // Only the path without an entry. The simulator of the store generates the entry.
+        "skip_revisions" => {
+            let request = &draw(Need::Current);
+            let response = send!(request, [], |service, cx| service.skip_revisions(&cx, 1).await);
+            was_read(request, (Right::Operate, request.floor), &response, |it, found| {
+                *found == latest(it)
             })
         }
         "history" => {

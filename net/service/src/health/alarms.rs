@@ -1,0 +1,40 @@
+//! Conditions that need an operator although every Raft group may be healthy.
+
+use holdfast_node::node::Node;
+use std::sync::Arc;
+
+const MANUAL: &str = "See operate/partitions.md in the manual";
+/// An alarm names at most this many partitions.
+const NAMED_MAX: usize = 10;
+
+/// The alarms that only this node knows.
+pub(crate) fn local(node: &Node) -> Vec<String> {
+    let describe = |what: &str, names: &[String]| {
+        let (count, named) = (names.len(), names[..names.len().min(NAMED_MAX)].join(", "));
+        (count > 0)
+            .then(|| format!("{what} partition directories: {count}, including {named}. {MANUAL}"))
+    };
+    let partitions = node.partition_alarms();
+    let all = [
+        node.host().rival_alarm(),
+        describe("missing", &partitions.missing),
+        describe("quarantined", &partitions.quarantined),
+    ];
+    all.into_iter().flatten().map(|it| format!("{}: {it}", node.config().name)).collect()
+}
+
+/// An alarm for each node that has partitions on an unreachable disk.
+pub(crate) async fn stranded(node: &Arc<Node>) -> Vec<String> {
+    let describe = |(name, count)| {
+        format!(
+            "{name}: partitions stranded on an unreachable disk: {count}. If its `data` directory survives, bring it \
+             back on a running member. Otherwise `holdfast node drain {name} --lost` abandons their records. {MANUAL}"
+        )
+    };
+    match node.survey().await {
+        Ok(survey) => node.stranded(&survey).into_iter().map(describe).collect(),
+        Err(why) => {
+            vec![format!("{}: cannot count stranded partitions: {why}", node.config().name)]
+        }
+    }
+}
