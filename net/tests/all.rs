@@ -63,6 +63,7 @@ mod page;
 mod permissions;
 mod placement;
 mod plane;
+mod pods;
 mod prefixes;
 mod prerequisite;
 mod readiness;

@@ -60,7 +60,7 @@ pub enum Request {
 ///
 /// Invariants: a change is requested only if it is still the right one after a barrier. A member
 /// that responds or is connected is never replaced. A replacement is recorded before it starts, and
-/// two members are never replaced within an hour.
+/// the replacements of one hour never include all voters.
 #[derive(Debug, Default)]
 pub struct AutoMembership {
     history: History,
@@ -133,7 +133,7 @@ impl AutoMembership {
                 Action::Propose(vec![Proposal::Command(Command::KvCas {
                     key: Replaced::KEY.into(),
                     expected: self.history.stored.clone(),
-                    value: Replaced { member: lost.0, at_ms: observed.wall_ms }.encode(),
+                    value: self.history.next(lost, observed).encode(),
                 })])
             }
             _ => Action::Request(Request::Change(change)),
@@ -145,6 +145,8 @@ impl AutoMembership {
         let (observed, members) = (cx.observed, &cx.observed.membership);
         let (_, since) = self.leading.filter(|_| members.outgoing.is_empty())?;
         let silence = |member| silence(member, observed, since);
+        let is_available = |member: &MemberId| silence(*member) < UNAVAILABLE_AFTER;
+        let others_respond = |lost| members.voters.iter().all(|it| *it == lost || is_available(it));
         let candidates = candidates(observed);
         // Two members share a name while one is replacing the other.
         let shared = members.names.values().filter(|name| named(name, members).count() > 1);
@@ -152,7 +154,7 @@ impl AutoMembership {
             let voter = named(name, members).find(|member| members.voters.contains(member));
             if let Some(lost) = voter.or_else(|| named(name, members).next())
                 && rules.replace_after().is_some_and(|after| silence(lost) >= after)
-                && self.may_replace(lost, cx)
+                && self.may_replace(lost, others_respond(lost), cx)
             {
                 return Some(Change::Replace { name: name.clone(), lost });
             }
@@ -163,7 +165,6 @@ impl AutoMembership {
         }
         // A promotion while a voter is unavailable can raise the quorum and so make an outage more
         // likely.
-        let is_available = |member: &MemberId| silence(*member) < UNAVAILABLE_AFTER;
         let may_promote = rules.join == Joining::Voter
             && members.voters.len() < VOTERS_MAX
             && members.voters.iter().all(is_available);
@@ -173,12 +174,16 @@ impl AutoMembership {
     }
 
     /// Checks the conditions other than silence, and warns if one is not met.
-    fn may_replace(&self, member: MemberId, cx: &mut Context<'_>) -> bool {
+    fn may_replace(&self, member: MemberId, others_respond: bool, cx: &mut Context<'_>) -> bool {
         let name = cx.observed.membership.name_of(member);
-        let text = if !self.history.allows(member, cx.observed) {
+        let text = if !self.history.allows(member, others_respond, cx.observed) {
+            let why = match others_respond {
+                true => "no other voter is known to predate that series of replacements",
+                false => "another voter is unavailable",
+            };
             format!(
-                "{name} is lost, and another member was replaced within the last hour: waiting for \
-                 the hour to pass; `holdfast cluster replace {name}` replaces it now"
+                "{name} is lost, but a member was replaced within the last hour and {why}. Check that \
+                 the volumes are mounted; `holdfast cluster replace {name}` replaces it without waiting"
             )
         } else if is_connected(member, cx.observed) {
             format!("{name} is not participating, but cannot be replaced while it runs: stop it")

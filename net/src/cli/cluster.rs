@@ -52,11 +52,14 @@ pub(super) enum ClusterCommand {
     },
     /// Remove a running member. It transfers leadership and stops
     ///
-    /// Its partitions stay assigned to it, so run `holdfast node drain` first.
+    /// Its partitions stay assigned to it, so pass --drain or run `holdfast node drain` first.
     #[command(verbatim_doc_comment)]
     Leave {
         /// Name or id of the member
         name: String,
+        /// Move its partitions to other nodes first, and do not remove it until all have moved
+        #[arg(long)]
+        drain: bool,
         /// Do not ask for confirmation if the member still owns partitions, or fewer than three voters remain
         #[arg(long)]
         yes: bool,
@@ -93,6 +96,16 @@ pub(super) enum ClusterCommand {
         #[command(flatten)]
         client: ClientArgs,
     },
+    /// Check that stopping a member would not make it the second one that is down
+    ///
+    /// Exits with 1 if the member votes in a group that has a leader and another unhealthy replica.
+    #[command(verbatim_doc_comment)]
+    CanStop {
+        /// Name of the member
+        name: String,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
     /// Show or change the rules for membership, reads, placement and retention
     Rules(RulesArgs),
     /// Enable etcd's v3 API. This cannot be undone, and prevents a downgrade
@@ -124,6 +137,7 @@ impl ClusterCommand {
             Self::Rules(args) => &args.client,
             Self::Open { by } | Self::Close { by } => &by.client,
             Self::Status { client }
+            | Self::CanStop { client, .. }
             | Self::Etcd { client, .. }
             | Self::Join { client, .. }
             | Self::Promote { client, .. }
@@ -132,6 +146,10 @@ impl ClusterCommand {
             | Self::Replace { client, .. }
             | Self::Transfer { client, .. } => client,
         }
+    }
+
+    const fn drains(&self) -> bool {
+        matches!(self, Self::Leave { drain: true, .. })
     }
 
     /// True if it removes a member, and a person can be asked about the consequences.
@@ -145,6 +163,7 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
     let client = command.client().clone();
     let (name, verb, query, done) = match &command {
         ClusterCommand::Status { .. } => return status(&client).await,
+        ClusterCommand::CanStop { name, .. } => return can_stop(&client, name).await,
         ClusterCommand::Rules(args) => return rules(args).await,
         ClusterCommand::Etcd { yes, .. } => return enable_etcd(&client, *yes).await,
         ClusterCommand::Open { by } => return strangers(by, Strangers::Allowed).await,
@@ -174,14 +193,17 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
     );
     let before = match verb {
         "lead" => None,
-        // A slow response must not skip the question.
-        _ if command.may_ask() => {
+        // A slow response must not skip the question or the drain.
+        _ if command.may_ask() || command.drains() => {
             let listed = expect_success(ask(&client, Ask::get("/v1/members")).await?)?;
             listed.json()["members"].as_array().cloned()
         }
         _ => fetch_list(&client, "/v1/members", "members").await,
     };
     let advice = warn_or_confirm(&command, name, before.as_deref().unwrap_or_default()).await?;
+    if command.drains() {
+        drain(&client, name, before.as_deref().unwrap_or_default()).await?;
+    }
     let (answer, waited) = repeat(&client, &path, timeout_message).await?;
     let said = answer.json();
     let members = said["members"].as_array().cloned().unwrap_or_default();
@@ -198,6 +220,44 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
         true => String::from_utf8_lossy(&answer.body).into_owned(),
         false => unusual_result(&command, name, &members, idle)
             .unwrap_or_else(|| format!("{name} {done}")),
+    });
+    Ok(())
+}
+
+/// Returns once the member owns no partitions and can receive none.
+async fn drain(client: &ClientArgs, word: &str, members: &[Value]) -> Result<(), Failure> {
+    let member = members.iter().find(|member| is_called(member, word));
+    let name = member.and_then(|member| member["name"].as_str()).unwrap_or(word);
+    // A node that has left is listed as long as it owns partitions.
+    let nodes = expect_success(ask(client, Ask::get("/v1/nodes")).await?)?.json();
+    let is_listed = nodes["nodes"].as_array().into_iter().flatten().any(|it| it["name"] == name);
+    if member.is_some() || is_listed {
+        let (name, within) = (escape(name), POLL_TIMEOUT.as_millis());
+        until_done(client, &format!("/v1/nodes/{name}/drain?timeout_ms={within}")).await?;
+    }
+    Ok(())
+}
+
+async fn can_stop(client: &ClientArgs, name: &str) -> Result<(), Failure> {
+    let status = expect_success(ask(client, Ask::get("/v1/status")).await?)?;
+    let members = status.json()["members"].as_array().cloned().unwrap_or_default();
+    if members.iter().all(|member| member["name"] != name) {
+        return Err(Failure::usage(no_member(name, &members)));
+    }
+    for group in super::health::groups_of(&status.body)?.iter().filter(|it| it.leader.is_some()) {
+        let (own, others): (Vec<_>, Vec<_>) = group.replicas.iter().partition(|it| it.node == name);
+        if own.iter().any(|it| matches!(it.role.as_str(), "leader" | "follower"))
+            && let Some(other) = others.iter().find(|it| !it.healthy)
+        {
+            return Err(Failure::check(format!(
+                "group {} needs {name}, because {} is unhealthy; `holdfast health` shows why",
+                group.group, other.node
+            )));
+        }
+    }
+    print_line(&match client.json {
+        true => serde_json::json!({ "can_stop": true }).to_string(),
+        false => format!("{name} can stop"),
     });
     Ok(())
 }
@@ -323,7 +383,9 @@ async fn fetch_list(client: &ClientArgs, path: &str, key: &str) -> Option<Vec<Va
 async fn warning(command: &ClusterCommand, word: &str, members: &[Value]) -> Option<String> {
     use ClusterCommand::{Forget, Join, Leave, Promote, Replace};
     let client = command.client();
-    if matches!(command, Join { learner: true, .. } | ClusterCommand::Transfer { .. }) {
+    if command.drains()
+        || matches!(command, Join { learner: true, .. } | ClusterCommand::Transfer { .. })
+    {
         return None;
     }
     if matches!(command, Join { .. } | Promote { .. }) {
@@ -334,16 +396,19 @@ async fn warning(command: &ClusterCommand, word: &str, members: &[Value]) -> Opt
     let name = members.iter().find(|member| is_called(member, word))?["name"].as_str()?;
     let is_shared = members.iter().filter(|member| member["name"] == name).count() > 1;
     let lost = format!(
-        "`holdfast node drain {name} --lost` recreates them on other nodes, without their records"
+        "keep its `data` directory, which has the only copy of their records. If that was lost, \
+         `holdfast node drain {name} --lost` recreates them on other nodes, without their records"
     );
     let fate = match command {
         Replace { with, .. } if with.as_ref().is_none_or(|with| with == name) => {
-            format!("are stored in its `data` directory. If that was lost, {lost}")
+            format!("are stored on its disk; {lost}")
         }
         // The other member of that name keeps the partitions.
         Leave { .. } | Forget { .. } if is_shared => return None,
         Leave { .. } => {
-            format!("stay assigned to it; `holdfast node drain {name}` moves them to others first")
+            format!(
+                "stay assigned to it, so keep its disk; --drain or `holdfast node drain {name}` moves them to others first"
+            )
         }
         _ => format!("stay assigned to it; {lost}"),
     };

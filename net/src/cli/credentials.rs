@@ -34,24 +34,47 @@ impl OwnerArgs {
     /// Selects this process's credentials, and returns the arguments for a request. An explicit
     /// token takes precedence over `HOLDFAST_DATA_DIR`.
     pub(super) fn client(&self) -> Result<ClientArgs, Failure> {
-        let named = || variable("HOLDFAST_DATA_DIR").map(PathBuf::from);
-        let given = is_given(self.client.token_file.as_deref());
-        let dir = self.data_dir.clone().or_else(|| named().filter(|_| !given));
-        let Some(dir) = dir else { return Ok(self.client.clone()) };
-        let note = LocalAccess::read(&dir).map_err(|e| {
-            let dir = dir.display();
-            Failure::environment(match e.kind() {
-                io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => format!(
-                    "--data-dir {dir} is not the data directory of a running node of this version"
-                ),
-                _ => format!("--data-dir {dir}: {e}; run the command as the user of the node"),
-            })
-        })?;
-        tls::trust_node(&note)?;
-        client::set_credentials(BTreeMap::from([(String::new(), bearer(&note.secret))]));
-        // The secret is that of one node.
-        Ok(ClientArgs { endpoints: vec![note.endpoint], ..self.client.clone() })
+        let dir = self.data_dir.clone().or_else(|| named_directory(&self.client));
+        dir.as_deref().map_or(Ok(()), act_as_owner)?;
+        Ok(self.client.clone())
     }
+}
+
+/// The flag of the commands that diagnose a cluster without a quorum, where nobody can log in.
+#[derive(Args)]
+pub(super) struct LocalArgs {
+    /// Ask the running local node that has this data directory. That needs no login and no quorum
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoints", "token_file"])]
+    pub(super) data_dir: Option<PathBuf>,
+}
+
+fn named_directory(client: &ClientArgs) -> Option<PathBuf> {
+    let dir = variable("HOLDFAST_DATA_DIR").filter(|_| !is_given(client.token_file.as_deref()));
+    dir.map(PathBuf::from)
+}
+
+/// The directory in `HOLDFAST_DATA_DIR`, if this user can read its secret and nothing else selects a cluster.
+pub(super) fn default_directory(client: &ClientArgs) -> Option<PathBuf> {
+    let source = endpoints::select(&client.endpoints).1;
+    let is_default = matches!(source, endpoints::Source::Dev | endpoints::Source::Local);
+    named_directory(client).filter(|dir| is_default && LocalAccess::read(dir).is_ok())
+}
+
+/// Makes this process use the node that runs on this directory, as an administrator.
+pub(super) fn act_as_owner(dir: &Path) -> Result<(), Failure> {
+    let access = LocalAccess::read(dir).map_err(|e| {
+        let dir = dir.display();
+        Failure::environment(match e.kind() {
+            io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => format!(
+                "--data-dir {dir} is not the data directory of a running node of this version"
+            ),
+            _ => format!("--data-dir {dir}: {e}; run the command as the user of the node"),
+        })
+    })?;
+    tls::trust_node(&access)?;
+    client::set_credentials(BTreeMap::from([(access.endpoint.clone(), bearer(&access.secret))]));
+    endpoints::set_local(access.endpoint);
+    Ok(())
 }
 
 fn bearer(token: &str) -> String {

@@ -1,5 +1,5 @@
-//! Which endpoints a command uses: `--endpoint`, `HOLDFAST_ENDPOINT`, those of the last login, or
-//! the cluster of `holdfast dev`, in that order.
+//! Which endpoints a command uses: `--endpoint`, `HOLDFAST_ENDPOINT`, those of the last login, the
+//! node in `HOLDFAST_DATA_DIR`, or the cluster of `holdfast dev`, in that order. `--data-dir` overrides them all.
 
 use super::credentials::variable;
 use super::{DEV_ENDPOINTS, Failure};
@@ -10,6 +10,7 @@ use std::sync::OnceLock;
 const VARIABLE: &str = "HOLDFAST_ENDPOINT";
 
 static LAST_LOGIN: OnceLock<String> = OnceLock::new();
+static LOCAL: OnceLock<String> = OnceLock::new();
 
 /// Where a list of endpoints came from.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -17,6 +18,7 @@ pub(super) enum Source {
     Flag,
     Variable,
     Login,
+    Local,
     Dev,
 }
 
@@ -26,6 +28,7 @@ impl Source {
             Self::Flag => "--endpoint",
             Self::Variable => VARIABLE,
             Self::Login => "the last login",
+            Self::Local => "the data directory",
             Self::Dev => "the defaults of `holdfast dev`",
         }
     }
@@ -36,8 +39,16 @@ pub(super) fn set_last_login(list: &str) {
     LAST_LOGIN.get_or_init(|| list.to_owned());
 }
 
+/// Sends every request to this local node, because only it knows the secret in its data directory.
+pub(super) fn set_local(endpoint: String) {
+    LOCAL.get_or_init(|| endpoint);
+}
+
 /// The endpoints of a command with these `--endpoint` flags. The list is never empty.
 pub(super) fn select(flags: &[String]) -> (Vec<String>, Source) {
+    if let Some(endpoint) = LOCAL.get() {
+        return (vec![endpoint.clone()], Source::Local);
+    }
     choose(flags, variable(VARIABLE).as_deref(), LAST_LOGIN.get().map(String::as_str))
 }
 

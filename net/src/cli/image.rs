@@ -29,12 +29,12 @@ const TELL_EVERY: Duration = Duration::from_secs(2);
 pub(super) struct ExportArgs {
     /// Where to write the image, or `-` for standard output. An existing file is replaced once the image is complete
     file: PathBuf,
-    /// Export from the data directory of a stopped node
+    /// Export from the data directory of a stopped node, or with --local of a running one
     #[arg(long, value_name = "DIR", conflicts_with = "endpoints")]
-    data_dir: Option<PathBuf>,
+    pub(super) data_dir: Option<PathBuf>,
     /// Export one node's state without a quorum. Recent writes may be missing
-    #[arg(long, conflicts_with = "data_dir")]
-    local: bool,
+    #[arg(long)]
+    pub(super) local: bool,
     /// Leave the streams out, for example if their group is unavailable
     #[arg(long)]
     without_streams: bool,
@@ -182,6 +182,7 @@ pub(super) async fn export(args: ExportArgs) -> Result<(), Failure> {
         return Err(Failure::usage("--json cannot be used with `-`: the image is the output"));
     }
     let contents = match &args.data_dir {
+        _ if args.local => export_local(&args).await?,
         Some(dir) => export_directory(&args, dir)?,
         None => download(&args).await?,
     };
@@ -194,12 +195,24 @@ pub(super) async fn export(args: ExportArgs) -> Result<(), Failure> {
     Ok(())
 }
 
+/// A node that has restarted without a quorum serves no reads, and a pod cannot stop it. Its files are read instead.
+async fn export_local(args: &ExportArgs) -> Result<Contents, Failure> {
+    let dir = args.data_dir.clone().or_else(|| super::credentials::default_directory(&args.client));
+    match (download(args).await, dir) {
+        (Err(failure), Some(dir)) if failure.status == 3 && failure.answer.is_some() => {
+            note(format_args!("the node cannot export its state now; reading {}", dir.display()));
+            export_directory(args, &dir)
+        }
+        (result, _) => result,
+    }
+}
+
 fn export_directory(args: &ExportArgs, dir: &Path) -> Result<Contents, Failure> {
-    let mut metadata = offline::state(dir, 0, false)?;
+    let mut metadata = offline::state(dir, 0, false, args.local)?;
     warn_of_tail("metadata", &metadata);
     let streams = match args.without_streams {
         true => None,
-        false => offline::streams(dir, &mut metadata, false)?,
+        false => offline::streams(dir, &mut metadata, false, args.local)?,
     };
     let mut streams = streams
         .map(|streams| streams.state)

@@ -92,9 +92,19 @@ enum Command {
     ///
     /// Exits with 0 even if the cluster is unhealthy, so scripts should use `holdfast health`.
     #[command(verbatim_doc_comment)]
-    Status(ClientArgs),
+    Status {
+        #[command(flatten)]
+        local: credentials::LocalArgs,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
     /// Report the cluster's health as an exit status, for scripts
-    Health(health::HealthArgs),
+    Health {
+        #[command(flatten)]
+        local: credentials::LocalArgs,
+        #[command(flatten)]
+        args: health::HealthArgs,
+    },
     /// Add, remove and list members, and set the cluster's rules
     ///
     /// A membership command waits until its change is complete. After --timeout it exits with 3 and prints
@@ -206,8 +216,8 @@ enum Command {
     /// Makes this directory's member the only member, and keeps every entry in its log. To restore a
     /// backup, use `holdfast import` instead.
     ///
-    /// Without --others-are-lost, prints the last entries that it would keep and exits with 1. That is not
-    /// a dry run: it opens the log and the store for writing, and it completes an interrupted recovery.
+    /// Without --others-are-lost, prints the last entries that it would keep and exits with 1. That changes
+    /// nothing and works on a read-only disk, unless it has an interrupted recovery to complete.
     #[command(verbatim_doc_comment)]
     Recover(recover::RecoverArgs),
     /// Inspect the log of a data directory (read-only)
@@ -256,8 +266,8 @@ impl Command {
     /// The connection flags of a client command.
     fn client(&self) -> Option<&ClientArgs> {
         Some(match self {
-            Self::Status(client) => client,
-            Self::Health(args) => &args.client,
+            Self::Status { client, .. } => client,
+            Self::Health { args, .. } => &args.client,
             Self::Cluster(command) => command.client(),
             Self::Topic(command) => command.client(),
             Self::Partition(command) => command.client(),
@@ -278,6 +288,25 @@ impl Command {
             Self::Export(args) => &args.client,
             _ => return None,
         })
+    }
+
+    /// The data directory whose node and secret a client command uses, if any.
+    fn local_node(&self, client: &ClientArgs) -> Option<PathBuf> {
+        use cluster::ClusterCommand::{Close, Open};
+        let given = match self {
+            Self::Status { local, .. } | Self::Health { local, .. } => local.data_dir.clone(),
+            Self::Export(args) if args.data_dir.is_some() => {
+                return args.data_dir.clone().filter(|_| args.local);
+            }
+            // These select their own credentials.
+            Self::User(_)
+            | Self::Role(_)
+            | Self::Token(_)
+            | Self::Logout(_)
+            | Self::Cluster(Open { .. } | Close { .. }) => return None,
+            _ => None,
+        };
+        given.or_else(|| credentials::default_directory(client))
     }
 
     /// True if standard output is for a program.
@@ -385,13 +414,13 @@ impl Failure {
             2 => "usage",
             _ => "environment",
         };
-        serde_json::json!({ "code": code, "message": self.message })
+        serde_json::json!({ "code": code, "message": self.to_string() })
     }
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
+        f.write_str(&holdfast_host::internal::FrontEnd::Executable.translate(&self.message))
     }
 }
 
@@ -449,13 +478,14 @@ fn run(command: Command) -> Result<(), Failure> {
     if let Some(client) = command.client() {
         endpoints::reject_plural(&client.endpoints)?;
         credentials::load(client.token_file.as_deref(), &client.endpoints, &client.tls)?;
+        command.local_node(client).as_deref().map_or(Ok(()), credentials::act_as_owner)?;
     }
     match command {
         Command::Dev(args) => block_on(2, pin!(dev::run(args))),
         Command::Serve(args) => serve::run(*args),
         Command::Config(command) => config::run(&command),
-        Command::Status(args) => block_on(1, pin!(show::status(args))),
-        Command::Health(args) => block_on(1, pin!(health::run(args))),
+        Command::Status { client, .. } => block_on(1, pin!(show::status(client))),
+        Command::Health { args, .. } => block_on(1, pin!(health::run(args))),
         Command::Cluster(command) => block_on(1, pin!(cluster::cluster(command))),
         Command::Topic(command) => block_on(1, pin!(data::topic(command))),
         Command::Partition(command) => block_on(1, pin!(partition::partition(command))),

@@ -18,7 +18,7 @@ pub(super) struct RulesArgs {
     #[arg(long, value_enum)]
     join: Option<Joining>,
     /// Replace a member with an empty node of the same name after this much silence, at least 60s; a bare number is
-    /// seconds. At most one member is replaced per hour. `never` turns this off
+    /// seconds. The last voter of a series of replacements waits an hour. `never` turns this off
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     replace_after: Option<Silence>,
     /// Let the leader serve linearizable reads under a lease of this length, without a quorum round trip. After a

@@ -1,4 +1,4 @@
-//! Limits automatic replacements to one member per hour.
+//! Keeps a series of automatic replacements from replacing the whole cluster.
 
 use crate::records::{self, Codec, Replaced};
 use crate::{Context, Observation};
@@ -6,8 +6,8 @@ use bytes::Bytes;
 use holdfast_consensus::{MemberId, Micros};
 use holdfast_fsm::ReadError;
 
-/// Members fail one at a time. Several losses within this time point to a network fault, a power
-/// failure or a script that wipes directories.
+/// Replacements with shorter pauses form a series. One that reaches every voter points to a common
+/// cause, such as volumes that are mounted late or a script that wipes directories.
 const INTERVAL: Micros = 3_600_000_000;
 /// A replacement that takes longer than this is recorded again, so that the interval does not count
 /// from an attempt that failed.
@@ -34,8 +34,8 @@ impl History {
         Ok(())
     }
 
-    /// Returns the member in the record and the record's age, or `None` if there is no valid record.
-    fn last(&self, observed: &Observation) -> Option<(MemberId, Micros)> {
+    /// Returns the record and its age, or `None` if there is no valid record.
+    fn last(&self, observed: &Observation) -> Option<(Replaced, Micros)> {
         let last = Replaced::decode(self.stored.as_ref()?).ok()?;
         // Wall clocks differ and jump, so the monotonic clock is used whenever possible. A record
         // that is dated in the future counts from the first read.
@@ -44,18 +44,36 @@ impl History {
             Some(since) => observed.now.saturating_sub(since),
             None => observed.wall_ms.saturating_sub(last.at_ms).saturating_mul(1000),
         };
-        Some((MemberId(last.member), age))
+        Some((last, age))
     }
 
     /// True if a recent record names this member.
     pub(super) fn is_in_progress(&self, member: MemberId, observed: &Observation) -> bool {
-        self.last(observed).is_some_and(|(last, age)| last == member && age < RECORD_VALID)
+        self.last(observed).is_some_and(|(last, age)| last.member == member.0 && age < RECORD_VALID)
     }
 
-    /// True if this member may be replaced automatically. A replacement that has started may always
+    /// Returns the record for a replacement of this member.
+    pub(super) fn next(&self, member: MemberId, observed: &Observation) -> Replaced {
+        let series = self.last(observed).filter(|(_, age)| *age < INTERVAL);
+        let mut survivors = Vec::from_iter(observed.membership.voters.iter().map(|it| it.0));
+        survivors.retain(|id| {
+            *id != member.0 && series.as_ref().is_none_or(|(last, _)| last.survivors.contains(id))
+        });
+        Replaced { member: member.0, at_ms: observed.wall_ms, survivors }
+    }
+
+    /// True if this member may be replaced automatically. A series continues only if all other
+    /// voters respond and one of them predates it. A replacement that has started may always
     /// continue. An invalid record blocks all replacements.
-    pub(super) fn allows(&self, member: MemberId, observed: &Observation) -> bool {
-        self.stored.is_none()
-            || self.last(observed).is_some_and(|(last, age)| last == member || age >= INTERVAL)
+    pub(super) fn allows(
+        &self,
+        member: MemberId,
+        others_respond: bool,
+        observed: &Observation,
+    ) -> bool {
+        let Some((last, age)) = self.last(observed) else { return self.stored.is_none() };
+        last.member == member.0
+            || age >= INTERVAL
+            || others_respond && !self.next(member, observed).survivors.is_empty()
     }
 }

@@ -5,12 +5,15 @@ use holdfast_consensus::MemberId;
 use serde::{Deserialize, Serialize};
 
 /// The last automatic replacement.
-#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replaced {
     /// The id of the lost member.
     pub member: u64,
     /// The wall clock of the leader that replaced it, in milliseconds since 1970.
     pub at_ms: u64,
+    /// The voters that predate this series of replacements, which ends after an hour without one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub survivors: Vec<u64>,
 }
 
 impl Codec for Replaced {}

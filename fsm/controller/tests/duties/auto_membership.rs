@@ -79,7 +79,10 @@ fn a_lost_member_is_replaced_by_the_empty_node_of_its_name_and_that_goes_on_unde
     assert_eq!(run(&mut host, &mut duty, 60 * SECOND), None);
     let at_ms = host.observed.wall_ms;
     assert_eq!(run(&mut host, &mut duty, SECOND), replace(3));
-    assert_eq!(host.get(Replaced::KEY), Some(Replaced { member: 3, at_ms }.encode()));
+    assert_eq!(
+        host.get(Replaced::KEY),
+        Some(Replaced { member: 3, at_ms, survivors: vec![1, 2] }.encode())
+    );
     // The replacement is half done when a new term starts. Silence counts from the election.
     add_learner(&mut host, 100, "n3");
     host.observed.term = Term(2);
@@ -89,23 +92,42 @@ fn a_lost_member_is_replaced_by_the_empty_node_of_its_name_and_that_goes_on_unde
     assert_eq!(change(host), None, "the member has returned");
 }
 
+fn replaced(at_ms: u64, survivors: &[u64]) -> Replaced {
+    Replaced { member: 9, at_ms, survivors: survivors.to_vec() }
+}
+
 #[test]
-fn two_members_are_not_replaced_within_an_hour() {
+fn a_series_of_replacements_continues_while_the_others_respond_and_one_predates_it() {
+    let next = |survivors: &[u64], n2_responds| {
+        let mut host = without_n3(REPLACE, &[3]);
+        host.set_peer(2, n2_responds, Some(0));
+        host.put(Replaced::KEY, replaced(host.observed.wall_ms, survivors).encode());
+        run(&mut host, &mut AutoMembership::default(), 61 * SECOND)?;
+        Some(Replaced::decode(&host.get(Replaced::KEY)?).expect("valid").survivors)
+    };
+    assert_eq!(next(&[1, 3], true), Some(vec![1]));
+    assert_eq!(next(&[1, 3], false), None);
+    assert_eq!(next(&[3, 8], true), None, "the other survivor has left");
+    assert_eq!(next(&[], true), None, "an older build wrote the record");
+}
+
+#[test]
+fn the_last_survivor_of_a_series_is_not_replaced_within_an_hour() {
     let after = |record: fn(u64) -> Replaced| {
         let mut host = without_n3(REPLACE, &[3]);
         host.put(Replaced::KEY, record(host.observed.wall_ms).encode());
         change(host)
     };
-    assert_eq!(after(|now| Replaced { member: 2, at_ms: now - 1_800_000 }), None);
-    assert_eq!(after(|now| Replaced { member: 2, at_ms: now - 3_600_000 }), replace(3));
-    assert_eq!(after(|now| Replaced { member: 2, at_ms: now + 3_600_000 }), None);
+    assert_eq!(after(|now| replaced(now - 1_800_000, &[3])), None);
+    assert_eq!(after(|now| replaced(now - 3_600_000, &[3])), replace(3));
+    assert_eq!(after(|now| replaced(now + 3_600_000, &[3])), None);
     let mut invalid = without_n3(REPLACE, &[3]);
     invalid.put(Replaced::KEY, "?");
     assert_eq!(change(invalid), None);
     // A node that saw the record change counts the hour itself, whatever date the record has.
     let (mut host, mut duty) = (without_n3(REPLACE, &[3]), AutoMembership::default());
     run(&mut host, &mut duty, SECOND);
-    host.put(Replaced::KEY, Replaced { member: 2, at_ms: 0 }.encode());
+    host.put(Replaced::KEY, replaced(0, &[3]).encode());
     assert_eq!(run(&mut host, &mut duty, HOUR), None);
     assert_eq!(run(&mut host, &mut duty, SECOND), replace(3));
 }

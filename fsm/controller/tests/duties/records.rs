@@ -83,7 +83,7 @@ fn partition_goals_keep_their_bytes_and_the_fields_of_later_builds() {
 fn the_last_replacement_keeps_its_bytes() {
     assert_eq!(Replaced::KEY, "_holdfast/replaced");
     assert_golden(
-        &Replaced { member: u64::MAX, at_ms: 1_700_000_000_000 },
+        &Replaced { member: u64::MAX, at_ms: 1_700_000_000_000, survivors: Vec::new() },
         r#"{"member":18446744073709551615,"at_ms":1700000000000}"#,
     );
 }

@@ -19,28 +19,45 @@ pub type Proof = Option<[u8; 32]>;
 
 /// The token that all peers share. Its `Debug` output is redacted.
 #[derive(Clone)]
-pub struct Token(Vec<u8>);
+pub struct Token {
+    key: Vec<u8>,
+    /// Further tokens that peers may use during a rotation.
+    accepted: Vec<Vec<u8>>,
+}
 
 impl Token {
     /// Parses a token from the contents of its file, ignoring surrounding whitespace.
     ///
+    /// Lines of the form `accept TOKEN` may follow it. Peers may use those tokens too, so that the
+    /// token can be rotated node by node.
+    ///
     /// # Errors
-    /// A message with the remedy if it is shorter than [`TOKEN_MIN_CHARS`].
+    /// A message with the remedy if a token is shorter than [`TOKEN_MIN_CHARS`].
     pub fn parse(text: &str) -> Result<Self, String> {
-        let text = text.trim();
-        let found = text.chars().count();
-        if found < TOKEN_MIN_CHARS {
-            return Err(format!(
-                "the token has {found} characters and needs at least {TOKEN_MIN_CHARS}; make one with: openssl rand -hex 32"
-            ));
-        }
-        Ok(Self(text.as_bytes().to_vec()))
+        // A line break alone separates nothing, because a token may span several lines.
+        let keys = text.split("\naccept ").map(str::trim).map(|text| {
+            let found = text.chars().count();
+            if found < TOKEN_MIN_CHARS {
+                return Err(format!(
+                    "the token has {found} characters and needs at least {TOKEN_MIN_CHARS}; make one with: openssl rand -hex 32"
+                ));
+            }
+            Ok(text.as_bytes().to_vec())
+        });
+        let mut keys = keys.collect::<Result<Vec<_>, _>>()?;
+        Ok(Self { key: keys.remove(0), accepted: keys })
     }
 
     /// Returns the HMAC key, for authentication outside the handshake.
     #[doc(hidden)]
     pub fn key(&self) -> &[u8] {
-        &self.0
+        &self.key
+    }
+
+    /// Returns every key that a peer may use.
+    #[doc(hidden)]
+    pub fn accepted_keys(&self) -> impl Iterator<Item = &[u8]> {
+        std::iter::once(&self.key).chain(&self.accepted).map(Vec::as_slice)
     }
 }
 
@@ -68,8 +85,8 @@ pub struct Nonces {
     pub listener: Nonce,
 }
 
-fn mac(token: &Token, side: Side, nonces: &Nonces, body: &[u8]) -> Hmac<Sha256> {
-    let mut mac = Hmac::<Sha256>::new_from_slice(&token.0).expect("HMAC takes a key of any length");
+fn mac(key: &[u8], side: Side, nonces: &Nonces, body: &[u8]) -> Hmac<Sha256> {
+    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes a key of any length");
     mac.update(match side {
         Side::Dialer => b"holdfast peer proof 1, dialer  ",
         Side::Listener => b"holdfast peer proof 1, listener",
@@ -83,7 +100,7 @@ fn mac(token: &Token, side: Side, nonces: &Nonces, body: &[u8]) -> Hmac<Sha256> 
 /// The proof of `side` for `body`.
 #[must_use]
 pub fn prove(token: Option<&Token>, side: Side, nonces: &Nonces, body: &[u8]) -> Proof {
-    token.map(|token| mac(token, side, nonces, body).finalize().into_bytes().into())
+    token.map(|token| mac(token.key(), side, nonces, body).finalize().into_bytes().into())
 }
 
 /// True if `proof` is the valid proof of `side` for `body`. The comparison takes constant time.
@@ -96,7 +113,9 @@ pub fn verify(
     proof: &Proof,
 ) -> bool {
     match (token, proof) {
-        (Some(token), Some(proof)) => mac(token, side, nonces, body).verify_slice(proof).is_ok(),
+        (Some(token), Some(proof)) => token
+            .accepted_keys()
+            .any(|key| mac(key, side, nonces, body).verify_slice(proof).is_ok()),
         (None, None) => true,
         // Only one side has a token, so the configurations do not match.
         (Some(_), None) | (None, Some(_)) => false,
@@ -129,6 +148,14 @@ mod tests {
         assert!(Token::parse(&LONG[..31]).is_err());
         assert!(Token::parse(&format!(" {}\n", &LONG[..31])).is_err());
         assert!(Token::parse(LONG).is_ok());
+        assert!(Token::parse(&format!("{LONG}\naccept \n")).is_err());
+    }
+
+    #[test]
+    fn only_an_accept_line_starts_another_token() {
+        let wrapped = format!("{LONG}\n{LONG}");
+        let both = token(&format!("{wrapped}\r\naccept {LONG}\r\n"));
+        assert_eq!(Vec::from_iter(both.accepted_keys()), [wrapped.as_bytes(), LONG.as_bytes()]);
     }
 
     #[test]

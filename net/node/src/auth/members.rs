@@ -51,11 +51,12 @@ pub(super) async fn is_member(
     request: &str,
     signature: &[u8],
 ) -> bool {
-    match key(auth, node).await {
-        Some(key) => {
-            verify_signature(&key, &[PURPOSE, name.as_bytes(), request.as_bytes()], signature)
-        }
-        None => false,
+    let signs = |key: &[u8]| {
+        verify_signature(key, &[PURPOSE, name.as_bytes(), request.as_bytes()], signature)
+    };
+    match &node.config().token {
+        Some(token) => token.accepted_keys().any(signs),
+        None => key(auth, node).await.is_some_and(|key| signs(&key)),
     }
 }
 

@@ -37,7 +37,8 @@ pub struct Settings {
     /// [default: existing]
     #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_CLUSTER_STATE", ignore_case = true))]
     pub cluster_state: Option<ClusterState>,
-    /// File with the token that all peers share, at least 32 characters. Required unless peers use loopback or TLS
+    /// File with the token that all peers share, at least 32 characters. Required unless peers use loopback or TLS.
+    /// During a rotation, a further line `accept TOKEN` admits peers that use that token
     #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_PEER_TOKEN_FILE"))]
     pub peer_token_file: Option<PathBuf>,
     /// Allow a peer listener off loopback without a token [default: false]

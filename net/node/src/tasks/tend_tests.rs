@@ -20,14 +20,12 @@ use tokio::runtime::{Builder, Runtime};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 const SILENCE_S: u64 = 600;
-const HOUR_MS: u64 = 3_600_000;
 
 /// The duty with an altered observation: after its first step, `lost` has been silent for long enough.
 struct FastForward {
     duty: AutoMembership,
     lost: MemberId,
     skipped: Micros,
-    wall_skipped_ms: u64,
 }
 
 impl Duty for FastForward {
@@ -38,7 +36,6 @@ impl Duty for FastForward {
     fn step(&mut self, event: Event<()>, cx: &mut Context<'_>) -> Step<Request> {
         let mut observed = cx.observed.clone();
         observed.now += std::mem::replace(&mut self.skipped, SILENCE_S * 1_000_000);
-        observed.wall_ms += self.wall_skipped_ms;
         let lost = observed.progress.iter_mut().filter(|peer| peer.member == self.lost);
         lost.for_each(|peer| peer.silent = None);
         let mut cx = Context { observed: &observed, view: cx.view, notices: Vec::new() };
@@ -97,9 +94,8 @@ impl Machine {
     }
 
     /// Returns the change that a fresh instance of the duty requests in its first poll.
-    fn change(&self, lost: MemberId, wall_skipped_ms: u64) -> Option<Change> {
-        let duty =
-            FastForward { duty: AutoMembership::default(), lost, skipped: 0, wall_skipped_ms };
+    fn change(&self, lost: MemberId) -> Option<Change> {
+        let duty = FastForward { duty: AutoMembership::default(), lost, skipped: 0 };
         let mut runner = Runner::new(&self.running.node, duty);
         self.runtime.block_on(runner.run());
         runner.respond(());
@@ -122,7 +118,7 @@ fn until<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
 }
 
 #[test]
-fn automatic_replacement_is_limited_to_one_per_hour() {
+fn two_lost_members_are_replaced_in_turn() {
     let dir = tempfile::tempdir().expect("a directory");
     let n1 = Machine::start(dir.path(), "n1", None);
     let empty = |name| Machine::start(dir.path(), name, Some(&n1));
@@ -139,10 +135,10 @@ fn automatic_replacement_is_limited_to_one_per_hour() {
 
     let (lost, new_n3) = (n3.member(), empty("n3"));
     until(|| is_connected(new_n3.member()).then_some(()));
-    assert_eq!(n1.change(lost, 0), None, "it is silent, but still running");
+    assert_eq!(n1.change(lost), None, "it is silent, but still running");
     n3.end();
     until(|| {
-        if let Some(change) = n1.change(lost, 0) {
+        if let Some(change) = n1.change(lost) {
             n1.runtime.block_on(request_change(node, change, &LogLimiter::default()));
         }
         let members = n1.replica().membership;
@@ -153,10 +149,7 @@ fn automatic_replacement_is_limited_to_one_per_hour() {
     until(|| is_connected(new_n2.member()).then_some(()));
     n2.end();
     until(|| (!is_connected(lost) && n1.replica().membership.outgoing.is_empty()).then_some(()));
-    assert_eq!(n1.change(lost, 0), None, "another member was replaced within the hour");
-    // Only the record of the first replacement prevented it.
-    let later = until(|| n1.change(lost, HOUR_MS));
-    assert_eq!(later, Change::Replace { name: "n2".into(), lost });
+    assert_eq!(until(|| n1.change(lost)), Change::Replace { name: "n2".into(), lost });
     n1.fulfil(&MembershipRequest::Replace { name: "n2".into(), by: "n2".into() });
     [new_n2, new_n3, n1].into_iter().for_each(Machine::end);
 }
@@ -169,7 +162,14 @@ fn pass_of_a_deposed_leader_does_not_reach_its_successor() {
     n1.fulfil(&MembershipRequest::Join { name: "n2".into(), votes: true });
     let (node, command) = (&n1.running.node, Command::KvDelete { key: "k".into() });
     let pass = Pass::start(node, n1.replica().hard.term);
-    let propose = || n1.runtime.block_on(store::propose_in(node, &pass, &command, None));
+    let propose = || {
+        n1.runtime.block_on(store::propose_in(
+            node,
+            &pass,
+            &holdfast_controller::Proposal::Command(command.clone()),
+            None,
+        ))
+    };
     propose().expect("it leads the term");
     until(|| {
         n1.runtime.block_on(node.transfer(n2.member(), TIMEOUT));

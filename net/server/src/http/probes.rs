@@ -1,6 +1,6 @@
 //! `/livez`, `/readyz` and `/metrics`.
 
-use axum::extract::State;
+use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
@@ -17,8 +17,18 @@ pub(super) async fn live(State(service): State<Service>) -> impl IntoResponse {
     ([(RETRIES, "idempotency-key")], cluster, "alive\n")
 }
 
-pub(super) async fn ready(State(service): State<Service>) -> impl IntoResponse {
-    match service.readiness().await {
+/// Ignores unknown parameters, which etcd's probes and load balancers send.
+pub(super) async fn ready(
+    State(service): State<Service>,
+    RawQuery(query): RawQuery,
+) -> impl IntoResponse {
+    let must_vote =
+        query.is_some_and(|query| query.split('&').any(|it| matches!(it, "voter" | "voter=true")));
+    let mut readiness = service.readiness().await;
+    if must_vote && readiness.is_ok() {
+        readiness = service.check_votes().await.and(readiness);
+    }
+    match readiness {
         Ok(None) => (StatusCode::OK, "ready\n".to_owned()),
         Ok(Some(alarm)) => (StatusCode::OK, format!("ready, with an alarm: {alarm}\n")),
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),

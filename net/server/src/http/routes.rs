@@ -177,7 +177,7 @@ pub(crate) const ROUTES: &[Route] = {
         route(Method::PUT, "/v1/access", Administrator, "Set whether unauthenticated callers have full access while there is no administrator", |r, s| Handler::call(users::access, r, s)),
         route(Method::GET, "/metrics", Open, "Metrics for Prometheus", |r, s| Handler::call(probes::metrics, r, s)),
         route(Method::GET, "/livez", Open, "Check that the process is alive", |r, s| Handler::call(probes::live, r, s)),
-        route(Method::GET, "/readyz", Open, "Check that the node is ready for requests", |r, s| Handler::call(probes::ready, r, s)),
+        route(Method::GET, "/readyz", Open, "Check that the node is ready for requests, and with `?voter` that it votes in every group", |r, s| Handler::call(probes::ready, r, s)),
         route(Method::GET, "/", Cluster(Read), "The status page", |r, s| Handler::call(page::page, r, s)),
         route(Method::GET, "/status.css", Open, "The status page's stylesheet", |r, s| Handler::call(page::style, r, s)),
         route(Method::GET, "/status.js", Open, "The status page's script", |r, s| Handler::call(page::script, r, s)),

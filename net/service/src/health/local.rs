@@ -1,15 +1,17 @@
 //! This node's replicas of the additional Raft groups: all groups except the metadata group.
 
 use super::Replica;
+use crate::Service;
 use holdfast_consensus::{MemberId, Membership};
 use holdfast_env as env;
-use holdfast_node::group::{GroupStatus, registered};
+use holdfast_node::group::{GroupStatus, is_bootstrapped, registered};
 use holdfast_node::node::Node;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Status and metrics must respond even when the disk does not.
 const READ_TIMEOUT: Duration = Duration::from_millis(400);
+const NO_VOTE: &str = "this node is not a voter of the group yet";
 
 /// Every additional group that runs on this node or should, in the order of their numbers.
 pub(crate) async fn replicas(node: &Node) -> Vec<Replica> {
@@ -37,6 +39,37 @@ pub(crate) async fn replicas(node: &Node) -> Vec<Replica> {
     all.into_values().map(named).collect()
 }
 
+impl Service {
+    /// Fails unless this node votes in every group and has caught up with it, so that another member may stop. A group
+    /// that loses its quorum later does not change that.
+    pub async fn check_votes(&self) -> Result<(), String> {
+        let (node, published) = (&*self.node, self.node.published());
+        if !published.replica.as_ref().is_some_and(|it| has_vote(&it.membership, it.member)) {
+            return Err("this node is not a voter yet".to_owned());
+        }
+        let streams = env::timeout(READ_TIMEOUT, bootstrapped_streams(node)).await;
+        let streams = streams.map_err(|e| format!("cannot read the store: {e}"))??;
+        let statuses = node.groups().statuses();
+        if let Some(group) = streams.filter(|group| statuses.iter().all(|it| it.group != *group)) {
+            return Err(format!("group {group} is not running on this node"));
+        }
+        statuses.iter().try_for_each(|status| {
+            let replica = &status.replica;
+            let joining = (!has_vote(&replica.membership, replica.member)).then_some(NO_VOTE);
+            let why = status.serves_no_reads().or(replica.held.as_deref()).or(joining);
+            why.map_or(Ok(()), |why| Err(format!("group {}: {why}", status.group)))
+        })
+    }
+}
+
+/// Reads the number of the streams group from the store, because a new member opens that group with a delay.
+async fn bootstrapped_streams(node: &Node) -> Result<Option<u64>, String> {
+    let view = node.view().ok_or("the store is not open")?.clone();
+    let read = env::blocking(move || view.stream_group()).await.map_err(|e| e.to_string())?;
+    let Some(group) = read.map_err(|e| e.to_string())?.value else { return Ok(None) };
+    Ok(is_bootstrapped(node, group).await.then_some(group))
+}
+
 fn stopped(group: u64, why: String) -> Replica {
     Replica { group, role: super::STOPPED.to_owned(), reason: Some(why), ..Replica::default() }
 }
@@ -45,7 +78,7 @@ fn stopped(group: u64, why: String) -> Replica {
 fn running(status: &GroupStatus, should_vote: bool) -> Replica {
     let replica = &status.replica;
     let lacks_vote = should_vote && !has_vote(&replica.membership, replica.member);
-    let joining = lacks_vote.then_some("this node is not a voter of the group yet");
+    let joining = lacks_vote.then_some(NO_VOTE);
     let not_ready = status.not_ready().or(joining).map(str::to_owned);
     let ready = not_ready.is_none();
     let disk_full = replica.no_space.as_ref().map(|why| format!("the disk is full: {why}"));

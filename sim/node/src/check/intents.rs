@@ -26,6 +26,6 @@ pub(crate) struct Intents {
     /// For each node that was started empty: the committed index at that time, and since when its predecessor may
     /// have been silent.
     pub(crate) emptied: BTreeMap<String, (u64, Micros)>,
-    /// The last member that a rule has replaced, and when.
-    pub(crate) replaced: Option<(MemberId, Micros)>,
+    /// The voters before each replacement by a rule, and its time.
+    pub(crate) replaced: Vec<(Vec<MemberId>, Micros)>,
 }

@@ -7,7 +7,7 @@ use holdfast_consensus::{MemberId, Membership, Micros};
 
 /// The silence after which a rule may replace a member, less the drift of clocks.
 pub(crate) const SILENCE: Micros = 59 * SECOND;
-/// The time between two replacements by a rule, less the time that one may take.
+/// The pause that ends a series of replacements by a rule, less the time that one may take.
 const INTERVAL: Micros = 3_400 * SECOND;
 
 /// Every change needs a request or a rule, and no removal takes the quorum of the streams group.
@@ -43,10 +43,11 @@ pub(super) fn on_commit(world: &World, ledger: &Ledger) -> Result<(), String> {
         for member in named(old).into_iter().filter(|it| has_left(old, new, it)) {
             if !intents.removals.contains(&member) {
                 ensure!(by_rule, "{name} was removed unasked");
-                let last = intents.replaced.replace((member, world.now()));
+                intents.replaced.retain(|(_, at)| world.now() - at < INTERVAL);
+                intents.replaced.push((old.voters.clone(), world.now()));
                 ensure!(
-                    last.is_none_or(|(last, at)| last == member || world.now() - at >= INTERVAL),
-                    "a rule replaced {name} within an hour of another member"
+                    intents.replaced[0].0.iter().any(|it| new.voters.contains(it)),
+                    "a rule replaced {name}, the last of the voters, within an hour"
                 );
             }
             if old.voters.contains(&member) {

@@ -6,6 +6,7 @@ use crate::check::entries::{after, envelope};
 use crate::check::finish::{eventually, is_ready, settle};
 use crate::check::membership::SILENCE;
 use crate::clients::operator::{Command, change, drain, leave, start_empty};
+use crate::clients::request::inside;
 use crate::nemesis::network_fault;
 use crate::slots::Slot;
 use crate::world::machine::Machine;
@@ -13,6 +14,7 @@ use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::{MemberId, Micros};
 use holdfast_fsm::command::kind;
 use holdfast_host::MembershipRequest;
+use holdfast_service::Service;
 use serde_json::json;
 use std::rc::Rc;
 
@@ -100,10 +102,10 @@ async fn is_replaced(world: &World, machine: &Machine, within: Micros) -> bool {
     voter(world, machine) != old
 }
 
-/// A rule replaces a lost member after a minute of silence, and a second one only after an hour.
+/// A rule replaces each lost member after a minute of silence, but not all of them within an hour.
 pub(super) async fn automatic_replacement(drill: &Drill<'_>) -> Result<(), String> {
-    let (world, within) = (drill.world, SILENCE + 15 * SECOND);
-    if world.intents.borrow().replaced.is_some() {
+    let world = drill.world;
+    if !world.intents.borrow().replaced.is_empty() {
         return Ok(());
     }
     // A shorter time counts as a minute.
@@ -114,34 +116,46 @@ pub(super) async fn automatic_replacement(drill: &Drill<'_>) -> Result<(), Strin
     world.executor.skip(2 * SILENCE);
     sleep(SECOND).await;
     settle(world).await;
+    let (mut remaining, second) = (super::voters(world), drill.other());
+    for machine in [drill.machine, second] {
+        replace_by_rule(world, machine).await?;
+        remaining.retain(|it| *it != machine.number);
+    }
+    if let [last] = remaining[..] {
+        let last = &world.machines[last];
+        start_empty(world, last, true);
+        ensure!(
+            !is_replaced(world, last, SILENCE + 5 * SECOND).await,
+            "all voters were replaced within an hour"
+        );
+        let name = || last.name.clone();
+        change(world, last, MembershipRequest::Replace { name: name(), by: name() }).await;
+    }
+    Ok(())
+}
+
+/// Wipes a machine, and waits until it votes in every group again.
+async fn replace_by_rule(world: &Rc<World>, machine: &Machine) -> Result<(), String> {
     let streams = || world.ledger.borrow().streams.members();
-    let lost = streams().names.into_iter().find(|(_, name)| *name == drill.machine.name);
-    start_empty(world, drill.machine, true);
+    let lost = streams().names.into_iter().find(|(_, name)| *name == machine.name);
+    start_empty(world, machine, true);
     ensure!(
-        is_replaced(world, drill.machine, within).await,
+        is_replaced(world, machine, SILENCE + 15 * SECOND).await,
         "the rule does not replace a lost member"
     );
     world.mark("replaced-by-a-rule");
     // The streams group survives a second loss only after it has followed.
-    let has_followed = async || {
-        let members = streams();
-        let is_replaced = |(id, name): &(MemberId, String)| {
-            members.outgoing.is_empty()
-                && members.voters.iter().any(|it| it != id && members.name_of(*it) == *name)
-        };
-        ensure!(lost.as_ref().is_none_or(is_replaced), "the streams group still has {members:?}");
-        Ok(())
+    let votes = async || {
+        let probe = inside(world, machine, async |node| Service::new(node).check_votes().await);
+        probe.await.ok_or("the node is down")?
     };
-    eventually(world, ("membership", 15 * SECOND), has_followed).await;
+    eventually(world, ("membership", 15 * SECOND), votes).await;
+    let members = streams();
+    let has_vote = |(id, name): &(MemberId, String)| {
+        members.voters.iter().any(|it| it != id && members.name_of(*it) == *name)
+    };
+    ensure!(lost.as_ref().is_none_or(has_vote), "a node is ready without a vote in {members:?}");
     settle(world).await;
-    let second = drill.other();
-    start_empty(world, second, true);
-    ensure!(
-        !is_replaced(world, second, SILENCE + 5 * SECOND).await,
-        "two members were replaced within an hour"
-    );
-    let name = || second.name.clone();
-    change(world, second, MembershipRequest::Replace { name: name(), by: name() }).await;
     Ok(())
 }
 
