@@ -1,4 +1,4 @@
-# A cluster of three members, each with its own volume. To bootstrap it:
+# Generated from the chart by net/deploy/render. `helm install` needs none of these steps:
 #
 #   kubectl create secret generic holdfast-token --from-literal=token=$(openssl rand -hex 32)
 #   kubectl create configmap holdfast-bootstrap --from-literal=cluster_state=new
@@ -6,11 +6,17 @@
 #   kubectl rollout status statefulset/holdfast
 #   kubectl delete configmap holdfast-bootstrap
 #   kubectl exec -it holdfast-0 -- holdfast user add alice --admin
-#
-# Once there is an administrator, commands need a login, also inside a pod. It lasts until the pod is deleted:
-#
-#   kubectl exec -it holdfast-0 -- holdfast login alice --endpoint http://127.0.0.1:7600
-#   kubectl exec holdfast-0 -- holdfast cluster rules --join voter --replace-after 600
+#   kubectl exec holdfast-0 -- holdfast cluster rules --join voter --replace-after 60 --check-owners on --rebalance-on-join on --ready-after-sweep on
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: holdfast
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: holdfast}
+---
 apiVersion: v1
 kind: Service
 metadata:
@@ -35,15 +41,6 @@ spec:
   ports:
     - {name: http, port: 7600}
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: holdfast
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app: holdfast}
----
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -51,10 +48,15 @@ metadata:
 spec:
   serviceName: holdfast
   # Scale by editing this number. Do not use `kubectl scale`: the next `kubectl apply` would undo it and stop voters.
-  # Before you lower it by one, run `holdfast cluster leave` for the pod with the highest number.
+  # Before you lower it by one, run `holdfast cluster leave --drain` for the pod with the highest number.
+  # That runs `holdfast node drain` first. Keep the pod's volume claim until the command has succeeded.
   replicas: 3
   # No pod becomes ready without a quorum, so they must start together.
   podManagementPolicy: Parallel
+  # Only with the feature gate MaxUnavailableStatefulSet does a rollout wait for every unready pod. Otherwise preStop waits.
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate: {maxUnavailable: 1}
   selector:
     matchLabels: {app: holdfast}
   template:
@@ -63,8 +65,9 @@ spec:
       annotations:
         prometheus.io/scrape: "true"
         prometheus.io/port: "7600"
+        prometheus.io/scheme: http
     spec:
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 3630
       automountServiceAccountToken: false
       # Service links would add HOLDFAST_* variables, which the node reads as configuration.
       enableServiceLinks: false
@@ -86,21 +89,28 @@ spec:
                   matchLabels: {app: holdfast}
       containers:
         - name: holdfast
-          image: holdfast
+          image: holdfast:0.1.4
           imagePullPolicy: IfNotPresent
+          resources: {"limits":{"memory":"1Gi"},"requests":{"cpu":"250m","memory":"256Mi"}}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
           args: [serve]
           env:
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
             - name: HOLDFAST_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
             # A subdirectory, because a new volume may already contain lost+found.
             - {name: HOLDFAST_DATA_DIR, value: /data/holdfast}
             - {name: HOLDFAST_HTTP_ADDR, value: "0.0.0.0:7600"}
-            - {name: HOLDFAST_HTTP_ADVERTISE, value: "http://$(HOLDFAST_NAME).holdfast:7600"}
+            - {name: HOLDFAST_HTTP_ADVERTISE, value: "http://$(HOLDFAST_NAME).holdfast.$(NAMESPACE).svc:7600"}
             - {name: HOLDFAST_PEER_ADDR, value: "0.0.0.0:7700"}
             - name: HOLDFAST_INITIAL_MEMBERS
-              value: >-
-                holdfast-0=holdfast-0.holdfast:7700,holdfast-1=holdfast-1.holdfast:7700,holdfast-2=holdfast-2.holdfast:7700
+              value: holdfast-0=holdfast-0.holdfast.$(NAMESPACE).svc:7700,holdfast-1=holdfast-1.holdfast.$(NAMESPACE).svc:7700,holdfast-2=holdfast-2.holdfast.$(NAMESPACE).svc:7700
             # Without the config map the state is `existing`, and empty volumes never bootstrap a second cluster.
             - name: HOLDFAST_CLUSTER_STATE
               valueFrom:
@@ -111,22 +121,28 @@ spec:
             - {name: http, containerPort: 7600}
             - {name: peers, containerPort: 7700}
           startupProbe:
-            httpGet: {path: /livez, port: http}
+            httpGet: {path: /livez, port: http, scheme: HTTP}
             periodSeconds: 1
             failureThreshold: 60
+            terminationGracePeriodSeconds: 30
           livenessProbe:
-            httpGet: {path: /livez, port: http}
+            httpGet: {path: /livez, port: http, scheme: HTTP}
+            terminationGracePeriodSeconds: 30
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            httpGet: {path: "/readyz?voter", port: http, scheme: HTTP}
             periodSeconds: 2
-          resources:
-            requests: {cpu: 250m, memory: 256Mi}
-            # Half of it is for the watchers that the default http_connections allows.
-            limits: {memory: 1Gi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - |
+                    # Keep voting while another member is down. One check could fall into an election, so there are two.
+                    needed() { HOME=/nonexistent holdfast cluster can-stop "$HOLDFAST_NAME"; [ $? = 1 ]; }
+                    while needed || { sleep 1; needed; }; do sleep 2; done
+                    # Services need time to stop sending requests here.
+                    sleep 5
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: home, mountPath: /home/holdfast}

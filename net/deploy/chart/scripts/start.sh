@@ -1,0 +1,19 @@
+# Only a pod can create the first administrator, because that takes the secret in its data directory.
+user() {
+  password=/etc/holdfast-$1/password name=$2
+  shift 2
+  holdfast user password "$name" <"$password" 2>/dev/null || holdfast user add "$name" "$@" <"$password"
+}
+# The setup job waits for the last step.
+setup() {
+  holdfast cluster rules $RULES &&
+    user admin "$ADMIN" --admin && holdfast user roles "$ADMIN" --admin &&
+    holdfast role set chart-backup --grant read:export --grant read:cluster &&
+    user backup chart-backup --role chart-backup
+}
+if [ "${SETUP_POD:-}" = "$HOLDFAST_NAME" ]; then
+  (export HOME=/nonexistent; until sleep 2 && setup; do :; done) &
+fi
+# Bootstrap ends even if Helm was interrupted before its last hook.
+[ "$(date +%s)" -lt "${BOOTSTRAP_DEADLINE:-0}" ] || unset HOLDFAST_CLUSTER_STATE
+exec holdfast serve

@@ -1,0 +1,73 @@
+{{- define "holdfast.pod" -}}
+automountServiceAccountToken: false
+# Service links would add HOLDFAST_* variables, which the node reads as configuration.
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  # Otherwise every mount makes the node's private files accessible to the group.
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+{{- with .Values.podSpec }}{{ toYaml . | nindent 0 }}{{ end }}
+{{- end }}
+
+{{- define "holdfast.container" -}}
+name: holdfast
+image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+resources: {{ toJson .Values.resources }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end }}
+
+{{- define "holdfast.claim" -}}
+accessModes: [ReadWriteOnce]
+{{- with .class }}
+storageClassName: {{ quote . }}
+{{- end }}
+resources:
+  requests: {storage: {{ .size }}}
+{{- end }}
+
+{{- define "holdfast.scheme" }}http{{ if .Values.tlsSecret }}s{{ end }}{{ end }}
+
+{{/* The pod of a job that runs .script, in which `login` authenticates. It mounts .claim at /backups. */}}
+{{- define "holdfast.client" -}}
+{{ include "holdfast.pod" .root }}
+restartPolicy: Never
+containers:
+  - {{ include "holdfast.container" .root | indent 4 | trim }}
+    command:
+      - sh
+      - -ec
+      - |
+        login() { HOLDFAST_TOKEN=`holdfast login chart-backup --print --ttl 1h </etc/holdfast-backup/password`; }
+        export HOLDFAST_TOKEN
+        {{ .script }}
+    env:
+      - name: HOLDFAST_ENDPOINT
+        value: {{ include "holdfast.scheme" .root }}://{{ .root.Release.Name }}-http.{{ .root.Release.Namespace }}.svc:7600
+      {{- if .root.Values.tlsSecret }}
+      - {name: HOLDFAST_CA, value: /etc/holdfast-backup/ca.crt}
+      {{- end }}
+    volumeMounts:
+      - {name: secrets, mountPath: /etc/holdfast-backup, readOnly: true}
+      {{- if .claim }}
+      - {name: backups, mountPath: /backups}
+      {{- end }}
+volumes:
+  - name: secrets
+    projected:
+      sources:
+        - secret: {name: {{ .root.Release.Name }}-backup}
+        {{- with .root.Values.tlsSecret }}
+        - secret: {name: {{ . }}, items: [{key: ca.crt, path: ca.crt}]}
+        {{- end }}
+  {{- with .claim }}
+  - {name: backups, persistentVolumeClaim: {claimName: {{ . }}}}
+  {{- end }}
+{{- end }}

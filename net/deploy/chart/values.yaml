@@ -1,0 +1,35 @@
+# The tag defaults to the chart's appVersion.
+image: {repository: holdfast, tag: "", pullPolicy: IfNotPresent}
+# From 1 to 7. Before you lower it by one, run `holdfast cluster leave --drain` for the pod with the highest number.
+replicas: 3
+storage: {size: 10Gi, class: ""}
+# Half of the memory limit is for the watchers that the default http_connections allows.
+resources:
+  requests: {cpu: 250m, memory: 256Mi}
+  limits: {memory: 1Gi}
+# Further settings of the nodes, such as HOLDFAST_LOG_FORMAT: json.
+env: {}
+# Further fields of every pod, such as nodeSelector, tolerations or imagePullSecrets.
+podSpec: {}
+# A secret with tls.crt, tls.key and ca.crt, valid for *.RELEASE.NAMESPACE.svc and RELEASE-http.NAMESPACE.svc.
+tlsSecret: ""
+# How long a deleted pod keeps voting while another member is unhealthy.
+stopWaitSeconds: 3600
+
+# Create the missing secrets, bootstrap the cluster, and apply `admin` and `rules` once, at installation.
+# Turn it off for tools that use `helm template`, such as Argo CD: they would repeat it at every sync.
+setup: true
+# The password is in the secret RELEASE-admin.
+admin: admin
+rules: --join voter --replace-after 60 --check-owners on --rebalance-on-join on --ready-after-sweep on
+
+backup:
+  # A cron schedule, such as "@hourly". The job logs in as chart-backup, with the password in the secret RELEASE-backup.
+  schedule: ""
+  keep: 7
+  # An existing volume claim. By default the chart creates RELEASE-backups, which outlives the release.
+  claim: ""
+  storage: {size: 20Gi, class: ""}
+
+# CLAIM/FILE: an image that `helm install` restores, once. Existing volumes keep their records and their old Raft state.
+restore: ""
